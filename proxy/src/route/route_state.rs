@@ -188,6 +188,15 @@ impl RouteState {
 
     /// Sets the master of a group, in all its slots.
     fn enter(&mut self, new: Mastership) {
+        // Each slot of a fill names the master again.
+        let held = self.groups.get(&new.group);
+        if held.is_none_or(|held| held.epoch != new.epoch || held.master != new.master) {
+            self.redirect_slots(&new);
+        }
+        self.groups.insert(new.group, new);
+    }
+
+    fn redirect_slots(&mut self, new: &Mastership) {
         let group = new.group;
         for slot in &mut self.slots {
             let mut moved = false;
@@ -205,7 +214,6 @@ impl RouteState {
                 self.switched.insert(slot.id);
             }
         }
-        self.groups.insert(group, new);
     }
 
     /// Follows a master that was elected, when it outranks the one held. Gives whether it does.
