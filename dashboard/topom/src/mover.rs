@@ -304,10 +304,7 @@ impl Mover {
         }
         let mut ended = Vec::new();
         // All that are held together are through before the next ones are.
-        let is_flipping = |(id, one): (&u16, &Move)| {
-            one.copy != Copy::Stale
-                && (cluster.is_held(*id) || one.state == State::Storing(Act::Hold))
-        };
+        let is_flipping = |(id, one): (&u16, &Move)| one.is_flipping(cluster, *id);
         let mut flips = if self.moves.iter().any(is_flipping) {
             0
         } else {

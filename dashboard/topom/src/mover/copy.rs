@@ -80,6 +80,16 @@ impl Move {
         }
     }
 
+    /// Whether the slot is held, or its last record is about to be stored: clients of slots that
+    /// were held now would wait for that commit too. A slot that has failed delays no other one.
+    pub fn is_flipping(&self, cluster: &Cluster, slot: u16) -> bool {
+        let is_finished = |it: &SlotMapping| it.action.state == ActionState::Finished;
+        self.copy != Copy::Stale
+            && (cluster.is_held(slot)
+                || self.state == State::Storing(Act::Hold)
+                || (self.failures == 0 && cluster.slot(slot).is_ok_and(is_finished)))
+    }
+
     /// Makes the copy stale if one of the masters has changed.
     pub fn look_at_masters(&mut self, cluster: &Cluster, record: &SlotMapping) {
         let groups = [record.group_id, record.action.target_id];

@@ -175,3 +175,35 @@ fn each_copy_that_is_cancelled_is_deleted() {
     let (_, next) = cancelled(&mut world, &mut mover);
     assert_eq!(next, sweep, "there are keys again");
 }
+
+#[test]
+fn the_next_hold_waits_for_the_last_commit_of_a_flip_unless_that_fails() {
+    const NEXT: u16 = 20;
+    for last in [Outcome::Done, Outcome::Failed("no answer".to_owned())] {
+        let mut world = stock();
+        world.queue(SLOT, 2);
+        let mut mover = world.mover();
+        copied(&mut world, &mut mover);
+        let clear = loop {
+            let effect = mover.poll_effect().unwrap();
+            if matches!(&effect, Effect::Store(step) if step.act == Act::Clear) {
+                break effect;
+            }
+            let outcome = world.carry_out(&effect);
+            mover.handle_done(now(0), &world.cluster, SLOT, outcome);
+        };
+        world.queue(NEXT, 2);
+        mover.handle_cluster(now(0), &world.cluster);
+        while let Some(effect) = mover.poll_effect() {
+            let outcome = world.carry_out(&effect);
+            assert!(!world.cluster.is_held(NEXT));
+            mover.handle_done(now(0), &world.cluster, NEXT, outcome);
+        }
+        if last == Outcome::Done {
+            world.carry_out(&clear);
+        }
+        mover.handle_done(now(0), &world.cluster, SLOT, last);
+        let is_hold = |effect| matches!(effect, Effect::Store(step) if step.act == Act::Hold);
+        assert!(std::iter::from_fn(|| mover.poll_effect()).any(is_hold));
+    }
+}
