@@ -38,4 +38,6 @@ pub enum Sabotage {
     NoLastKeys,
     /// What a group had of a slot before is not deleted.
     NoSweep,
+    /// The owner of a slot deletes its keys when their copy is complete, before the flip.
+    EarlySweep,
 }

@@ -5,6 +5,7 @@ use codis_core::records::Term;
 
 use super::World;
 use crate::topom::proxy::Key;
+use crate::topom::sabotage::Sabotage;
 use crate::topom::wire::{Node, ServerAnswer};
 
 /// The term of who wrote, and the number of the call.
@@ -59,6 +60,9 @@ impl World {
                 self.stats.moved += 1;
                 self.change(target, key, value);
             }
+        }
+        if is_complete && self.sabotage == Sabotage::EarlySweep {
+            self.sweep(node, slot, writer);
         }
         if is_complete && !self.replicate(target) {
             return ServerAnswer::Failed;

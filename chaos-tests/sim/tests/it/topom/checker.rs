@@ -103,3 +103,13 @@ fn a_copy_over_outdated_keys_is_caught() {
     let rules = [Rule::LostWrite, Rule::TwoOwners, Rule::Stranded];
     caught(Sabotage::NoSweep, Profile::Whole, &rules);
 }
+
+#[test]
+fn a_flip_without_a_hold_is_caught() {
+    caught(Sabotage::NoLock, Profile::Whole, &SPLIT);
+}
+
+#[test]
+fn a_deletion_before_the_flip_is_caught() {
+    caught(Sabotage::EarlySweep, Profile::Whole, &SPLIT);
+}
