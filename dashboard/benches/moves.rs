@@ -3,7 +3,8 @@
 //! Run it with `make bench-slots`, which builds the programs first. 512 slots with 1,000,000 keys
 //! of 100 bytes and 20 sets of 100,000 members go from one stock server to another while clients
 //! send 1,000 requests a second through a proxy; then one slot goes alone, and last one with a
-//! sorted set of 100,000 members that is written 1,000 times a second.
+//! sorted set of 100,000 members that is written 1,000 times a second. All that is done twice:
+//! with the default settings, under which the 512 slots come from a snapshot, and by scans alone.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,7 +34,14 @@ const LOOK: Duration = Duration::from_millis(100);
 
 #[tokio::main]
 async fn main() {
-    let bed = Bed::new();
+    println!("default settings");
+    measure(Bed::new()).await;
+    let scans = "migration_snapshot_max_memory = \"0\"";
+    println!("\n{scans}");
+    measure(Bed::with_settings(scans)).await;
+}
+
+async fn measure(bed: Bed) {
     let dashboard = bed.dashboard().await;
     let servers = [Server::start(&[]), Server::start(&[])];
     for (group, server) in (1..).zip(&servers) {
@@ -262,7 +270,11 @@ fn processors(servers: &[Server; 2], dashboard: &Process, proxy: &Process) -> [f
             let line = info.lines().find_map(|line| line.strip_prefix(name));
             line.and_then(|seconds| seconds.trim().parse::<f64>().ok())
         };
-        field("used_cpu_user:").unwrap_or(0.0) + field("used_cpu_sys:").unwrap_or(0.0)
+        // A child process writes the snapshot.
+        let names = ["user", "sys", "user_children", "sys_children"].iter();
+        names
+            .filter_map(|name| field(&format!("used_cpu_{name}:")))
+            .sum()
     };
     let of_process = |process: &Process| {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", process.pid()));

@@ -121,6 +121,8 @@ pub struct Settings {
     pub migration_keys_per_second: u32,
     /// Bytes of their values in a second; 0 for any number.
     pub migration_bytes_per_second: ByteSize,
+    /// A server with at most this much memory may fork for a snapshot of its slots; 0 for none.
+    pub migration_snapshot_max_memory: ByteSize,
     /// The file of the audit log; empty for none.
     pub audit_log: String,
     /// The size at which the file of the audit log is rotated.
@@ -162,6 +164,7 @@ impl Default for Settings {
             migration_parallel_group: 2,
             migration_keys_per_second: 0,
             migration_bytes_per_second: ByteSize::from_bytes(0),
+            migration_snapshot_max_memory: ByteSize::from_mib(1024),
             audit_log: String::new(),
             audit_log_max_bytes: ByteSize::from_mib(16),
         }
@@ -303,6 +306,11 @@ impl Settings {
             "migration_keys_per_second",
             &mut self.migration_keys_per_second,
             0..,
+        );
+        d.bytes(
+            "migration_snapshot_max_memory",
+            &mut self.migration_snapshot_max_memory,
+            ByteSize::from_bytes(0)..,
         );
         let bytes = &mut self.migration_bytes_per_second;
         d.bytes(

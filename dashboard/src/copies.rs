@@ -322,6 +322,11 @@ fn limits(context: &Context) -> Limits {
             .unsigned_abs(),
         pause: Duration::from_micros(actions.interval.into()),
         is_paused: actions.disabled,
+        snapshot_memory: context
+            .settings
+            .migration_snapshot_max_memory
+            .bytes()
+            .unsigned_abs(),
     }
 }
 

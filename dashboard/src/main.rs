@@ -2,10 +2,6 @@
 
 use std::process::ExitCode;
 
-// Copies of slots allocate much, and for a short time.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 fn main() -> ExitCode {
     codis_dashboard::cli::main()
 }

@@ -5,6 +5,7 @@
 //! one offset.
 
 mod orders;
+mod pass;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -23,10 +24,9 @@ use crate::log::Log;
 use crate::pace::Pace;
 use crate::progress::Progress;
 use crate::read::{Answer, Keys, PendingRead, Read};
-use crate::request::{Done, Request, Route};
-use crate::slots::Slots;
-use crate::sweep;
+use crate::request::{Request, Route};
 use crate::target::Target;
+use pass::{Pass, Waiting};
 
 /// Reads in flight: the source works on one while the answer to another is processed.
 const PENDING_MAX: usize = 3;
@@ -34,52 +34,13 @@ const PENDING_MAX: usize = 3;
 const STALE_KEYS: usize = 200;
 /// With more written keys than this to read, the scan pauses.
 const STALE_MAX: usize = 2000;
-/// A pass can end with this many written keys still to read: on a busy server there are always
-/// some.
-const STALE_FEW: usize = 100;
 /// Strings of about this length in all are read together: the source is busy with them for less
 /// than a millisecond.
 const STRINGS_BYTES: u64 = 1024 * 1024;
-/// How long a pass waits for more slots after the last request, and after the first.
-const GATHER: Duration = Duration::from_millis(60);
-const GATHER_MAX: Duration = Duration::from_millis(1000);
 /// How often the latency of the master is measured.
 const PROBE: Duration = Duration::from_millis(20);
 /// How often connections are kept alive, and the memory of the targets is checked.
 const TICK: Duration = Duration::from_secs(1);
-
-/// A request for copies that is not answered yet.
-#[derive(Debug)]
-struct Waiting {
-    slots: Vec<SlotId>,
-    done: Done,
-}
-
-/// One scan of all keys, for all slots that were requested before it.
-#[derive(Debug, Default)]
-struct Pass {
-    slots: Slots,
-    waiting: Vec<Waiting>,
-    /// When the first and the last request arrived.
-    came: Option<(Instant, Instant)>,
-    /// Databases that are left to scan, and whether any of their keys has a TTL.
-    dbs: VecDeque<(u32, bool)>,
-    /// The cursor in the first of them.
-    cursor: String,
-    /// Most scanned keys belong to other slots.
-    is_sparse: bool,
-    /// A `SCAN` is in flight.
-    is_scanning: bool,
-}
-
-impl Pass {
-    /// How long to wait for more slots; `None` without any slot.
-    fn wait(&self) -> Option<Duration> {
-        let (first, last) = self.came.filter(|_| !self.slots.is_empty())?;
-        let more = GATHER.saturating_sub(last.elapsed());
-        Some(more.min(GATHER_MAX.saturating_sub(first.elapsed())))
-    }
-}
 
 /// Copies the slots of one source.
 #[derive(Debug)]
@@ -178,6 +139,7 @@ impl Carrier {
             self.tick().await?;
             self.unfollow_failed_targets();
             self.begin_pass().await?;
+            self.take_batch().await?;
             if self.step(None).await? {
                 self.end_pass().await;
                 continue;
@@ -186,13 +148,14 @@ impl Carrier {
             for target in &mut self.targets {
                 target.send(true).await;
             }
-            let idle = self.idle();
+            let (idle, may_read) = (self.idle(), self.may_read_more());
             tokio::select! {
                 request = requests.recv() => match request {
                     Some(request) => self.handle(vec![request]).await?,
                     None => return Ok(()),
                 },
                 filled = self.log.fill() => filled?,
+                () = pass::next_batch(self.pass.as_mut()), if may_read => {}
                 () = tokio::time::sleep(idle) => {
                     if self.ledger.routes.is_empty() {
                         return Ok(());
@@ -234,47 +197,6 @@ impl Carrier {
         Ok(())
     }
 
-    /// Starts the scan for the slots that were requested.
-    async fn begin_pass(&mut self) -> Result<(), Error> {
-        if self.pass.is_some() || self.next.wait() != Some(Duration::ZERO) {
-            return Ok(());
-        }
-        // A key that gets a TTL from here on is in the log, so without `expires` in `INFO` the
-        // other keys of a database need no `PTTL`.
-        self.finish_reads().await?;
-        let dbs = sweep::databases(&mut self.source).await?;
-        self.timed = dbs.iter().copied().collect();
-        let mut pass = std::mem::take(&mut self.next);
-        pass.dbs = dbs.into();
-        pass.cursor = "0".to_owned();
-        self.progress.begin();
-        self.pass = Some(pass);
-        Ok(())
-    }
-
-    /// Ends the scan when all its keys are at the targets, and answers its requests.
-    async fn end_pass(&mut self) {
-        let pending = self.pending.iter().map(|it| &it.read);
-        let is_busy = self.todo.iter().chain(pending).any(Read::is_of_scan);
-        let is_over = self
-            .pass
-            .as_ref()
-            .is_some_and(|pass| pass.dbs.is_empty() && !pass.is_scanning && !is_busy);
-        // Clients would wait for a large collection that is still to be read.
-        if is_over && self.ledger.stale_len() <= STALE_FEW && !self.ledger.has_interrupted() {
-            self.progress.end();
-            for target in &mut self.targets {
-                target.settle().await;
-            }
-            self.unfollow_failed_targets();
-            if let Some(pass) = self.pass.take() {
-                for waiting in pass.waiting {
-                    let _gone = waiting.done.send(Ok(()));
-                }
-            }
-        }
-    }
-
     /// The next read, if any. While clients wait for the slots in `held`, other slots are not read.
     fn next_read(&mut self, held: Option<&BTreeSet<SlotId>>) -> Option<Read> {
         let is_next = |read: &Read| held.is_none_or(|held| read.concerns(held));
@@ -282,9 +204,9 @@ impl Carrier {
             return self.todo.remove(at);
         }
         if held.is_none()
-            && self.pace.may_scan()
-            && self.ledger.stale_len() < STALE_MAX
+            && self.may_read_more()
             && let Some(pass) = self.pass.as_mut().filter(|pass| !pass.is_scanning)
+            && pass.loading.is_none()
             && let Some((db, _)) = pass.dbs.front()
         {
             pass.is_scanning = true;
@@ -306,6 +228,11 @@ impl Carrier {
             is_found: false,
         };
         Some(Read::Strings { keys, timed: true })
+    }
+
+    /// Whether the pass may find more keys now.
+    fn may_read_more(&self) -> bool {
+        self.pace.may_scan() && self.ledger.stale_len() < STALE_MAX && self.todo.is_empty()
     }
 
     /// How many strings to read together.
@@ -382,37 +309,6 @@ impl Carrier {
             self.string_bytes = bytes;
         }
         Ok(copied)
-    }
-
-    /// Processes one page of a `SCAN`.
-    fn take_page(&mut self, db: u32, answer: Answer) -> Result<(), &'static str> {
-        let Some(pass) = &mut self.pass else {
-            return Ok(());
-        };
-        let page = answer.values.into_iter().next();
-        let page = page.ok_or("SCAN gave nothing").and_then(sweep::read_page);
-        let (cursor, mut keys) = page?;
-        let found = keys.len();
-        keys.retain(|key| pass.slots.has_key(key));
-        pass.is_sparse = keys.len() < found / 8;
-        pass.is_scanning = false;
-        if cursor == "0" {
-            pass.dbs.pop_front();
-            pass.cursor = "0".to_owned();
-        } else {
-            self.progress.scan(&cursor);
-            pass.cursor = cursor;
-        }
-        if !keys.is_empty() {
-            let timed = self.timed.get(&db).copied().unwrap_or(true);
-            let is_found = true;
-            for keys in keys.chunks(self.together()) {
-                let keys = keys.to_vec();
-                let keys = Keys { db, keys, is_found };
-                self.todo.push_back(Read::Strings { keys, timed });
-            }
-        }
-        Ok(())
     }
 
     /// Applies the log: what has arrived, or everything up to an offset.

@@ -1,21 +1,24 @@
 //! Turns answers of the source into commands for the targets.
 
-use std::collections::{BTreeMap, HashSet, VecDeque};
+mod large;
+mod snapshot;
+
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use codis_core::resp::Value;
 
 use crate::ledger::{Clock, Ledger};
-use crate::read::{Answer, Keys, Kind, Large, Read};
+use crate::read::{Answer, Keys, Read};
 use crate::target::Target;
 
 /// A larger collection is read in pieces: a smaller one blocks the source for 1 to 2 ms at most.
-const LARGE: i64 = 256 * 1024;
+pub const LARGE: usize = 256 * 1024;
 /// Limits for dumps that are read together.
 const DUMP_KEYS: usize = 100;
-const DUMP_BYTES: i64 = 256 * 1024;
-/// Changed elements that are read together.
-const ELEMENTS: usize = 500;
+const DUMP_BYTES: usize = 256 * 1024;
+/// A value of this size in one command stops a server for some tens of milliseconds.
+const BLOCKING: usize = 16 * 1024 * 1024;
 
 /// An amount of copied data.
 #[derive(Clone, Copy, Debug, Default)]
@@ -57,6 +60,8 @@ impl Copy<'_> {
             }
             Read::Dumps(keys) => self.dumps(&keys, values),
             Read::Piece { of, .. } => self.piece(of, values),
+            Read::FieldTtls { of, fields, cursor } => self.field_ttls(of, &fields, cursor, &values),
+            Read::Ranges { db, key, ranges } => self.ranges(db, key, &ranges, &values),
             Read::Elements { of, elements } => self.elements(of, &elements, &values),
         }
     }
@@ -99,6 +104,7 @@ impl Copy<'_> {
             };
             copied.keys += 1;
             copied.bytes += value.len() as u64;
+            warn_if_blocking(key, &value);
             self.ledger.copied(self.clock, db, key, ends_in);
             match ends_in {
                 None => plain
@@ -137,15 +143,10 @@ impl Copy<'_> {
             };
             // `MEMORY USAGE` is unknown before Redis 4.
             let size = answers.first().and_then(Value::as_int).unwrap_or(0);
-            let kind = answers.get(1).and_then(Value::as_str).and_then(Kind::named);
-            let is_whole = self.has_field_ends && kind == Some(Kind::Hash);
-            let is_large = size > LARGE && !is_whole && self.ledger.can_divide(db, key);
-            if let Some(kind) = kind.filter(|_| is_large) {
-                self.ledger.divide(db, key);
+            let size = usize::try_from(size).unwrap_or(0);
+            let kind = answers.get(1).and_then(Value::as_str).unwrap_or_default();
+            if size > LARGE && self.divide(db, key, kind) {
                 self.targets[target].push(db, &[&b"DEL"[..], key]);
-                let (key, cursor) = (key.clone(), "0".to_owned());
-                let of = Large { db, key, kind };
-                self.todo.push_back(Read::Piece { of, cursor });
                 continue;
             }
             batch.push(key.clone());
@@ -187,105 +188,12 @@ impl Copy<'_> {
             };
             copied.keys += 1;
             copied.bytes += dump.len() as u64;
+            warn_if_blocking(key, &dump);
             let millis = ends_in.unwrap_or(0).to_string();
             let restore = [&b"RESTORE"[..], key, millis.as_bytes(), &dump, b"REPLACE"];
             self.targets[target].push(keys.db, &restore);
         }
         Ok(copied)
-    }
-
-    fn piece(&mut self, of: Large, values: Vec<Value>) -> Result<Copied, &'static str> {
-        let Some(target) = self.ledger.routes.of(&of.key) else {
-            return Ok(Copied::default());
-        };
-        // If the type of the key has changed, the answer is an error.
-        if !self.ledger.is_in_pieces(of.db, &of.key) {
-            self.ledger.restart(of.db, &of.key);
-            return Ok(Copied::default());
-        }
-        let page = values.into_iter().next().ok_or("a piece has no answer")?;
-        let (cursor, elements) = crate::sweep::read_page(page)?;
-        let bytes = elements.iter().map(|it| it.len() as u64).sum();
-        if !elements.is_empty() {
-            let [put, _] = of.kind.changes();
-            let mut command: Vec<&[u8]> = vec![put, &of.key];
-            match of.kind {
-                Kind::Hash | Kind::Set => command.extend(elements.iter().map(AsRef::as_ref)),
-                Kind::SortedSet => {
-                    for pair in elements.chunks_exact(2) {
-                        command.extend([&pair[1][..], &pair[0][..]]);
-                    }
-                }
-            }
-            self.targets[target].push(of.db, &command);
-        }
-        self.todo.push_back(if cursor == "0" {
-            let elements = Vec::new();
-            Read::Elements { of, elements }
-        } else {
-            Read::Piece { of, cursor }
-        });
-        Ok(Copied { keys: 0, bytes })
-    }
-
-    /// Copies elements that changed while the collection was read. Elements that changed again, and
-    /// were not in this read, are read next.
-    fn elements(
-        &mut self,
-        of: Large,
-        elements: &[Box<[u8]>],
-        values: &[Value],
-    ) -> Result<Copied, &'static str> {
-        let Some(target) = self.ledger.routes.of(&of.key) else {
-            return Ok(Copied::default());
-        };
-        if !self.ledger.is_in_pieces(of.db, &of.key) {
-            self.ledger.restart(of.db, &of.key);
-            return Ok(Copied::default());
-        }
-        let states = values.get(1).and_then(Value::as_array).unwrap_or_default();
-        if states.len() != elements.len() {
-            return Err("elements have too few answers");
-        }
-        let [put, remove] = of.kind.changes();
-        for (element, state) in elements.iter().zip(states) {
-            let key = &of.key[..];
-            let target = &mut self.targets[target];
-            match (of.kind, state) {
-                (Kind::Set, Value::Integer(1)) => target.push(of.db, &[put, key, element]),
-                (Kind::Hash, Value::Bulk(Some(value))) => {
-                    target.push(of.db, &[put, key, element, value]);
-                }
-                (Kind::SortedSet, Value::Bulk(Some(score))) => {
-                    target.push(of.db, &[put, key, score, element]);
-                }
-                _ => target.push(of.db, &[remove, key, element]),
-            }
-        }
-        let read: HashSet<&Box<[u8]>> = elements.iter().collect();
-        loop {
-            let Some(mut changed) = self.ledger.changed(of.db, &of.key, ELEMENTS) else {
-                self.ledger.restart(of.db, &of.key);
-                return Ok(Copied::default());
-            };
-            if changed.is_empty() {
-                break;
-            }
-            changed.retain(|element| !read.contains(element));
-            if !changed.is_empty() {
-                let elements = changed;
-                self.todo.push_back(Read::Elements { of, elements });
-                return Ok(Copied::default());
-            }
-        }
-        let ends_in = ends_in(values.first());
-        self.ledger.copied(self.clock, of.db, &of.key, ends_in);
-        if let Some(millis) = ends_in {
-            let millis = millis.to_string();
-            let expire = [&b"PEXPIRE"[..], &of.key, millis.as_bytes()];
-            self.targets[target].push(of.db, &expire);
-        }
-        Ok(Copied { keys: 1, bytes: 0 })
     }
 }
 
@@ -293,4 +201,15 @@ impl Copy<'_> {
 fn ends_in(answer: Option<&Value>) -> Option<u64> {
     let millis = answer?.as_int()?;
     u64::try_from(millis).ok().map(|millis| millis.max(1))
+}
+
+fn warn_if_blocking(key: &[u8], value: &[u8]) {
+    if value.len() >= BLOCKING {
+        tracing::warn!(
+            key = %key.escape_ascii(),
+            bytes = value.len(),
+            "a large key is copied in one piece, and clients of both servers wait meanwhile: \
+             trim or split it before its slot moves again"
+        );
+    }
 }

@@ -5,15 +5,16 @@
 //! the target unchanged. So a large key that is written all the time is read only once, and the
 //! memory depends on the number of written keys.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
 
 use codis_core::command::Args;
 use codis_core::slot::{SLOTS, SlotId};
 use codis_core::time::Time;
 
+use crate::list::Run;
 use crate::meaning::{self, Expiry, Meaning};
-use crate::pieces::{Change, change};
+use crate::pieces::Pieces;
 
 /// A key close to its TTL may have expired at only one of the servers, and the same command would
 /// have different results. Such keys are read instead.
@@ -79,8 +80,8 @@ enum Known {
         /// When its TTL gets too short to rely on that.
         until: Option<Time>,
     },
-    /// The key is read in pieces. These elements have changed since.
-    InPieces(HashSet<Box<[u8]>>),
+    /// The key is read in pieces.
+    InPieces(Pieces),
     /// Unknown elements have changed while the key was read in pieces.
     Interrupted,
 }
@@ -155,18 +156,14 @@ impl Ledger {
             }
             return Verdict::Forward { target, db };
         }
-        if let [only] = keys
-            && let Some(Known::InPieces(elements)) = self.entry(db, args.get(*only))
-        {
-            match change(args) {
-                Change::Elements(changed) => elements.extend(changed),
-                Change::Time => {}
-                Change::Whole => self.mark_stale(db, args.get(*only)),
-            }
-            return Verdict::Drop;
-        }
         for at in keys {
-            self.mark_stale(db, args.get(*at));
+            let is_followed = match self.entry(db, args.get(*at)) {
+                Some(Known::InPieces(pieces)) => pieces.follow(args, *at),
+                Some(Known::Stale | Known::InSync { .. } | Known::Interrupted) | None => false,
+            };
+            if !is_followed {
+                self.mark_stale(db, args.get(*at));
+            }
         }
         Verdict::Drop
     }
@@ -244,10 +241,9 @@ impl Ledger {
     }
 
     /// Starts to read a key in pieces.
-    pub fn divide(&mut self, db: u32, key: &[u8]) {
-        let elements = Known::InPieces(HashSet::new());
+    pub fn divide(&mut self, db: u32, key: &[u8], pieces: Pieces) {
         let keys = self.keys.entry(db).or_default();
-        if let Some(Known::InSync { .. }) = keys.insert(key.into(), elements) {
+        if let Some(Known::InSync { .. }) = keys.insert(key.into(), Known::InPieces(pieces)) {
             self.in_sync -= 1;
         }
     }
@@ -272,16 +268,18 @@ impl Ledger {
     /// Takes up to `max` changed elements of a key that is read in pieces. `None` if the key must
     /// be read from the start.
     pub fn changed(&mut self, db: u32, key: &[u8], max: usize) -> Option<Vec<Box<[u8]>>> {
-        match self.entry(db, key) {
-            Some(Known::InPieces(elements)) => {
-                let some: Vec<_> = elements.iter().take(max).cloned().collect();
-                for element in &some {
-                    elements.remove(element);
-                }
-                Some(some)
-            }
-            Some(Known::Stale | Known::Interrupted | Known::InSync { .. }) | None => None,
-        }
+        let Known::InPieces(Pieces::Changed(elements)) = self.entry(db, key)? else {
+            return None;
+        };
+        Some(elements.extract_if(|_| true).take(max).collect())
+    }
+
+    /// The copied part of a list that is read in pieces. `None` if it must be read from the start.
+    pub fn run(&mut self, db: u32, key: &[u8]) -> Option<&mut Run> {
+        let Known::InPieces(Pieces::List(run)) = self.entry(db, key)? else {
+            return None;
+        };
+        Some(run)
     }
 
     /// Reads a key from the start.
@@ -290,11 +288,11 @@ impl Ledger {
             let keys = self.keys.entry(db).or_default();
             match keys.insert(key.into(), Known::Stale) {
                 Some(Known::Stale) => return,
-                Some(Known::Interrupted) => {
+                Some(Known::Interrupted | Known::InPieces(_)) => {
                     *self.interrupted.entry((db, key.into())).or_default() += 1;
                 }
                 Some(Known::InSync { .. }) => self.in_sync -= 1,
-                Some(Known::InPieces(_)) | None => {}
+                None => {}
             }
             self.stale.push_back((db, key.into()));
         }

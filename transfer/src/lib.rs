@@ -11,8 +11,8 @@
 //!        --- log, from now on -----> +---------+
 //! ```
 //!
-//! Any server since Redis 3.2 can be the source, and it makes no snapshot. If it has a replica, the
-//! replica is read.
+//! Any server since Redis 3.2 can be the source. If it has a replica, the replica is read. Where a
+//! fork is cheap and many keys leave, their first values come from a snapshot.
 
 mod carrier;
 mod compare;
@@ -21,6 +21,7 @@ mod fence;
 mod functions;
 mod ledger;
 mod link;
+mod list;
 mod log;
 mod meaning;
 mod pace;
@@ -29,6 +30,7 @@ mod progress;
 mod read;
 mod request;
 mod slots;
+mod snapshot;
 mod sweep;
 mod target;
 

@@ -79,9 +79,9 @@ impl Link {
         encode_command(&mut self.output, args);
     }
 
-    /// The bare stream. All replies must have been read.
-    pub fn into_stream(self) -> TcpStream {
-        self.stream
+    /// The bare stream, and what has arrived after the last reply.
+    pub fn into_parts(self) -> (TcpStream, BytesMut) {
+        (self.stream, self.input)
     }
 
     /// The buffer of queued commands.

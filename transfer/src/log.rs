@@ -101,7 +101,7 @@ impl Log {
     async fn psync(link: Link, position: Position) -> Result<Self, Error> {
         let addr = link.addr().to_owned();
         let mut log = Self {
-            stream: link.into_stream(),
+            stream: link.into_parts().0,
             input: BytesMut::with_capacity(INPUT_BYTES),
             scanner: RequestScanner::new(limits()),
             position,
@@ -211,8 +211,8 @@ impl Log {
     }
 }
 
-/// Makes a server keep a log. A server starts one when its first replica connects; the connection
-/// is closed before the snapshot is made.
+/// Makes a server keep a log. A server starts one when its first replica connects. The connection
+/// is closed at once, which ends the snapshot; with diskless replication it leaves no file.
 async fn begin(link: &mut Link, login: &Login) -> Result<(), Error> {
     const LOOKS: u32 = 200;
     let is_active = |info: &str| field(info, "repl_backlog_active") == Some("1");
@@ -220,6 +220,7 @@ async fn begin(link: &mut Link, login: &Login) -> Result<(), Error> {
         return Ok(());
     }
     let mut replica = Link::open(link.addr(), login).await?;
+    replica.call(&["REPLCONF", "capa", "eof"]).await?;
     replica.push(&["PSYNC", "?", "-1"]);
     replica.flush().await?;
     for _ in 0..LOOKS {

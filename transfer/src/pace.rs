@@ -23,6 +23,8 @@ pub struct Limits {
     pub pause: Duration,
     /// The scan is paused. Keys that are already copied are still followed.
     pub is_paused: bool,
+    /// A source with more bytes of memory is scanned, and makes no snapshot.
+    pub snapshot_memory: u64,
 }
 
 /// Keeps a copy within its limits, and slows it down while the latency of the master is high.
@@ -55,6 +57,14 @@ impl Pace {
     /// Whether the scan may continue now.
     pub fn may_scan(&self) -> bool {
         !(self.limits)().is_paused && self.left().is_none()
+    }
+
+    /// The most memory of a source that makes a snapshot. `None` for a copy that is slowed down on
+    /// purpose: the child process would keep its memory for all that time.
+    pub fn snapshot_memory(&self) -> Option<u64> {
+        let limits = (self.limits)();
+        let is_limited = limits.keys > 0 || limits.bytes > 0 || !limits.pause.is_zero();
+        Some(limits.snapshot_memory).filter(|max| *max > 0 && !is_limited && !limits.is_paused)
     }
 
     /// The time until the limits allow the next batch; `None` if they do already.

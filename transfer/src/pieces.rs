@@ -3,11 +3,47 @@
 //! Elements that change during the read are recorded, and read again at the end. All others are
 //! still as they were read, so the copy is then in sync.
 
+use std::collections::HashSet;
+
 use codis_core::command::Args;
+
+use crate::list::Run;
+
+/// What the log has shown of a collection since its first piece.
+#[derive(Debug)]
+pub enum Pieces {
+    /// The changed elements of a hash, a set or a sorted set.
+    Changed(HashSet<Box<[u8]>>),
+    /// The elements of a list have no names, only positions.
+    List(Run),
+}
+
+impl Pieces {
+    /// A hash, a set or a sorted set before its first piece.
+    pub fn unchanged() -> Self {
+        Self::Changed(HashSet::new())
+    }
+
+    /// Follows a command that has the collection as argument `at`. `false` if the pieces that were
+    /// read are of no use after it.
+    pub fn follow<A: Args + ?Sized>(&mut self, args: &A, at: usize) -> bool {
+        match self {
+            Self::List(run) => run.follow(args, at).is_some(),
+            Self::Changed(elements) => match change(args) {
+                Change::Elements(changed) => {
+                    elements.extend(changed);
+                    true
+                }
+                Change::Time => true,
+                Change::Whole => false,
+            },
+        }
+    }
+}
 
 /// The change of a collection.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
+enum Change {
     /// These elements were added, changed or removed.
     Elements(Vec<Box<[u8]>>),
     /// Only the TTL, which is read at the end.
@@ -16,8 +52,8 @@ pub enum Change {
     Whole,
 }
 
-/// The change that a command makes to the collection that is its only key.
-pub fn change<A: Args + ?Sized>(args: &A) -> Change {
+/// The change that a command makes to a collection.
+fn change<A: Args + ?Sized>(args: &A) -> Change {
     let every = |first: usize, step: usize| {
         let elements = (first..args.count()).step_by(step);
         Change::Elements(elements.map(|at| args.get(at).into()).collect())
@@ -37,6 +73,8 @@ pub fn change<A: Args + ?Sized>(args: &A) -> Change {
             let options = (2..args.count()).take_while(is_option).count();
             every(3 + options, 2)
         }
+        // Their options and values count as fields too: reading one too many does no harm.
+        b"HPEXPIREAT" | b"HPERSIST" | b"HSETEX" | b"HGETDEL" => every(2, 1),
         b"EXPIRE" | b"PEXPIRE" | b"EXPIREAT" | b"PEXPIREAT" | b"PERSIST" => Change::Time,
         _ => Change::Whole,
     }
@@ -54,6 +92,7 @@ mod tests {
             ("HINCRBY k a 5", vec!["a"]),
             ("ZADD k XX ch 1 a 2 b", vec!["a", "b"]),
             ("ZADD k 1 xx", vec!["xx"]),
+            ("HPERSIST k FIELDS 1 a", vec!["FIELDS", "1", "a"]),
             ("ZINCRBY k 1 a", vec!["a"]),
         ] {
             let words: Vec<&str> = text.split(' ').collect();
@@ -61,11 +100,7 @@ mod tests {
             let wanted = Change::Elements(elements.collect());
             assert_eq!(change(words.as_slice()), wanted, "{text}");
         }
-        for whole in [
-            "ZREMRANGEBYRANK k 0 3",
-            "DEL k",
-            "HPEXPIREAT k 1 FIELDS 1 a",
-        ] {
+        for whole in ["ZREMRANGEBYRANK k 0 3", "DEL k"] {
             let words: Vec<&str> = whole.split(' ').collect();
             assert_eq!(change(words.as_slice()), Change::Whole, "{whole}");
         }

@@ -62,7 +62,12 @@ impl Progress {
     /// reversed cursor is the scanned part of the table.
     pub fn scan(&self, cursor: &str) {
         let bits = cursor.parse::<u64>().unwrap_or(0).reverse_bits();
-        let part = (u128::from(bits) * u128::from(WHOLE)) >> 64;
+        self.reach(bits, u64::MAX);
+    }
+
+    /// So much of `all` is read.
+    pub fn reach(&self, read: u64, all: u64) {
+        let part = u128::from(read) * u128::from(WHOLE) / u128::from(all.max(1));
         let part = u64::try_from(part).unwrap_or(WHOLE);
         self.scanned.store(part, Ordering::Relaxed);
     }

@@ -4,6 +4,7 @@
 //! log that the values belong to.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use bytes::Bytes;
 use codis_core::resp::Value;
@@ -42,12 +43,13 @@ pub struct Large {
     pub kind: Kind,
 }
 
-/// Types that are read in pieces. Values of the other types are stored in long runs of bytes, which
-/// a server dumps as fast as it copies memory.
+/// Collections whose elements have names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// Fields with values.
     Hash,
+    /// The same at a server where each field may have a TTL, which `HSCAN` does not show.
+    ExpiringHash,
     /// Members.
     Set,
     /// Members with scores.
@@ -56,8 +58,9 @@ pub enum Kind {
 
 impl Kind {
     /// The kind with this name in answers to `TYPE`.
-    pub fn named(name: &str) -> Option<Self> {
+    pub fn named(name: &str, has_field_ends: bool) -> Option<Self> {
         match name {
+            "hash" if has_field_ends => Some(Self::ExpiringHash),
             "hash" => Some(Self::Hash),
             "set" => Some(Self::Set),
             "zset" => Some(Self::SortedSet),
@@ -67,7 +70,7 @@ impl Kind {
 
     const fn scan(self) -> &'static str {
         match self {
-            Self::Hash => "HSCAN",
+            Self::Hash | Self::ExpiringHash => "HSCAN",
             Self::Set => "SSCAN",
             Self::SortedSet => "ZSCAN",
         }
@@ -76,7 +79,7 @@ impl Kind {
     /// The commands that add and remove elements.
     pub const fn changes(self) -> [&'static [u8]; 2] {
         match self {
-            Self::Hash => [b"HSET", b"HDEL"],
+            Self::Hash | Self::ExpiringHash => [b"HSET", b"HDEL"],
             Self::Set => [b"SADD", b"SREM"],
             Self::SortedSet => [b"ZADD", b"ZREM"],
         }
@@ -113,6 +116,24 @@ pub enum Read {
         /// The cursor.
         cursor: String,
     },
+    /// The TTLs of the fields in a piece of a hash.
+    FieldTtls {
+        /// The hash.
+        of: Large,
+        /// The fields.
+        fields: Vec<Bytes>,
+        /// The cursor after the piece.
+        cursor: String,
+    },
+    /// The TTL and the length of a list, and two ranges of it.
+    Ranges {
+        /// The database.
+        db: u32,
+        /// The key.
+        key: Bytes,
+        /// The indexes. No range is empty.
+        ranges: [Range<usize>; 2],
+    },
     /// Elements of a collection, and its TTL.
     Elements {
         /// The collection.
@@ -127,7 +148,11 @@ impl Read {
     pub const fn is_of_scan(&self) -> bool {
         match self {
             Self::Strings { keys, .. } | Self::Sizes(keys) | Self::Dumps(keys) => keys.is_found,
-            Self::Scan { .. } | Self::Piece { .. } | Self::Elements { .. } => true,
+            Self::Scan { .. }
+            | Self::Piece { .. }
+            | Self::FieldTtls { .. }
+            | Self::Ranges { .. }
+            | Self::Elements { .. } => true,
         }
     }
 
@@ -139,9 +164,10 @@ impl Read {
                 let is_held = |key: &Bytes| slots.contains(&SlotId::of_key(key));
                 !keys.is_found && keys.keys.iter().any(is_held)
             }
-            Self::Piece { of, .. } | Self::Elements { of, .. } => {
+            Self::Piece { of, .. } | Self::FieldTtls { of, .. } | Self::Elements { of, .. } => {
                 slots.contains(&SlotId::of_key(&of.key))
             }
+            Self::Ranges { key, .. } => slots.contains(&SlotId::of_key(key)),
             Self::Scan { .. } => false,
         }
     }
@@ -171,9 +197,11 @@ impl PendingRead {
     /// Queues a read; `selected` is the database of the connection.
     pub fn push(link: &mut Link, selected: &mut u32, read: Read) -> Self {
         let db = match &read {
-            Read::Scan { db, .. } => *db,
+            Read::Scan { db, .. } | Read::Ranges { db, .. } => *db,
             Read::Strings { keys, .. } | Read::Sizes(keys) | Read::Dumps(keys) => keys.db,
-            Read::Piece { of, .. } | Read::Elements { of, .. } => of.db,
+            Read::Piece { of, .. } | Read::FieldTtls { of, .. } | Read::Elements { of, .. } => {
+                of.db
+            }
         };
         let mut before = 0;
         if *selected != db {
@@ -191,12 +219,18 @@ impl PendingRead {
             }
             Read::Sizes(keys) => {
                 for key in &keys.keys {
-                    link.push(&[&b"MEMORY"[..], b"USAGE", key, b"SAMPLES", b"1"]);
+                    // One sample is too few: the first node of a list may be almost empty.
+                    link.push(&[&b"MEMORY"[..], b"USAGE", key, b"SAMPLES", b"5"]);
                     link.push(&[&b"TYPE"[..], key]);
                 }
                 2 * keys.keys.len()
             }
-            Read::Strings { .. } | Read::Dumps(_) | Read::Piece { .. } | Read::Elements { .. } => {
+            Read::Strings { .. }
+            | Read::Dumps(_)
+            | Read::Piece { .. }
+            | Read::FieldTtls { .. }
+            | Read::Ranges { .. }
+            | Read::Elements { .. } => {
                 link.push(&["MULTI"]);
                 before += 2 + values(link, &read);
                 link.push(&["INFO", "replication"]);
@@ -272,7 +306,7 @@ fn values(link: &mut Link, read: &Read) -> usize {
                 return 1;
             }
             let name: &[u8] = match of.kind {
-                Kind::Hash => b"HMGET",
+                Kind::Hash | Kind::ExpiringHash => b"HMGET",
                 Kind::Set => b"SMISMEMBER",
                 Kind::SortedSet => b"ZMSCORE",
             };
@@ -281,7 +315,24 @@ fn values(link: &mut Link, read: &Read) -> usize {
                 .chain(elements.iter().map(AsRef::as_ref))
                 .collect();
             link.push(&command);
-            2
+            if of.kind != Kind::ExpiringHash {
+                return 2;
+            }
+            push_field_ttls(link, &of.key, elements);
+            3
+        }
+        Read::FieldTtls { of, fields, .. } => {
+            push_field_ttls(link, &of.key, fields);
+            1
+        }
+        Read::Ranges { key, ranges, .. } => {
+            push_ttl(link, key);
+            link.push(&[&b"LLEN"[..], key]);
+            for range in ranges {
+                let (first, last) = (range.start.to_string(), (range.end - 1).to_string());
+                link.push(&[&b"LRANGE"[..], key, first.as_bytes(), last.as_bytes()]);
+            }
+            4
         }
         Read::Scan { .. } | Read::Sizes(_) => 0,
     }
@@ -289,4 +340,11 @@ fn values(link: &mut Link, read: &Read) -> usize {
 
 fn push_ttl(link: &mut Link, key: &[u8]) {
     link.push(&[&b"PTTL"[..], key]);
+}
+
+fn push_field_ttls(link: &mut Link, key: &[u8], fields: &[impl AsRef<[u8]>]) {
+    let count = fields.len().to_string();
+    let mut command = vec![b"HPTTL", key, b"FIELDS", count.as_bytes()];
+    command.extend(fields.iter().map(AsRef::as_ref));
+    link.push(&command);
 }

@@ -38,6 +38,15 @@ fn parse(info: &str) -> Vec<(u32, bool)> {
     info.lines().filter_map(line).collect()
 }
 
+/// The number of keys in all databases, by the text of `INFO`.
+pub fn keys(info: &str) -> u64 {
+    let keys = |line: &str| {
+        let (_, figures) = line.strip_prefix("db")?.split_once(":keys=")?;
+        figures.split(',').next()?.parse::<u64>().ok()
+    };
+    info.lines().filter_map(keys).sum()
+}
+
 /// Scans all keys of a server once. Returns the number of keys in each of `slots`.
 pub async fn sweep(
     (addr, login): (&str, &Login),
@@ -112,11 +121,12 @@ pub fn read_page(page: Value) -> Result<(String, Vec<bytes::Bytes>), &'static st
 
 #[cfg(test)]
 mod tests {
-    use super::parse;
+    use super::{keys, parse};
 
     #[test]
     fn databases_are_listed_with_whether_keys_end_in_them() {
         let text = "# Keyspace\r\ndb0:keys=12,expires=0,avg_ttl=0\r\ndb11:keys=3,expires=1\r\n";
         assert_eq!(parse(text), [(0, false), (11, true)]);
+        assert_eq!(keys(text), 15);
     }
 }

@@ -116,8 +116,7 @@ impl Carrier {
         if let Some(pass) = &mut self.pass
             && pass.slots.is_empty()
         {
-            // No slot is left to scan for.
-            pass.dbs.clear();
+            pass.stop();
         }
         self.has_left = true;
         let routes = &self.ledger.routes;
@@ -136,6 +135,9 @@ impl Carrier {
 
     /// Ends the copies at targets that failed.
     pub(super) fn unfollow_failed_targets(&mut self) {
+        if self.targets.iter().all(|it| it.failure().is_none()) {
+            return;
+        }
         let routes = &self.ledger.routes;
         let failure = |slot: SlotId| {
             let why = self.targets[routes.get(slot)?].failure()?;

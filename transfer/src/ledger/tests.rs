@@ -83,7 +83,7 @@ fn databases_are_apart() {
 #[test]
 fn changes_of_a_key_in_pieces_are_noted_by_element() {
     let mut ledger = ledger();
-    ledger.divide(0, b"h");
+    ledger.divide(0, b"h", Pieces::unchanged());
     take(&mut ledger, at(0), "HSET h a 1 b 2");
     take(&mut ledger, at(0), "PEXPIREAT h 5");
     assert!(ledger.is_in_pieces(0, b"h"));
@@ -101,7 +101,7 @@ fn a_key_that_is_never_left_alone_is_read_in_one_go() {
     let mut ledger = ledger();
     for _ in 0..DIVIDED_MAX {
         assert!(ledger.can_divide(0, b"z"));
-        ledger.divide(0, b"z");
+        ledger.divide(0, b"z", Pieces::unchanged());
         take(&mut ledger, at(0), "ZPOPMIN z");
         ledger.restart(0, b"z");
     }

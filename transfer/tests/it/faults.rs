@@ -13,11 +13,11 @@ use crate::follow::Running;
 /// How long a copy of a small server may take.
 const COPIED_MAX: Duration = Duration::from_secs(30);
 
-async fn start(source: &Server) -> Running {
+pub async fn start(source: &Server) -> Running {
     Running::start(source, None, &Names::new("test", "1")).await
 }
 
-fn all() -> Vec<SlotId> {
+pub fn all() -> Vec<SlotId> {
     SlotId::all().collect()
 }
 
@@ -142,7 +142,7 @@ async fn large_strings_are_read_a_few_at_a_time() {
 }
 
 /// How often a server has executed a command.
-fn calls(server: &Server, command: &str) -> u32 {
+pub fn calls(server: &Server, command: &str) -> u32 {
     let stats = server.run(&["INFO", "commandstats"]).text();
     let calls = stats.split(&format!("cmdstat_{command}:calls=")).nth(1);
     let calls = calls.and_then(|calls| calls.split(',').next());

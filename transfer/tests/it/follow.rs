@@ -24,6 +24,15 @@ pub struct Running {
 
 impl Running {
     pub async fn start(source: &Server, replica: Option<&Server>, names: &Names) -> Self {
+        Self::paced(source, replica, names, Pace::new(Limits::default)).await
+    }
+
+    pub async fn paced(
+        source: &Server,
+        replica: Option<&Server>,
+        names: &Names,
+        pace: Pace,
+    ) -> Self {
         let route = Route {
             master: source.addr(),
             replica: replica.map(Server::addr),
@@ -32,7 +41,6 @@ impl Running {
         };
         let (requests, mut received) = mpsc::channel(16);
         let progress = Arc::new(Progress::default());
-        let pace = Pace::new(Limits::default);
         let carrier = Carrier::begin(route, names.hold(), pace, progress.clone());
         let mut carrier = carrier.await.unwrap();
         tokio::spawn(async move {
@@ -89,7 +97,7 @@ fn digest(server: &Server) -> String {
 }
 
 /// Lists keys that differ. A key may expire at the target a moment later than at the source.
-async fn compare(source: &Server, target: &Server) {
+pub async fn compare(source: &Server, target: &Server) {
     for _ in 0..10 {
         if digest(source) == digest(target) {
             return;
@@ -108,16 +116,25 @@ async fn compare(source: &Server, target: &Server) {
 }
 
 async fn follows(source: Server, replica: Option<Server>, target: Server) {
+    follows_within(Limits::default(), &source, replica.as_ref(), &target).await;
+}
+
+pub async fn follows_within(
+    limits: Limits,
+    source: &Server,
+    replica: Option<&Server>,
+    target: &Server,
+) {
     let seed = 7;
-    load::fill(&source);
-    if let Some(replica) = &replica {
-        replica.follow(&source);
+    load::fill(source);
+    if let Some(replica) = replica {
+        replica.follow(source);
     }
-    let load = Load::start(&source, seed, 3);
+    let load = Load::start(source, seed, 3);
     let names = Names::new("test", "1");
-    let running = Running::start(&source, replica.as_ref(), &names).await;
+    let running = Running::paced(source, replica, &names, Pace::new(move || limits)).await;
     let began = Instant::now();
-    running.copy(&target, SlotId::all().collect()).await;
+    running.copy(target, SlotId::all().collect()).await;
     let copied = began.elapsed();
     tokio::time::sleep(Duration::from_millis(500)).await;
     let written = load.stop();
@@ -129,7 +146,7 @@ async fn follows(source: Server, replica: Option<Server>, target: Server) {
         began.elapsed()
     );
     tokio::time::sleep(ENDS).await;
-    compare(&source, &target).await;
+    compare(source, target).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -143,7 +160,7 @@ async fn a_replica_is_read_in_place_of_its_master() {
     follows(Server::start(&[]), Some(replica), Server::start(&[])).await;
 }
 
-fn of(program: PathBuf, args: &[&str]) -> Server {
+pub fn of(program: PathBuf, args: &[&str]) -> Server {
     let server = Server::start_program(&program, free_port(), args);
     wait_for("it answers", || server.run(&["PING"]).text() == "PONG");
     server

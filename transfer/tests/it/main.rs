@@ -4,4 +4,6 @@
 
 mod faults;
 mod follow;
+mod large;
 mod load;
+mod snapshots;

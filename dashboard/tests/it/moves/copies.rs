@@ -59,6 +59,10 @@ async fn slots_move_there_and_back_under_load() {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_answer_shows_that_slots_move() {
     let stage = stage(&[Kind::Stock, Kind::Stock]).await;
+    // Enough keys of a moving slot for a snapshot.
+    let prefix = format!("{{{}}}", keys_of(SLOTS, 1)[0]);
+    let fill = ["DEBUG", "POPULATE", "4096", &prefix, "2048"];
+    stage.sites[0].data.run(&fill);
     let proxies = stage.proxies.iter().map(|(_, _, data)| data.as_str());
     let oracle = Oracle::start(proxies, 7);
     for group in [2, 1] {
@@ -74,6 +78,7 @@ async fn no_answer_shows_that_slots_move() {
     }
     let asked = oracle.stop();
     assert!(asked > 1000, "only {asked} answers");
+    assert!(stage.dashboard.process.log().contains("from a snapshot"));
     println!("{asked} answers");
 }
 
@@ -176,9 +181,12 @@ async fn a_copy_that_is_cancelled_leaves_nothing() {
             // One that has moved already has no action, or is about to have none.
             let path = format!("slots/action/cancel/X/{slot}");
             let answer = stage.dashboard.try_put(&path, "").await;
-            let is_late = answer.status == 800;
-            let held = &stage.slots().await[usize::from(slot)];
-            assert!(is_late || held.action == SlotAction::default(), "{held:?}");
+            if answer.status != 800 {
+                let path = format!("/codis3/demo/slots/slot-{slot:04}");
+                let record = stage.bed.record(&path).unwrap();
+                let record: SlotMapping = codis_core::json::decode(record.as_bytes()).unwrap();
+                assert_eq!(record.action, SlotAction::default(), "{record:?}");
+            }
         }
         until("no slot is on its way", async || {
             let slots = stage.slots().await;

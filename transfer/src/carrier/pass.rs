@@ -1,0 +1,279 @@
+//! A pass finds all keys of the slots that were requested before it, by a scan or in a snapshot.
+//!
+//! If a snapshot fails for any reason, the scan takes its place and overwrites what was copied.
+
+use std::collections::VecDeque;
+use std::fmt::Display;
+use std::time::{Duration, Instant};
+
+use codis_core::slot::SlotId;
+use codis_runtime::peer::Error;
+
+use super::Carrier;
+use crate::copy::Copy;
+use crate::ledger::Key;
+use crate::link::broken;
+use crate::read::{Answer, Keys, Read};
+use crate::request::Done;
+use crate::slots::Slots;
+use crate::snapshot::{self, Snapshot};
+use crate::sweep;
+
+/// A pass can end with this many written keys still to read: on a busy server there are always
+/// some.
+const STALE_FEW: usize = 100;
+/// So many keys show which part of all keys leaves.
+const SAMPLE: &str = "500";
+/// A server without replicas forks when it starts its log. A pass waits so long for the end of that
+/// child process.
+const FORKED_MAX: Duration = Duration::from_secs(2);
+/// How long a pass waits for more slots after the last request, and after the first.
+const GATHER: Duration = Duration::from_millis(60);
+const GATHER_MAX: Duration = Duration::from_millis(1000);
+
+/// A request for copies that is not answered yet.
+#[derive(Debug)]
+pub struct Waiting {
+    pub slots: Vec<SlotId>,
+    pub done: Done,
+}
+
+/// One scan of all keys, for all slots that were requested before it.
+#[derive(Debug, Default)]
+pub struct Pass {
+    pub slots: Slots,
+    pub waiting: Vec<Waiting>,
+    /// When the first and the last request arrived.
+    pub came: Option<(Instant, Instant)>,
+    /// Databases that are left to scan, and whether any of their keys has a TTL.
+    pub dbs: VecDeque<(u32, bool)>,
+    /// The cursor in the first of them.
+    pub cursor: String,
+    /// Most scanned keys belong to other slots.
+    pub is_sparse: bool,
+    /// A `SCAN` is in flight.
+    pub is_scanning: bool,
+    /// A snapshot is requested as soon as the source has no child process.
+    wants_snapshot: bool,
+    /// While there is a snapshot, the scan does not start.
+    pub loading: Option<Loading>,
+}
+
+impl Pass {
+    /// Looks for no more keys.
+    pub fn stop(&mut self) {
+        self.dbs.clear();
+        self.loading = None;
+    }
+
+    /// How long to wait for more slots; `None` without any slot.
+    pub fn wait(&self) -> Option<Duration> {
+        let (first, last) = self.came.filter(|_| !self.slots.is_empty())?;
+        let more = GATHER.saturating_sub(last.elapsed());
+        Some(more.min(GATHER_MAX.saturating_sub(first.elapsed())))
+    }
+}
+
+/// A snapshot that a pass reads.
+#[derive(Debug)]
+pub struct Loading {
+    snapshot: Snapshot,
+    /// The keys of the server.
+    keys: u64,
+    /// The last key so far. The target may have only some of its elements.
+    last: Option<Key>,
+}
+
+/// Waits for a batch of the snapshot of a pass; for ever without one. Cancel-safe.
+pub async fn next_batch(pass: Option<&mut Pass>) {
+    match pass.and_then(|pass| pass.loading.as_mut()) {
+        Some(loading) => loading.snapshot.fill().await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Whether most of the keys that were found belong to other slots.
+const fn is_sparse(leaving: usize, found: usize) -> bool {
+    leaving < found / 8
+}
+
+impl Carrier {
+    /// Starts the scan for the slots that were requested.
+    pub(super) async fn begin_pass(&mut self) -> Result<(), Error> {
+        if self.pass.is_some() || self.next.wait() != Some(Duration::ZERO) {
+            return Ok(());
+        }
+        // A key that gets a TTL from here on is in the log, so without `expires` in `INFO` the
+        // other keys of a database need no `PTTL`.
+        self.finish_reads().await?;
+        let dbs = sweep::databases(&mut self.source).await?;
+        let db = dbs.first().map_or(0, |(db, _)| *db);
+        self.next.wants_snapshot = self.next.wants_snapshot || self.snapshot_pays(db).await?;
+        if self.next.wants_snapshot {
+            let info = self.source.info("default").await?;
+            if !snapshot::is_forked(&info) {
+                self.next.loading = self.begin_snapshot(&info).await;
+            } else if self.began.elapsed() < FORKED_MAX {
+                self.next.came = Some((Instant::now(), Instant::now()));
+                return Ok(());
+            }
+        }
+        self.timed = dbs.iter().copied().collect();
+        let mut pass = std::mem::take(&mut self.next);
+        pass.dbs = dbs.into();
+        pass.cursor = "0".to_owned();
+        self.progress.begin();
+        self.pass = Some(pass);
+        Ok(())
+    }
+
+    /// Ends the scan when all its keys are at the targets, and answers its requests.
+    pub(super) async fn end_pass(&mut self) {
+        let pending = self.pending.iter().map(|it| &it.read);
+        let is_busy = self.todo.iter().chain(pending).any(Read::is_of_scan);
+        let is_over = self
+            .pass
+            .as_ref()
+            .is_some_and(|pass| pass.dbs.is_empty() && !pass.is_scanning && !is_busy);
+        // Clients would wait for a large collection that is still to be read.
+        if is_over && self.ledger.stale_len() <= STALE_FEW && !self.ledger.has_interrupted() {
+            self.progress.end();
+            for target in &mut self.targets {
+                target.settle().await;
+            }
+            self.unfollow_failed_targets();
+            if let Some(pass) = self.pass.take() {
+                for waiting in pass.waiting {
+                    let _gone = waiting.done.send(Ok(()));
+                }
+            }
+        }
+    }
+
+    /// Processes one page of a `SCAN`.
+    pub(super) fn take_page(&mut self, db: u32, answer: Answer) -> Result<(), &'static str> {
+        let Some(pass) = &mut self.pass else {
+            return Ok(());
+        };
+        let page = answer.values.into_iter().next();
+        let page = page.ok_or("SCAN gave nothing").and_then(sweep::read_page);
+        let (cursor, mut keys) = page?;
+        let found = keys.len();
+        keys.retain(|key| pass.slots.has_key(key));
+        pass.is_sparse = is_sparse(keys.len(), found);
+        pass.is_scanning = false;
+        if cursor == "0" {
+            pass.dbs.pop_front();
+            pass.cursor = "0".to_owned();
+        } else {
+            self.progress.scan(&cursor);
+            pass.cursor = cursor;
+        }
+        if !keys.is_empty() {
+            let timed = self.timed.get(&db).copied().unwrap_or(true);
+            let is_found = true;
+            for keys in keys.chunks(self.together()) {
+                let keys = keys.to_vec();
+                let keys = Keys { db, keys, is_found };
+                self.todo.push_back(Read::Strings { keys, timed });
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a snapshot for the next pass is allowed, and costs less than a scan. The keys of
+    /// `db` stand for all.
+    async fn snapshot_pays(&mut self, db: u32) -> Result<bool, Error> {
+        let Some(memory_max) = self.pace.snapshot_memory() else {
+            return Ok(false);
+        };
+        let info = self.source.info("memory").await?;
+        if !snapshot::has_right_size(&info, memory_max) || self.ledger.has_forgotten {
+            return Ok(false);
+        }
+        self.source.call(&["SELECT", &db.to_string()]).await?;
+        self.selected = db;
+        let sample = self.source.call(&["SCAN", "0", "COUNT", SAMPLE]).await?;
+        let (_, keys) = sweep::read_page(sample).map_err(|why| broken(self.source.addr(), &why))?;
+        let leaving = keys.iter().filter(|it| self.next.slots.has_key(it)).count();
+        Ok(leaving > 0 && !is_sparse(leaving, keys.len()))
+    }
+
+    async fn begin_snapshot(&self, info: &str) -> Option<Loading> {
+        let server = self.source.addr();
+        match Snapshot::request(server, &self.route.login, self.next.slots.clone()).await {
+            Ok(snapshot) => {
+                tracing::info!(server, "keys are copied from a snapshot");
+                Some(Loading {
+                    snapshot,
+                    keys: sweep::keys(info),
+                    last: None,
+                })
+            }
+            Err(reason) => {
+                tracing::info!(server, %reason, "no snapshot: keys are scanned");
+                None
+            }
+        }
+    }
+
+    /// Copies the next batch of the snapshot, if one has arrived.
+    pub(super) async fn take_batch(&mut self) -> Result<(), Error> {
+        if self.pace.snapshot_memory().is_none() {
+            self.abandon_snapshot(&"the copy is paused or limited");
+        }
+        let (clock, may_read) = (self.clock(), self.may_read_more());
+        let Some(pass) = self.pass.as_mut().filter(|_| may_read) else {
+            return Ok(());
+        };
+        let Some(loading) = &mut pass.loading else {
+            return Ok(());
+        };
+        let batch = match loading.snapshot.take() {
+            None => return Ok(()),
+            Some(Ok(batch)) => batch,
+            Some(Err(error)) => {
+                self.abandon_snapshot(&error);
+                return Ok(());
+            }
+        };
+        let mut copy = Copy {
+            clock,
+            ledger: &mut self.ledger,
+            targets: &mut self.targets,
+            todo: &mut self.todo,
+            has_field_ends: self.has_field_ends,
+        };
+        let copied = copy.batch(&batch, &pass.slots, loading.snapshot.date());
+        loading.last = batch.records.last().map(|it| (it.db, batch.key(it).into()));
+        self.progress.count(copied);
+        self.progress.reach(batch.keys_seen, loading.keys);
+        if batch.is_last {
+            pass.stop();
+        }
+        for target in &mut self.targets {
+            target.send(true).await;
+        }
+        // A snapshot arrives faster than a target stores it. A target with a backlog would be busy
+        // all the time, and clients of held slots would wait for the whole backlog.
+        for target in &mut self.targets {
+            target.settle().await;
+        }
+        self.probe().await?;
+        self.pace.rest(copied).await;
+        Ok(())
+    }
+
+    /// Scans all keys in place of the rest of the snapshot.
+    fn abandon_snapshot(&mut self, reason: &impl Display) {
+        let Some(loading) = self.pass.as_mut().and_then(|pass| pass.loading.take()) else {
+            return;
+        };
+        let server = self.source.addr();
+        tracing::info!(server, %reason, "the snapshot is dropped: keys are scanned");
+        if let Some((db, key)) = loading.last {
+            self.ledger.mark_stale(db, &key);
+        }
+        self.progress.begin();
+    }
+}

@@ -1,0 +1,128 @@
+//! Turns batches of a snapshot into commands for the targets.
+//!
+//! The log was followed before the snapshot was made. So a key without an entry in the ledger still
+//! has the value of the snapshot, or the log will show a write, after which it is read again.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::{Copied, Copy};
+use crate::read::{Keys, Read};
+use crate::slots::Slots;
+use crate::snapshot::rdb::{Batch, Form, Record};
+use crate::target::Target;
+
+impl Copy<'_> {
+    /// Queues the keys of `slots` at the targets; `date` is that of the source.
+    pub fn batch(&mut self, batch: &Batch, slots: &Slots, date: u64) -> Copied {
+        let mut copied = Copied::default();
+        let mut plain: BTreeMap<(usize, u32), Vec<&[u8]>> = BTreeMap::new();
+        let mut unread: BTreeMap<u32, Vec<Bytes>> = BTreeMap::new();
+        for record in batch.records.iter().filter(|it| slots.contains(it.slot)) {
+            let (db, key) = (record.db, batch.key(record));
+            let number = self.ledger.routes.get(record.slot);
+            let Some(number) = number.filter(|_| !self.ledger.has(db, key)) else {
+                continue;
+            };
+            let is_last = !matches!(record.form, Form::Piece { is_last: false, .. });
+            // After the ledger has dropped entries, any value of the snapshot may be outdated.
+            if record.form == Form::Omitted || self.ledger.has_forgotten {
+                if is_last {
+                    let key = Bytes::copy_from_slice(key);
+                    unread.entry(db).or_default().push(key);
+                }
+                continue;
+            }
+            if record.form == Form::String && record.expires.is_none() {
+                let command = plain.entry((number, db)).or_insert_with(|| vec![b"MSET"]);
+                command.push(key);
+                command.extend(batch.words(record));
+            } else {
+                push_record(&mut self.targets[number], batch, record, date);
+            }
+            copied.keys += u64::from(is_last);
+            copied.bytes += batch.words(record).map(|it| it.len() as u64).sum::<u64>();
+        }
+        for ((number, db), command) in plain {
+            self.targets[number].push(db, &command);
+        }
+        for (db, keys) in unread {
+            let keys = Keys {
+                db,
+                keys,
+                is_found: true,
+            };
+            self.todo.push_back(Read::Strings { keys, timed: true });
+        }
+        copied
+    }
+}
+
+fn push_record(target: &mut Target, batch: &Batch, record: &Record, date: u64) {
+    let (db, key) = (record.db, batch.key(record));
+    let value = batch.words(record).next().unwrap_or_default();
+    // A key that has expired gets 1 ms, as 0 would mean no TTL.
+    let millis = |at: u64| at.saturating_sub(date).max(1).to_string().into_bytes();
+    match (record.form, record.expires.map(millis).as_deref()) {
+        (Form::Omitted, _) => {}
+        (Form::String, None) => target.push(db, &[b"SET", key, value]),
+        (Form::String, Some(ttl)) => target.push(db, &[b"SET", key, value, b"PX", ttl]),
+        (Form::Dump, ttl) => {
+            let ttl = ttl.unwrap_or(b"0");
+            target.push(db, &[b"RESTORE", key, ttl, value, b"REPLACE"]);
+        }
+        (
+            Form::Piece {
+                kind,
+                is_first,
+                is_last,
+            },
+            ttl,
+        ) => {
+            if is_first {
+                target.push(db, &[b"DEL", key]);
+            }
+            let [put, _] = kind.changes();
+            let command = [put, key].into_iter().chain(batch.words(record));
+            target.push(db, &command.collect::<Vec<_>>());
+            if let Some(ttl) = ttl.filter(|_| is_last) {
+                target.push(db, &[b"PEXPIRE", key, ttl]);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use codis_core::slot::SlotId;
+
+    use super::*;
+    use crate::ledger::{Clock, Ledger};
+    use crate::snapshot::rdb::Decoder;
+
+    #[test]
+    fn a_key_that_may_have_been_written_never_gets_the_value_of_the_snapshot() {
+        let (mut ledger, mut slots) = (Ledger::default(), Slots::default());
+        for slot in SlotId::all() {
+            ledger.routes.set(slot, Some(0));
+            slots.set(slot, true);
+        }
+        ledger.mark_stale(0, b"a");
+        ledger.has_forgotten = true;
+        let file = b"REDIS0010\x00\x01a\x03old\x00\x01b\x03old\xff";
+        let mut decoder = Decoder::new(&file[..], slots.clone()).unwrap();
+        let mut todo = VecDeque::new();
+        let mut copy = Copy {
+            clock: Clock::default(),
+            ledger: &mut ledger,
+            targets: &mut [],
+            todo: &mut todo,
+            has_field_ends: false,
+        };
+        assert_eq!(copy.batch(&decoder.batch().unwrap(), &slots, 0).keys, 0);
+        assert!(matches!(&todo[0], Read::Strings { keys, .. } if keys.keys == ["b"]));
+    }
+}

@@ -1,0 +1,190 @@
+//! Copies from a snapshot, and the scan that takes its place.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use codis_bed::plain::{Server, Text as _};
+use codis_bed::process::peer;
+use codis_bed::wait::until;
+use codis_transfer::{Limits, Names, Pace};
+
+use crate::faults::{all, calls};
+use crate::follow::{Running, compare, follows_within, of};
+
+/// Without compression each key of a snapshot is sent at once.
+const SETTINGS: [&str; 6] = [
+    "--repl-diskless-sync",
+    "yes",
+    "--repl-diskless-sync-delay",
+    "0",
+    "--rdbcompression",
+    "no",
+];
+
+fn limits() -> Limits {
+    Limits {
+        snapshot_memory: 1 << 30,
+        ..Limits::default()
+    }
+}
+
+/// Makes a server large enough for a snapshot.
+fn fill(server: Server) -> Server {
+    server.run(&["DEBUG", "POPULATE", "2048", "key", "4096"]);
+    server
+}
+
+async fn start(source: &Server, pace: Pace) -> Running {
+    Running::paced(source, None, &Names::new("test", "1"), pace).await
+}
+
+/// One `SCAN` is the sample.
+fn was_scanned(server: &Server) -> bool {
+    calls(server, "scan") > 1
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_of_a_replica_and_its_log_have_all_that_clients_write() {
+    let (source, replica) = (fill(Server::start(&[])), Server::start(&[]));
+    follows_within(limits(), &source, Some(&replica), &Server::start(&[])).await;
+    assert!(!was_scanned(&source) && !was_scanned(&replica));
+}
+
+/// Each type in each of its encodings, with and without a TTL.
+const EVERY_TYPE: &str = "
+    for _, size in ipairs({1, 3, 700, 2500}) do
+        for i = 1, size do
+            local text = redis.sha1hex(i):rep(size == 3 and 1 or 4)
+            redis.call('HSET', 'hash' .. size, i, text)
+            redis.call('SADD', 'set' .. size, text)
+            redis.call('SADD', 'numbers' .. size, -i * i * 99)
+            redis.call('ZADD', 'zset' .. size, i == 2 and '-inf' or i / 7, text)
+            redis.call('RPUSH', 'list' .. size, text)
+            redis.call('XADD', 'stream' .. size, i .. '-1', 'f', text)
+        end
+        redis.call('XGROUP', 'CREATE', 'stream' .. size, 'g', 0)
+        redis.call('SET', 'string' .. size, size)
+        for _, name in ipairs({'hash', 'set', 'list', 'string'}) do
+            redis.call('COPY', name .. size, 'timed:' .. name .. size)
+            redis.call('EXPIRE', 'timed:' .. name .. size, 5000)
+        end
+        redis.pcall('HEXPIRE', 'hash' .. size, 5000, 'FIELDS', 1, 1)
+    end";
+
+async fn copies_every_type(server: impl Fn() -> Server) {
+    let (source, target) = (fill(server()), server());
+    assert_eq!(source.run(&["EVAL", EVERY_TYPE, "0"]).as_error(), None);
+    source.run(&["XREADGROUP", "GROUP", "g", "c", "STREAMS", "stream3", ">"]);
+    source.run(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
+    let running = start(&source, Pace::new(limits)).await;
+    running.copy(&target, all()).await;
+    running.complete(all()).await;
+    assert!(!was_scanned(&source));
+    compare(&source, &target).await;
+    let pending = target.run(&["XPENDING", "stream3", "g"]);
+    assert_eq!(pending.as_array().unwrap()[0].as_int(), Some(3));
+    for key in [
+        "timed:string1",
+        "timed:hash3",
+        "timed:set2500",
+        "timed:list2500",
+    ] {
+        // The source is asked before and after, so the time between the calls does not count.
+        let [before, copy, after] =
+            [&source, &target, &source].map(|it| it.run(&["PTTL", key]).as_int().unwrap());
+        assert!(
+            (after - 1000..before + 1000).contains(&copy),
+            "{key}: {copy}, {before}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_type_of_each_version_is_read() {
+    copies_every_type(|| Server::start(&[])).await;
+    for (name, more) in [
+        ("redis-6.2", &[][..]),
+        ("valkey-9", &["--enable-debug-command", "yes"]),
+    ] {
+        if let Some(program) = peer(name) {
+            copies_every_type(|| of(program.clone(), &[&SETTINGS, more].concat())).await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_that_should_not_fork_is_scanned() {
+    let small = Limits {
+        snapshot_memory: 1 << 20,
+        ..limits()
+    };
+    let slow = Limits {
+        keys: 1_000_000,
+        ..limits()
+    };
+    for (settings, limits, slots) in [
+        (&["--repl-diskless-sync", "no"][..], limits(), 1024),
+        (&["--repl-diskless-sync-delay", "5"], limits(), 1024),
+        (&["--rename-command", "CONFIG", ""], limits(), 1024),
+        (&[], small, 1024),
+        (&[], slow, 1024),
+        (&[], limits(), 8),
+    ] {
+        let (source, target) = (fill(Server::start(settings)), Server::start(&[]));
+        let running = start(&source, Pace::new(move || limits)).await;
+        running.copy(&target, all()[..slots].to_vec()).await;
+        assert!(was_scanned(&source), "{settings:?} {limits:?} {slots}");
+    }
+}
+
+/// Does something in the middle of a snapshot, with the source and the switch that pauses the copy.
+async fn survives(fault: impl AsyncFnOnce(&Server, &AtomicBool)) {
+    let (source, target) = (fill(Server::start(&SETTINGS)), Server::start(&[]));
+    // So the snapshot would take minutes.
+    source.run(&["CONFIG", "SET", "rdb-key-save-delay", "30000"]);
+    let paused = Arc::new(AtomicBool::new(false));
+    let pace = Pace::new({
+        let paused = paused.clone();
+        move || Limits {
+            is_paused: paused.load(Ordering::Relaxed),
+            ..limits()
+        }
+    });
+    let running = start(&source, pace).await;
+    tokio::join!(running.copy(&target, all()), async {
+        until("keys arrive", async || running.progress.figures().keys > 0).await;
+        assert!(!was_scanned(&source));
+        fault(&source, &paused).await;
+    });
+    running.complete(all()).await;
+    assert!(was_scanned(&source));
+    compare(&source, &target).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_that_is_cut_is_replaced_by_a_scan() {
+    survives(async |source, _| {
+        let replicas = source.run(&["CLIENT", "LIST", "TYPE", "replica"]).text();
+        // The one before it follows the log.
+        let newest = replicas.lines().last().unwrap();
+        let id = newest.split(['=', ' ']).nth(1).unwrap();
+        assert_eq!(source.run(&["CLIENT", "KILL", "ID", id]).text(), "1");
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pause_ends_the_child_process() {
+    survives(async |source, paused| {
+        paused.store(true, Ordering::Relaxed);
+        let has_ended = async || {
+            source
+                .run(&["INFO"])
+                .text()
+                .contains("rdb_bgsave_in_progress:0")
+        };
+        until("the child ends", has_ended).await;
+        paused.store(false, Ordering::Relaxed);
+    })
+    .await;
+}
