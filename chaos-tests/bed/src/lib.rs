@@ -16,7 +16,6 @@ pub mod dark;
 pub mod double;
 pub mod ensemble;
 pub mod http;
-pub mod patience;
 pub mod plain;
 pub mod process;
 pub mod product;

@@ -10,7 +10,6 @@ pub use crate::http::{Answer, call, call_with, figure};
 pub use crate::process::{Process, free_port, neighbour, peer};
 pub use crate::redis::call as redis_call;
 pub use crate::wait::{once_within, until, until_within};
-pub use asking::is_late;
 pub use leading::{leads, until_leads, who};
 
 use std::path::{Path, PathBuf};

@@ -6,7 +6,6 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use codis_bed::patience::Tries;
 use codis_bed::process::{Process, free_port, neighbour};
 use codis_bed::{http, redis as bed_redis, wait};
 use codis_core::api::Stats;
@@ -128,20 +127,15 @@ impl Cluster {
         self.running.push(Process::start(command, &log));
     }
 
-    /// A command that must succeed. One that is late is given again, as an operator would.
+    /// A command that must succeed.
     fn admin(&self, flags: &[&str]) {
         let mut command = Command::new(neighbour("codis-admin"));
         command
             .arg(format!("--dashboard={}", self.admin))
             .args(flags);
-        let mut tries = Tries::begin();
-        loop {
-            let done = command.output().unwrap();
-            let errors = String::from_utf8_lossy(&done.stderr);
-            if done.status.success() || tries.was_carried_out(&flags.join(" "), &errors) {
-                return;
-            }
-        }
+        let done = command.output().unwrap();
+        let errors = String::from_utf8_lossy(&done.stderr);
+        assert!(done.status.success(), "{flags:?}: {errors}");
     }
 
     async fn stats(&self) -> Stats {

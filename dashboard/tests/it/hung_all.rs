@@ -111,7 +111,7 @@ async fn slots_wait(world: &World) {
 }
 
 /// Without sentinels a promotion needs all proxies that may serve. Gives how long the refusal took,
-/// or nothing when it was known too soon who hangs, or one that is well was late.
+/// or nothing when it was known too soon who hangs.
 async fn refusal(world: &World) -> Option<Duration> {
     let before = world.board.order(2).await;
     let begun = Instant::now();
@@ -119,11 +119,6 @@ async fn refusal(world: &World) -> Option<Duration> {
     let answer = world.board.try_put(&path, "").await;
     let took = begun.elapsed();
     let after = world.board.order(2).await;
-    let is_late = answer.body.contains(&world.good_token);
-    if is_late && answer.status == 800 {
-        // The proxy that is well, on a machine that is busy.
-        return None;
-    }
     if answer.status == 200 {
         world.replica_follows(2).await;
         return None;

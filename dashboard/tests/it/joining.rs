@@ -1,6 +1,5 @@
 //! What a server is asked before it joins a group, with real servers.
 
-use std::cell::RefCell;
 use std::path::Path;
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use codis_core::model::{Group, GroupServer};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
-use codis_bed::product::{Bed, Dashboard, Redis, free_port, is_late, until};
+use codis_bed::product::{Bed, Dashboard, Redis, free_port, until};
 
 fn add(server: &str) -> String {
     format!("group/add/X/1/{server}")
@@ -18,15 +17,7 @@ fn add(server: &str) -> String {
 /// The add is refused with these words; with `force` it is made, or refused as well.
 async fn found(dashboard: &Dashboard, server: &str, words: &[&str], may_force: bool) {
     let path = add(server);
-    let late = RefCell::new(String::new());
-    until("the server is asked in time", async || {
-        let cause = dashboard.refused(&path).await;
-        let is_late = cause.contains("no answer in time");
-        *late.borrow_mut() = cause;
-        !is_late
-    })
-    .await;
-    let cause = late.into_inner();
+    let cause = dashboard.refused(&path).await;
     for word in words {
         assert!(cause.contains(word), "{cause} lacks {word}");
     }
@@ -127,10 +118,7 @@ async fn a_server_is_known_by_any_of_its_addresses() {
 }
 
 async fn warning(dashboard: &Dashboard, server: &Redis) -> String {
-    let mut answer = dashboard.try_put(&add(&server.addr), "").await;
-    while is_late(&answer) {
-        answer = dashboard.try_put(&add(&server.addr), "").await;
-    }
+    let answer = dashboard.try_put(&add(&server.addr), "").await;
     assert_eq!((answer.status, answer.body.as_str()), (200, "\"OK\""));
     let head = answer.head.to_ascii_lowercase();
     let line = head

@@ -8,9 +8,7 @@ use rustix::process::Signal;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use codis_bed::product::{
-    Answer, Bed, Dashboard, Process, Redis, figure, is_late, once_within, until,
-};
+use codis_bed::product::{Answer, Bed, Dashboard, Process, Redis, figure, once_within, until};
 
 /// What every call is allowed that is not about what hangs.
 const CALL_MAX: Duration = Duration::from_secs(1);
@@ -271,10 +269,7 @@ async fn a_server_that_hangs_delays_no_fill_of_other_groups() {
             world.board.stats().await.slots[usize::from(hung)].group_id == 2
         })
         .await;
-        let (mut answer, mut took) = world.assign(other, 1).await;
-        while is_late(&answer) {
-            (answer, took) = world.assign(other, 1).await;
-        }
+        let (answer, took) = world.assign(other, 1).await;
         (answer, took, at_group(hung).await)
     });
     // The other slot still waits when this one is done, so this one did not wait for it.

@@ -6,8 +6,6 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use codis_bed::patience;
-use codis_bed::wait::WAIT_MAX;
 use codis_core::xauth;
 
 use super::world::World;
@@ -276,33 +274,9 @@ impl<'a> Calls<'a> {
         self.check(path, &answer, end);
     }
 
-    /// A change; again when somebody who is well was too late for it.
     async fn put(&mut self, path: &str, body: &str, end: End) {
-        let begun = Instant::now();
-        let mut again = false;
-        loop {
-            let (answer, took) = self.ask("PUT", path, body).await;
-            if again && patience::is_done(&answer.body) {
-                return self.took(path, took);
-            }
-            if !self.is_void(&answer, end) || begun.elapsed() > WAIT_MAX {
-                self.took(path, took);
-                return self.check(path, &answer, end);
-            }
-            again = true;
-        }
-    }
-
-    /// Whether a refusal tells of nothing but that somebody who is well was late.
-    fn is_void(&self, answer: &Answer, end: End) -> bool {
-        let of_hung = self
-            .world
-            .hung()
-            .iter()
-            .any(|name| answer.body.contains(name));
-        let of_well = answer.body.contains(&self.world.good_token);
-        let may_refuse = end != End::Well && of_hung && !of_well;
-        answer.status == 800 && patience::is_late(&answer.body) && !may_refuse
+        let answer = self.timed("PUT", path, body).await;
+        self.check(path, &answer, end);
     }
 
     fn check(&self, path: &str, answer: &Answer, end: End) {

@@ -24,15 +24,9 @@ async fn run(world: &World, words: &str) -> (bool, String) {
     (output.status.success(), text)
 }
 
-/// Runs a command that must succeed. Once more, if the proxy that is well was late: it is busy.
 async fn succeeds(world: &World, words: &str) {
-    until("the command succeeds", async || {
-        let (succeeded, text) = run(world, words).await;
-        let is_late = text.contains(&world.good_token) && text.contains("resync slots failed");
-        assert!(succeeded || is_late, "{words}: {text}");
-        succeeded
-    })
-    .await;
+    let (succeeded, text) = run(world, words).await;
+    assert!(succeeded, "{words}: {text}");
 }
 
 /// Commands that succeed, whatever hangs.
