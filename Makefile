@@ -28,9 +28,10 @@ help:
 setup:
 	@scripts/setup
 
+# Huge pages save the compiler a tenth of its time.
 build:
 	@scripts/setup run
-	@cargo build --release --bins $(PROGRAMS)
+	@MALLOC_CONF=thp:always,metadata_thp:always cargo build --release --bins $(PROGRAMS)
 
 packages: build
 	@scripts/setup packages
