@@ -181,11 +181,14 @@ impl Copy<'_> {
                 Value::Null => None,
                 _ => return Err("DUMP gave no value"),
             };
-            self.ledger.copied(self.clock, keys.db, key, ends_in);
             let Some(dump) = dump else {
+                // A late replica hides a key whose TTL the master has extended in time. So the key
+                // counts as one that expires now, and is read again after its next command.
+                self.ledger.copied(self.clock, keys.db, key, Some(0));
                 self.targets[target].push(keys.db, &[&b"DEL"[..], key]);
                 continue;
             };
+            self.ledger.copied(self.clock, keys.db, key, ends_in);
             copied.keys += 1;
             copied.bytes += dump.len() as u64;
             warn_if_blocking(key, &dump);

@@ -296,9 +296,10 @@ fn values(link: &mut Link, read: &Read) -> usize {
             2 * keys.keys.len()
         }
         Read::Piece { of, cursor } => {
+            push_ttl(link, &of.key);
             let scan = of.kind.scan().as_bytes();
             link.push(&[scan, &of.key, cursor.as_bytes(), b"COUNT", PIECE.as_bytes()]);
-            1
+            2
         }
         Read::Elements { of, elements } => {
             push_ttl(link, &of.key);
@@ -322,8 +323,9 @@ fn values(link: &mut Link, read: &Read) -> usize {
             3
         }
         Read::FieldTtls { of, fields, .. } => {
+            push_ttl(link, &of.key);
             push_field_ttls(link, &of.key, fields);
-            1
+            2
         }
         Read::Ranges { key, ranges, .. } => {
             push_ttl(link, key);

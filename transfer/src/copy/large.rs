@@ -45,8 +45,11 @@ impl Copy<'_> {
 
     /// The target of a piece. `None` if its slot stays, or if the key is read from the start: then
     /// it may have another type, and the answer is an error.
-    fn target_of_piece(&mut self, db: u32, key: &[u8]) -> Option<usize> {
-        if !self.ledger.is_in_pieces(db, key) {
+    ///
+    /// Each answer begins with the TTL. A key that has expired looks empty before the log has its
+    /// deletion, and at a late replica it may return.
+    fn target_of_piece(&mut self, db: u32, key: &[u8], answer: &[Value]) -> Option<usize> {
+        if !self.ledger.is_in_pieces(db, key) || answer.first() == Some(&GONE) {
             self.ledger.restart(db, key);
             return None;
         }
@@ -54,10 +57,10 @@ impl Copy<'_> {
     }
 
     pub(super) fn piece(&mut self, of: Large, values: Vec<Value>) -> Result<Copied, &'static str> {
-        let Some(target) = self.target_of_piece(of.db, &of.key) else {
+        let Some(target) = self.target_of_piece(of.db, &of.key, &values) else {
             return Ok(Copied::default());
         };
-        let page = values.into_iter().next().ok_or("a piece has no answer")?;
+        let page = values.into_iter().nth(1).ok_or("a piece has no answer")?;
         let (cursor, elements) = crate::sweep::read_page(page)?;
         let bytes = elements.iter().map(|it| it.len() as u64).sum();
         if !elements.is_empty() {
@@ -100,8 +103,8 @@ impl Copy<'_> {
         cursor: String,
         values: &[Value],
     ) -> Result<Copied, &'static str> {
-        if let Some(target) = self.target_of_piece(of.db, &of.key) {
-            expire_fields(&mut self.targets[target], &of, fields, values.first())?;
+        if let Some(target) = self.target_of_piece(of.db, &of.key, values) {
+            expire_fields(&mut self.targets[target], &of, fields, values.get(1))?;
             self.next_piece(of, cursor);
         }
         Ok(Copied::default())
@@ -115,7 +118,7 @@ impl Copy<'_> {
         elements: &[Box<[u8]>],
         values: &[Value],
     ) -> Result<Copied, &'static str> {
-        let Some(target) = self.target_of_piece(of.db, &of.key) else {
+        let Some(target) = self.target_of_piece(of.db, &of.key, values) else {
             return Ok(Copied::default());
         };
         let states = values.get(1).and_then(Value::as_array).unwrap_or_default();
@@ -167,7 +170,7 @@ impl Copy<'_> {
         ranges: &[Range<usize>; 2],
         values: &[Value],
     ) -> Result<Copied, &'static str> {
-        let Some(number) = self.target_of_piece(db, &key) else {
+        let Some(number) = self.target_of_piece(db, &key, values) else {
             return Ok(Copied::default());
         };
         let [
@@ -226,9 +229,6 @@ impl Copy<'_> {
         self.ledger.copied(self.clock, db, key, ends_in);
         if let Some(millis) = ends_in {
             self.targets[target].push(db, &[b"PEXPIRE", key, millis.to_string().as_bytes()]);
-        } else if ttl == Some(&GONE) {
-            // A replica hides a key that has expired before its log has the deletion.
-            self.targets[target].push(db, &[b"DEL", key]);
         }
     }
 }

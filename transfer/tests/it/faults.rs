@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use codis_bed::plain::{Server, Text as _, wait_for};
+use codis_bed::wait::until;
 use codis_core::slot::{SLOTS, SlotId};
 use codis_transfer::Names;
 
@@ -186,4 +187,24 @@ async fn a_large_queue_is_copied_while_it_is_used() {
             .text()
     };
     assert!(left(&source) == left(&target));
+}
+
+/// A replica hides a key by its own clock, though the command that saves the key may be on its way.
+#[tokio::test]
+async fn a_key_that_seems_expired_at_a_late_replica_is_kept() {
+    let (source, replica, target) = (Server::start(&[]), Server::start(&[]), Server::start(&[]));
+    replica.follow(&source);
+    let running = Running::start(&source, Some(&replica), &Names::new("test", "1")).await;
+    running.copy(&target, all()).await;
+    // This thread also runs the carrier, so the key is read only after these steps.
+    let is_shown = || replica.run(&["EXISTS", "key"]).text() == "1";
+    source.run(&["SET", "key", "value", "EX", "3"]);
+    wait_for("the replica has the key", is_shown);
+    replica.run(&["CLIENT", "PAUSE", "600000", "WRITE"]);
+    assert_eq!(source.run(&["PERSIST", "key"]).text(), "1");
+    wait_for("the replica hides it", || !is_shown());
+    until("it is read", async || calls(&replica, "dump") > 0).await;
+    replica.run(&["CLIENT", "UNPAUSE"]);
+    running.complete(all()).await;
+    assert_eq!(target.run(&["GET", "key"]).text(), "value");
 }
