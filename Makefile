@@ -28,7 +28,7 @@ help:
 setup:
 	@scripts/setup
 
-# Huge pages save the compiler a tenth of its time.
+# With huge pages the compiler is a few percent faster.
 build:
 	@scripts/setup run
 	@MALLOC_CONF=thp:always,metadata_thp:always cargo build --release --bins $(PROGRAMS)

@@ -84,7 +84,7 @@ pub struct Loading {
     last: Option<Key>,
 }
 
-/// Waits for a batch of the snapshot of a pass; for ever without one. Cancel-safe.
+/// Completes when a batch has arrived; stays pending without a snapshot. Cancel-safe.
 pub async fn next_batch(pass: Option<&mut Pass>) {
     match pass.and_then(|pass| pass.loading.as_mut()) {
         Some(loading) => loading.snapshot.fill().await,
