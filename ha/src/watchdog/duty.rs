@@ -11,7 +11,8 @@
 //! So both sides [`Act::Hold`] their server until the record says who has the data: a held server
 //! is a replica of nobody. It keeps its data, gives none away and takes no writes.
 //!
-//! Without ZooKeeper nobody can hand over, and every server keeps its role.
+//! Without ZooKeeper nobody can hand over, and every server keeps its role. Sessions may end during
+//! the outage, so for a while after it a missing node is no evidence against a server that answers.
 
 mod look;
 mod view;
@@ -38,6 +39,9 @@ const GONE_MAX: Duration = Duration::from_millis(500);
 const ABSENT_MAX: Duration = Duration::from_secs(1);
 /// How long the first watchdogs of a set wait for each other.
 const SETTLE: Duration = Duration::from_secs(2);
+/// How long watchdogs wait for each other after an outage of ZooKeeper. An attempt to connect that
+/// began during the outage has to time out first.
+const REJOIN: Duration = Duration::from_secs(5);
 
 /// What the shell has to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,7 +85,8 @@ pub struct Judgement {
 pub struct Duty {
     me: String,
     down_after: Duration,
-    settled: Time,
+    /// Until then other watchdogs may still be connecting. Unset before the first reading.
+    settled: Option<Time>,
     /// What was read last, for as long as ZooKeeper is away.
     record: Option<Record>,
     has_queue: bool,
@@ -105,7 +110,7 @@ impl Duty {
         Self {
             me: me.to_owned(),
             down_after,
-            settled: now + SETTLE,
+            settled: None,
             record: None,
             has_queue: false,
             served: now,
@@ -168,9 +173,16 @@ impl Duty {
         since.is_some_and(|since| now.since(since) >= limit)
     }
 
+    fn is_settled(&self, now: Time) -> bool {
+        self.settled.is_some_and(|settled| now >= settled)
+    }
+
     /// Decides on what was read; `queue` is missing while ZooKeeper does not answer.
     pub fn decide(&mut self, now: Time, servers: &Servers, queue: Option<&Queue>) -> Judgement {
         self.notice(now, servers);
+        if queue.is_some() && !self.has_queue {
+            self.settled = Some(now + self.settled.map_or(SETTLE, |_| REJOIN));
+        }
         self.has_queue = queue.is_some();
         let mut why_not = None;
         let act = match queue {
@@ -240,7 +252,7 @@ impl Duty {
 
     /// Chooses the first master of the set: whom others follow, else who has keys, else the first.
     fn found(&self, look: Look<'_>) -> Option<Act> {
-        if look.now < self.settled {
+        if !self.is_settled(look.now) {
             return None;
         }
         let rank = |(place, addr, facts): &(usize, &String, &Facts)| {
@@ -361,7 +373,7 @@ impl Duty {
                     && local.is_replica_of(&record.master)
                     && local.continues(master);
                 match is_in_step {
-                    true if look.is_first_replica(record, place) => {
+                    true if self.is_settled(now) && look.is_first_replica(record, place) => {
                         Some(Act::Write(self.claim(local, record)))
                     }
                     true => None,

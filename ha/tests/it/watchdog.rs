@@ -73,6 +73,14 @@ impl Bed {
         Process::start(command, &self.path("stderr"))
     }
 
+    fn log(&self) -> String {
+        let files = std::fs::read_dir(self.dir.path()).unwrap().flatten();
+        let is_log = |name: &str| name.starts_with("zoo-watchdog.log.");
+        let logs = files.filter(|file| is_log(file.file_name().to_str().unwrap()));
+        logs.map(|file| std::fs::read_to_string(file.path()).unwrap())
+            .collect()
+    }
+
     /// The names below the set, in the order in which clients take them.
     async fn names(&self) -> Vec<String> {
         let client = Client::connect(&self.store.addr()).await.unwrap();
@@ -98,6 +106,14 @@ impl Bed {
             is_settled
         })
         .await;
+    }
+}
+
+impl Drop for Bed {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("---- watchdogs\n{}", self.log());
+        }
     }
 }
 
@@ -239,12 +255,16 @@ async fn without_zookeeper_all_roles_stay() {
     bed.settles(&[&first]).await;
     let _of_second = bed.watchdog(&second);
     bed.settles(&[&first, &second]).await;
+    says_in_log(&bed, "record written", 2).await;
     bed.store.kill();
     says_in_log(&bed, "all servers keep their roles", 2).await;
     tokio::time::sleep(SESSION_OVER).await;
     assert_eq!(first.info("role").await.as_deref(), Some("master"));
     assert!(second.follows(&first).await);
+    let registered = bed.log().matches("registered").count();
     bed.store.restart();
+    // The nodes of the old sessions are there for a moment, and prove nothing.
+    says_in_log(&bed, "registered", registered + 2).await;
     bed.settles(&[&first, &second]).await;
     // One that hangs is as good as dead to its session, and finds a master when it goes on.
     of_first.signal(Signal::STOP);
@@ -255,14 +275,7 @@ async fn without_zookeeper_all_roles_stay() {
 
 async fn says_in_log(bed: &Bed, text: &str, times: usize) {
     until(&format!("the log has `{text}`"), async || {
-        let files = std::fs::read_dir(bed.dir.path()).unwrap().flatten();
-        let logs = files.filter(|file| {
-            let name = file.file_name();
-            name.to_str().unwrap().starts_with("zoo-watchdog.log.")
-        });
-        let text_of = |file: std::fs::DirEntry| std::fs::read_to_string(file.path()).unwrap();
-        let log: String = logs.map(text_of).collect();
-        log.matches(text).count() >= times
+        bed.log().matches(text).count() >= times
     })
     .await;
 }

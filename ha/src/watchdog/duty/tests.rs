@@ -105,6 +105,40 @@ fn nothing_changes_while_zookeeper_is_away() {
     }
 }
 
+/// The watchdog of the replica, which has read `before` and then lost ZooKeeper.
+fn after_an_outage(before: &Queue) -> Duty {
+    let calm = servers(&[("a:1", master()), ("b:1", replica())]);
+    let mut duty = duty("b:1");
+    duty.decide(at(0), &calm, Some(before));
+    duty.decide(at(1000), &calm, None);
+    duty
+}
+
+#[test]
+fn a_master_may_register_later_than_its_replica_after_an_outage() {
+    let calm = servers(&[("a:1", master()), ("b:1", replica())]);
+    for has_record in [true, false] {
+        let mut queue = queue(&["a:1", "b:1"], "b:1");
+        queue.record = queue.record.filter(|_| has_record);
+        let mut duty = after_an_outage(&queue);
+        queue.members.remove(0);
+        for millis in [60_000, 64_900] {
+            assert_eq!(duty.decide(at(millis), &calm, Some(&queue)).act, None);
+        }
+        let act = duty.decide(at(65_000), &calm, Some(&queue)).act;
+        assert!(matches!(act, Some(Act::Write(record)) if record.master == "b:1"));
+    }
+}
+
+#[test]
+fn a_master_that_died_during_an_outage_is_replaced_at_once() {
+    let mut duty = after_an_outage(&queue(&["a:1", "b:1"], "b:1"));
+    let dead = servers(&[("a:1", Seen::Gone), ("b:1", replica())]);
+    let alone = queue(&["b:1"], "b:1");
+    let act = duty.decide(at(60_000), &dead, Some(&alone)).act;
+    assert!(matches!(act, Some(Act::Write(record)) if record.master == "b:1"));
+}
+
 #[test]
 fn a_replica_out_of_step_leads_only_by_hand() {
     let mut duty = duty("c:1");
