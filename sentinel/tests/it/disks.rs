@@ -44,6 +44,7 @@ fn works_again(sentinel: &mut Sentinel, refuse: impl FnOnce(), repair: impl FnOn
     assert!(flag(sentinel, "sentinel_disk_refuses"));
     let refused = vote(sentinel, 5, "1");
     assert!(refused == REFUSED || !refused.contains("111"), "{refused}");
+    sentinel.wait_for_log("was not able to save");
     // Some tries later there is still one line in the log.
     std::thread::sleep(std::time::Duration::from_millis(700));
     assert_eq!(
@@ -143,8 +144,7 @@ fn a_torn_state_file_costs_no_second_vote() {
         assert!(flag(&sentinel, "sentinel_rejoining"));
         assert!(!vote(&sentinel, 5, "2").contains("222"), "{end}");
         assert!(!vote(&sentinel, 6, "2").contains("222"), "{end}");
-        let log = sentinel.log();
-        assert!(log.contains("Using the previous version of"), "{log}");
+        sentinel.wait_for_log("Using the previous version of");
         sentinel.process.kill();
     }
     // The whole file is believed.

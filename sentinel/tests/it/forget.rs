@@ -20,7 +20,7 @@ fn the_dead_are_forgotten_and_found_again() {
     quorum.sentinels[2].process.kill();
     quorum.servers[2].process.kill();
     for sentinel in &quorum.sentinels[..2] {
-        assert!(sentinel.log().contains("forget-after 4000 is short"));
+        sentinel.wait_for_log("forget-after 4000 is short");
         wait_for("the dead are forgotten", || {
             counts(sentinel) == ("1".into(), "1".into())
         });
@@ -68,11 +68,7 @@ fn the_option_can_be_set_and_is_kept() {
     assert_eq!(set(&sentinel, "60000"), "+OK");
     let line = "# codis-ha forget-after m 60000";
     assert!(sentinel.config().contains(line));
-    let log = sentinel.log();
-    assert!(
-        log.contains("m: forget-after 60000 is short: 10 x down-after is 300000"),
-        "{log}"
-    );
+    sentinel.wait_for_log("m: forget-after 60000 is short: 10 x down-after is 300000");
     assert!(sentinel.process.stop().success());
     sentinel.restart();
     assert_eq!(show(&sentinel.call("SENTINEL FLUSHCONFIG")), "+OK");

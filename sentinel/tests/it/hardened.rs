@@ -52,11 +52,12 @@ fn a_renamed_slaveof_is_told_before_it_is_needed() {
         field(first, "promotion-refused").as_deref(),
         Some("renamed-commands")
     );
-    assert_eq!(sentinel.log().matches("+failover-blocked ").count(), 1);
     sentinel.call("SENTINEL SET m rename-command SLAVEOF hidden");
     wait_for("the obstacle is gone", || {
         sentinel.master_field("failover-blocked").is_empty()
     });
+    sentinel.wait_for_log("-failover-blocked ");
+    assert_eq!(sentinel.log().matches("+failover-blocked ").count(), 1);
     master.process.kill();
     wait_for("the replica is promoted", || {
         sentinel.master() == replica.words()

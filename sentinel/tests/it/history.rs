@@ -74,7 +74,7 @@ fn a_failover_is_remembered_over_a_restart() {
     file.write_all(b"{\"name\":\"m\",\"ep").unwrap();
     sentinel.restart();
     assert_eq!(show(&sentinel.call("SENTINEL HISTORY")), before);
-    assert!(sentinel.log().contains("broken lines of the history"));
+    sentinel.wait_for_log("broken lines of the history");
 }
 
 /// With a state directory the history lives there, and one that cannot be written delays nothing.

@@ -104,9 +104,7 @@ fn a_mixed_quorum_announces_names() {
             text.contains(&format!("sentinel monitor m db-2 {port} 2"))
                 && text.contains(&format!("sentinel known-replica m db-1 {port}"))
         });
-        let log = sentinel.log();
-        let told = format!("+switch-master m db-1 {port} db-2 {port}");
-        assert!(log.contains(&told), "{log}");
+        sentinel.wait_for_log(&format!("+switch-master m db-1 {port} db-2 {port}"));
     }
     named.servers[0].restart();
     // A busy machine may look like a dead master to the stock one, which then turns them around.

@@ -42,9 +42,10 @@ fn an_empty_master_is_replaced_and_nothing_is_lost() {
     wait_for("the empty one follows and has the data again", || {
         quorum.servers[0].role() == "slave" && show(&quorum.servers[0].call("DBSIZE")) == ":100"
     });
-    assert!(logs_with(&quorum, "+master-lost-data master m") >= 2);
-    let log = quorum.sentinels[0].log();
-    assert!(log.contains("has 100 keys, the master 0"), "{log}");
+    // The third may adopt the new master before it has compared the old one with the replicas.
+    for text in ["+master-lost-data master m", "has 100 keys, the master 0"] {
+        wait_for(text, || logs_with(&quorum, text) >= 2);
+    }
 }
 
 /// From an append-only file after kill -9, and from a snapshot after SHUTDOWN: all data is back.

@@ -13,6 +13,11 @@ fn all_say(quorum: &Quorum, text: &str) -> bool {
     quorum.sentinels.iter().all(|it| it.log().contains(text))
 }
 
+fn most_say(quorum: &Quorum, text: &str) -> bool {
+    let logs = quorum.sentinels.iter().filter(|it| it.log().contains(text));
+    logs.count() >= 2
+}
+
 /// Too few replicas are reported and nothing else; a master out of memory is replaced.
 #[test]
 fn a_master_out_of_memory_is_replaced() {
@@ -46,11 +51,7 @@ fn a_master_out_of_memory_is_replaced() {
     master.call("CONFIG SET maxmemory 1");
     let (new, took) = quorum.wait_for_switch(0);
     println!("all sentinels switched {took:?} after memory ran out (down-after 2.5 s)");
-    let oom = quorum
-        .sentinels
-        .iter()
-        .filter(|it| it.log().contains("#OOM"));
-    assert!(oom.count() >= 2);
+    wait_for("a majority logs the reason", || most_say(&quorum, "#OOM"));
     assert_eq!(show(&quorum.servers[new].call("SET key value")), "+OK");
     wait_for("the full one follows", || {
         quorum.servers[0].role() == "slave"
@@ -92,7 +93,8 @@ fn a_master_whose_disk_refuses_is_replaced() {
     });
     let (new, took) = quorum.wait_for_switch(0);
     println!("all sentinels switched {took:?} after the disk refused (down-after 1 s)");
-    let told = |it: &&crate::support::Sentinel| it.log().contains("#MISCONF");
-    assert!(quorum.sentinels.iter().filter(told).count() >= 2);
+    wait_for("a majority logs the reason", || {
+        most_say(&quorum, "#MISCONF")
+    });
     assert_eq!(show(&quorum.servers[new].call("SET key value")), "+OK");
 }

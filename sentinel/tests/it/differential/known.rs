@@ -176,9 +176,24 @@ const ALL: &[Known] = &[
     ),
 ];
 
+/// Stock clears the flag `disconnected` when it begins to connect, once a second, and sets it again
+/// when that has failed. Ours keeps it until there is a connection.
+fn is_stock_connecting(ours: &str, stock: &str) -> bool {
+    const FLAG: &str = ",disconnected";
+    ours.matches(FLAG).count() > stock.matches(FLAG).count()
+        && ours.replace(FLAG, "") == stock.replace(FLAG, "")
+        && ours.matches(FLAG).count() == never_reached(ours)
+}
+
+/// How many of the instances in a reply have an empty run id.
+fn never_reached(reply: &str) -> usize {
+    reply.matches("$runid=$ ").count() + reply.matches("$runid $ ").count()
+}
+
 /// Whether a difference is known.
 pub fn explains(request: &str, ours: &str, stock: &str) -> bool {
     ours == stock
+        || is_stock_connecting(ours, stock)
         || ALL.iter().any(|known| {
             let Known {
                 request: known_request,
@@ -208,4 +223,16 @@ pub fn assert_used(bed: &Bed) {
         let is_known = ours != stock && explains(request, &ours, &stock);
         assert!(is_known, "{request}\n  ours:  {ours}\n  stock: {stock}");
     }
+}
+
+#[test]
+fn only_an_instance_that_was_never_reached_may_be_connecting() {
+    let view = |id: &str, flags: &str| format!("%[$runid=${id} $flags=${flags}]");
+    let (lost, connected) = ("master,disconnected", "master");
+    assert!(is_stock_connecting(&view("", lost), &view("", connected)));
+    assert!(!is_stock_connecting(&view("", connected), &view("", lost)));
+    assert!(!is_stock_connecting(
+        &view("a", lost),
+        &view("a", connected)
+    ));
 }

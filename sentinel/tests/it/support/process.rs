@@ -284,6 +284,13 @@ impl Sentinel {
         std::fs::read_to_string(self.logs.path().join("log")).unwrap_or_default()
     }
 
+    /// Waits for a text in the log, which a thread of its own writes: replies may come earlier.
+    pub fn wait_for_log(&self, text: &str) {
+        wait_for(&format!("the log has `{text}`"), || {
+            self.log().contains(text)
+        });
+    }
+
     fn spawn(program: &Path, args: &[String], dir: &Path) -> Process {
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
         start(program, &args, &dir.join("log"))
