@@ -9,7 +9,7 @@ pub use crate::dark::{Hang, Net, Remote, Shim};
 pub use crate::http::{Answer, call, call_with, figure};
 pub use crate::process::{Process, free_port, neighbour, peer};
 pub use crate::redis::call as redis_call;
-pub use crate::wait::{once_within, until, until_within};
+pub use crate::wait::{until, until_within};
 pub use leading::{leads, until_leads, who};
 
 use std::path::{Path, PathBuf};

@@ -15,23 +15,6 @@ pub async fn until(what: &str, condition: impl AsyncFnMut() -> bool) -> Duration
     until_within(WAIT_MAX, what, condition).await
 }
 
-/// How often a busy machine may try to show that something takes no longer than it may.
-const TRIES: usize = 6;
-
-/// Tries until one try takes less than `limit`. A busy machine may be slow with any of them; what
-/// is always slow is slow each time.
-pub async fn once_within(limit: Duration, what: &str, mut attempt: impl AsyncFnMut() -> Duration) {
-    let mut slow = Vec::new();
-    for _ in 0..TRIES {
-        let took = attempt().await;
-        if took < limit {
-            return;
-        }
-        slow.push(took);
-    }
-    panic!("not once within {limit:?}: {what}: {slow:?}");
-}
-
 /// The same as [`until`], with another limit.
 pub async fn until_within(
     limit: Duration,

@@ -33,9 +33,6 @@ const WRITES_MAX: u32 = 200;
 /// How long an operation may take until it is clear that it met no fault.
 const OUTCOME_MAX: Duration = WAIT_MAX;
 
-/// How often a round is tried that a busy machine makes void.
-const TRIES: usize = 8;
-
 /// Where a dashboard dies, and what becomes of an answer.
 const BEFORE: &str = "store.write.before";
 const AFTER: &str = "store.write.after";
@@ -107,7 +104,7 @@ impl Stage {
                 let count = (self.plan.writes)(turn);
                 assert!(count < WRITES_MAX, "{name}, {point}: it never ends");
                 self.at = format!("{name}, {point} {count}");
-                if !self.rounds(point, count, &mut operation).await {
+                if !self.round(point, count, &mut operation).await {
                     break;
                 }
                 hits += 1;
@@ -117,30 +114,15 @@ impl Stage {
         }
     }
 
-    /// Tries until one round counts; gives whether that met its fault.
-    async fn rounds(&mut self, point: &str, count: u32, operation: &mut impl Operation) -> bool {
-        for _ in 0..TRIES {
-            if let Some(met) = self.round(point, count, operation).await {
-                return met;
-            }
-        }
-        panic!("{}: no leader keeps its lease", self.at);
-    }
-
-    /// One try; gives whether it met its fault, or nothing when the one that was to meet it lost
-    /// the lead before that.
-    async fn round(
-        &mut self,
-        point: &str,
-        count: u32,
-        operation: &mut impl Operation,
-    ) -> Option<bool> {
+    /// Gives whether the operation met its fault.
+    async fn round(&mut self, point: &str, count: u32, operation: &mut impl Operation) -> bool {
         operation.prepare(self).await;
         self.follow_the_lead().await;
         self.arm(point, count);
         let answer = self.begin(operation).await;
         let hit = self.meets_fault(answer, operation).await;
         let is_void = !hit && self.has_lost_the_lead().await;
+        assert!(!is_void, "{}: the leader lost its lease", self.at);
         self.disarm();
         if hit && point != UNANSWERED {
             self.succeed().await;
@@ -150,7 +132,7 @@ impl Stage {
         self.until_quiet(what, ended).await;
         self.follow_the_lead().await;
         self.check().await;
-        (!is_void).then_some(hit)
+        hit
     }
 
     /// Begins, again when it is refused: a sentinel or a proxy may not be ready yet.

@@ -1,5 +1,5 @@
 //! One proxy, one server and one sentinel that answer nothing: whatever is not about them goes on,
-//! and says within a second what became of it.
+//! and is answered before a call to one of them would time out.
 
 mod calls;
 mod command;
@@ -14,10 +14,9 @@ use calls::Calls;
 use codis_bed::product::{Hang, Net, until};
 use world::{HELD, World};
 
-/// What every call is allowed that is not about what hangs.
-const CALL_MAX: Duration = Duration::from_secs(1);
-/// How often a busy machine may try to show that.
-const TRIES: usize = 8;
+/// A call that waited for a proxy, or for an order to a server or a sentinel, would take at least
+/// this long.
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Ages of the peers that hang, in milliseconds, when nobody else has one: a busy machine may be
 /// late once with one that is well.
@@ -110,19 +109,16 @@ async fn slots_wait(world: &World) {
     .await;
 }
 
-/// Without sentinels a promotion needs all proxies that may serve. Gives how long the refusal took,
-/// or nothing when it was known too soon who hangs.
-async fn refusal(world: &World) -> Option<Duration> {
+/// Without sentinels a promotion needs all proxies that may serve.
+async fn promotion_is_refused(world: &World) {
     let before = world.board.order(2).await;
     let begun = Instant::now();
     let path = format!("group/promote/X/2/{}", before[1]);
     let answer = world.board.try_put(&path, "").await;
     let took = begun.elapsed();
     let after = world.board.order(2).await;
-    if answer.status == 200 {
-        world.replica_follows(2).await;
-        return None;
-    }
+    assert!(took < PEER_TIMEOUT, "{took:?}");
+    assert_eq!(answer.status, 800);
     let cause = answer.cause();
     let named = format!("proxy-[{}] resync slots failed: ", world.bad_token);
     assert!(cause.starts_with(&named), "{cause}");
@@ -134,38 +130,6 @@ async fn refusal(world: &World) -> Option<Duration> {
         HELD.iter().all(|id| !held[usize::from(*id)].locked)
     })
     .await;
-    Some(took)
-}
-
-/// Makes all hang; a promotion right after that is refused in time. On a busy machine one of some
-/// tries shows that.
-async fn hang(world: &World, how: Hang) {
-    let mut slow = Vec::new();
-    for _ in 0..TRIES {
-        world.hang(how).await;
-        // In the first moments nobody knows yet that the proxy does not serve.
-        let took = refusal(world).await;
-        if took.is_some_and(|took| took < CALL_MAX) {
-            return;
-        }
-        slow.push(took);
-        world.go_on().await;
-        world.all_in_step().await;
-    }
-    panic!("a refusal took {slow:?}");
-}
-
-/// A promotion while it is known who hangs is refused in time.
-async fn is_refused_soon(world: &World) {
-    let mut slow = Vec::new();
-    for _ in 0..TRIES {
-        let took = refusal(world).await;
-        if took.is_some_and(|took| took < CALL_MAX) {
-            return;
-        }
-        slow.push(took);
-    }
-    panic!("a promotion took {slow:?}");
 }
 
 /// The clients of a proxy that is out of reach may reach it, so changes of their slots wait for it.
@@ -173,10 +137,12 @@ async fn is_refused_soon(world: &World) {
 async fn nothing_waits_for_peers_whose_packets_are_dropped() {
     let world = World::new().await;
     let term = world.term().await;
-    hang(&world, Hang::Behind(Net::Dark)).await;
+    world.hang(Hang::Behind(Net::Dark)).await;
+    // Before and after the proxy counts as unreachable.
+    promotion_is_refused(&world).await;
     let mut calls = Calls::new(&world);
     calls.all_may_fail_for_the_proxy().await;
-    is_refused_soon(&world).await;
+    promotion_is_refused(&world).await;
     slots_wait(&world).await;
     are_stale_and_age(&world).await;
     assert_eq!(world.term().await, term, "the lead was kept");

@@ -1,7 +1,5 @@
 //! One dashboard at a time, and none that waits for a dead one.
 
-use std::time::{Duration, Instant};
-
 use codis_core::json;
 use codis_core::model::Topom;
 use codis_runtime::http;
@@ -9,7 +7,7 @@ use codis_runtime::shutdown::Shutdown;
 use rustix::process::Signal;
 
 use crate::leadership::{leads, until_leads};
-use codis_bed::product::{Bed, free_port, once_within};
+use codis_bed::product::{Bed, free_port};
 
 const LOCK: &str = "/codis3/demo/topom";
 
@@ -38,20 +36,14 @@ async fn a_second_dashboard_stands_by_and_leads_when_the_first_stops() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_dashboard_is_replaced_at_once_on_the_same_address() {
-    let bed = Bed::new();
+    // Longer than the test waits for anything.
+    let bed = Bed::with_settings("leader_lease = \"300s\"\n");
     let mut first = bed.dashboard().await;
     first.put("group/create/X/1").await;
     first.process.kill();
     assert!(bed.record(LOCK).is_some(), "a crash leaves the record");
-    // Less than the lease of 10 s.
-    once_within(Duration::from_secs(9), "the next one leads", async || {
-        first.process.kill();
-        let begun = Instant::now();
-        first = bed.dashboard_offline("127.0.0.1", first.port, &[]);
-        until_leads(&first).await;
-        begun.elapsed()
-    })
-    .await;
+    first = bed.dashboard_offline("127.0.0.1", first.port, &[]);
+    until_leads(&first).await;
     first.put("shutdown/X").await;
     assert!(first.process.ended().await.success());
     assert_eq!(bed.record(LOCK), None, "an orderly stop removes it");

@@ -8,10 +8,10 @@ use rustix::process::Signal;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use codis_bed::product::{Answer, Bed, Dashboard, Process, Redis, figure, once_within, until};
+use codis_bed::product::{Answer, Bed, Dashboard, Process, Redis, figure, until};
 
-/// What every call is allowed that is not about what hangs.
-const CALL_MAX: Duration = Duration::from_secs(1);
+/// A call that waited for a stopped proxy would take this long, the timeout of a fill.
+const FILL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Two groups of one server, all slots at the first, and two proxies that serve.
 struct World {
@@ -87,47 +87,27 @@ impl World {
         (answer, begun.elapsed())
     }
 
-    /// Moves a slot to and fro until the stopped proxy is not waited for any more. No call waits
-    /// for longer than it may, but a busy machine may be slow with some of them. Gives how long it
-    /// took until one was carried out.
+    /// Moves a slot to and fro until the stopped proxy is not waited for any more. Gives how long
+    /// that took.
     async fn until_nobody_waits(&self, slot: u16) -> Duration {
-        let begun = Instant::now();
-        let (mut group, mut known) = (1, None);
-        once_within(CALL_MAX, "no call waits", async || {
-            let mut least = Duration::MAX;
-            until("the stopped proxy is not waited for", async || {
-                group = 3 - group;
-                let (answer, took) = self.assign(slot, group).await;
-                least = took.min(least);
-                answer.status == 200
-            })
-            .await;
-            known.get_or_insert(begun.elapsed());
-            least
+        let mut group = 1;
+        until("the stopped proxy is not waited for", async || {
+            group = 3 - group;
+            let (answer, took) = self.assign(slot, group).await;
+            assert!(took < FILL_TIMEOUT, "{took:?}");
+            answer.status == 200
         })
-        .await;
-        known.unwrap()
+        .await
     }
 
-    /// Stops a proxy. Right after that an edit is refused, and soon: it may still serve. On a busy
-    /// machine one of some tries shows that.
+    /// Stops a proxy. Right after that an edit is refused: the proxy may still serve.
     async fn stop_bad(&self, slot: u16) {
-        let mut seen = Vec::new();
-        for _ in 0..8 {
-            self.bad.process.signal(Signal::STOP);
-            let (answer, took) = self.assign(slot, 2).await;
-            if answer.status == 800 {
-                let cause = answer.cause();
-                assert!(cause.ends_with("resync slots failed"), "{cause}");
-                if took < CALL_MAX {
-                    return;
-                }
-            }
-            seen.push((answer.status, took));
-            self.bad.process.signal(Signal::CONT);
-            self.board.give(slot..=slot, 1).await;
-        }
-        panic!("it is waited for, or not asked: {seen:?}");
+        self.bad.process.signal(Signal::STOP);
+        let (answer, took) = self.assign(slot, 2).await;
+        assert_eq!(answer.status, 800);
+        let cause = answer.cause();
+        assert!(cause.ends_with("resync slots failed"), "{cause}");
+        assert!(took < FILL_TIMEOUT, "{took:?}");
     }
 }
 

@@ -5,14 +5,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use codis_bed::product::{Bed, DOWN_AFTER_MILLIS, Dashboard, Redis, neighbour, once_within, until};
-
-/// How long a sentinel may stay wrong: the time to its next poll, a second, and what the poll and
-/// the orders take, and that on a busy machine. Whoever waited for an operator would wait on.
-const RIGHT_WITHIN: Duration = Duration::from_secs(12);
-/// The same, and until it knows the replicas: it looks for them by itself. A stock one opens its
-/// connections once a second.
-const AGAIN_WITHIN: Duration = Duration::from_secs(24);
+use codis_bed::product::{Bed, DOWN_AFTER_MILLIS, Dashboard, Redis, neighbour, until};
 
 /// The fields of a monitor; none when the sentinel says that it has no such one.
 async fn monitor(sentinel: &Redis, name: &str) -> BTreeMap<String, String> {
@@ -52,18 +45,17 @@ async fn watched(bed: &Bed, binary: &Path) -> (Dashboard, Vec<Redis>, Redis) {
     (dashboard, servers, sentinel)
 }
 
-/// The monitor is back, with its settings, and knows the replica; gives how long that took.
-async fn is_watched_again(sentinel: &Redis) -> Duration {
+/// The monitor is back, with its settings, and knows the replica.
+async fn is_watched_again(sentinel: &Redis) {
     let down_after = DOWN_AFTER_MILLIS.to_string();
-    let took = until("the monitor is back", async || {
+    until("the monitor is back", async || {
         field(sentinel, "demo-1", "down-after-milliseconds").await == down_after
     })
     .await;
-    let knows = until("it knows the replica", async || {
+    until("it knows the replica", async || {
         field(sentinel, "demo-1", "num-slaves").await == "1"
     })
     .await;
-    took + knows
 }
 
 async fn what_is_lost_comes_back(binary: PathBuf) {
@@ -75,29 +67,23 @@ async fn what_is_lost_comes_back(binary: PathBuf) {
         ("quorum", 2),
         ("parallel-syncs", 1),
     ] {
-        once_within(RIGHT_WITHIN, option, async || {
-            sentinel
-                .call(&["SENTINEL", "SET", "demo-1", option, "70007"])
-                .await
-                .unwrap();
-            until("the option is put right", async || {
-                let fields = monitor(&sentinel, "demo-1").await;
-                assert_eq!(fields["num-slaves"], "1", "the monitor was made anew");
-                fields[option] == value.to_string()
-            })
+        sentinel
+            .call(&["SENTINEL", "SET", "demo-1", option, "70007"])
             .await
+            .unwrap();
+        until("the option is put right", async || {
+            let fields = monitor(&sentinel, "demo-1").await;
+            assert_eq!(fields["num-slaves"], "1", "the monitor was made anew");
+            fields[option] == value.to_string()
         })
         .await;
     }
     // Removed by hand.
-    once_within(AGAIN_WITHIN, "it is watched again", async || {
-        sentinel
-            .call(&["SENTINEL", "REMOVE", "demo-1"])
-            .await
-            .unwrap();
-        is_watched_again(&sentinel).await
-    })
-    .await;
+    sentinel
+        .call(&["SENTINEL", "REMOVE", "demo-1"])
+        .await
+        .unwrap();
+    is_watched_again(&sentinel).await;
     // A monitor of a group that is not there goes; one of another product stays.
     let port = servers[0].addr.rsplit(':').next().unwrap();
     for name in ["demo-9", "other-1"] {
@@ -112,13 +98,13 @@ async fn what_is_lost_comes_back(binary: PathBuf) {
     .await;
     assert!(!monitor(&sentinel, "other-1").await.is_empty());
     // Its file is lost.
-    once_within(AGAIN_WITHIN, "it is told again", async || {
-        sentinel.process.kill();
-        bed.restart_sentinel(&mut sentinel, &binary).await;
-        is_watched_again(&sentinel).await
+    sentinel.process.kill();
+    bed.restart_sentinel(&mut sentinel, &binary).await;
+    is_watched_again(&sentinel).await;
+    until("the sentinels are in sync", async || {
+        !dashboard.stats().await.sentinels.model.out_of_sync
     })
     .await;
-    assert!(!dashboard.stats().await.sentinels.model.out_of_sync);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -105,25 +105,12 @@ fn a_frozen_master_is_left_at_once() {
     assert_eq!(new.run(&["GET", "k"]).text(), "after");
 }
 
-/// The hold of a proxy that is not told otherwise is 3 s. On a busy machine one of some tries shows
-/// that it is the one that it was told.
+/// The hold is longer than the default of 3 s, so a lower bound shows that the setting counts.
 #[test]
 fn the_hold_ends_with_an_error() {
-    let mut slow = Vec::new();
-    for _ in 0..6 {
-        let took = failed_after_the_hold();
-        if took < Duration::from_millis(2900) {
-            return;
-        }
-        slow.push(took);
-    }
-    panic!("{slow:?}");
-}
-
-fn failed_after_the_hold() -> Duration {
     let mut server = Server::start(&[]);
     let mut with = settings();
-    with.ha_hold = TimeSpan::from_millis(400).into();
+    with.ha_hold = TimeSpan::from_millis(3500).into();
     let fixture = Fixture::online(with, &[&server]);
     let mut client = fixture.client();
     assert_eq!(client.text(&["SET", "k", "v"]), "OK");
@@ -136,11 +123,10 @@ fn failed_after_the_hold() -> Duration {
     );
     assert!(!told.contains("unknown"), "{told}");
     assert!(
-        began.elapsed() >= Duration::from_millis(380),
+        began.elapsed() >= Duration::from_millis(3400),
         "{:?}",
         began.elapsed()
     );
-    began.elapsed()
 }
 
 #[test]
@@ -158,15 +144,8 @@ fn a_restart_at_the_same_address_is_waited_for() {
     drop(again);
 }
 
-/// A machine that is busy may be so late with the refusal that the writes are still on their way
-/// when the master changes; then nobody knows what became of them. One of some tries is in time.
 #[test]
 fn a_demoted_master_that_refuses_writes_is_waited_out() {
-    assert!((0..6).any(|_| is_waited_out()), "the outcome is not known");
-}
-
-/// Gives whether the writes were refused before the master changed.
-fn is_waited_out() -> bool {
     let (old, new) = (Server::start(&[]), Server::start(&[]));
     let fixture = Fixture::online(patient(), &[&old]);
     let mut client = fixture.client();
@@ -178,14 +157,14 @@ fn is_waited_out() -> bool {
         client.is_silent_for(Duration::from_millis(300)),
         "READONLY is not passed on yet"
     );
+    // Refused writes are sent again and again. The outcome of one that is in flight when the master
+    // changes is unknown; a lock waits for its reply.
+    let mut locked = fixture.slot_table();
+    locked.iter_mut().for_each(|slot| slot.locked = true);
+    fixture.fill(&locked).unwrap();
     switch(&fixture, &new, 1);
-    let told = [client.read().text(), client.read().text()];
-    if told.iter().any(|reply| reply.starts_with(UNKNOWN)) {
-        return false;
-    }
-    assert_eq!(told, ["OK", "1"]);
+    assert_eq!([client.read().text(), client.read().text()], ["OK", "1"]);
     assert_eq!(new.run(&["GET", "k"]).text(), "held");
-    true
 }
 
 #[test]

@@ -187,17 +187,8 @@ fn sockets_of_systemd_outlive_the_process() {
     );
 }
 
-/// On a busy machine one of some tries looks in time.
 #[test]
 fn a_drain_is_told_first_and_ends_at_its_deadline() {
-    let asked: Vec<usize> = (0..5)
-        .map_while(|_| Some(asked_in_a_drain()).filter(|asked| *asked <= 10))
-        .collect();
-    assert!(asked.len() < 5, "{asked:?}");
-}
-
-/// Gives how often a client that stayed was answered when nobody else came in.
-fn asked_in_a_drain() -> usize {
     let server = Server::start(&[]);
     let place = Place::new("drain_delay = \"4s\"\ndrain_timeout = \"4s\"");
     place.write_slots(&spread(&[&server], 0));
@@ -206,10 +197,6 @@ fn asked_in_a_drain() -> usize {
     wait_for("it is ready", || place.status("/ready") == 200);
     running.signal(Signal::TERM);
     wait_for("it says that it stops", || place.status("/ready") == 503);
-    if TcpStream::connect(&place.addr).is_err() {
-        // This process was so late that the drain has begun.
-        return 0;
-    }
     let mut busy = place.client();
     assert_eq!(busy.text(&["SET", "k", "v"]), "OK", "clients still come in");
     wait_for("no client comes in", || {
@@ -232,7 +219,10 @@ fn asked_in_a_drain() -> usize {
     }
     assert_eq!(running.wait(), Some(0));
     assert!(place.said().contains("drain_timeout expired"));
-    asked
+    assert!(
+        asked > 10,
+        "the client was served {asked} times in the drain"
+    );
 }
 
 #[test]

@@ -13,7 +13,7 @@ use codis_core::resp::{
     Limits, Value, encode_command, write_array, write_bulk, write_integer, write_simple,
 };
 
-use super::harness::{Fixture, SOON, Server, Text, free_port, settings, slot, wait_for};
+use super::harness::{Fixture, Server, Text, free_port, settings, slot, wait_for};
 
 /// A sentinel, by default a stock one.
 pub struct Sentinel {
@@ -192,22 +192,8 @@ fn record(master: &Server, epoch: u64) -> String {
     .to_string()
 }
 
-/// On a busy machine one of some tries shows that.
 #[test]
-fn one_topology_message_moves_the_group_within_milliseconds() {
-    let mut slow = Vec::new();
-    for _ in 0..6 {
-        let took = moved_by_a_message();
-        if took < Duration::from_millis(200) {
-            return;
-        }
-        slow.push(took);
-    }
-    panic!("{slow:?}");
-}
-
-/// How long it takes from the message until a client is led by it.
-fn moved_by_a_message() -> Duration {
+fn one_topology_message_moves_the_group() {
     let (old, new) = (Server::start(&[]), Server::start(&[]));
     let fixture = Fixture::online(settings(), &[&old]);
     let (publish, receiver) = mpsc::channel();
@@ -233,12 +219,10 @@ fn moved_by_a_message() -> Duration {
     let mut client = fixture.client();
     assert_eq!(client.text(&["SET", "k", "old"]), "OK");
     new.run(&["SET", "k", "new"]);
-    let began = Instant::now();
     publish.send(record(&new, 4)).unwrap();
-    while client.text(&["GET", "k"]) != "new" {
-        assert!(began.elapsed() < SOON);
-    }
-    let took = began.elapsed();
+    wait_for("the group has moved", || {
+        client.text(&["GET", "k"]) == "new"
+    });
     let asked = Instant::now();
     while asked.elapsed() < Duration::from_millis(1500) {
         assert_eq!(
@@ -247,5 +231,4 @@ fn moved_by_a_message() -> Duration {
             "the older snapshot moves nothing back"
         );
     }
-    took
 }

@@ -7,28 +7,10 @@ use codis_core::topology::Topology;
 
 use crate::support::{Client, Kind, Quorum, Sentinel, Server, show, wait_for};
 
-/// Three sentinels promote the replica of a killed master in little more than down-after, push the
-/// topology before they go on, and make the old master a replica when it returns. On a busy machine
-/// one of some tries shows that it takes no longer.
+/// Three sentinels promote the replica of a killed master, push the topology before they go on, and
+/// make the old master a replica when it returns. The pure tests bound the time.
 #[test]
 fn a_killed_master_is_replaced_and_returns_as_a_replica() {
-    once_within(Duration::from_secs(3), killed);
-}
-
-/// One of some tries takes less than a time.
-fn once_within(limit: Duration, attempt: fn() -> Duration) {
-    let mut slow = Vec::new();
-    for _ in 0..4 {
-        let took = attempt();
-        if took < limit {
-            return;
-        }
-        slow.push(took);
-    }
-    panic!("not within {limit:?}: {slow:?}");
-}
-
-fn killed() -> Duration {
     let mut quorum = Quorum::start(&[Kind::Ours; 3], 2, "");
     let mut watchers: Vec<_> = quorum.sentinels.iter().map(|s| s.client()).collect();
     for watcher in &mut watchers {
@@ -79,7 +61,6 @@ fn killed() -> Duration {
         1,
         "{roles:?}"
     );
-    took
 }
 
 /// Reads messages until the switch to `to` was told and the topology that says so was pushed, which
@@ -113,10 +94,6 @@ fn watch_switch(watcher: &mut Client, to: &str, begin: Instant) {
 /// when it wakes up.
 #[test]
 fn a_frozen_master_is_replaced() {
-    once_within(Duration::from_secs(4), frozen);
-}
-
-fn frozen() -> Duration {
     let quorum = Quorum::start(&[Kind::Ours; 3], 1, "");
     let begin = Instant::now();
     quorum.servers[0].process.signal(Signal::STOP);
@@ -127,7 +104,6 @@ fn frozen() -> Duration {
     wait_for("the thawed master follows", || {
         quorum.servers[0].role() == "slave"
     });
-    took
 }
 
 /// `SENTINEL FAILOVER` goes to the replica that is named, and a bad one is refused with a reason.

@@ -71,26 +71,13 @@ fn assert_nothing_lost(quorum: &Quorum, written: &Written) {
 }
 
 /// Three orders at three sentinels, in turn, under writes: each changes the master, and not one
-/// acknowledged write is lost. On a busy machine one of some tries shows that the pauses are short.
+/// acknowledged write is lost. No pause lasts until it expires.
 #[test]
 fn no_acknowledged_write_is_lost() {
-    let mut gaps = Vec::new();
-    for _ in 0..4 {
-        let gap = longest_gap();
-        if gap < Duration::from_secs(4) {
-            return;
-        }
-        gaps.push(gap);
-    }
-    panic!("{gaps:?}");
-}
-
-/// The longest time without an acknowledged write.
-fn longest_gap() -> Duration {
     let lines = "sentinel down-after-milliseconds m 5000\n";
     let quorum = Quorum::start(&[Kind::Ours; 3], 2, lines);
     let stop = Arc::new(AtomicBool::new(false));
-    let clients: Vec<_> = (0..1).map(|_| write_all_the_time(&quorum, &stop)).collect();
+    let client = write_all_the_time(&quorum, &stop);
     let mut events = quorum.sentinels[0].client();
     events.subscribe("+switch-master +convert-to-slave +topology");
     for sentinel in &quorum.sentinels {
@@ -117,18 +104,14 @@ fn longest_gap() -> Duration {
         });
     }
     stop.store(true, Ordering::Relaxed);
-    let mut gap = Duration::ZERO;
-    for client in clients {
-        let written = client.join().unwrap();
-        assert!(written.acknowledged.len() > 100);
-        gap = written.gap.max(gap);
-        assert_nothing_lost(&quorum, &written);
-    }
+    let written = client.join().unwrap();
+    assert!(written.acknowledged.len() > 100);
+    assert!(written.gap < Duration::from_secs(4), "{:?}", written.gap);
+    assert_nothing_lost(&quorum, &written);
     events.patience(Duration::from_millis(100));
     while let Some((channel, payload)) = events.message() {
         assert_ne!(channel, "+convert-to-slave", "{payload}");
     }
-    gap
 }
 
 /// A replica that does not answer leaves the master as it was, and its writes are held back for

@@ -115,7 +115,7 @@ pub async fn promote_by_stock(plan: Plan) {
     // replicas every ten seconds, so each round takes its time.
     for count in 1..=2 {
         stage.at = format!("promote by stock sentinels, {point} {count}");
-        let hit = stage.rounds(point, count, &mut promote).await;
+        let hit = stage.round(point, count, &mut promote).await;
         assert!(hit, "{}: it was not passed", stage.at);
     }
 }

@@ -186,8 +186,7 @@ impl Stage {
         servers.map(|server| server.addr.clone()).collect()
     }
 
-    /// Whether the one whose fault is armed does not lead any more, and lives: a busy machine let
-    /// its lease run out.
+    /// Whether the one whose fault is armed does not lead any more, and lives.
     pub async fn has_lost_the_lead(&self) -> bool {
         self.standby.is_some() && !self.is_hit() && !leads(&self.leader).await
     }

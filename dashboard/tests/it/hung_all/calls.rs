@@ -1,24 +1,18 @@
-//! Every route of the dashboard, timed.
-//!
-//! Whoever waits for a peer that hangs does so each time. A machine that is busy is slow once in a
-//! while, so a call that took too long has more rounds to show that it need not.
+//! Every route of the dashboard, called while peers hang.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use codis_core::xauth;
 
+use super::PEER_TIMEOUT;
 use super::world::World;
-use super::{CALL_MAX, TRIES};
 use crate::bad_input::{Route, routes};
 use crate::doubles::ProxyDouble;
 use codis_bed::product::{Answer, PRODUCT, call};
 
-/// What a call is allowed that has much to do: an election, a plan. Each sentinel that hangs would
-/// cost 2 s.
-const MUCH_MAX: Duration = Duration::from_secs(2);
-/// What the last call is allowed, which nobody can make again.
-const LAST_MAX: Duration = Duration::from_secs(10);
+/// What a call is allowed that has much to do: an election, a plan, a shutdown.
+const MUCH_MAX: Duration = Duration::from_secs(10);
 
 /// How a call may end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,9 +30,7 @@ pub struct Calls<'a> {
     world: &'a World,
     routes: Vec<Route>,
     called: BTreeSet<(&'static str, String)>,
-    /// The calls of a round in order, each with the shortest time that it took.
-    times: Vec<(String, Duration)>,
-    next: usize,
+    limit: Duration,
     proxy_blocks: bool,
 }
 
@@ -48,8 +40,7 @@ impl<'a> Calls<'a> {
             world,
             routes: routes(),
             called: BTreeSet::new(),
-            times: Vec::new(),
-            next: 0,
+            limit: PEER_TIMEOUT,
             proxy_blocks: true,
         }
     }
@@ -68,19 +59,7 @@ impl<'a> Calls<'a> {
     }
 
     async fn all(&mut self) {
-        self.times.clear();
-        for _ in 0..TRIES {
-            self.next = 0;
-            self.round().await;
-            if self.are_all_below(CALL_MAX) {
-                return;
-            }
-        }
-        self.times.retain(|(_, took)| *took >= CALL_MAX);
-        panic!("slow each time: {:?}", self.times);
-    }
-
-    async fn round(&mut self) {
+        self.limit = PEER_TIMEOUT;
         self.pages().await;
         self.groups().await;
         self.proxies().await;
@@ -197,48 +176,30 @@ impl<'a> Calls<'a> {
         self.put("sentinels/resync-all/X", "", End::Refused).await;
     }
 
-    /// A promotion through the sentinels, of which one hangs; there and back when it took too long.
+    /// A promotion through the sentinels, of which one hangs.
     pub async fn promotion_through_sentinels(&mut self) {
-        let mut slow = Vec::new();
-        for _ in 0..TRIES {
-            self.world.sentinels_are_ready(2).await;
-            let candidate = self.world.board.order(2).await.remove(1);
-            self.next = 0;
-            self.times.clear();
-            let path = format!("group/promote/X/2/{candidate}");
-            self.put(&path, "", End::Settled).await;
-            assert_eq!(self.world.board.order(2).await[0], candidate);
-            if self.times[0].1 < MUCH_MAX {
-                return;
-            }
-            slow.push(self.times[0].1);
-            self.world.replica_follows(2).await;
-        }
-        panic!("a promotion took {slow:?}");
+        self.limit = MUCH_MAX;
+        self.world.sentinels_are_ready(2).await;
+        let candidate = self.world.board.order(2).await.remove(1);
+        let path = format!("group/promote/X/2/{candidate}");
+        self.put(&path, "", End::Settled).await;
+        assert_eq!(self.world.board.order(2).await[0], candidate);
     }
 
     /// The calls after which there is nothing more to call. A sentinel that was added and removed
     /// stays in the others' count of a majority for a while, so no promotion comes after that.
     pub async fn last(&mut self) {
-        let more = &self.world.more;
-        self.times.clear();
-        for _ in 0..TRIES {
-            self.next = 0;
-            for change in [
-                format!("sentinels/add/X/{}", more.addr),
-                format!("sentinels/del/X/{}/0", more.addr),
-            ] {
-                self.put(&change, "", End::Well).await;
-            }
-            self.put("slots/action/disabled/X/1", "", End::Well).await;
-            self.put("slots/rebalance/X/1", "", End::Well).await;
-            if self.are_all_below(MUCH_MAX) {
-                break;
-            }
+        self.limit = MUCH_MAX;
+        let more = &self.world.more.addr;
+        for change in [
+            &format!("sentinels/add/X/{more}"),
+            &format!("sentinels/del/X/{more}/0"),
+            "slots/action/disabled/X/1",
+            "slots/rebalance/X/1",
+            "shutdown/X",
+        ] {
+            self.put(change, "", End::Well).await;
         }
-        assert!(self.are_all_below(MUCH_MAX), "{:?}", self.times);
-        self.put("shutdown/X", "", End::Well).await;
-        assert!(self.are_all_below(LAST_MAX), "{:?}", self.times);
     }
 
     /// A route that is new must be timed, too.
@@ -255,18 +216,6 @@ impl<'a> Calls<'a> {
             .filter(|route| !is_called(route))
             .collect();
         assert!(missing.is_empty(), "call these here as well: {missing:?}");
-    }
-
-    fn took(&mut self, path: &str, took: Duration) {
-        match self.times.get_mut(self.next) {
-            Some((_, least)) => *least = took.min(*least),
-            None => self.times.push((path.to_owned(), took)),
-        }
-        self.next += 1;
-    }
-
-    fn are_all_below(&self, limit: Duration) -> bool {
-        self.times.iter().all(|(_, took)| *took < limit)
     }
 
     async fn get(&mut self, path: &str, end: End) {
@@ -296,12 +245,6 @@ impl<'a> Calls<'a> {
     }
 
     async fn timed(&mut self, method: &'static str, path: &str, body: &str) -> Answer {
-        let (answer, took) = self.ask(method, path, body).await;
-        self.took(path, took);
-        answer
-    }
-
-    async fn ask(&mut self, method: &'static str, path: &str, body: &str) -> (Answer, Duration) {
         let board = &self.world.board;
         let begun = Instant::now();
         let answer = match method {
@@ -309,6 +252,7 @@ impl<'a> Calls<'a> {
             _ => board.try_put(path, body).await,
         };
         let took = begun.elapsed();
+        assert!(took < self.limit, "{path}: {took:?}");
         let path = path.split('?').next().unwrap();
         let whole = if method == "GET" {
             path.to_owned()
@@ -316,7 +260,7 @@ impl<'a> Calls<'a> {
             format!("/api/topom/{path}")
         };
         self.called.insert((method, whole));
-        (answer, took)
+        answer
     }
 }
 

@@ -18,7 +18,7 @@ pub struct World {
     pub bed: Bed,
     pub board: Dashboard,
     pub first: Vec<Redis>,
-    pub second: Vec<Redis>,
+    _second: Vec<Redis>,
     pub server: Remote,
     pub spare: Vec<Redis>,
     pub good: (Process, String),
@@ -117,7 +117,7 @@ impl World {
             bed,
             board,
             first,
-            second,
+            _second: second,
             server,
             bad,
             sentinels: Vec::new(),
@@ -207,20 +207,6 @@ impl World {
         until("slots of other groups are given away", async || {
             group = 3 - group;
             self.board.assign(0..=0, group).await.status == 200 && group == 1
-        })
-        .await;
-    }
-
-    /// The replica of a group is in step again after a promotion.
-    pub async fn replica_follows(&self, group: u32) {
-        let order = self.board.order(group).await;
-        let all = self.first.iter().chain(&self.second);
-        let replica = all
-            .into_iter()
-            .find(|server| server.addr == order[1])
-            .unwrap();
-        until("the replica is in step", async || {
-            replica.info("master_link_status").await.as_deref() == Some("up")
         })
         .await;
     }

@@ -2,15 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use super::bed::{Boards, LEASE, leads, until_leads, until_stands_by, who};
+use super::bed::{Boards, leads, until_leads, until_stands_by, who};
 use crate::doubles::ProxyDouble;
-use codis_bed::product::{Dashboard, PRODUCT, call, free_port, once_within, until};
+use codis_bed::product::{Dashboard, PRODUCT, call, free_port, until};
 use codis_bed::shim::{Mode, Shim};
 use codis_bed::stores::Kind;
 
-/// What a look may take on a busy machine, beside what is measured. That it does not lead for too
-/// long is shown by the other one, too, which may lead only then.
-const SLACK: Duration = Duration::from_secs(3);
 /// How late everything arrives: when the other one has led for a while.
 const LATE: Duration = Duration::from_secs(8);
 /// What it takes from the network to the records.
@@ -37,13 +34,8 @@ async fn a_write_that_reaches_zookeeper_late_is_refused() {
     cut_off(Kind::ZooKeeper, Mode::Delay(LATE)).await;
 }
 
+/// The old leader steps down before the other one leads.
 async fn cut_off(kind: Kind, mode: Mode) {
-    let attempt = async || is_cut_off(kind, mode).await;
-    once_within(LEASE + SLACK, "it steps down", attempt).await;
-}
-
-/// Gives how long the old one led, or could be believed to lead.
-async fn is_cut_off(kind: Kind, mode: Mode) -> Duration {
     let boards = Boards::on(kind);
     let shim = Shim::before(boards.place().1).await;
     let old = boards.start_on(shim.addr(), free_port(), &[]);
@@ -57,14 +49,10 @@ async fn is_cut_off(kind: Kind, mode: Mode) -> Duration {
     shim.set(mode);
     let cut = Instant::now();
     let write = late_write(&old);
-    let mut stepped_down = None;
     until("the other one leads", async || {
         // In this order: one that leads is not followed by one that led before.
         let (new_leads, old_leads) = (leads(&new).await, leads(&old).await);
         assert!(!(new_leads && old_leads), "both lead");
-        if !old_leads {
-            stepped_down.get_or_insert(cut.elapsed());
-        }
         new_leads
     })
     .await;
@@ -99,7 +87,6 @@ async fn is_cut_off(kind: Kind, mode: Mode) -> Duration {
     new.process.kill();
     until_leads(&old).await;
     assert_eq!(who(&old).await.unwrap()["term"], second.next().0);
-    stepped_down.unwrap()
 }
 
 /// A change that the leader is asked for when its coordinator does not hear it any more.

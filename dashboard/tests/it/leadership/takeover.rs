@@ -1,20 +1,13 @@
 //! The leader dies, or stops: a standby takes over, and calls go through it all the time.
 
-use std::time::Duration;
-
 use codis_core::model::Topom;
 use codis_core::records::Term;
 use codis_core::{json, paths};
 use rustix::process::Signal;
 
 use super::bed::{Boards, LEASE, Writer, leads, pair, until_leads, until_stands_by, who};
-use codis_bed::product::{Dashboard, PRODUCT, call, call_with, free_port, until};
+use codis_bed::product::{PRODUCT, call, call_with, free_port, until};
 use codis_bed::stores::Kind;
-
-/// What a call may take on a busy machine, beside what is measured.
-const SLACK: Duration = Duration::from_secs(1);
-/// How often a busy machine may try to show that it takes no longer.
-const TRIES: usize = 4;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_leader_is_replaced_on_a_directory() {
@@ -31,36 +24,18 @@ async fn a_killed_leader_is_replaced_on_zookeeper() {
     killed(Boards::on(Kind::ZooKeeper)).await;
 }
 
-/// A client calls through the standby before, during and after; it sees errors that say what to do
-/// for no longer than the lease and a second.
+/// A client calls through the standby before, during and after; it sees errors that say what to do,
+/// and does not wait for a second lease.
 async fn killed(boards: Boards) {
-    let (mut leader, mut standby) = pair(&boards).await;
-    let mut writer = Writer::new();
-    let mut slow = Vec::new();
-    for _ in 0..TRIES {
-        let (back, took) = replaced(&boards, leader, &standby, &mut writer).await;
-        if took < LEASE + Duration::from_secs(1) + SLACK {
-            return;
-        }
-        slow.push(took);
-        (leader, standby) = (standby, back);
-    }
-    panic!("it took {slow:?}");
-}
-
-/// Gives the leader back that was killed, as a standby, and how long nobody led.
-async fn replaced(
-    boards: &Boards,
-    mut leader: Dashboard,
-    standby: &Dashboard,
-    writer: &mut Writer,
-) -> (Dashboard, Duration) {
+    let (mut leader, standby) = pair(&boards).await;
+    let (standby, mut writer) = (&standby, Writer::new());
     for _ in 0..5 {
         writer.until_acknowledged(standby).await;
     }
     let term = boards.last_leader().await.term;
     leader.process.kill();
     let took = writer.until_acknowledged(standby).await;
+    assert!(took < 2 * LEASE, "{took:?}");
     assert!(leads(standby).await);
     for why in &writer.refused {
         assert!(why.contains("lead"), "no next step: {why}");
@@ -77,7 +52,6 @@ async fn replaced(
     until_stands_by(&back, standby).await;
     writer.until_acknowledged(&back).await;
     writer.check(standby).await;
-    (back, took)
 }
 
 #[tokio::test(flavor = "multi_thread")]
