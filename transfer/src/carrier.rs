@@ -7,24 +7,28 @@
 mod orders;
 mod pass;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use bytes::Bytes;
 use codis_core::slot::SlotId;
 use codis_core::time::Time;
 use codis_runtime::peer::Error;
 use tokio::sync::mpsc;
 
 use crate::copy::{self, Copied};
+use crate::features::Features;
 use crate::fence::Name;
 use crate::ledger::{Clock, Ledger, Verdict};
-use crate::link::{ANSWER_MAX, Link, broken, field, timed_out};
-use crate::log::Log;
+use crate::link::{ANSWER_MAX, Link, broken, timed_out};
+use crate::log::{Entry, Log};
+use crate::manifest::Manifest;
 use crate::pace::Pace;
 use crate::progress::Progress;
-use crate::read::{Answer, Keys, PendingRead, Read};
+use crate::read::{Aspect, Keys, PendingRead, Read};
 use crate::request::{Request, Route};
+use crate::sweep;
 use crate::target::Target;
 use pass::{Pass, Waiting};
 
@@ -34,9 +38,6 @@ const PENDING_MAX: usize = 3;
 const STALE_KEYS: usize = 200;
 /// With more written keys than this to read, the scan pauses.
 const STALE_MAX: usize = 2000;
-/// Strings of about this length in all are read together: the source is busy with them for less
-/// than a millisecond.
-const STRINGS_BYTES: u64 = 1024 * 1024;
 /// How often the latency of the master is measured.
 const PROBE: Duration = Duration::from_millis(20);
 /// How often connections are kept alive, and the memory of the targets is checked.
@@ -61,12 +62,10 @@ pub struct Carrier {
     lost: BTreeMap<SlotId, String>,
     pending: VecDeque<PendingRead>,
     todo: VecDeque<Read>,
-    /// The mean length of the strings that were read last.
-    string_bytes: u64,
+    manifest: Option<Arc<Manifest>>,
     pass: Option<Pass>,
     next: Pass,
-    /// The server supports a TTL for each field of a hash.
-    has_field_ends: bool,
+    features: Features,
     /// Whether keys of a database may have a TTL.
     timed: BTreeMap<u32, bool>,
     pace: Pace,
@@ -94,10 +93,17 @@ impl Carrier {
             Ok(_) | Err(Error::Refused(_)) => {}
             Err(error) => return Err(error),
         }
-        let has_field_ends = has_field_ends(&source.info("server").await?);
+        let features = Features::of(&source.info("default").await?);
         let mut log = Log::follow(read, &route.login).await?;
         let mut master = Link::open(&route.master, &route.login).await?;
-        log.find_database(&mut master).await?;
+        if !features.is_cluster {
+            log.find_database(&mut master).await?;
+        } else if let Some((db @ 1.., _)) = sweep::databases(&mut master).await?.pop() {
+            // The log of a cluster has no `PUBLISH`, so its database cannot be found.
+            return Err(Error::Refused(format!(
+                "{read} has keys in database {db}: of a cluster only database 0 can be copied"
+            )));
+        }
         let now = Instant::now();
         Ok(Self {
             source,
@@ -112,10 +118,10 @@ impl Carrier {
             lost: BTreeMap::new(),
             pending: VecDeque::new(),
             todo: VecDeque::new(),
-            string_bytes: 0,
+            manifest: None,
             pass: None,
             next: Pass::default(),
-            has_field_ends,
+            features,
             timed: BTreeMap::new(),
             pace,
             progress,
@@ -123,6 +129,11 @@ impl Carrier {
             ticked: now,
             probed: now,
         })
+    }
+
+    /// Lists each key in a manifest before it is read. Keys of a snapshot are not listed.
+    pub fn list_keys_in(&mut self, manifest: Arc<Manifest>) {
+        self.manifest = Some(manifest);
     }
 
     /// Handles requests until no slot is followed, or the channel is closed.
@@ -162,7 +173,7 @@ impl Carrier {
                     }
                 }
             }
-            self.follow(None).await?;
+            self.follow(None, |_| ()).await?;
         }
     }
 
@@ -199,7 +210,11 @@ impl Carrier {
 
     /// The next read, if any. While clients wait for the slots in `held`, other slots are not read.
     fn next_read(&mut self, held: Option<&BTreeSet<SlotId>>) -> Option<Read> {
-        let is_next = |read: &Read| held.is_none_or(|held| read.concerns(held));
+        let is_due = self.pace.may_scan();
+        let is_next = |read: &Read| match held {
+            Some(held) => read.concerns(held),
+            None => is_due || !read.is_paced(),
+        };
         if let Some(at) = self.todo.iter().position(is_next) {
             return self.todo.remove(at);
         }
@@ -221,24 +236,19 @@ impl Carrier {
         if held.is_none() && is_scanning && self.ledger.stale_len() < STALE_KEYS {
             return None;
         }
-        let (db, keys) = self.ledger.stale(STALE_KEYS.min(self.together()), held)?;
+        let (db, keys) = self.ledger.stale(STALE_KEYS, held)?;
         let keys = Keys {
             db,
-            keys: keys.into_iter().map(bytes::Bytes::from).collect(),
+            keys: keys.into_iter().map(Bytes::from).collect(),
             is_found: false,
+            is_timed: true,
         };
-        Some(Read::Strings { keys, timed: true })
+        Some(Read::Keys(keys, Aspect::Size))
     }
 
     /// Whether the pass may find more keys now.
     fn may_read_more(&self) -> bool {
         self.pace.may_scan() && self.ledger.stale_len() < STALE_MAX && self.todo.is_empty()
-    }
-
-    /// How many strings to read together.
-    fn together(&self) -> usize {
-        let keys = STRINGS_BYTES / self.string_bytes.max(1);
-        usize::try_from(keys).unwrap_or(usize::MAX).max(1)
     }
 
     /// Processes one answer of the source; `false` if there is nothing to read.
@@ -250,10 +260,11 @@ impl Carrier {
             let pending = PendingRead::push(&mut self.source, &mut self.selected, read);
             self.pending.push_back(pending);
         }
+        let is_paced = self.pending.front().is_some_and(|it| it.read.is_paced());
         let Some(copied) = self.take_next().await? else {
             return Ok(false);
         };
-        if held.is_none() {
+        if held.is_none() && is_paced {
             self.probe().await?;
             self.pace.rest(copied).await;
         }
@@ -267,11 +278,22 @@ impl Carrier {
         };
         self.source.flush().await?;
         let answer = pending.answer(&mut self.source).await?;
-        if let Some(offset) = answer.offset {
-            self.follow(Some(offset)).await?;
+        let mut written = HashSet::new();
+        if let Some(offsets) = answer.offsets {
+            self.follow(Some(offsets.start), |_| ()).await?;
+            let note = |entry: &Entry| written.extend(entry.arguments());
+            self.follow(Some(offsets.end), note).await?;
         }
-        let clock = self.clock();
-        let copied = self.take(clock, pending.read, answer)?;
+        if let (Read::Keys(keys, Aspect::Size), Some(manifest)) = (&pending.read, &self.manifest) {
+            manifest.add(keys.db, &keys.keys)?;
+        }
+        let copied = if let Read::Scan { db, .. } = pending.read {
+            self.take_page(db, answer.values)
+                .map(|()| Copied::default())
+        } else {
+            self.copier(written).take(pending.read, answer.values)
+        };
+        let copied = copied.map_err(|why| broken(self.source.addr(), &why))?;
         self.progress.count(copied);
         for target in &mut self.targets {
             target.send(false).await;
@@ -289,30 +311,19 @@ impl Carrier {
         Ok(())
     }
 
-    fn take(&mut self, clock: Clock, read: Read, answer: Answer) -> Result<Copied, Error> {
-        if let Read::Scan { db, .. } = &read {
-            let taken = self.take_page(*db, answer);
-            taken.map_err(|why| broken(self.source.addr(), &why))?;
-            return Ok(Copied::default());
-        }
-        let mut copy = copy::Copy {
-            clock,
+    fn copier(&mut self, written: HashSet<Bytes>) -> copy::Copy<'_> {
+        copy::Copy {
+            clock: self.clock(),
             ledger: &mut self.ledger,
             targets: &mut self.targets,
             todo: &mut self.todo,
-            has_field_ends: self.has_field_ends,
-        };
-        let are_strings = matches!(read, Read::Strings { .. });
-        let copied = copy.take(read, answer);
-        let copied = copied.map_err(|why| broken(self.source.addr(), &why))?;
-        if are_strings && let Some(bytes) = copied.bytes.checked_div(copied.keys) {
-            self.string_bytes = bytes;
+            features: self.features,
+            written,
         }
-        Ok(copied)
     }
 
     /// Applies the log: what has arrived, or everything up to an offset.
-    async fn follow(&mut self, to: Option<u64>) -> Result<(), Error> {
+    async fn follow(&mut self, to: Option<u64>, mut each: impl FnMut(&Entry)) -> Result<(), Error> {
         let clock = self.clock();
         while to.is_none_or(|to| self.log.position().offset < to) {
             let Some(entry) = self.log.take()? else {
@@ -323,6 +334,7 @@ impl Carrier {
                 filled.map_err(|_| timed_out(self.source.addr()))??;
                 continue;
             };
+            each(&entry);
             match self.ledger.take(clock, &entry) {
                 Verdict::Drop => {}
                 Verdict::Forward { target, db } => {
@@ -344,17 +356,5 @@ impl Carrier {
     async fn finish_reads(&mut self) -> Result<(), Error> {
         while self.take_next().await?.is_some() {}
         Ok(())
-    }
-}
-
-/// Redis 7.4 and Valkey 9 introduced a TTL for each field of a hash.
-fn has_field_ends(info: &str) -> bool {
-    let version = |name| -> Option<(u32, u32)> {
-        let mut parts = field(info, name)?.split('.').map(str::parse);
-        Some((parts.next()?.ok()?, parts.next()?.ok()?))
-    };
-    match version("valkey_version") {
-        Some(version) => version >= (9, 0),
-        None => version("redis_version").is_none_or(|version| version >= (7, 4)),
     }
 }

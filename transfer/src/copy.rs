@@ -3,20 +3,26 @@
 mod large;
 mod snapshot;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, HashSet, VecDeque};
 
 use bytes::Bytes;
 use codis_core::resp::Value;
 
+use crate::features::Features;
 use crate::ledger::{Clock, Ledger};
-use crate::read::{Answer, Keys, Read};
+use crate::read::{Aspect, Keys, Read, command};
 use crate::target::Target;
 
-/// A larger collection is read in pieces: a smaller one blocks the source for 1 to 2 ms at most.
+/// A larger key is read in pieces: a smaller one blocks the source for 1 to 2 ms at most.
 pub const LARGE: usize = 256 * 1024;
-/// Limits for dumps that are read together.
+/// The memory of keys that are read together.
+const BATCH_BYTES: usize = 256 * 1024;
+/// Dumps that are read together.
 const DUMP_KEYS: usize = 100;
-const DUMP_BYTES: usize = 256 * 1024;
+/// What a key counts as at a server that cannot report its size.
+const UNKNOWN_BYTES: usize = 4096;
+/// The TTL of a key or field that does not exist.
+const GONE: Value = Value::Integer(-2);
 /// A value of this size in one command stops a server for some tens of milliseconds.
 const BLOCKING: usize = 16 * 1024 * 1024;
 
@@ -40,8 +46,11 @@ pub struct Copy<'a> {
     pub targets: &'a mut [Target],
     /// Takes the next reads.
     pub todo: &'a mut VecDeque<Read>,
-    /// Fields of a hash may have a TTL, which `HSCAN` does not show.
-    pub has_field_ends: bool,
+    /// Those of the source.
+    pub features: Features,
+    /// The arguments of the commands that were logged during the read. The value of a key among
+    /// them belongs to no known offset, and is read again.
+    pub written: HashSet<Bytes>,
 }
 
 impl Copy<'_> {
@@ -49,21 +58,27 @@ impl Copy<'_> {
     ///
     /// # Errors
     /// The answer has another form than the read.
-    pub fn take(&mut self, read: Read, answer: Answer) -> Result<Copied, &'static str> {
-        let values = answer.values;
+    pub fn take(&mut self, read: Read, values: Vec<Value>) -> Result<Copied, &'static str> {
         match read {
-            Read::Scan { .. } => Ok(Copied::default()),
-            Read::Strings { keys, timed } => self.strings(keys, timed, values),
-            Read::Sizes(keys) => {
-                self.sizes(keys, &values);
-                Ok(Copied::default())
-            }
-            Read::Dumps(keys) => self.dumps(&keys, values),
-            Read::Piece { of, .. } => self.piece(of, values),
-            Read::FieldTtls { of, fields, cursor } => self.field_ttls(of, &fields, cursor, &values),
-            Read::Ranges { db, key, ranges } => self.ranges(db, key, &ranges, &values),
-            Read::Elements { of, elements } => self.elements(of, &elements, &values),
+            Read::Scan { .. } => {}
+            Read::Keys(keys, Aspect::Size) => self.sizes(&keys, &values),
+            Read::Keys(keys, Aspect::Type) => self.types(&keys, &values),
+            Read::Keys(keys, Aspect::String) => return self.strings(keys, values),
+            Read::Keys(keys, Aspect::Dump) => return self.dumps(&keys, values),
+            Read::Piece(of, piece) => return Ok(self.piece(of, piece, values)),
         }
+        Ok(Copied::default())
+    }
+
+    /// Queues a read of some keys of a batch.
+    fn read(&mut self, of: &Keys, keys: &[Bytes], aspect: Aspect) {
+        let together = if aspect == Aspect::Dump {
+            DUMP_KEYS
+        } else {
+            usize::MAX
+        };
+        let read = |keys: &[Bytes]| Read::Keys(of.with(keys.to_vec()), aspect);
+        self.todo.extend(keys.chunks(together).map(read));
     }
 
     /// The target of a key. `None` if its slot stays, or if the key was written since the scan
@@ -74,15 +89,49 @@ impl Copy<'_> {
         is_read.then_some(target)
     }
 
-    fn strings(
-        &mut self,
-        keys: Keys,
-        timed: bool,
-        values: Vec<Value>,
-    ) -> Result<Copied, &'static str> {
-        if !timed && self.ledger.has_forgotten {
+    fn sizes(&mut self, keys: &Keys, sizes: &[Value]) {
+        let aspect = if self.features.is_cluster {
+            Aspect::Dump
+        } else {
+            Aspect::String
+        };
+        let (mut large, mut batch, mut bytes) = (Vec::new(), Vec::new(), 0);
+        for (key, size) in keys.keys.iter().zip(sizes) {
+            let size = size.as_int().and_then(|size| size.try_into().ok());
+            let size = size.unwrap_or(UNKNOWN_BYTES);
+            if size > LARGE {
+                large.push(key.clone());
+                continue;
+            }
+            batch.push(key.clone());
+            bytes += size;
+            if bytes >= BATCH_BYTES {
+                self.read(keys, &std::mem::take(&mut batch), aspect);
+                bytes = 0;
+            }
+        }
+        self.read(keys, &batch, aspect);
+        self.read(keys, &large, Aspect::Type);
+    }
+
+    fn types(&mut self, keys: &Keys, types: &[Value]) {
+        for (key, kind) in keys.keys.iter().zip(types) {
+            let Some(target) = self.target_of(keys, key) else {
+                continue;
+            };
+            if self.divide(keys.db, key, kind.as_str().unwrap_or_default()) {
+                self.targets[target].push(keys.db, &[&b"DEL"[..], key]);
+            } else {
+                self.read(keys, std::slice::from_ref(key), Aspect::Dump);
+            }
+        }
+    }
+
+    fn strings(&mut self, mut keys: Keys, values: Vec<Value>) -> Result<Copied, &'static str> {
+        if !keys.is_timed && self.ledger.has_forgotten {
             // One of them may have got a TTL, and the entry that shows it may be dropped.
-            self.todo.push_back(Read::Strings { keys, timed: true });
+            keys.is_timed = true;
+            self.todo.push_back(Read::Keys(keys, Aspect::String));
             return Ok(Copied::default());
         }
         let mut values = values.into_iter();
@@ -90,14 +139,18 @@ impl Copy<'_> {
             return Err("MGET gave no list");
         };
         let mut copied = Copied::default();
-        let mut others = Vec::new();
+        let (mut others, mut again) = (Vec::new(), Vec::new());
         let mut plain: BTreeMap<usize, Vec<Bytes>> = BTreeMap::new();
         let db = keys.db;
         for (key, value) in keys.keys.iter().zip(strings) {
-            let ends_in = ends_in(values.next().filter(|_| timed).as_ref());
+            let ends_in = ends_in(values.next().as_ref());
             let Some(target) = self.target_of(&keys, key) else {
                 continue;
             };
+            if self.written.contains(key) {
+                again.push(key.clone());
+                continue;
+            }
             let Value::Bulk(Some(value)) = value else {
                 others.push(key.clone());
                 continue;
@@ -119,55 +172,16 @@ impl Copy<'_> {
             }
         }
         for (target, pairs) in plain {
-            let command: Vec<&[u8]> = std::iter::once(&b"MSET"[..])
-                .chain(pairs.iter().map(AsRef::as_ref))
-                .collect();
-            self.targets[target].push(db, &command);
+            self.targets[target].push(db, &command(&[b"MSET"], &pairs));
         }
-        if !others.is_empty() {
-            let keys = Keys {
-                keys: others,
-                ..keys
-            };
-            self.todo.push_back(Read::Sizes(keys));
-        }
+        self.read(&keys, &again, Aspect::String);
+        self.read(&keys, &others, Aspect::Dump);
         Ok(copied)
-    }
-
-    fn sizes(&mut self, keys: Keys, values: &[Value]) {
-        let (db, is_found) = (keys.db, keys.is_found);
-        let (mut batch, mut bytes) = (Vec::new(), 0);
-        for (key, answers) in keys.keys.iter().zip(values.chunks(2)) {
-            let Some(target) = self.target_of(&keys, key) else {
-                continue;
-            };
-            // `MEMORY USAGE` is unknown before Redis 4.
-            let size = answers.first().and_then(Value::as_int).unwrap_or(0);
-            let size = usize::try_from(size).unwrap_or(0);
-            let kind = answers.get(1).and_then(Value::as_str).unwrap_or_default();
-            if size > LARGE && self.divide(db, key, kind) {
-                self.targets[target].push(db, &[&b"DEL"[..], key]);
-                continue;
-            }
-            batch.push(key.clone());
-            bytes += size;
-            if batch.len() >= DUMP_KEYS || bytes >= DUMP_BYTES {
-                let keys = std::mem::take(&mut batch);
-                bytes = 0;
-                self.todo
-                    .push_back(Read::Dumps(Keys { db, keys, is_found }));
-            }
-        }
-        if !batch.is_empty() {
-            let keys = batch;
-            self.todo
-                .push_back(Read::Dumps(Keys { db, keys, is_found }));
-        }
     }
 
     fn dumps(&mut self, keys: &Keys, values: Vec<Value>) -> Result<Copied, &'static str> {
         let mut copied = Copied::default();
-        let mut values = values.into_iter();
+        let (mut values, mut again) = (values.into_iter(), Vec::new());
         for key in &keys.keys {
             let (Some(dump), Some(time)) = (values.next(), values.next()) else {
                 return Err("DUMP has too few answers");
@@ -175,10 +189,19 @@ impl Copy<'_> {
             let Some(target) = self.target_of(keys, key) else {
                 continue;
             };
+            if self.written.contains(key) {
+                again.push(key.clone());
+                continue;
+            }
             let ends_in = ends_in(Some(&time));
             let dump = match dump {
                 Value::Bulk(dump) => dump,
                 Value::Null => None,
+                // Another node has the key, and may have copied it to the same target.
+                Value::Error(_) => {
+                    self.ledger.copied(self.clock, keys.db, key, Some(0));
+                    continue;
+                }
                 _ => return Err("DUMP gave no value"),
             };
             let Some(dump) = dump else {
@@ -196,14 +219,18 @@ impl Copy<'_> {
             let restore = [&b"RESTORE"[..], key, millis.as_bytes(), &dump, b"REPLACE"];
             self.targets[target].push(keys.db, &restore);
         }
+        self.read(keys, &again, Aspect::Dump);
         Ok(copied)
     }
 }
 
-/// The TTL in an answer to `PTTL`, at least 1 ms: `SET ... PX 0` is refused.
+/// The TTL in an answer to `PTTL`, at least 1 ms: `SET ... PX 0` is refused. A key may have expired
+/// since its value was read.
 fn ends_in(answer: Option<&Value>) -> Option<u64> {
-    let millis = answer?.as_int()?;
-    u64::try_from(millis).ok().map(|millis| millis.max(1))
+    match answer?.as_int()? {
+        -1 => None,
+        millis => Some(millis.max(1).unsigned_abs()),
+    }
 }
 
 fn warn_if_blocking(key: &[u8], value: &[u8]) {

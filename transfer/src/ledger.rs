@@ -12,9 +12,8 @@ use codis_core::command::Args;
 use codis_core::slot::{SLOTS, SlotId};
 use codis_core::time::Time;
 
-use crate::list::Run;
 use crate::meaning::{self, Expiry, Meaning};
-use crate::pieces::Pieces;
+use crate::pieces::{Followed, Pieces};
 
 /// A key close to its TTL may have expired at only one of the servers, and the same command would
 /// have different results. Such keys are read instead.
@@ -81,7 +80,7 @@ enum Known {
         until: Option<Time>,
     },
     /// The key is read in pieces.
-    InPieces(Pieces),
+    InPieces(Box<Pieces>),
     /// Unknown elements have changed while the key was read in pieces.
     Interrupted,
 }
@@ -157,12 +156,13 @@ impl Ledger {
             return Verdict::Forward { target, db };
         }
         for at in keys {
-            let is_followed = match self.entry(db, args.get(*at)) {
-                Some(Known::InPieces(pieces)) => pieces.follow(args, *at),
-                Some(Known::Stale | Known::InSync { .. } | Known::Interrupted) | None => false,
-            };
-            if !is_followed {
-                self.mark_stale(db, args.get(*at));
+            let pieces = self.pieces(db, args.get(*at));
+            match pieces.and_then(|pieces| pieces.follow(args, *at)) {
+                Some(Followed::Noted) => {}
+                Some(Followed::Forward) if keys.len() == 1 => {
+                    return Verdict::Forward { target, db };
+                }
+                Some(Followed::Forward) | None => self.mark_stale(db, args.get(*at)),
             }
         }
         Verdict::Drop
@@ -243,7 +243,8 @@ impl Ledger {
     /// Starts to read a key in pieces.
     pub fn divide(&mut self, db: u32, key: &[u8], pieces: Pieces) {
         let keys = self.keys.entry(db).or_default();
-        if let Some(Known::InSync { .. }) = keys.insert(key.into(), Known::InPieces(pieces)) {
+        if let Some(Known::InSync { .. }) = keys.insert(key.into(), Known::InPieces(pieces.into()))
+        {
             self.in_sync -= 1;
         }
     }
@@ -259,27 +260,12 @@ impl Ledger {
         times.is_none_or(|times| *times < DIVIDED_MAX)
     }
 
-    /// Whether the reading of a key in pieces can continue.
-    pub fn is_in_pieces(&self, db: u32, key: &[u8]) -> bool {
-        let known = self.keys.get(&db).and_then(|keys| keys.get(key));
-        matches!(known, Some(Known::InPieces(_)))
-    }
-
-    /// Takes up to `max` changed elements of a key that is read in pieces. `None` if the key must
-    /// be read from the start.
-    pub fn changed(&mut self, db: u32, key: &[u8], max: usize) -> Option<Vec<Box<[u8]>>> {
-        let Known::InPieces(Pieces::Changed(elements)) = self.entry(db, key)? else {
-            return None;
-        };
-        Some(elements.extract_if(|_| true).take(max).collect())
-    }
-
-    /// The copied part of a list that is read in pieces. `None` if it must be read from the start.
-    pub fn run(&mut self, db: u32, key: &[u8]) -> Option<&mut Run> {
-        let Known::InPieces(Pieces::List(run)) = self.entry(db, key)? else {
-            return None;
-        };
-        Some(run)
+    /// The state of a key that is read in pieces. `None` if it must be read from the start.
+    pub fn pieces(&mut self, db: u32, key: &[u8]) -> Option<&mut Pieces> {
+        match self.entry(db, key)? {
+            Known::InPieces(pieces) => Some(pieces),
+            Known::Stale | Known::InSync { .. } | Known::Interrupted => None,
+        }
     }
 
     /// Reads a key from the start.

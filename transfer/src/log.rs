@@ -32,6 +32,16 @@ pub struct Entry {
     args: Vec<Range<usize>>,
 }
 
+impl Entry {
+    /// The arguments after the name of the command.
+    pub fn arguments(&self) -> impl Iterator<Item = Bytes> {
+        self.args
+            .iter()
+            .skip(1)
+            .map(|arg| self.bytes.slice(arg.clone()))
+    }
+}
+
 impl Args for Entry {
     fn count(&self) -> usize {
         self.args.len()
@@ -146,11 +156,6 @@ impl Log {
     /// # Errors
     /// The master refuses to publish, or the message does not arrive.
     pub async fn find_database(&mut self, master: &mut Link) -> Result<(), Error> {
-        let cluster = master.info("cluster").await?;
-        if field(&cluster, "cluster_enabled") == Some("1") {
-            // Its log has no `PUBLISH`, and it has only database 0.
-            return Ok(());
-        }
         master.call(&["PUBLISH", CHANNEL, ""]).await?;
         let found = tokio::time::timeout(ANSWER_MAX, self.read_message()).await;
         found.map_err(|_| timed_out(&self.addr))?

@@ -123,7 +123,8 @@ fn options<A: Args + ?Sized>(args: &A, value: &impl Fn(usize) -> u64) -> Expiry 
     if is_set { Expiry::Never } else { Expiry::Same }
 }
 
-fn number<T: std::str::FromStr>(digits: &[u8]) -> Option<T> {
+/// An argument as a number.
+pub fn number<T: std::str::FromStr>(digits: &[u8]) -> Option<T> {
     std::str::from_utf8(digits).ok()?.parse().ok()
 }
 

@@ -1,21 +1,39 @@
-//! Changes of large collections, which are read in pieces.
+//! Changes of large keys while they are read in pieces.
 //!
-//! Elements that change during the read are recorded, and read again at the end. All others are
-//! still as they were read, so the copy is then in sync.
+//! Elements of a hash, a set or a sorted set that change during the read are recorded, and read
+//! again at the end. All others are still as they were read, so the copy is then in sync.
+
+pub mod list;
+pub mod stream;
+pub mod string;
 
 use std::collections::HashSet;
 
 use codis_core::command::Args;
 
-use crate::list::Run;
+/// The size of a piece of a list, a stream or a string.
+pub const PIECE_BYTES: usize = 128 * 1024;
 
-/// What the log has shown of a collection since its first piece.
+/// What the log has shown of a key since its first piece.
 #[derive(Debug)]
 pub enum Pieces {
     /// The changed elements of a hash, a set or a sorted set.
     Changed(HashSet<Box<[u8]>>),
-    /// The elements of a list have no names, only positions.
-    List(Run),
+    /// The copied part of a list.
+    List(list::Run),
+    /// The copied part of a stream.
+    Stream(stream::Cursor),
+    /// The copied part of a string.
+    String(string::Prefix),
+}
+
+/// How the effect of a command gets to the target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Followed {
+    /// With a later piece.
+    Noted,
+    /// By the command itself.
+    Forward,
 }
 
 impl Pieces {
@@ -24,45 +42,32 @@ impl Pieces {
         Self::Changed(HashSet::new())
     }
 
-    /// Follows a command that has the collection as argument `at`. `false` if the pieces that were
-    /// read are of no use after it.
-    pub fn follow<A: Args + ?Sized>(&mut self, args: &A, at: usize) -> bool {
-        match self {
-            Self::List(run) => run.follow(args, at).is_some(),
-            Self::Changed(elements) => match change(args) {
-                Change::Elements(changed) => {
-                    elements.extend(changed);
-                    true
-                }
-                Change::Time => true,
-                Change::Whole => false,
-            },
+    /// Follows a command that has the key as argument `at`. `None` if the pieces that were read are
+    /// of no use after it.
+    pub fn follow<A: Args + ?Sized>(&mut self, args: &A, at: usize) -> Option<Followed> {
+        match (args.get(0).to_ascii_uppercase().as_slice(), self) {
+            // The TTL is read with the last piece.
+            (b"EXPIRE" | b"PEXPIRE" | b"EXPIREAT" | b"PEXPIREAT" | b"PERSIST", _) => {}
+            (_, Self::Changed(elements)) => elements.extend(changed(args)?),
+            (_, Self::List(run)) => run.follow(args, at)?,
+            (_, Self::Stream(cursor)) => return cursor.follow(args),
+            (_, Self::String(prefix)) => return prefix.follow(args),
         }
+        Some(Followed::Noted)
     }
 }
 
-/// The change of a collection.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Change {
-    /// These elements were added, changed or removed.
-    Elements(Vec<Box<[u8]>>),
-    /// Only the TTL, which is read at the end.
-    Time,
-    /// Unknown elements, or the whole key.
-    Whole,
-}
-
-/// The change that a command makes to a collection.
-fn change<A: Args + ?Sized>(args: &A) -> Change {
+/// The elements that a command adds, changes or removes; `None` if they are unknown.
+fn changed<A: Args + ?Sized>(args: &A) -> Option<Vec<Box<[u8]>>> {
     let every = |first: usize, step: usize| {
         let elements = (first..args.count()).step_by(step);
-        Change::Elements(elements.map(|at| args.get(at).into()).collect())
+        Some(elements.map(|at| args.get(at).into()).collect())
     };
     match args.get(0).to_ascii_uppercase().as_slice() {
         b"HSET" | b"HMSET" => every(2, 2),
         b"HDEL" | b"SADD" | b"SREM" | b"ZREM" => every(2, 1),
-        b"HSETNX" | b"HINCRBY" | b"HINCRBYFLOAT" => Change::Elements(vec![args.get(2).into()]),
-        b"ZINCRBY" => Change::Elements(vec![args.get(3).into()]),
+        b"HSETNX" | b"HINCRBY" | b"HINCRBYFLOAT" => Some(vec![args.get(2).into()]),
+        b"ZINCRBY" => Some(vec![args.get(3).into()]),
         b"ZADD" => {
             // Options stand before the first score.
             let is_option = |at: &usize| {
@@ -75,8 +80,7 @@ fn change<A: Args + ?Sized>(args: &A) -> Change {
         }
         // Their options and values count as fields too: reading one too many does no harm.
         b"HPEXPIREAT" | b"HPERSIST" | b"HSETEX" | b"HGETDEL" => every(2, 1),
-        b"EXPIRE" | b"PEXPIRE" | b"EXPIREAT" | b"PEXPIREAT" | b"PERSIST" => Change::Time,
-        _ => Change::Whole,
+        _ => None,
     }
 }
 
@@ -97,12 +101,12 @@ mod tests {
         ] {
             let words: Vec<&str> = text.split(' ').collect();
             let elements = elements.into_iter().map(|it| it.as_bytes().into());
-            let wanted = Change::Elements(elements.collect());
-            assert_eq!(change(words.as_slice()), wanted, "{text}");
+            let wanted = Some(elements.collect());
+            assert_eq!(changed(words.as_slice()), wanted, "{text}");
         }
         for whole in ["ZREMRANGEBYRANK k 0 3", "DEL k"] {
             let words: Vec<&str> = whole.split(' ').collect();
-            assert_eq!(change(words.as_slice()), Change::Whole, "{whole}");
+            assert_eq!(changed(words.as_slice()), None, "{whole}");
         }
     }
 }

@@ -1,7 +1,10 @@
 //! Reads at the source.
 //!
-//! Values are read in transactions that end with `INFO replication`, which gives the offset of the
-//! log that the values belong to.
+//! Values are read between two `INFO replication`, which give offsets of the log. A value belongs
+//! to the second offset if its key was not written between the two. A transaction would need one
+//! offset only, but a full server refuses it, and so does a Redis Cluster for keys of two slots.
+
+mod piece;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -13,13 +16,14 @@ use codis_runtime::peer::Error;
 
 use crate::link::{Link, broken, refused};
 use crate::log;
+pub use piece::{Kind, Large, Piece};
 
 /// `COUNT` of a `SCAN`.
 const SCAN_COUNT: &str = "200";
 /// The same when most keys belong to other slots.
 const SPARSE_COUNT: &str = "1000";
-/// `COUNT` for the elements of a collection.
-const PIECE: &str = "200";
+/// Errors of a piece whose key was deleted or replaced since the piece before.
+const REPLACED: [&str; 3] = ["WRONGTYPE", "NOGROUP", "ERR no such key"];
 
 /// Keys of one database that are read together.
 #[derive(Clone, Debug)]
@@ -30,60 +34,28 @@ pub struct Keys {
     pub keys: Vec<Bytes>,
     /// A scan found them; the others were written.
     pub is_found: bool,
+    /// They may have TTLs.
+    pub is_timed: bool,
 }
 
-/// A collection that is read in pieces.
-#[derive(Clone, Debug)]
-pub struct Large {
-    /// The database.
-    pub db: u32,
-    /// The key.
-    pub key: Bytes,
-    /// What it is.
-    pub kind: Kind,
+impl Keys {
+    /// Other keys of the same origin.
+    pub const fn with(&self, keys: Vec<Bytes>) -> Self {
+        Self { keys, ..*self }
+    }
 }
 
-/// Collections whose elements have names.
+/// What is read of each of several keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// Fields with values.
-    Hash,
-    /// The same at a server where each field may have a TTL, which `HSCAN` does not show.
-    ExpiringHash,
-    /// Members.
-    Set,
-    /// Members with scores.
-    SortedSet,
-}
-
-impl Kind {
-    /// The kind with this name in answers to `TYPE`.
-    pub fn named(name: &str, has_field_ends: bool) -> Option<Self> {
-        match name {
-            "hash" if has_field_ends => Some(Self::ExpiringHash),
-            "hash" => Some(Self::Hash),
-            "set" => Some(Self::Set),
-            "zset" => Some(Self::SortedSet),
-            _ => None,
-        }
-    }
-
-    const fn scan(self) -> &'static str {
-        match self {
-            Self::Hash | Self::ExpiringHash => "HSCAN",
-            Self::Set => "SSCAN",
-            Self::SortedSet => "ZSCAN",
-        }
-    }
-
-    /// The commands that add and remove elements.
-    pub const fn changes(self) -> [&'static [u8]; 2] {
-        match self {
-            Self::Hash | Self::ExpiringHash => [b"HSET", b"HDEL"],
-            Self::Set => [b"SADD", b"SREM"],
-            Self::SortedSet => [b"ZADD", b"ZREM"],
-        }
-    }
+pub enum Aspect {
+    /// The size, which comes first: a large value in one reply would block the source.
+    Size,
+    /// The type of a large key.
+    Type,
+    /// The value, if it is a string.
+    String,
+    /// The value as a dump.
+    Dump,
 }
 
 /// A read.
@@ -98,86 +70,106 @@ pub enum Read {
         /// Most keys belong to other slots.
         is_sparse: bool,
     },
-    /// The values of keys that are strings.
-    Strings {
-        /// The keys.
-        keys: Keys,
-        /// Whether to read their TTLs.
-        timed: bool,
-    },
-    /// The sizes and types of keys.
-    Sizes(Keys),
-    /// Keys as dumps.
-    Dumps(Keys),
-    /// A piece of a collection.
-    Piece {
-        /// The collection.
-        of: Large,
-        /// The cursor.
-        cursor: String,
-    },
-    /// The TTLs of the fields in a piece of a hash.
-    FieldTtls {
-        /// The hash.
-        of: Large,
-        /// The fields.
-        fields: Vec<Bytes>,
-        /// The cursor after the piece.
-        cursor: String,
-    },
-    /// The TTL and the length of a list, and two ranges of it.
-    Ranges {
-        /// The database.
-        db: u32,
-        /// The key.
-        key: Bytes,
-        /// The indexes. No range is empty.
-        ranges: [Range<usize>; 2],
-    },
-    /// Elements of a collection, and its TTL.
-    Elements {
-        /// The collection.
-        of: Large,
-        /// The elements.
-        elements: Vec<Box<[u8]>>,
-    },
+    /// The same of several keys.
+    Keys(Keys, Aspect),
+    /// A piece of a large key, and then its TTL.
+    Piece(Large, Piece),
 }
 
 impl Read {
     /// Whether a scan can only end after it.
     pub const fn is_of_scan(&self) -> bool {
         match self {
-            Self::Strings { keys, .. } | Self::Sizes(keys) | Self::Dumps(keys) => keys.is_found,
-            Self::Scan { .. }
-            | Self::Piece { .. }
-            | Self::FieldTtls { .. }
-            | Self::Ranges { .. }
-            | Self::Elements { .. } => true,
+            // Clients of a held slot would wait for all pieces of a large key.
+            Self::Scan { .. } | Self::Piece(..) | Self::Keys(_, Aspect::Type) => true,
+            Self::Keys(keys, _) => keys.is_found,
         }
+    }
+
+    /// Whether the limits of a copy apply. What clients change is read as fast as they change it.
+    pub const fn is_paced(&self) -> bool {
+        self.is_of_scan() && !matches!(self, Self::Piece(_, Piece::Elements(..)))
     }
 
     /// Whether the copy of these slots is incomplete without it.
     pub fn concerns(&self, slots: &BTreeSet<SlotId>) -> bool {
+        let is_held = |key: &Bytes| slots.contains(&SlotId::of_key(key));
         match self {
             // The scan for these slots has ended, so none of its reads is left.
-            Self::Strings { keys, .. } | Self::Sizes(keys) | Self::Dumps(keys) => {
-                let is_held = |key: &Bytes| slots.contains(&SlotId::of_key(key));
-                !keys.is_found && keys.keys.iter().any(is_held)
-            }
-            Self::Piece { of, .. } | Self::FieldTtls { of, .. } | Self::Elements { of, .. } => {
-                slots.contains(&SlotId::of_key(&of.key))
-            }
-            Self::Ranges { key, .. } => slots.contains(&SlotId::of_key(key)),
             Self::Scan { .. } => false,
+            Self::Keys(keys, _) => !keys.is_found && keys.keys.iter().any(is_held),
+            Self::Piece(of, _) => is_held(&of.key),
         }
     }
+
+    const fn has_values(&self) -> bool {
+        matches!(
+            self,
+            Self::Keys(_, Aspect::String | Aspect::Dump) | Self::Piece(..)
+        )
+    }
+
+    /// Whether an error reply is part of the answer, and no failure of the source.
+    fn allows(&self, error: &str) -> bool {
+        match self {
+            // `MEMORY` is unknown before Redis 4.
+            Self::Keys(_, Aspect::Size) => true,
+            // An argument of an unknown command counts as a key, and may belong to another node.
+            Self::Keys(keys, Aspect::Dump) => !keys.is_found && is_redirect(error),
+            Self::Piece(..) => REPLACED.iter().any(|it| error.starts_with(it)),
+            Self::Scan { .. } | Self::Keys(..) => false,
+        }
+    }
+
+    fn commands(&self, push: &mut impl FnMut(&[&[u8]])) {
+        match self {
+            Self::Scan {
+                cursor, is_sparse, ..
+            } => {
+                let count = if *is_sparse { SPARSE_COUNT } else { SCAN_COUNT };
+                push(&[b"SCAN", cursor.as_bytes(), b"COUNT", count.as_bytes()]);
+            }
+            Self::Keys(Keys { keys, is_timed, .. }, aspect) => {
+                if *aspect == Aspect::String {
+                    push(&command(&[b"MGET"], keys));
+                }
+                for key in keys {
+                    match aspect {
+                        Aspect::Size => push(&[b"MEMORY", b"USAGE", key]),
+                        Aspect::Type => push(&[b"TYPE", key]),
+                        Aspect::String if *is_timed => push(&[b"PTTL", key]),
+                        Aspect::String => {}
+                        Aspect::Dump => {
+                            push(&[b"DUMP", key]);
+                            push(&[b"PTTL", key]);
+                        }
+                    }
+                }
+            }
+            Self::Piece(of, piece) => {
+                piece.commands(&of.key, push);
+                push(&[b"PTTL", &of.key]);
+            }
+        }
+    }
+}
+
+/// Whether an error reply means that another node of a Redis Cluster has the key.
+pub fn is_redirect(error: &str) -> bool {
+    error.starts_with("MOVED ")
+}
+
+/// The words of a command that ends with a list.
+pub fn command<'a>(head: &[&'a [u8]], list: &'a [impl AsRef<[u8]>]) -> Vec<&'a [u8]> {
+    let list = list.iter().map(AsRef::as_ref);
+    head.iter().copied().chain(list).collect()
 }
 
 /// The answer to a read.
 #[derive(Debug)]
 pub struct Answer {
-    /// The offset of the log that the values belong to; `None` for keys and sizes.
-    pub offset: Option<u64>,
+    /// The part of the log that was written during the read; `None` for names, sizes and types.
+    pub offsets: Option<Range<u64>>,
     /// One value for each command.
     pub values: Vec<Value>,
 }
@@ -187,166 +179,64 @@ pub struct Answer {
 pub struct PendingRead {
     /// The read.
     pub read: Read,
-    /// Replies before the answer, such as `QUEUED`. An error among them is an error of the read.
-    before: usize,
-    /// Replies that are the answer; 0 for a transaction, whose answer is one array.
-    plain: usize,
+    has_selected: bool,
+    commands: usize,
 }
 
 impl PendingRead {
     /// Queues a read; `selected` is the database of the connection.
     pub fn push(link: &mut Link, selected: &mut u32, read: Read) -> Self {
-        let db = match &read {
-            Read::Scan { db, .. } | Read::Ranges { db, .. } => *db,
-            Read::Strings { keys, .. } | Read::Sizes(keys) | Read::Dumps(keys) => keys.db,
-            Read::Piece { of, .. } | Read::FieldTtls { of, .. } | Read::Elements { of, .. } => {
-                of.db
-            }
-        };
-        let mut before = 0;
-        if *selected != db {
-            *selected = db;
+        let (Read::Scan { db, .. }
+        | Read::Keys(Keys { db, .. }, _)
+        | Read::Piece(Large { db, .. }, _)) = read;
+        let has_selected = std::mem::replace(selected, db) != db;
+        if has_selected {
             link.push(&["SELECT", &db.to_string()]);
-            before = 1;
         }
-        let plain = match &read {
-            Read::Scan {
-                cursor, is_sparse, ..
-            } => {
-                let count = if *is_sparse { SPARSE_COUNT } else { SCAN_COUNT };
-                link.push(&["SCAN", cursor, "COUNT", count]);
-                1
-            }
-            Read::Sizes(keys) => {
-                for key in &keys.keys {
-                    // One sample is too few: the first node of a list may be almost empty.
-                    link.push(&[&b"MEMORY"[..], b"USAGE", key, b"SAMPLES", b"5"]);
-                    link.push(&[&b"TYPE"[..], key]);
-                }
-                2 * keys.keys.len()
-            }
-            Read::Strings { .. }
-            | Read::Dumps(_)
-            | Read::Piece { .. }
-            | Read::FieldTtls { .. }
-            | Read::Ranges { .. }
-            | Read::Elements { .. } => {
-                link.push(&["MULTI"]);
-                before += 2 + values(link, &read);
+        let push_offset = |link: &mut Link| {
+            if read.has_values() {
                 link.push(&["INFO", "replication"]);
-                link.push(&["EXEC"]);
-                0
             }
         };
+        let mut commands = 0;
+        push_offset(link);
+        read.commands(&mut |command| {
+            link.push(command);
+            commands += 1;
+        });
+        push_offset(link);
         Self {
             read,
-            before,
-            plain,
+            has_selected,
+            commands,
         }
     }
 
     /// Reads the answer.
     pub async fn answer(&self, link: &mut Link) -> Result<Answer, Error> {
-        link.expect(self.before).await?;
-        if self.plain > 0 {
-            let mut values = Vec::with_capacity(self.plain);
-            for _ in 0..self.plain {
-                values.push(link.receive().await?);
+        link.expect(self.has_selected.into()).await?;
+        let start = self.offset(link).await?;
+        let mut values = Vec::with_capacity(self.commands);
+        for _ in 0..self.commands {
+            let value = link.receive().await?;
+            if let Some(error) = value.as_error().filter(|it| !self.read.allows(it)) {
+                return Err(Error::Refused(format!("{}: {error}", link.addr())));
             }
-            if let Read::Scan { .. } = self.read {
-                values = values.into_iter().map(refused).collect::<Result<_, _>>()?;
-            }
-            return Ok(Answer {
-                offset: None,
-                values,
-            });
+            values.push(value);
         }
-        let odd = |link: &Link| broken(link.addr(), &"a transaction has no answer");
-        let Value::Array(Some(mut values)) = refused(link.receive().await?)? else {
-            return Err(odd(link));
-        };
-        let info = values.pop().ok_or_else(|| odd(link))?;
-        let offset = info.as_str().and_then(log::offset);
-        Ok(Answer {
-            offset: Some(offset.ok_or_else(|| odd(link))?),
-            values,
-        })
+        let end = self.offset(link).await?;
+        let offsets = start.zip(end).map(|(start, end)| start..end);
+        Ok(Answer { offsets, values })
     }
-}
 
-/// Queues the commands of a transaction, and returns their number.
-fn values(link: &mut Link, read: &Read) -> usize {
-    match read {
-        Read::Strings { keys, timed } => {
-            let command: Vec<&[u8]> = std::iter::once(&b"MGET"[..])
-                .chain(keys.keys.iter().map(AsRef::as_ref))
-                .collect();
-            link.push(&command);
-            if !timed {
-                return 1;
-            }
-            keys.keys.iter().for_each(|key| push_ttl(link, key));
-            1 + keys.keys.len()
+    async fn offset(&self, link: &mut Link) -> Result<Option<u64>, Error> {
+        if !self.read.has_values() {
+            return Ok(None);
         }
-        Read::Dumps(keys) => {
-            for key in &keys.keys {
-                link.push(&[&b"DUMP"[..], key]);
-                push_ttl(link, key);
-            }
-            2 * keys.keys.len()
+        let info = refused(link.receive().await?)?;
+        match info.as_str().and_then(log::offset) {
+            None => Err(broken(link.addr(), &"no replication offset")),
+            offset => Ok(offset),
         }
-        Read::Piece { of, cursor } => {
-            push_ttl(link, &of.key);
-            let scan = of.kind.scan().as_bytes();
-            link.push(&[scan, &of.key, cursor.as_bytes(), b"COUNT", PIECE.as_bytes()]);
-            2
-        }
-        Read::Elements { of, elements } => {
-            push_ttl(link, &of.key);
-            if elements.is_empty() {
-                return 1;
-            }
-            let name: &[u8] = match of.kind {
-                Kind::Hash | Kind::ExpiringHash => b"HMGET",
-                Kind::Set => b"SMISMEMBER",
-                Kind::SortedSet => b"ZMSCORE",
-            };
-            let command: Vec<&[u8]> = [name, &of.key]
-                .into_iter()
-                .chain(elements.iter().map(AsRef::as_ref))
-                .collect();
-            link.push(&command);
-            if of.kind != Kind::ExpiringHash {
-                return 2;
-            }
-            push_field_ttls(link, &of.key, elements);
-            3
-        }
-        Read::FieldTtls { of, fields, .. } => {
-            push_ttl(link, &of.key);
-            push_field_ttls(link, &of.key, fields);
-            2
-        }
-        Read::Ranges { key, ranges, .. } => {
-            push_ttl(link, key);
-            link.push(&[&b"LLEN"[..], key]);
-            for range in ranges {
-                let (first, last) = (range.start.to_string(), (range.end - 1).to_string());
-                link.push(&[&b"LRANGE"[..], key, first.as_bytes(), last.as_bytes()]);
-            }
-            4
-        }
-        Read::Scan { .. } | Read::Sizes(_) => 0,
     }
-}
-
-fn push_ttl(link: &mut Link, key: &[u8]) {
-    link.push(&[&b"PTTL"[..], key]);
-}
-
-fn push_field_ttls(link: &mut Link, key: &[u8], fields: &[impl AsRef<[u8]>]) {
-    let count = fields.len().to_string();
-    let mut command = vec![b"HPTTL", key, b"FIELDS", count.as_bytes()];
-    command.extend(fields.iter().map(AsRef::as_ref));
-    link.push(&command);
 }

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use bytes::Bytes;
 use codis_core::slot::SlotId;
 use codis_runtime::peer::Login;
 use tokio::sync::oneshot;
@@ -24,6 +25,16 @@ pub enum Request {
     Complete {
         /// The slots.
         slots: Vec<SlotId>,
+        /// For the answer.
+        done: Done,
+    },
+    /// Read keys of followed slots again, and delete the copies of those that the source lacks.
+    /// Answered when the reads are queued.
+    Reread {
+        /// The database.
+        db: u32,
+        /// The keys.
+        keys: Vec<Bytes>,
         /// For the answer.
         done: Done,
     },

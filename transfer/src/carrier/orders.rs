@@ -31,6 +31,10 @@ impl Carrier {
                         let _gone = done.send(Err(self.why_lost(&slots)));
                     }
                 }
+                Request::Reread { db, keys, done } => {
+                    keys.iter().for_each(|key| self.ledger.mark_stale(db, key));
+                    let _gone = done.send(Ok(()));
+                }
                 Request::Leave { slots, done } => {
                     self.unfollow(&slots);
                     for target in &mut self.targets {
@@ -196,7 +200,7 @@ impl Carrier {
             return Err(broken(&self.route.master, &"it is a replica by now"));
         }
         self.finish_reads().await?;
-        self.follow(Some(position.offset)).await?;
+        self.follow(Some(position.offset), |_| ()).await?;
         while self.step(Some(slots)).await? {}
         let numbers: BTreeSet<usize> = slots
             .iter()

@@ -2,18 +2,18 @@
 //!
 //! If a snapshot fails for any reason, the scan takes its place and overwrites what was copied.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
+use codis_core::resp::Value;
 use codis_core::slot::SlotId;
 use codis_runtime::peer::Error;
 
 use super::Carrier;
-use crate::copy::Copy;
 use crate::ledger::Key;
 use crate::link::broken;
-use crate::read::{Answer, Keys, Read};
+use crate::read::{Aspect, Keys, Read};
 use crate::request::Done;
 use crate::slots::Slots;
 use crate::snapshot::{self, Snapshot};
@@ -151,11 +151,11 @@ impl Carrier {
     }
 
     /// Processes one page of a `SCAN`.
-    pub(super) fn take_page(&mut self, db: u32, answer: Answer) -> Result<(), &'static str> {
+    pub(super) fn take_page(&mut self, db: u32, values: Vec<Value>) -> Result<(), &'static str> {
         let Some(pass) = &mut self.pass else {
             return Ok(());
         };
-        let page = answer.values.into_iter().next();
+        let page = values.into_iter().next();
         let page = page.ok_or("SCAN gave nothing").and_then(sweep::read_page);
         let (cursor, mut keys) = page?;
         let found = keys.len();
@@ -170,13 +170,13 @@ impl Carrier {
             pass.cursor = cursor;
         }
         if !keys.is_empty() {
-            let timed = self.timed.get(&db).copied().unwrap_or(true);
-            let is_found = true;
-            for keys in keys.chunks(self.together()) {
-                let keys = keys.to_vec();
-                let keys = Keys { db, keys, is_found };
-                self.todo.push_back(Read::Strings { keys, timed });
-            }
+            let keys = Keys {
+                db,
+                keys,
+                is_found: true,
+                is_timed: self.timed.get(&db).copied().unwrap_or(true),
+            };
+            self.todo.push_back(Read::Keys(keys, Aspect::Size));
         }
         Ok(())
     }
@@ -222,7 +222,7 @@ impl Carrier {
         if self.pace.snapshot_memory().is_none() {
             self.abandon_snapshot(&"the copy is paused or limited");
         }
-        let (clock, may_read) = (self.clock(), self.may_read_more());
+        let may_read = self.may_read_more();
         let Some(pass) = self.pass.as_mut().filter(|_| may_read) else {
             return Ok(());
         };
@@ -237,20 +237,14 @@ impl Carrier {
                 return Ok(());
             }
         };
-        let mut copy = Copy {
-            clock,
-            ledger: &mut self.ledger,
-            targets: &mut self.targets,
-            todo: &mut self.todo,
-            has_field_ends: self.has_field_ends,
-        };
-        let copied = copy.batch(&batch, &pass.slots, loading.snapshot.date());
+        let (slots, date) = (pass.slots.clone(), loading.snapshot.date());
         loading.last = batch.records.last().map(|it| (it.db, batch.key(it).into()));
-        self.progress.count(copied);
         self.progress.reach(batch.keys_seen, loading.keys);
         if batch.is_last {
             pass.stop();
         }
+        let copied = self.copier(HashSet::new()).batch(&batch, &slots, date);
+        self.progress.count(copied);
         for target in &mut self.targets {
             target.send(true).await;
         }

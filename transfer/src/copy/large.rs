@@ -1,4 +1,4 @@
-//! Copies large collections piece by piece.
+//! Copies large keys piece by piece.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -6,252 +6,268 @@ use std::ops::Range;
 use bytes::Bytes;
 use codis_core::resp::Value;
 
-use super::{Copied, Copy, ends_in};
-use crate::list::Run;
-use crate::pieces::Pieces;
-use crate::read::{Kind, Large, Read};
+use super::{Copied, Copy, GONE, ends_in};
+use crate::features::Features;
+use crate::pieces::list::Run;
+use crate::pieces::{PIECE_BYTES, Pieces, stream, string};
+use crate::read::{Kind, Large, Piece, Read, command};
 use crate::target::Target;
 
 /// Changed elements that are read together.
 const ELEMENTS: usize = 500;
-/// Limits for a piece of a list.
-const RANGE_BYTES: usize = 128 * 1024;
+/// Elements in a piece of a list.
 const RANGE_ELEMENTS: usize = 2000;
-/// The TTL of a key or field that does not exist.
-const GONE: Value = Value::Integer(-2);
 
 impl Copy<'_> {
     /// Starts to read a key of this `TYPE` in pieces; `false` if that is not possible.
     pub(super) fn divide(&mut self, db: u32, key: &Bytes, kind: &str) -> bool {
-        if !self.ledger.can_divide(db, key) {
+        let first = first_piece(kind, self.features);
+        let Some((piece, pieces)) = first.filter(|_| self.ledger.can_divide(db, key)) else {
             return false;
-        }
+        };
+        self.ledger.divide(db, key, pieces);
         let key = key.clone();
-        if let Some(kind) = Kind::named(kind, self.has_field_ends) {
-            self.ledger.divide(db, &key, Pieces::unchanged());
-            let (of, cursor) = (Large { db, key, kind }, "0".to_owned());
-            self.todo.push_back(Read::Piece { of, cursor });
-        } else if kind == "list" {
-            let mut run = Run::default();
-            // The size of its elements is still unknown.
-            let ranges = run.plan(1);
-            self.ledger.divide(db, &key, Pieces::List(run));
-            self.todo.push_back(Read::Ranges { db, key, ranges });
-        } else {
-            return false;
-        }
+        self.todo.push_back(Read::Piece(Large { db, key }, piece));
         true
     }
 
-    /// The target of a piece. `None` if its slot stays, or if the key is read from the start: then
-    /// it may have another type, and the answer is an error.
-    ///
-    /// Each answer begins with the TTL. A key that has expired looks empty before the log has its
-    /// deletion, and at a late replica it may return.
-    fn target_of_piece(&mut self, db: u32, key: &[u8], answer: &[Value]) -> Option<usize> {
-        if !self.ledger.is_in_pieces(db, key) || answer.first() == Some(&GONE) {
+    pub(super) fn piece(&mut self, of: Large, piece: Piece, mut values: Vec<Value>) -> Copied {
+        let (db, key, ttl) = (of.db, &of.key[..], values.pop());
+        // A key that has expired looks empty before the log has its deletion, and at a late replica
+        // it may return.
+        let number = self.ledger.routes.of(key).filter(|_| ttl != Some(GONE));
+        let Some((number, pieces)) = number.zip(self.ledger.pieces(db, key)) else {
             self.ledger.restart(db, key);
-            return None;
-        }
-        self.ledger.routes.of(key)
-    }
-
-    pub(super) fn piece(&mut self, of: Large, values: Vec<Value>) -> Result<Copied, &'static str> {
-        let Some(target) = self.target_of_piece(of.db, &of.key, &values) else {
-            return Ok(Copied::default());
+            return Copied::default();
         };
-        let page = values.into_iter().nth(1).ok_or("a piece has no answer")?;
-        let (cursor, elements) = crate::sweep::read_page(page)?;
-        let bytes = elements.iter().map(|it| it.len() as u64).sum();
-        if !elements.is_empty() {
-            let [put, _] = of.kind.changes();
-            let mut command: Vec<&[u8]> = vec![put, &of.key];
-            match of.kind {
-                Kind::Hash | Kind::ExpiringHash | Kind::Set => {
-                    command.extend(elements.iter().map(AsRef::as_ref))
+        if self.written.contains(key) {
+            self.todo.push_back(Read::Piece(of, piece));
+            return Copied::default();
+        }
+        let target = &mut self.targets[number];
+        let mut writer = Writer {
+            target,
+            db,
+            key,
+            bytes: 0,
+        };
+        let next = writer.write(pieces, piece, values);
+        let copied = Copied {
+            keys: matches!(next, Some(Next::Done)).into(),
+            bytes: writer.bytes as u64,
+        };
+        match next {
+            None => self.ledger.restart(db, key),
+            Some(Next::Read(piece)) => self.todo.push_back(Read::Piece(of, piece)),
+            Some(Next::Done) => {
+                let ends_in = ends_in(ttl.as_ref());
+                if let Some(millis) = ends_in {
+                    writer.push(b"PEXPIRE", &[millis.to_string()]);
                 }
-                Kind::SortedSet => {
-                    for pair in elements.chunks_exact(2) {
-                        command.extend([&pair[1][..], &pair[0][..]]);
-                    }
-                }
+                self.ledger.copied(self.clock, db, key, ends_in);
             }
-            self.targets[target].push(of.db, &command);
         }
-        if of.kind == Kind::ExpiringHash && !elements.is_empty() {
-            let fields = elements.into_iter().step_by(2).collect();
-            self.todo.push_back(Read::FieldTtls { of, fields, cursor });
-        } else {
-            self.next_piece(of, cursor);
+        copied
+    }
+}
+
+/// Lists and streams begin with one element, as the size of their elements is unknown.
+fn first_piece(kind: &str, features: Features) -> Option<(Piece, Pieces)> {
+    Some(match kind {
+        "list" => {
+            let mut run = Run::default();
+            (Piece::Ranges(run.plan(1)), Pieces::List(run))
         }
-        Ok(Copied { keys: 0, bytes })
+        "stream" => {
+            let mut cursor = stream::Cursor::default();
+            (
+                Piece::Entries(cursor.plan(1, false)),
+                Pieces::Stream(cursor),
+            )
+        }
+        "string" => {
+            let prefix = string::Prefix::default();
+            (Piece::Bytes(prefix.plan()), Pieces::String(prefix))
+        }
+        other => {
+            let kind = Kind::named(other, features)?;
+            (Piece::Page(kind, "0".to_owned()), Pieces::unchanged())
+        }
+    })
+}
+
+/// What follows a piece.
+enum Next {
+    Read(Piece),
+    Done,
+}
+
+impl Next {
+    fn after_page(kind: Kind, cursor: String) -> Self {
+        Self::Read(match cursor.as_str() {
+            "0" => Piece::Elements(kind, Vec::new()),
+            _ => Piece::Page(kind, cursor),
+        })
+    }
+}
+
+/// Writes one piece at a target. Each method returns `None` if the key must be read from the start.
+struct Writer<'a> {
+    target: &'a mut Target,
+    db: u32,
+    key: &'a [u8],
+    /// The length of the values.
+    bytes: usize,
+}
+
+impl Writer<'_> {
+    fn write(&mut self, pieces: &mut Pieces, piece: Piece, mut values: Vec<Value>) -> Option<Next> {
+        match (piece, pieces) {
+            (Piece::Page(kind, _), Pieces::Changed(_)) => self.page(kind, values.pop()?),
+            (Piece::FieldTtls { fields, cursor }, Pieces::Changed(_)) => {
+                self.expire_fields(&fields, values.first()?)?;
+                Some(Next::after_page(Kind::ExpiringHash, cursor))
+            }
+            (Piece::Elements(kind, elements), Pieces::Changed(changed)) => {
+                self.elements(kind, &elements, &values, changed)
+            }
+            (Piece::Ranges(ranges), Pieces::List(run)) => self.ranges(run, &ranges, &values),
+            (Piece::Bytes(range), Pieces::String(prefix)) => self.part(prefix, &range, &values),
+            (Piece::Entries(query), Pieces::Stream(cursor)) => {
+                let mut push = |command: &[&[u8]]| self.target.push(self.db, command);
+                let extended = cursor.extend(self.key, (&query, &values), &mut push)?;
+                self.bytes = extended.bytes;
+                Some(
+                    extended
+                        .next
+                        .map(Piece::Entries)
+                        .map_or(Next::Done, Next::Read),
+                )
+            }
+            _ => None,
+        }
     }
 
-    fn next_piece(&mut self, of: Large, cursor: String) {
-        self.todo.push_back(if cursor == "0" {
-            let elements = Vec::new();
-            Read::Elements { of, elements }
-        } else {
-            Read::Piece { of, cursor }
-        });
+    fn push(&mut self, name: &[u8], args: &[impl AsRef<[u8]>]) {
+        self.target.push(self.db, &command(&[name, self.key], args));
     }
 
-    pub(super) fn field_ttls(
+    fn page(&mut self, kind: Kind, page: Value) -> Option<Next> {
+        let (cursor, mut elements) = crate::sweep::read_page(page).ok()?;
+        if elements.is_empty() {
+            return Some(Next::after_page(kind, cursor));
+        }
+        self.bytes = elements.iter().map(Bytes::len).sum();
+        if kind == Kind::SortedSet {
+            // `ZADD` takes the score first.
+            elements.chunks_mut(2).for_each(<[_]>::reverse);
+        }
+        let [put, _] = kind.changes();
+        self.push(put, &elements);
+        if kind != Kind::ExpiringHash {
+            return Some(Next::after_page(kind, cursor));
+        }
+        let fields = elements.into_iter().step_by(2).collect();
+        Some(Next::Read(Piece::FieldTtls { fields, cursor }))
+    }
+
+    /// Copies elements that changed while the collection was read. Other changed ones are next.
+    fn elements(
         &mut self,
-        of: Large,
-        fields: &[Bytes],
-        cursor: String,
-        values: &[Value],
-    ) -> Result<Copied, &'static str> {
-        if let Some(target) = self.target_of_piece(of.db, &of.key, values) {
-            expire_fields(&mut self.targets[target], &of, fields, values.get(1))?;
-            self.next_piece(of, cursor);
-        }
-        Ok(Copied::default())
-    }
-
-    /// Copies elements that changed while the collection was read. Elements that changed again, and
-    /// were not in this read, are read next.
-    pub(super) fn elements(
-        &mut self,
-        of: Large,
+        kind: Kind,
         elements: &[Box<[u8]>],
         values: &[Value],
-    ) -> Result<Copied, &'static str> {
-        let Some(target) = self.target_of_piece(of.db, &of.key, values) else {
-            return Ok(Copied::default());
-        };
-        let states = values.get(1).and_then(Value::as_array).unwrap_or_default();
-        if states.len() != elements.len() {
-            return Err("elements have too few answers");
-        }
-        let [put, remove] = of.kind.changes();
-        for (element, state) in elements.iter().zip(states) {
-            let key = &of.key[..];
-            let target = &mut self.targets[target];
-            match (of.kind, state) {
-                (Kind::Set, Value::Integer(1)) => target.push(of.db, &[put, key, element]),
-                (Kind::Hash | Kind::ExpiringHash, Value::Bulk(Some(value))) => {
-                    target.push(of.db, &[put, key, element, value]);
-                }
+        changed: &mut HashSet<Box<[u8]>>,
+    ) -> Option<Next> {
+        let [put, remove] = kind.changes();
+        for (at, element) in elements.iter().map(AsRef::as_ref).enumerate() {
+            match (kind, values.first()?.as_array()?.get(at)?) {
+                (Kind::Set, Value::Integer(1)) => self.push(put, &[element]),
                 (Kind::SortedSet, Value::Bulk(Some(score))) => {
-                    target.push(of.db, &[put, key, score, element]);
+                    self.push(put, &[&score[..], element])
                 }
-                _ => target.push(of.db, &[remove, key, element]),
+                (_, Value::Bulk(Some(value))) => self.push(put, &[element, &value[..]]),
+                _ => self.push(remove, &[element]),
             }
+            changed.remove::<[u8]>(element);
         }
-        if of.kind == Kind::ExpiringHash && !elements.is_empty() {
-            expire_fields(&mut self.targets[target], &of, elements, values.get(2))?;
+        if let Some(ttls) = values.get(1) {
+            self.expire_fields(elements, ttls)?;
         }
-        let read: HashSet<&Box<[u8]>> = elements.iter().collect();
-        loop {
-            let Some(mut changed) = self.ledger.changed(of.db, &of.key, ELEMENTS) else {
-                self.ledger.restart(of.db, &of.key);
-                return Ok(Copied::default());
-            };
-            if changed.is_empty() {
-                break;
-            }
-            changed.retain(|element| !read.contains(element));
-            if !changed.is_empty() {
-                let elements = changed;
-                self.todo.push_back(Read::Elements { of, elements });
-                return Ok(Copied::default());
-            }
+        if changed.is_empty() {
+            return Some(Next::Done);
         }
-        self.finish(target, of.db, &of.key, values.first());
-        Ok(Copied { keys: 1, bytes: 0 })
+        let next = changed.extract_if(|_| true).take(ELEMENTS).collect();
+        Some(Next::Read(Piece::Elements(kind, next)))
     }
 
-    pub(super) fn ranges(
+    /// Gives fields the TTLs in an answer to `HPTTL`.
+    fn expire_fields(&mut self, fields: &[impl AsRef<[u8]>], ttls: &Value) -> Option<()> {
+        for (field, ttl) in fields.iter().map(AsRef::as_ref).zip(ttls.as_array()?) {
+            if *ttl == GONE {
+                self.push(b"HDEL", &[field]);
+            } else if let Some(millis) = ends_in(Some(ttl)) {
+                let millis = millis.to_string();
+                self.push(b"HPEXPIRE", &[millis.as_bytes(), b"FIELDS", b"1", field]);
+            }
+        }
+        Some(())
+    }
+
+    fn ranges(
         &mut self,
-        db: u32,
-        key: Bytes,
+        run: &mut Run,
         ranges: &[Range<usize>; 2],
         values: &[Value],
-    ) -> Result<Copied, &'static str> {
-        let Some(number) = self.target_of_piece(db, &key, values) else {
-            return Ok(Copied::default());
+    ) -> Option<Next> {
+        let [Value::Integer(len), head, tail] = values else {
+            return None;
         };
-        let [
-            ttl,
-            Value::Integer(len),
-            Value::Array(Some(head)),
-            Value::Array(Some(tail)),
-        ] = values
-        else {
-            return Err("LRANGE gave no list");
-        };
-        let len = usize::try_from(*len).unwrap_or(0);
-        let read = [(ranges[0].start, &head[..]), (ranges[1].start, &tail[..])];
-        let run = self.ledger.run(db, &key);
-        let Some((more, run)) = run.and_then(|run| Some((run.extend(len, read)?, run))) else {
-            self.ledger.restart(db, &key);
-            return Ok(Copied::default());
-        };
-        let target = &mut self.targets[number];
+        let read = [
+            (ranges[0].start, head.as_array()?),
+            (ranges[1].start, tail.as_array()?),
+        ];
+        let more = run.extend(usize::try_from(*len).ok()?, read)?;
         match more.trim {
-            None => target.push(db, &[&b"DEL"[..], &key]),
+            None => self.target.push(self.db, &[b"DEL", self.key]),
             Some([0, 0]) => {}
             Some([head, tail]) => {
-                let (first, last) = (head.to_string(), format!("-{}", tail + 1));
-                target.push(
-                    db,
-                    &[&b"LTRIM"[..], &key, first.as_bytes(), last.as_bytes()],
-                );
+                self.push(b"LTRIM", &[head.to_string(), format!("-{}", tail + 1)])
             }
         }
         let head: Vec<&[u8]> = more.head.iter().rev().filter_map(Value::as_bytes).collect();
         let tail: Vec<&[u8]> = more.tail.iter().filter_map(Value::as_bytes).collect();
         for (name, elements) in [(b"LPUSH", &head), (b"RPUSH", &tail)] {
             if !elements.is_empty() {
-                target.push(db, &[&[name, &key[..]], &elements[..]].concat());
+                self.push(name, elements);
             }
         }
-        let bytes: usize = head.iter().chain(&tail).map(|it| it.len()).sum();
-        let is_whole = run.is_whole();
-        if is_whole {
-            self.finish(number, db, &key, Some(ttl));
-        } else {
-            let count = RANGE_BYTES * (head.len() + tail.len()) / bytes.max(1);
-            let ranges = run.plan(count.clamp(1, RANGE_ELEMENTS));
-            self.todo.push_back(Read::Ranges { db, key, ranges });
+        self.bytes = head.iter().chain(&tail).map(|it| it.len()).sum();
+        if run.is_whole() {
+            return Some(Next::Done);
         }
-        Ok(Copied {
-            keys: is_whole.into(),
-            bytes: bytes as u64,
-        })
+        let count = PIECE_BYTES * (head.len() + tail.len()) / self.bytes.max(1);
+        let ranges = run.plan(count.clamp(1, RANGE_ELEMENTS));
+        Some(Next::Read(Piece::Ranges(ranges)))
     }
 
-    /// Gives a collection its TTL after the last piece.
-    fn finish(&mut self, target: usize, db: u32, key: &[u8], ttl: Option<&Value>) {
-        let ends_in = ends_in(ttl);
-        self.ledger.copied(self.clock, db, key, ends_in);
-        if let Some(millis) = ends_in {
-            self.targets[target].push(db, &[b"PEXPIRE", key, millis.to_string().as_bytes()]);
+    fn part(
+        &mut self,
+        prefix: &mut string::Prefix,
+        range: &Range<u64>,
+        values: &[Value],
+    ) -> Option<Next> {
+        let [Value::Bulk(Some(part))] = values else {
+            return None;
+        };
+        self.bytes = part.len();
+        match range.start {
+            0 => self.push(b"SET", &[part]),
+            start => self.push(b"SETRANGE", &[start.to_string().as_bytes(), part]),
         }
-    }
-}
-
-/// Gives fields the TTLs in an answer to `HPTTL`.
-fn expire_fields(
-    target: &mut Target,
-    of: &Large,
-    fields: &[impl AsRef<[u8]>],
-    ttls: Option<&Value>,
-) -> Result<(), &'static str> {
-    let ttls = ttls.and_then(Value::as_array).ok_or("HPTTL gave no list")?;
-    for (field, ttl) in fields.iter().zip(ttls) {
-        let (key, field) = (&of.key[..], field.as_ref());
-        if let Some(millis) = ends_in(Some(ttl)) {
-            let millis = millis.to_string();
-            target.push(
-                of.db,
-                &[b"HPEXPIRE", key, millis.as_bytes(), b"FIELDS", b"1", field],
-            );
-        } else if *ttl == GONE {
-            target.push(of.db, &[b"HDEL", key, field]);
+        if prefix.extend(range, part.len()) {
+            return Some(Next::Done);
         }
+        Some(Next::Read(Piece::Bytes(prefix.plan())))
     }
-    Ok(())
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::{Copied, Copy};
-use crate::read::{Keys, Read};
+use crate::read::{Aspect, Keys, Read};
 use crate::slots::Slots;
 use crate::snapshot::rdb::{Batch, Form, Record};
 use crate::target::Target;
@@ -52,8 +52,9 @@ impl Copy<'_> {
                 db,
                 keys,
                 is_found: true,
+                is_timed: true,
             };
-            self.todo.push_back(Read::Strings { keys, timed: true });
+            self.todo.push_back(Read::Keys(keys, Aspect::Size));
         }
         copied
     }
@@ -95,11 +96,12 @@ fn push_record(target: &mut Target, batch: &Batch, record: &Record, date: u64) {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::VecDeque;
+    use std::collections::{HashSet, VecDeque};
 
     use codis_core::slot::SlotId;
 
     use super::*;
+    use crate::features::Features;
     use crate::ledger::{Clock, Ledger};
     use crate::snapshot::rdb::Decoder;
 
@@ -120,9 +122,10 @@ mod tests {
             ledger: &mut ledger,
             targets: &mut [],
             todo: &mut todo,
-            has_field_ends: false,
+            features: Features::default(),
+            written: HashSet::new(),
         };
         assert_eq!(copy.batch(&decoder.batch().unwrap(), &slots, 0).keys, 0);
-        assert!(matches!(&todo[0], Read::Strings { keys, .. } if keys.keys == ["b"]));
+        assert!(matches!(&todo[0], Read::Keys(keys, _) if keys.keys == ["b"]));
     }
 }

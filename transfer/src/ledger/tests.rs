@@ -86,11 +86,9 @@ fn changes_of_a_key_in_pieces_are_noted_by_element() {
     ledger.divide(0, b"h", Pieces::unchanged());
     take(&mut ledger, at(0), "HSET h a 1 b 2");
     take(&mut ledger, at(0), "PEXPIREAT h 5");
-    assert!(ledger.is_in_pieces(0, b"h"));
-    assert_eq!(ledger.changed(0, b"h", 9).unwrap().len(), 2);
-    assert_eq!(ledger.changed(0, b"h", 9).unwrap().len(), 0);
+    assert!(matches!(ledger.pieces(0, b"h"), Some(Pieces::Changed(it)) if it.len() == 2));
     take(&mut ledger, at(0), "DEL h");
-    assert_eq!(ledger.changed(0, b"h", 9), None);
+    assert!(ledger.pieces(0, b"h").is_none());
     assert_eq!(ledger.stale(9, None), None, "the current read restarts");
     ledger.restart(0, b"h");
     assert_eq!(stale(&mut ledger), ["h"]);

@@ -116,16 +116,25 @@ impl<R: BufRead> Input<R> {
 
     /// Appends a string to `out`, as a client would read it.
     pub fn string(&mut self, out: &mut Vec<u8>) -> io::Result<()> {
+        self.string_up_to(u64::MAX, out).map(drop)
+    }
+
+    /// The same, but a string that is longer than `max` is skipped. Returns whether it is appended.
+    pub fn string_up_to(&mut self, max: u64, out: &mut Vec<u8>) -> io::Result<bool> {
         match self.prefix()? {
-            Prefix::Length(len) => self.parts(len, |part| out.extend_from_slice(part)),
+            Prefix::Length(len) if len > max => return self.skip(len).map(|()| false),
+            Prefix::Length(len) => self.parts(len, |part| out.extend_from_slice(part))?,
             Prefix::Integer(len) => {
                 // In the upper bytes the shift keeps its sign.
                 let mut bytes = [0; 4];
                 self.fill(&mut bytes[4 - len..])?;
-                write!(out, "{}", i32::from_le_bytes(bytes) >> (32 - 8 * len))
+                write!(out, "{}", i32::from_le_bytes(bytes) >> (32 - 8 * len))?;
             }
             Prefix::Compressed => {
                 let (compressed_len, len) = (self.number()?, self.number()?);
+                if len > max {
+                    return self.skip(compressed_len).map(|()| false);
+                }
                 let mut compressed = std::mem::take(&mut self.compressed);
                 compressed.clear();
                 self.parts(compressed_len, |part| compressed.extend_from_slice(part))?;
@@ -136,9 +145,9 @@ impl<R: BufRead> Input<R> {
                     .filter(|plain| plain.len() as u64 == len);
                 out.extend(plain.ok_or_else(|| invalid("a damaged compressed string"))?);
                 self.compressed = compressed;
-                Ok(())
             }
         }
+        Ok(true)
     }
 
     /// Skips bytes.

@@ -77,7 +77,7 @@ pub enum Form {
         /// No piece follows.
         is_last: bool,
     },
-    /// No word: the value is too large for one command.
+    /// None: the value is too large for one command.
     Omitted,
 }
 
@@ -97,11 +97,11 @@ impl Batch {
         self.bytes.len() >= BATCH_BYTES || self.words.len() >= BATCH_WORDS
     }
 
-    fn push(&mut self, write: impl FnOnce(&mut Vec<u8>) -> io::Result<()>) -> io::Result<()> {
+    fn push<T>(&mut self, write: impl FnOnce(&mut Vec<u8>) -> io::Result<T>) -> io::Result<T> {
         let start = self.bytes.len();
-        write(&mut self.bytes)?;
+        let written = write(&mut self.bytes)?;
         self.words.push(start..self.bytes.len());
-        Ok(())
+        Ok(written)
     }
 }
 
@@ -222,8 +222,8 @@ impl<R: BufRead> Decoder<R> {
     fn value(&mut self, batch: &mut Batch, code: u8) -> io::Result<Form> {
         let kind = match code {
             STRING => {
-                batch.push(|out| self.input.string(out))?;
-                return Ok(Form::String);
+                let fits = batch.push(|out| self.input.string_up_to(LARGE as u64, out))?;
+                return Ok(if fits { Form::String } else { Form::Omitted });
             }
             SET => Kind::Set,
             HASH => Kind::Hash,

@@ -9,7 +9,7 @@ use codis_bed::wait::until;
 use codis_core::slot::{SLOTS, SlotId};
 use codis_transfer::Names;
 
-use crate::follow::Running;
+use crate::follow::{Running, compare};
 
 /// How long a copy of a small server may take.
 const COPIED_MAX: Duration = Duration::from_secs(30);
@@ -140,6 +140,44 @@ async fn large_strings_are_read_a_few_at_a_time() {
     running.copy(&target, all()).await;
     let reads = calls(&source, "mget");
     assert!(reads > 50, "{reads}");
+}
+
+/// A full server is the usual reason to move slots.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_source_without_free_memory_is_copied() {
+    let (source, target) = (Server::start(&[]), Server::start(&[]));
+    crate::load::fill(&source);
+    source.run(&["CONFIG", "SET", "maxmemory", "1mb"]);
+    assert!(source.run(&["SET", "k", "v"]).text().starts_with("-OOM"));
+    let running = start(&source).await;
+    running.copy(&target, all()).await;
+    source.run(&["DEL", "still:1"]);
+    running.complete(all()).await;
+    compare(&source, &target).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_ttl_is_not_taken_for_none() {
+    let (source, target) = (Server::start(&[]), Server::start(&[]));
+    source.run(&["SET", "k", "v", "EX", "5000"]);
+    source.run(&["ACL", "SETUSER", "default", "-pttl"]);
+    assert!(!start(&source).await.try_copy(&target, all()).await);
+}
+
+/// A server reads 16 KiB of a connection at a time. With such long names, other clients write in
+/// the middle of a read.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_during_a_read_counts_once() {
+    let (source, target) = (Server::start(&[]), Server::start(&[]));
+    let running = start(&source).await;
+    running.copy(&target, all()).await;
+    let script = "for i = 1, 10 do redis.call('INCR', string.rep('k', 9000) .. ARGV[1] .. i) end";
+    let mut client = source.client();
+    for round in 0..600 {
+        client.run(&["EVAL", script, "0", &format!("{}:", round / 60)]);
+    }
+    running.complete(all()).await;
+    compare(&source, &target).await;
 }
 
 /// How often a server has executed a command.

@@ -75,11 +75,16 @@ async fn copies_every_type(server: impl Fn() -> Server) {
     let (source, target) = (fill(server()), server());
     assert_eq!(source.run(&["EVAL", EVERY_TYPE, "0"]).as_error(), None);
     source.run(&["XREADGROUP", "GROUP", "g", "c", "STREAMS", "stream3", ">"]);
+    // Only Redis 8 has these two.
+    source.run(&["XNACK", "stream3", "g", "FAIL", "IDS", "1", "1-1"]);
+    source.run(&["XADD", "stream3", "IDMP", "p", "i", "*", "f", "v"]);
+    source.run(&["SETRANGE", "large", "1000000", "end"]);
     source.run(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
     let running = start(&source, Pace::new(limits)).await;
     running.copy(&target, all()).await;
     running.complete(all()).await;
     assert!(!was_scanned(&source));
+    assert!(calls(&target, "setrange") > 1);
     compare(&source, &target).await;
     let pending = target.run(&["XPENDING", "stream3", "g"]);
     assert_eq!(pending.as_array().unwrap()[0].as_int(), Some(3));
@@ -104,6 +109,7 @@ async fn every_type_of_each_version_is_read() {
     copies_every_type(|| Server::start(&[])).await;
     for (name, more) in [
         ("redis-6.2", &[][..]),
+        ("redis-8", &["--enable-debug-command", "yes"]),
         ("valkey-9", &["--enable-debug-command", "yes"]),
     ] {
         if let Some(program) = peer(name) {

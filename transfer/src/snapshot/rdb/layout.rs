@@ -41,6 +41,11 @@ const CONSUMERS_7_2: Part = Repeated(&[Text, DATE, DATE, Repeated(&[ENTRY_ID])])
 const GROUPS_5_0: Part = Repeated(&[Text, Numbers(2), PENDING, CONSUMERS]);
 const GROUPS_7_0: Part = Repeated(&[Text, Numbers(3), PENDING, CONSUMERS]);
 const GROUPS_7_2: Part = Repeated(&[Text, Numbers(3), PENDING, CONSUMERS_7_2]);
+/// Entries that `XNACK` gave back.
+const RELEASED: Part = Repeated(&[ENTRY_ID]);
+const GROUPS_8_8: Part = Repeated(&[Text, Numbers(3), PENDING, CONSUMERS_7_2, RELEASED]);
+/// Idempotent producers, each with the ids of its messages.
+const PRODUCERS: Part = Repeated(&[Text, Repeated(&[Text, Numbers(2)])]);
 
 /// The parts of a type of value that servers write since Redis 6.2.
 pub fn of(code: u8, dialect: Dialect) -> io::Result<&'static [Part]> {
@@ -60,6 +65,14 @@ pub fn of(code: u8, dialect: Dialect) -> io::Result<&'static [Part]> {
         (15, _) => &[ENTRIES, Numbers(3), GROUPS_5_0],
         (19, _) => &[ENTRIES, Numbers(8), GROUPS_7_0],
         (21, _) => &[ENTRIES, Numbers(8), GROUPS_7_2],
+        (27, Dialect::Redis) => &[
+            ENTRIES,
+            Numbers(8),
+            GROUPS_8_8,
+            Numbers(2),
+            PRODUCERS,
+            Numbers(2),
+        ],
         // Hashes whose fields expire.
         (22, Dialect::Valkey) => &[Repeated(&[Text, Text, DATE])],
         (24, Dialect::Redis) => &[DATE, Repeated(&[Numbers(1), Text, Text])],

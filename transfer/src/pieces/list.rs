@@ -75,8 +75,6 @@ impl Run {
                 self.pop(HEAD, before);
                 self.pop(TAIL, after);
             }
-            // The TTL is read with the last piece.
-            (b"EXPIRE" | b"PEXPIRE" | b"EXPIREAT" | b"PEXPIREAT" | b"PERSIST", _) => {}
             _ => return None,
         }
         Some(())

@@ -1,0 +1,117 @@
+//! The names of the keys that were copied, for targets that cannot be emptied before a new try.
+//!
+//! A key that is deleted at the source between two tries of an import is in no log that is
+//! followed, and no scan finds it. Only its name distinguishes it from the target's own keys.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt as _;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::{Buf as _, BufMut as _, Bytes};
+use codis_core::resp::Value;
+use codis_runtime::peer::{Error, Login};
+use tokio::sync::{mpsc, oneshot};
+
+use crate::link::{Link, broken, refused};
+use crate::read::is_redirect;
+use crate::request::Request;
+
+/// Batches of names in a file, for one carrier at a time. Its calls block for the disk.
+#[derive(Debug)]
+pub struct Manifest {
+    file: File,
+    len: AtomicU64,
+}
+
+impl Manifest {
+    /// Uses an empty file.
+    pub const fn new(file: File) -> Self {
+        let len = AtomicU64::new(0);
+        Self { file, len }
+    }
+
+    /// The position after the names so far.
+    pub fn end(&self) -> u64 {
+        self.len.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn add(&self, db: u32, keys: &[Bytes]) -> Result<(), Error> {
+        let mut batch = db.to_be_bytes().to_vec();
+        for key in keys {
+            batch.put_u64(key.len() as u64);
+            batch.put_slice(key);
+        }
+        let framed = [&(batch.len() as u64).to_be_bytes()[..], &batch].concat();
+        self.file
+            .write_all_at(&framed, self.end())
+            .map_err(failed)?;
+        self.len.fetch_add(framed.len() as u64, Ordering::Release);
+        Ok(())
+    }
+
+    /// Reads the batch at a position, and advances the position.
+    fn batch(&self, at: &mut u64) -> io::Result<(u32, Vec<Bytes>)> {
+        let mut read = |len: u64| {
+            let mut bytes = vec![0; len as usize];
+            self.file.read_exact_at(&mut bytes, *at)?;
+            *at += len;
+            io::Result::Ok(Bytes::from(bytes))
+        };
+        let len = read(8)?.get_u64();
+        let mut batch = read(len)?;
+        let (db, mut keys) = (batch.get_u32(), Vec::new());
+        while let Ok(len) = batch.try_get_u64() {
+            keys.push(batch.split_to(len as usize));
+        }
+        Ok((db, keys))
+    }
+
+    /// Makes a carrier delete the copies of the keys before `end` that its source lacks.
+    ///
+    /// # Errors
+    /// The file or the source cannot be read, or the carrier has ended.
+    pub async fn prune(
+        &self,
+        end: u64,
+        (source, login): (&str, &Login),
+        carrier: &mpsc::Sender<Request>,
+    ) -> Result<(), Error> {
+        let mut link = Link::open(source, login).await?;
+        let mut at = 0;
+        while at < end {
+            let (db, keys) = self.batch(&mut at).map_err(failed)?;
+            let keys = missing(&mut link, db, keys).await?;
+            if !keys.is_empty() {
+                let (done, answer) = oneshot::channel();
+                drop(carrier.send(Request::Reread { db, keys, done }).await);
+                if answer.await != Ok(Ok(())) {
+                    return Err(broken(source, &"the copy ended"));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn missing(link: &mut Link, db: u32, keys: Vec<Bytes>) -> Result<Vec<Bytes>, Error> {
+    link.push(&["SELECT", &db.to_string()]);
+    keys.iter()
+        .for_each(|key| link.push(&[&b"EXISTS"[..], key]));
+    link.flush().await?;
+    link.expect(1).await?;
+    let mut missing = Vec::new();
+    for key in keys {
+        match refused(link.receive().await?) {
+            Ok(Value::Integer(0)) => missing.push(key),
+            Ok(_) => {}
+            Err(Error::Refused(error)) if is_redirect(&error) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(missing)
+}
+
+fn failed(error: io::Error) -> Error {
+    Error::Refused(format!("the file with the names of copied keys: {error}"))
+}

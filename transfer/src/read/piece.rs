@@ -1,0 +1,136 @@
+//! The commands that read one piece of a large key.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::command;
+use crate::features::Features;
+use crate::pieces::stream;
+
+/// `COUNT` for the elements of a collection.
+const PAGE: &[u8] = b"200";
+
+/// A key that is read in pieces.
+#[derive(Clone, Debug)]
+pub struct Large {
+    /// The database.
+    pub db: u32,
+    /// The key.
+    pub key: Bytes,
+}
+
+/// Collections whose elements have names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// Fields with values.
+    Hash,
+    /// The same at a server where each field may have a TTL, which `HSCAN` does not show.
+    ExpiringHash,
+    /// Members.
+    Set,
+    /// Members with scores.
+    SortedSet,
+}
+
+impl Kind {
+    /// The kind with this name in answers to `TYPE`, if the source can read it in pieces.
+    pub fn named(name: &str, features: Features) -> Option<Self> {
+        match name {
+            "hash" if features.has_field_ttls => Some(Self::ExpiringHash),
+            "hash" => Some(Self::Hash),
+            "set" if features.has_member_lists => Some(Self::Set),
+            "zset" if features.has_member_lists => Some(Self::SortedSet),
+            _ => None,
+        }
+    }
+
+    const fn scan(self) -> &'static str {
+        match self {
+            Self::Hash | Self::ExpiringHash => "HSCAN",
+            Self::Set => "SSCAN",
+            Self::SortedSet => "ZSCAN",
+        }
+    }
+
+    /// The commands that add and remove elements.
+    pub const fn changes(self) -> [&'static [u8]; 2] {
+        match self {
+            Self::Hash | Self::ExpiringHash => [b"HSET", b"HDEL"],
+            Self::Set => [b"SADD", b"SREM"],
+            Self::SortedSet => [b"ZADD", b"ZREM"],
+        }
+    }
+}
+
+/// A piece of a large key.
+#[derive(Clone, Debug)]
+pub enum Piece {
+    /// The page of a collection at this cursor.
+    Page(Kind, String),
+    /// The TTLs of the fields in a page of a hash.
+    FieldTtls {
+        /// The fields.
+        fields: Vec<Bytes>,
+        /// The cursor after the page.
+        cursor: String,
+    },
+    /// These elements of a collection.
+    Elements(Kind, Vec<Box<[u8]>>),
+    /// The length of a list, and the elements at these indexes. No range is empty.
+    Ranges([Range<usize>; 2]),
+    /// These bytes of a string.
+    Bytes(Range<u64>),
+    /// Entries of a stream.
+    Entries(stream::Query),
+}
+
+impl Piece {
+    /// Gives the commands that read it.
+    pub fn commands(&self, key: &[u8], push: &mut impl FnMut(&[&[u8]])) {
+        match self {
+            Self::Page(kind, cursor) => {
+                push(&[
+                    kind.scan().as_bytes(),
+                    key,
+                    cursor.as_bytes(),
+                    b"COUNT",
+                    PAGE,
+                ]);
+            }
+            Self::FieldTtls { fields, .. } => field_ttls(key, fields, push),
+            Self::Elements(_, elements) if elements.is_empty() => {}
+            Self::Elements(kind, elements) => {
+                let name: &[u8] = match kind {
+                    Kind::Hash | Kind::ExpiringHash => b"HMGET",
+                    Kind::Set => b"SMISMEMBER",
+                    Kind::SortedSet => b"ZMSCORE",
+                };
+                push(&command(&[name, key], elements));
+                if *kind == Kind::ExpiringHash {
+                    field_ttls(key, elements, push);
+                }
+            }
+            Self::Ranges(ranges) => {
+                push(&[b"LLEN", key]);
+                for range in ranges {
+                    let ends = [range.start, range.end - 1].map(|it| it.to_string());
+                    push(&command(&[b"LRANGE", key], &ends));
+                }
+            }
+            Self::Bytes(range) => {
+                let ends = [range.start, range.end - 1].map(|it| it.to_string());
+                push(&command(&[b"GETRANGE", key], &ends));
+            }
+            Self::Entries(query) => query.commands(key, push),
+        }
+    }
+}
+
+fn field_ttls(key: &[u8], fields: &[impl AsRef<[u8]>], push: &mut impl FnMut(&[&[u8]])) {
+    let count = fields.len().to_string();
+    push(&command(
+        &[b"HPTTL", key, b"FIELDS", count.as_bytes()],
+        fields,
+    ));
+}
