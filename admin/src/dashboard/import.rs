@@ -4,27 +4,27 @@
 //! pauses writes at the source, copies the last changes, and compares the data. Keys are written to
 //! the masters of the product directly, so a failover or a migration restarts the import.
 
+mod running;
 mod sources;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
-use anyhow::{Context as _, anyhow, bail, ensure};
+use anyhow::{Context as _, bail, ensure};
 use codis_core::api::Stats;
 use codis_core::model::ActionState;
 use codis_core::slot::{SLOTS, SlotId};
 use codis_runtime::peer::Login;
 use codis_runtime::secret::Secret;
-use codis_transfer::{
-    Carrier, Comparison, Done, Failure, Limits, Name, Names, Pace, Progress, Request, Route,
-    compare,
-};
+use codis_transfer::{Comparison, Manifest, Names, Progress, compare};
+use futures_util::future::{BoxFuture, FutureExt as _, Shared, select_all};
+use running::Running;
 use serde_json::json;
 use sources::Source;
-use tokio::sync::{mpsc, oneshot};
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
 
 use super::Dashboard;
 use crate::cli::Options;
@@ -35,8 +35,6 @@ use crate::progress::Bar;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// How long writes at the source are paused: the time to switch clients to the proxies.
 const PAUSE: Duration = Duration::from_secs(300);
-/// How long replicas of the product may take to receive the last changes.
-const LATE_MAX: Duration = Duration::from_secs(30);
 /// The value of every n-th key is compared.
 const COMPARE_EVERY: u64 = 100;
 /// How often the import is started.
@@ -53,12 +51,22 @@ pub async fn run(dashboard: &Dashboard, options: &Options) -> anyhow::Result<Ans
     // No other import has these names. Each try kills the connections of the one before.
     let began = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let names = format!("import-{}-{}", std::process::id(), began.as_nanos());
-    let names = Names::new(&names, "");
+    let manifest = |_| tempfile::tempfile().map(|file| Arc::new(Manifest::new(file)));
+    let manifests: Result<_, _> = sources.iter().map(manifest).collect();
+    let is_asked = !options.has("cut-over") && std::io::stdin().is_terminal();
+    let import = Import {
+        dashboard,
+        logins: &logins,
+        sources: &sources,
+        names: Names::new(&names, ""),
+        manifests: manifests.context("create a file for the names of copied keys; see TMPDIR")?,
+        enter: is_asked.then(|| enter().boxed().shared()),
+    };
     let mut tries = 0;
     loop {
         let masters = masters(dashboard).await?;
         tries += 1;
-        match import(dashboard, options, &logins, (&sources, &masters), &names).await {
+        match import.attempt(&masters).await {
             Ok(()) => {
                 eprintln!(
                     "codis-admin: the product has all data: point clients to its proxies within \
@@ -67,11 +75,10 @@ pub async fn run(dashboard: &Dashboard, options: &Options) -> anyhow::Result<Ans
                 );
                 return report(&sources, &logins, &masters).await;
             }
-            Err(error) if tries == TRIES_MAX => return Err(error),
-            Err(error) => eprintln!(
-                "codis-admin: {error:#}; beginning anew: keys that clients delete in this second \
-                 may stay in the product"
-            ),
+            Err(error) if tries == TRIES_MAX || error.is::<sources::Changed>() => {
+                return Err(error);
+            }
+            Err(error) => eprintln!("codis-admin: {error:#}; beginning anew"),
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }
@@ -150,158 +157,96 @@ fn masters_in(stats: &Stats) -> anyhow::Result<Masters> {
     Ok(masters)
 }
 
-/// The copy of one source.
-struct Running {
-    requests: mpsc::Sender<Request>,
-    ended: JoinHandle<Result<(), String>>,
+/// What all tries of an import share.
+struct Import<'a> {
+    dashboard: &'a Dashboard,
+    logins: &'a Logins,
+    sources: &'a [Source],
+    names: Names,
+    /// One for each source.
+    manifests: Vec<Arc<Manifest>>,
+    /// Completes when the operator has ordered the cut-over, in this try or an earlier one.
+    enter: Option<Shared<BoxFuture<'static, ()>>>,
 }
 
-impl Drop for Running {
-    fn drop(&mut self) {
-        // Its writes must not meet those of the next try.
-        self.ended.abort();
-    }
-}
-
-impl Running {
-    /// Copies all slots of a source. Returns when the copy is in sync.
-    async fn copy(
-        source: String,
-        logins: Logins,
-        (progress, name): (Arc<Progress>, Name),
-        masters: Masters,
-    ) -> anyhow::Result<Self> {
-        let route = Route {
-            master: source.clone(),
-            replica: None,
-            login: logins.source,
-            target_login: logins.product,
-        };
-        let pace = Pace::new(Limits::default);
-        let carrier = Carrier::begin(route, name, pace, progress).await;
-        let mut carrier = carrier.with_context(|| format!("follow {source}"))?;
-        let (requests, mut received) = mpsc::channel(SLOTS);
-        let ended = tokio::spawn(async move {
-            let outcome = carrier.run(&mut received).await;
-            outcome.map_err(|error| error.to_string())
-        });
-        let mut running = Self { requests, ended };
-        let mut slots: BTreeMap<String, Vec<SlotId>> = BTreeMap::new();
-        for (slot, master) in masters {
-            slots.entry(master).or_default().push(slot);
-        }
-        // All requests are sent before the first answer, so that one scan serves all.
-        let mut answers = Vec::new();
-        for (target, slots) in slots {
-            let request = |done| Request::Copy {
-                slots,
-                target,
-                done,
-            };
-            answers.push(running.ask(request).await);
-        }
-        for answer in answers {
-            let copied = running.answer(answer).await;
-            copied.map_err(|failure| anyhow!("{failure}"))?;
-        }
-        Ok(running)
-    }
-
-    async fn ask(&self, request: impl FnOnce(Done) -> Request) -> Answered {
-        let (done, answer) = oneshot::channel();
-        // A request that is refused must not keep the channel of its answer open.
-        drop(self.requests.send(request(done)).await);
-        answer
-    }
-
-    /// The answer to a request, or the error that ended the copy.
-    async fn answer(&mut self, answer: Answered) -> Result<(), Failure> {
-        if let Ok(outcome) = answer.await {
-            return outcome;
-        }
-        let why = match (&mut self.ended).await {
-            Ok(Err(why)) => why,
-            Ok(Ok(())) | Err(_) => "the copy ended".to_owned(),
-        };
-        Err(Failure::Lost(why))
-    }
-
-    /// Copies the last changes of a source whose writes are paused.
-    async fn complete(&mut self) -> anyhow::Result<()> {
-        let deadline = Instant::now() + LATE_MAX;
-        loop {
-            let slots = SlotId::all().collect();
-            let answer = self.ask(|done| Request::Complete { slots, done }).await;
-            match self.answer(answer).await {
-                Ok(()) => return Ok(()),
-                Err(Failure::Late(_)) if Instant::now() < deadline => {}
-                Err(failure) => return Err(anyhow!("{failure}")),
+impl Import<'_> {
+    async fn attempt(&self, masters: &Masters) -> anyhow::Result<()> {
+        self.check_sources().await?;
+        let mut running = self.copy(masters).await?;
+        if let Some(enter) = self.enter.clone() {
+            eprintln!(
+                "codis-admin: everything is copied, and what clients write is followed. Press \
+                 Enter to cut over: the source then takes no writes for {} s",
+                PAUSE.as_secs()
+            );
+            let ended = select_all(running.iter_mut().map(|it| it.ended().boxed()));
+            tokio::select! {
+                () = enter => {}
+                (why, ..) = ended => bail!(why),
+                changed = watch(self.dashboard, masters, || {}) => return Err(changed),
             }
         }
-    }
-}
-
-type Answered = oneshot::Receiver<Result<(), Failure>>;
-
-async fn import(
-    dashboard: &Dashboard,
-    options: &Options,
-    logins: &Logins,
-    (sources, masters): (&[Source], &Masters),
-    names: &Names,
-) -> anyhow::Result<()> {
-    let progress = Arc::new(Progress::default());
-    let bar = Bar::new("keys copied", sources::keys(sources, &logins.source).await?);
-    let mut copies = JoinSet::new();
-    for source in sources {
-        let shown = (progress.clone(), names.hold());
-        let (source, logins) = (source.addr.clone(), logins.clone());
-        copies.spawn(Running::copy(source, logins, shown, masters.clone()));
-    }
-    let mut running = Vec::new();
-    let copying = async {
-        while let Some(copied) = copies.join_next().await {
-            running.push(copied??);
+        let over = self.cut_over(&mut running, masters).await;
+        if over.is_err() {
+            // Clients can write to the source while the import starts again.
+            for source in self.sources {
+                source.resume(&self.logins.source).await;
+            }
         }
-        anyhow::Ok(())
-    };
-    tokio::select! {
-        copied = copying => copied?,
-        changed = watch(dashboard, masters, || {
+        over
+    }
+
+    async fn check_sources(&self) -> anyhow::Result<()> {
+        for source in self.sources {
+            source.check(&self.logins.source).await?;
+        }
+        Ok(())
+    }
+
+    /// Copies all sources side by side, until all are in sync.
+    async fn copy(&self, masters: &Masters) -> anyhow::Result<Vec<Running>> {
+        let progress = Arc::new(Progress::default());
+        let keys = sources::keys(self.sources, &self.logins.source).await?;
+        let bar = Bar::new("keys copied", keys);
+        let mut copies = JoinSet::new();
+        for (source, manifest) in self.sources.iter().zip(&self.manifests) {
+            let shown = (progress.clone(), self.names.hold());
+            let source = (source.addr.clone(), manifest.clone());
+            copies.spawn(Running::copy(
+                source,
+                self.logins.clone(),
+                shown,
+                masters.clone(),
+            ));
+        }
+        let copying = async {
+            let mut running = Vec::new();
+            while let Some(copied) = copies.join_next().await {
+                running.push(copied??);
+            }
+            Ok(running)
+        };
+        let show = || {
             let figures = progress.figures();
             bar.at(usize::try_from(figures.keys).unwrap_or(usize::MAX));
             bar.tell(&format!("{} MiB", figures.bytes >> 20));
-        }) => return Err(changed),
-    }
-    drop(bar);
-    if !options.has("cut-over") && std::io::stdin().is_terminal() {
-        eprintln!(
-            "codis-admin: everything is copied, and what clients write is followed. Press Enter to \
-             cut over: the source then takes no writes for {} s",
-            PAUSE.as_secs()
-        );
+        };
         tokio::select! {
-            () = enter() => {}
-            changed = watch(dashboard, masters, || {}) => return Err(changed),
+            running = copying => running,
+            changed = watch(self.dashboard, masters, show) => Err(changed),
         }
     }
-    let over = async {
-        for source in sources {
-            source.pause(&logins.source, PAUSE).await?;
+
+    async fn cut_over(&self, running: &mut [Running], masters: &Masters) -> anyhow::Result<()> {
+        for source in self.sources {
+            source.pause(&self.logins.source, PAUSE).await?;
         }
-        for copy in &mut running {
+        for copy in running {
             copy.complete().await?;
         }
-        compare_masters(&dashboard.fresh_stats().await?, masters)
-    };
-    let over = over.await;
-    if over.is_err() {
-        // Clients can write to the source while the import starts again.
-        for source in sources {
-            source.resume(&logins.source).await;
-        }
+        self.check_sources().await?;
+        compare_masters(&self.dashboard.fresh_stats().await?, masters)
     }
-    over
 }
 
 /// Waits for the Enter key. The thread that reads it ends with the process.

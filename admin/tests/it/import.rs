@@ -1,8 +1,10 @@
 //! Data of other servers comes into a product while their clients write.
 
+use std::io::{BufRead as _, BufReader, Lines, Write as _};
+use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
-use codis_bed::plain::{Server, Text as _, free_port};
+use codis_bed::plain::{Server, Text as _, free_port, wait_for};
 use codis_bed::product::{Bed, Dashboard, Redis};
 
 use crate::tool::{admin, refusal, stdout};
@@ -113,9 +115,8 @@ async fn several_servers_are_imported_together() {
     assert!(!message.contains("beginning anew"), "{message}");
 }
 
-/// A file, and all masters of a Redis Cluster.
 #[tokio::test(flavor = "multi_thread")]
-async fn files_and_clusters_are_imported() {
+async fn a_file_is_imported() {
     let bed = Bed::new();
     let (board, _servers) = product(&bed).await;
     let to = format!("--dashboard={}", board.addr);
@@ -130,18 +131,158 @@ async fn files_and_clusters_are_imported() {
         stdout(&imported).contains("902 of 902 keys"),
         "{imported:?}"
     );
+}
 
-    let bus = free_port().to_string();
-    let node = Server::start(&["--cluster-enabled", "yes", "--cluster-port", &bus]);
-    let slots: Vec<String> = (0..16384).map(|slot| slot.to_string()).collect();
-    let add = ["CLUSTER", "ADDSLOTS"]
-        .into_iter()
-        .chain(slots.iter().map(String::as_str));
-    node.run(&add.collect::<Vec<_>>());
-    codis_bed::plain::wait_for("the cluster is up", || {
-        node.run(&["SET", "of-cluster", "1"]).text() == "OK"
+/// Two masters. The second has the tag `{a}`, and the first the key `b`.
+fn cluster() -> [Server; 2] {
+    let [(one, _), (other, bus)] = [("0", "8191"), ("8192", "16383")].map(|(first, last)| {
+        let bus = free_port().to_string();
+        let node = Server::start(&["--cluster-enabled", "yes", "--cluster-port", &bus]);
+        node.run(&["CLUSTER", "ADDSLOTSRANGE", first, last]);
+        (node, bus)
     });
-    let from = format!("--from={}", node.addr());
-    let imported = admin(&[&to, "--import", &from]);
-    assert!(stdout(&imported).contains("1 of 1 keys"), "{imported:?}");
+    one.run(&[
+        "CLUSTER",
+        "MEET",
+        "127.0.0.1",
+        &other.port.to_string(),
+        &bus,
+    ]);
+    for node in [&one, &other] {
+        wait_for("the cluster is up", || {
+            node.run(&["CLUSTER", "INFO"])
+                .text()
+                .contains("cluster_state:ok")
+        });
+    }
+    [one, other]
+}
+
+/// An import at a terminal, where it waits for Enter before the cut-over.
+struct Attended {
+    child: Child,
+    lines: Lines<BufReader<ChildStdout>>,
+}
+
+impl Attended {
+    /// Returns when everything is copied.
+    fn start(board: &Dashboard, source: &Server) -> Self {
+        let import = format!(
+            "\"$ADMIN\" --dashboard={} --import --from={}",
+            board.addr,
+            source.addr()
+        );
+        let mut child = Command::new("script")
+            .args(["--quiet", "--return", "--command", &import, "/dev/null"])
+            .env("ADMIN", env!("CARGO_BIN_EXE_codis-admin"))
+            .env("SHELL", "/bin/sh")
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let lines = BufReader::new(child.stdout.take().unwrap()).lines();
+        let mut attended = Self { child, lines };
+        attended.prints("Press Enter");
+        attended
+    }
+
+    fn prints(&mut self, text: &str) {
+        let lines = self.lines.by_ref().map(Result::unwrap);
+        let mut lines = lines.inspect(|line| println!("{line}"));
+        assert!(lines.any(|line| line.contains(text)), "{text}");
+    }
+
+    fn enter(&mut self) {
+        self.child.stdin.as_mut().unwrap().write_all(b"\n").unwrap();
+    }
+}
+
+impl Drop for Attended {
+    fn drop(&mut self) {
+        let _ended = self.child.kill();
+        let _status = self.child.wait();
+    }
+}
+
+/// The sum of what the servers answer.
+async fn count(servers: &[Redis], command: &[&str]) -> u64 {
+    let mut sum = 0;
+    for server in servers {
+        sum += redis::from_redis_value::<u64>(server.call(command).await.unwrap()).unwrap();
+    }
+    sum
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_masters_of_a_cluster_are_imported() {
+    let bed = Bed::new();
+    let (board, servers) = product(&bed).await;
+    let nodes = cluster();
+    // Each node takes the keys of its own slots.
+    nodes.iter().for_each(fill);
+    nodes[0].run(&["SET", "b", "kept"]);
+    nodes[1].run(&["SETRANGE", "{a}large", "1000000", "end"]);
+    let mut import = Attended::start(&board, &nodes[0]);
+    // Any argument of these commands may be a key, and some belong to the other node.
+    for command in [
+        "RPUSH {a}1 x y",
+        "COPY {a}1 {a}2 REPLACE",
+        "COPY b {b}2 REPLACE",
+    ] {
+        for node in &nodes {
+            node.run(&command.split(' ').collect::<Vec<_>>());
+        }
+    }
+    import.enter();
+    assert!(import.child.wait().unwrap().success());
+    assert!(!import.lines.any(|line| line.unwrap().contains("anew")));
+    assert_eq!(count(&servers, &["DBSIZE"]).await, 907);
+    assert_eq!(count(&servers, &["STRLEN", "{a}large"]).await, 1_000_003);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_whose_slots_move_is_not_cut_over() {
+    let bed = Bed::new();
+    let (board, _servers) = product(&bed).await;
+    let nodes = cluster();
+    let mut import = Attended::start(&board, &nodes[0]);
+    let other = nodes[1].run(&["CLUSTER", "MYID"]).text();
+    nodes[0].run(&["CLUSTER", "SETSLOT", "0", "MIGRATING", &other]);
+    import.enter();
+    import.prints("other slots of its cluster");
+    assert_eq!(import.child.wait().unwrap().code(), Some(1));
+    assert_eq!(nodes[0].run(&["SET", "b", "not paused"]).text(), "OK");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_that_is_deleted_between_two_tries_is_deleted_in_the_product() {
+    let bed = Bed::new();
+    let (board, servers) = product(&bed).await;
+    let source = Server::start(&[]);
+    fill(&source);
+    servers[0].call(&["SET", "own", "1"]).await.unwrap();
+    let mut import = Attended::start(&board, &source);
+    let mut client = source.client();
+    for command in ["MULTI", "CLIENT KILL TYPE replica", "DEL s:1 h:2", "EXEC"] {
+        client.run(&command.split(' ').collect::<Vec<_>>());
+    }
+    import.prints("beginning anew");
+    import.prints("Press Enter");
+    import.enter();
+    import.prints("900 of 900 keys");
+    assert_eq!(count(&servers, &["EXISTS", "s:1", "h:2"]).await, 0);
+    assert_eq!(count(&servers, &["EXISTS", "own"]).await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_source_that_restarts_empty_does_not_empty_the_product() {
+    let bed = Bed::new();
+    let (board, servers) = product(&bed).await;
+    let mut source = Server::start(&[]);
+    fill(&source);
+    let mut import = Attended::start(&board, &source);
+    source.kill();
+    let _empty = Server::start_at(source.port, &[]);
+    import.prints("has restarted");
+    assert_eq!(count(&servers, &["DBSIZE"]).await, 901);
 }

@@ -16,6 +16,8 @@ const LOAD_MAX: Duration = Duration::from_secs(3600);
 #[derive(Debug)]
 pub struct Source {
     pub addr: String,
+    /// What [`identity`] was at the start.
+    identity: String,
     /// The process that serves a file. It is killed with this value.
     loaded: Option<Loaded>,
 }
@@ -33,7 +35,32 @@ impl Drop for Loaded {
     }
 }
 
+/// A source may have lost keys, or passed them to a server that is not followed. Another try would
+/// delete their copies.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{0} has restarted, or has another role or other slots of its cluster: check its data and \
+     import again; the product keeps the keys that were copied"
+)]
+pub struct Changed(String);
+
 impl Source {
+    async fn new(addr: String, login: &Login, loaded: Option<Loaded>) -> anyhow::Result<Self> {
+        let identity = identity(&addr, login).await?;
+        Ok(Self {
+            addr,
+            identity,
+            loaded,
+        })
+    }
+
+    /// Fails with [`Changed`] if the server is not the one that it was at the start.
+    pub async fn check(&self, login: &Login) -> anyhow::Result<()> {
+        let is_same = identity(&self.addr, login).await? == self.identity;
+        ensure!(is_same, Changed(self.addr.clone()));
+        Ok(())
+    }
+
     /// Ends the pause. If that fails, the pause ends by its timeout.
     pub async fn resume(&self, login: &Login) {
         if self.loaded.is_none()
@@ -75,6 +102,20 @@ pub async fn info(addr: &str, login: &Login) -> anyhow::Result<Fields> {
     Ok(peer.info().await?)
 }
 
+/// The run id and the role of a server, and its slots if it is a node of a cluster.
+async fn identity(addr: &str, login: &Login) -> anyhow::Result<String> {
+    let mut peer = Peer::connect_as(addr, login, ANSWER_MAX).await?;
+    let info = peer.info().await?;
+    let field = |name: &str| info.get(name).map_or("", String::as_str);
+    let nodes: String = match field("cluster_enabled") {
+        "1" => peer.call(redis::cmd("CLUSTER").arg("NODES")).await?,
+        _ => String::new(),
+    };
+    let own = nodes.lines().find(|line| line.contains(" myself,"));
+    let slots = own.and_then(|line| line.splitn(9, ' ').nth(8));
+    Ok([field("run_id"), field("role"), slots.unwrap_or_default()].join(" "))
+}
+
 /// The servers in `from`: an RDB file, or addresses separated by commas.
 pub async fn open(from: &str, login: &Login) -> anyhow::Result<Vec<Source>> {
     if Path::new(from).is_file() {
@@ -99,8 +140,7 @@ pub async fn open(from: &str, login: &Login) -> anyhow::Result<Vec<Source>> {
         };
         for addr in found {
             if sources.iter().all(|source: &Source| source.addr != addr) {
-                let loaded = None;
-                sources.push(Source { addr, loaded });
+                sources.push(Source::new(addr, login, None).await?);
             }
         }
     }
@@ -171,8 +211,7 @@ async fn load(file: &Path) -> anyhow::Result<Source> {
         );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    let loaded = Some(loaded);
-    Ok(Source { addr, loaded })
+    Source::new(addr, &Login::default(), Some(loaded)).await
 }
 
 async fn is_loaded(addr: &str) -> bool {

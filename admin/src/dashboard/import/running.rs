@@ -1,0 +1,121 @@
+//! The copy of one source of an import.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, anyhow};
+use codis_core::slot::{SLOTS, SlotId};
+use codis_transfer::{
+    Carrier, Done, Failure, Limits, Manifest, Name, Pace, Progress, Request, Route,
+};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinHandle;
+
+use super::{Logins, Masters};
+
+/// How long replicas of the product may take to receive the last changes.
+const LATE_MAX: Duration = Duration::from_secs(30);
+
+/// A copy, which ends with this value.
+pub struct Running {
+    requests: mpsc::Sender<Request>,
+    ended: JoinHandle<Result<(), String>>,
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        // Its writes must not meet those of the next try.
+        self.ended.abort();
+    }
+}
+
+impl Running {
+    /// Copies all slots of a source. Returns when the copy is in sync.
+    pub async fn copy(
+        (source, manifest): (String, Arc<Manifest>),
+        logins: Logins,
+        (progress, name): (Arc<Progress>, Name),
+        masters: Masters,
+    ) -> anyhow::Result<Self> {
+        let route = Route {
+            master: source.clone(),
+            replica: None,
+            login: logins.source.clone(),
+            target_login: logins.product,
+        };
+        let pace = Pace::new(Limits::default);
+        let carrier = Carrier::begin(route, name, pace, progress).await;
+        let mut carrier = carrier.with_context(|| format!("follow {source}"))?;
+        let earlier_tries = manifest.end();
+        carrier.list_keys_in(manifest.clone());
+        let (requests, mut received) = mpsc::channel(SLOTS);
+        let ended = tokio::spawn(async move {
+            let outcome = carrier.run(&mut received).await;
+            outcome.map_err(|error| error.to_string())
+        });
+        let mut running = Self { requests, ended };
+        let mut slots: BTreeMap<String, Vec<SlotId>> = BTreeMap::new();
+        for (slot, master) in masters {
+            slots.entry(master).or_default().push(slot);
+        }
+        // All requests are sent before the first answer, so that one scan serves all.
+        let mut answers = Vec::new();
+        for (target, slots) in slots {
+            let request = |done| Request::Copy {
+                slots,
+                target,
+                done,
+            };
+            answers.push(running.ask(request).await);
+        }
+        for answer in answers {
+            let copied = running.answer(answer).await;
+            copied.map_err(|failure| anyhow!("{failure}"))?;
+        }
+        let source = (source.as_str(), &logins.source);
+        manifest
+            .prune(earlier_tries, source, &running.requests)
+            .await?;
+        Ok(running)
+    }
+
+    async fn ask(&self, request: impl FnOnce(Done) -> Request) -> Answered {
+        let (done, answer) = oneshot::channel();
+        // A request that is refused must not keep the channel of its answer open.
+        drop(self.requests.send(request(done)).await);
+        answer
+    }
+
+    /// The answer to a request, or the error that ended the copy.
+    async fn answer(&mut self, answer: Answered) -> Result<(), Failure> {
+        if let Ok(outcome) = answer.await {
+            return outcome;
+        }
+        Err(Failure::Lost(self.ended().await))
+    }
+
+    /// Waits until the copy fails, and returns the reason.
+    pub async fn ended(&mut self) -> String {
+        match (&mut self.ended).await {
+            Ok(Err(why)) => why,
+            Ok(Ok(())) | Err(_) => "the copy ended".to_owned(),
+        }
+    }
+
+    /// Copies the last changes of a source whose writes are paused.
+    pub async fn complete(&mut self) -> anyhow::Result<()> {
+        let deadline = Instant::now() + LATE_MAX;
+        loop {
+            let slots = SlotId::all().collect();
+            let answer = self.ask(|done| Request::Complete { slots, done }).await;
+            match self.answer(answer).await {
+                Ok(()) => return Ok(()),
+                Err(Failure::Late(_)) if Instant::now() < deadline => {}
+                Err(failure) => return Err(anyhow!("{failure}")),
+            }
+        }
+    }
+}
+
+type Answered = oneshot::Receiver<Result<(), Failure>>;
