@@ -50,8 +50,10 @@ fn status(shown: &str, copies: &[CopyProgress]) -> String {
     let sum = |of: fn(&CopyProgress) -> u64| busy.iter().map(|copy| of(copy)).sum::<u64>();
     let (left, rate) = (sum(|it| it.keys_left), sum(|it| it.keys_per_second));
     let mib = sum(|it| it.bytes) >> 20;
+    let mib_left = sum(|it| it.keys_left.saturating_mul(it.bytes / it.keys.max(1))) >> 20;
     format!(
-        "[OK] {} keys ({mib} MiB) copied, about {left} left, {rate} keys/s, {} s left",
+        "[OK] {} keys ({mib} MiB) copied, about {left} ({mib_left} MiB) left, {rate} keys/s, \
+         {} s left",
         sum(|it| it.keys),
         left / rate.max(1)
     )

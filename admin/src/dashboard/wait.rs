@@ -1,6 +1,6 @@
 //! `--wait`: stays until queued slots are where they should be.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
@@ -28,6 +28,7 @@ struct Seen {
 pub async fn until_moved(dashboard: &Dashboard, wanted: &BTreeMap<u16, u32>) -> anyhow::Result<()> {
     let bar = Bar::new("slots moved", wanted.len());
     let (mut answered, mut paused) = (Instant::now(), false);
+    let mut reasons = BTreeSet::new();
     loop {
         match dashboard.fresh_stats().await {
             Ok(stats) => {
@@ -35,6 +36,12 @@ pub async fn until_moved(dashboard: &Dashboard, wanted: &BTreeMap<u16, u32>) -> 
                 let seen = look(&stats, wanted);
                 bar.at(seen.moved);
                 bar.tell(&stats.slot_action.progress.status);
+                for slot in &stats.slot_action.slots {
+                    let fails = wanted.contains_key(&slot.id) && !slot.error.is_empty();
+                    if fails && reasons.insert(slot.error.clone()) {
+                        bar.note(&format!("slot {} is tried again: {}", slot.id, slot.error));
+                    }
+                }
                 if seen.moved + seen.left.len() == wanted.len() {
                     return settled(&seen.left);
                 }

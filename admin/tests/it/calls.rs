@@ -185,13 +185,18 @@ async fn waiting_ends_when_the_slots_have_moved() {
             } else {
                 looks.pop()
             };
-            Some((200, json!({ "slots": [slot] }).to_string()))
+            let action = json!({ "slots": [{ "id": 7, "failures": 1, "error": "it is full" }] });
+            Some((
+                200,
+                json!({ "slots": [slot], "slot_action": action }).to_string(),
+            ))
         });
         let dashboard = dashboard.await;
         let option = dashboard.option();
         let words = ["--slot-action", "--create", "--sid=7", "--gid=2", "--wait"];
         let output = admin(&[&[option.as_str()], &words[..]].concat());
         assert_eq!(output.status.code(), Some(code), "{}", stderr(&output));
+        assert_eq!(stderr(&output).matches("it is full").count(), 1);
         assert_eq!(
             code == 1,
             stderr(&output).contains("did not move"),

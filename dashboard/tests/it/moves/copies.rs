@@ -6,9 +6,6 @@ use codis_core::model::{SlotAction, SlotMapping};
 use super::oracle::Oracle;
 use super::{Kind, SLOTS, Stage, keys_of};
 
-/// Enough slots for several holds.
-const MANY: usize = 200;
-
 async fn stage(kinds: &[Kind]) -> Stage {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -66,13 +63,13 @@ async fn no_answer_shows_that_slots_move() {
     let proxies = stage.proxies.iter().map(|(_, _, data)| data.as_str());
     let oracle = Oracle::start(proxies, 7);
     for group in [2, 1] {
-        let path = format!("slots/action/create-range/X/0/{}/{group}", MANY - 1);
+        let path = format!("slots/action/create-range/X/0/1023/{group}");
         stage.dashboard.put(&path).await;
         until("all slots have moved", async || {
             let slots = stage.slots().await;
             let is_there =
                 |slot: &SlotMapping| slot.group_id == group && slot.action == SlotAction::default();
-            slots.iter().take(MANY).all(is_there)
+            slots.iter().all(is_there)
         })
         .await;
     }
@@ -101,6 +98,10 @@ async fn a_target_that_is_full_stops_a_move_with_the_reason() {
         let message = until_refused(&stage).await;
         let is_named = message.contains("OOM") || message.contains("evicts keys");
         assert!(is_named, "{policy}: {message}");
+        until("the reason is logged", async || {
+            stage.dashboard.process.log().contains(&message)
+        })
+        .await;
         for slot in SLOTS {
             let path = format!("slots/action/cancel/X/{slot}");
             stage.dashboard.put(&path).await;

@@ -264,7 +264,7 @@ impl Slots {
     }
 
     fn end(&mut self, slot: u16, outcome: Outcome) {
-        if let Outcome::Failed(why) = &outcome {
+        if let Outcome::Failed(why) | Outcome::Lost(why) = &outcome {
             tracing::warn!(slot, why, "slot action failed; retrying");
         }
         self.done.push((slot, outcome));
