@@ -14,10 +14,11 @@
 //! moved on by another dashboard and a cancel are no cases of their own.
 //!
 //! A slot has one effect out at a time. Whatever a machine waits for, no other slot waits for it,
-//! but for two things: how many slots may be under way ([`Limits`]), and the part that a group has
-//! in migrate commands ([`Command`]).
+//! but for three things: how many slots may be under way ([`Limits`]), the part that a group has in
+//! migrate commands ([`Command`]), and the steps that copied slots take together (`gates`).
 
 mod copy;
+mod gates;
 mod plan;
 mod progress;
 mod slot;
@@ -31,7 +32,8 @@ use codis_core::time::Time;
 
 use crate::Cluster;
 
-use copy::{Copy, FLIPS_MAX};
+use copy::Copy;
+use gates::Gates;
 pub use progress::Progress;
 use slot::{Move, Next, State};
 pub use step::{Act, Step};
@@ -303,13 +305,7 @@ impl Mover {
             self.moves.entry(slot).or_default();
         }
         let mut ended = Vec::new();
-        // All that are held together are through before the next ones are.
-        let is_flipping = |(id, one): (&u16, &Move)| one.is_flipping(cluster, *id);
-        let mut flips = if self.moves.iter().any(is_flipping) {
-            0
-        } else {
-            FLIPS_MAX
-        };
+        let mut gates = Gates::of(&self.moves, cluster);
         for (id, one) in &mut self.moves {
             let Ok(record) = cluster.slot(*id) else {
                 continue;
@@ -326,7 +322,7 @@ impl Mover {
             if one.state != State::Open {
                 continue;
             }
-            match one.next(cluster, record, &mut flips) {
+            match one.next(cluster, record, &mut gates) {
                 Next::Do(effect) => self.effects.push_back(effect),
                 Next::Command | Next::Wait => {}
                 Next::End => ended.push(*id),

@@ -13,12 +13,10 @@
 
 use codis_core::model::{ActionState, SlotMapping};
 
+use super::gates::Gates;
 use super::slot::{Move, Next, State};
 use super::{Act, Effect, SlotCopy, plan};
 use crate::Cluster;
-
-/// Slots that are held at the same time. Their clients wait for one common commit.
-pub const FLIPS_MAX: usize = 30;
 
 /// The state of a copy. It is lost with the process, and with a change of either master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,23 +33,30 @@ pub enum Copy {
 
 impl Move {
     /// The next step of a slot that is copied.
-    pub fn copy(&mut self, cluster: &Cluster, record: &SlotMapping, flips: &mut usize) -> Next {
+    pub fn copy(&mut self, cluster: &Cluster, record: &SlotMapping, gates: &mut Gates) -> Next {
         let held = cluster.is_held(record.id);
         self.look_at_masters(cluster, record);
         if self.copy == Copy::Complete && !held {
             self.copy = Copy::Stale;
         }
-        let [source, target] = self.masters.clone();
         // Without an owner there are no keys to copy.
-        let is_lone = self.copy == Copy::Empty && source.is_empty();
+        let is_lone = self.copy == Copy::Empty && self.masters[0].is_empty();
         let is_ready = is_lone || matches!(self.copy, Copy::Followed | Copy::Complete);
         let may_start = plan::may_start(cluster, record);
         if held && !(may_start && is_ready) {
             return self.store(record, Act::Release);
         }
-        if !may_start || (is_ready && !held && *flips == 0) {
+        let may_go_on = may_start
+            && match self.copy {
+                _ if is_ready && !held => gates.take_hold(),
+                Copy::Empty if !is_lone => gates.may_copy(record),
+                Copy::Complete => gates.may_flip(record),
+                Copy::Stale | Copy::Empty | Copy::Followed => true,
+            };
+        if !may_go_on {
             return Next::Wait;
         }
+        let [source, target] = self.masters.clone();
         let slot = record.id;
         match self.copy {
             Copy::Stale => self.sweep(slot, target),
@@ -63,10 +68,7 @@ impl Move {
                     target,
                 }))
             }
-            Copy::Empty | Copy::Followed | Copy::Complete if !held => {
-                *flips -= 1;
-                self.store(record, Act::Hold)
-            }
+            Copy::Empty | Copy::Followed | Copy::Complete if !held => self.store(record, Act::Hold),
             Copy::Empty | Copy::Followed | Copy::Complete if !self.confirmed => self.push(record),
             Copy::Followed => {
                 self.state = State::Completing;

@@ -6,6 +6,7 @@ use codis_core::model::{ActionState, SlotMapping};
 use codis_core::time::Time;
 
 use super::copy::Copy;
+use super::gates::Gates;
 use super::{Act, Effect, Step, plan};
 use crate::Cluster;
 
@@ -98,7 +99,7 @@ pub enum Next {
 
 impl Move {
     /// Decides the next step. Only migrate commands are started elsewhere.
-    pub fn next(&mut self, cluster: &Cluster, record: &SlotMapping, flips: &mut usize) -> Next {
+    pub fn next(&mut self, cluster: &Cluster, record: &SlotMapping, gates: &mut Gates) -> Next {
         let held = cluster.is_held(record.id);
         if self.releasing && held {
             return self.store(record, Act::Release);
@@ -118,7 +119,7 @@ impl Move {
             }
             ActionState::Pending => Next::End,
             ActionState::Preparing if cluster.is_copied(record) => {
-                self.copy(cluster, record, flips)
+                self.copy(cluster, record, gates)
             }
             ActionState::Preparing => self.locked(record, held, Act::Prepared),
             ActionState::Prepared if cancelled => self.store(record, Act::TurnRound),

@@ -2,7 +2,7 @@
 
 use codis_core::model::{ActionState, SlotAction};
 
-use super::world::{SLOT, World};
+use super::world::{SLOT, World, slot_of};
 use super::{Mover, Time, now};
 use crate::edit;
 use crate::mover::{Act, Effect, Outcome};
@@ -206,4 +206,52 @@ fn the_next_hold_waits_for_the_last_commit_of_a_flip_unless_that_fails() {
         let is_hold = |effect| matches!(effect, Effect::Store(step) if step.act == Act::Hold);
         assert!(std::iter::from_fn(|| mover.poll_effect()).any(is_hold));
     }
+}
+
+/// Moves two slots. The first effect of the second one that `is_late` gets its result only when
+/// nothing else happens. Returns the effects that follow.
+fn after_a_late_result(is_late: fn(&Effect) -> bool, late: Option<Outcome>) -> Vec<Effect> {
+    const OTHER: u16 = 20;
+    let mut world = stock();
+    world.queue(SLOT, 2);
+    world.queue(OTHER, 2);
+    let mut mover = world.mover();
+    mover.handle_method(world.record(SLOT), true);
+    mover.handle_cluster(now(0), &world.cluster);
+    let mut kept = None;
+    loop {
+        let mut done = Vec::new();
+        while let Some(effect) = mover.poll_effect() {
+            match slot_of(&effect) {
+                OTHER if is_late(&effect) => kept = Some(effect),
+                slot => done.push((slot, world.carry_out(&effect))),
+            }
+        }
+        if done.is_empty() {
+            break;
+        }
+        mover.handle_all_done(now(0), &world.cluster, done);
+    }
+    let outcome = late.unwrap_or_else(|| world.carry_out(&kept.unwrap()));
+    mover.handle_done(now(0), &world.cluster, OTHER, outcome);
+    std::iter::from_fn(|| mover.poll_effect()).collect()
+}
+
+#[test]
+fn slots_of_a_source_are_copied_in_one_pass_unless_one_fails() {
+    let effects = after_a_late_result(|it| matches!(it, Effect::Sweep { .. }), None);
+    assert!(
+        matches!(effects[..], [Effect::Copy(_), Effect::Copy(_)]),
+        "{effects:?}"
+    );
+    let failed = Some(Outcome::Failed("no answer".to_owned()));
+    let effects = after_a_late_result(|it| matches!(it, Effect::Store(_)), failed);
+    assert!(matches!(effects[..], [Effect::Copy(_)]), "{effects:?}");
+}
+
+#[test]
+fn slots_that_are_held_together_flip_together() {
+    let effects = after_a_late_result(|it| matches!(it, Effect::Complete(_)), None);
+    let is_flip = |it: &&Effect| matches!(it, Effect::Store(step) if step.act == Act::Flip);
+    assert_eq!(effects.iter().filter(is_flip).count(), 2);
 }

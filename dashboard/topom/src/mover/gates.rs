@@ -1,0 +1,82 @@
+//! Steps that copied slots take together, because many cost no more than one.
+//!
+//! A slot whose last try failed delays no other one before it is held.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use codis_core::model::{ActionState, SlotMapping};
+
+use super::copy::Copy;
+use super::slot::{Move, State};
+use super::{Act, plan};
+use crate::Cluster;
+
+/// Slots that are held at the same time. A flip is two changes, and one commit takes 32.
+const HOLDS_MAX: usize = 16;
+
+/// What slots wait for at one moment.
+#[derive(Debug)]
+pub struct Gates {
+    holds: usize,
+    /// Pairs of groups with a slot whose target is being searched or emptied.
+    unready: BTreeSet<(u32, u32)>,
+    /// Sources with a slot that needs only a commit before it is copied.
+    starting: BTreeSet<u32>,
+    /// Sources with a held slot whose last changes are being copied.
+    completing: BTreeSet<u32>,
+}
+
+impl Gates {
+    pub fn of(moves: &BTreeMap<u16, Move>, cluster: &Cluster) -> Self {
+        let mut gates = Self {
+            holds: HOLDS_MAX,
+            unready: BTreeSet::new(),
+            starting: BTreeSet::new(),
+            completing: BTreeSet::new(),
+        };
+        for (id, one) in moves {
+            let Ok(record) = cluster.slot(*id) else {
+                continue;
+            };
+            if one.is_flipping(cluster, *id) {
+                gates.holds = 0;
+            }
+            match (&one.state, record.action.state) {
+                (State::Completing, _) if !one.is_astray(cluster, record) => {
+                    gates.completing.insert(record.group_id);
+                }
+                _ if one.failures > 0 => {}
+                (State::Storing(Act::Prepare), _) if one.copy == Copy::Empty => {
+                    gates.starting.insert(record.group_id);
+                }
+                (State::Storing(Act::Prepare), _) => {
+                    gates.unready.insert(plan::pair(record));
+                }
+                (State::Open | State::Sweeping, ActionState::Preparing)
+                    if one.copy == Copy::Stale && cluster.is_copied(record) =>
+                {
+                    gates.unready.insert(plan::pair(record));
+                }
+                _ => {}
+            }
+        }
+        gates
+    }
+
+    /// A slot that comes late for a pass over its source costs a second pass.
+    pub fn may_copy(&self, slot: &SlotMapping) -> bool {
+        !self.starting.contains(&slot.group_id) && !self.unready.contains(&plan::pair(slot))
+    }
+
+    /// Takes a place in the next hold. All that are held together are through before the next.
+    pub fn take_hold(&mut self) -> bool {
+        let has_room = self.holds > 0;
+        self.holds -= usize::from(has_room);
+        has_room
+    }
+
+    /// Clients of a slot that comes late for a commit wait for two.
+    pub fn may_flip(&self, slot: &SlotMapping) -> bool {
+        !self.completing.contains(&slot.group_id)
+    }
+}
