@@ -5,6 +5,9 @@
 //! send 1,000 requests a second through a proxy; then one slot goes alone, and last one with a
 //! sorted set of 100,000 members that is written 1,000 times a second. All that is done twice:
 //! with the default settings, under which the 512 slots come from a snapshot, and by scans alone.
+//!
+//! The yardstick is what Redis needs by itself: a new replica's copy of the data under the same
+//! load.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -67,7 +70,7 @@ async fn measure(bed: Bed) {
     print("nothing moves", &load.stop());
 
     let before = processors(&servers, &dashboard.process, &proxy);
-    let load = Load::start(&data, any_key);
+    let load = Load::start(&data, any_key.clone());
     let begun = Instant::now();
     let last = SLOTS - 1;
     dashboard
@@ -76,25 +79,11 @@ async fn measure(bed: Bed) {
     until_more(&dashboard, 0).await;
     println!("the first slots have moved after {:.2?}", begun.elapsed());
     wait(&dashboard, 0..SLOTS, 2).await;
-    println!("{SLOTS} slots have moved after {:.2?}", begun.elapsed());
+    let took = begun.elapsed();
+    println!("{SLOTS} slots have moved after {took:.2?}");
     print("slots move", &load.stop());
     let after = processors(&servers, &dashboard.process, &proxy);
-    let names = ["source", "target", "dashboard", "proxy"];
-    let used = after
-        .iter()
-        .zip(before)
-        .map(|(after, before)| after - before);
-    let used: Vec<f64> = used.collect();
-    let parts: Vec<String> = names
-        .iter()
-        .zip(&used)
-        .map(|(name, used)| format!("{name} {used:.2} s"))
-        .collect();
-    println!(
-        "processors: {:.2} s ({})",
-        used.iter().sum::<f64>(),
-        parts.join(", ")
-    );
+    print_processors(before, after);
 
     let path = "/codis3/demo/ha/slot-action";
     while bed
@@ -104,11 +93,33 @@ async fn measure(bed: Bed) {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     println!("outdated keys are deleted after {:.2?}", begun.elapsed());
-    let begun = Instant::now();
-    dashboard.put("slots/action/create/X/7/1").await;
-    wait(&dashboard, 7..8, 1).await;
-    println!("one slot has moved after {:.2?}", begun.elapsed());
+    move_one_slot(&dashboard, &servers[1]).await;
+    let load = Load::start(&data, any_key);
+    let ratio = took.div_duration_f64(replicate(&servers[1]));
+    print("a replica syncs", &load.stop());
+    println!("the slots took {ratio:.2} times as long as the replica");
     move_hot_key(&dashboard, &servers[0], &data).await;
+}
+
+/// How long a new replica takes for the data of a server.
+fn replicate(server: &Server) -> Duration {
+    let replica = Server::start(&["--repl-diskless-load", "on-empty-db"]);
+    let (begun, before) = (Instant::now(), of_server(server));
+    replica.follow(server);
+    let (took, used) = (
+        begun.elapsed(),
+        of_server(server) - before + of_server(&replica),
+    );
+    println!("a replica has synced after {took:.2?}; processors of both servers: {used:.2} s");
+    took
+}
+
+async fn move_one_slot(dashboard: &Dashboard, source: &Server) {
+    let (begun, before) = (Instant::now(), of_server(source));
+    dashboard.put("slots/action/create/X/7/1").await;
+    wait(dashboard, 7..8, 1).await;
+    let (took, used) = (begun.elapsed(), of_server(source) - before);
+    println!("one slot has moved after {took:.2?}; processor of the source: {used:.2} s");
 }
 
 /// Moves the slot of a large key there and back while clients write nothing but this key.
@@ -262,20 +273,27 @@ fn print(what: &str, times: &[Duration]) {
     );
 }
 
+fn print_processors(before: [f64; 4], after: [f64; 4]) {
+    let names = ["source", "target", "dashboard", "proxy"];
+    let used = after
+        .iter()
+        .zip(before)
+        .map(|(after, before)| after - before);
+    let used: Vec<f64> = used.collect();
+    let parts: Vec<String> = names
+        .iter()
+        .zip(&used)
+        .map(|(name, used)| format!("{name} {used:.2} s"))
+        .collect();
+    println!(
+        "processors: {:.2} s ({})",
+        used.iter().sum::<f64>(),
+        parts.join(", ")
+    );
+}
+
 /// CPU seconds that each process has used.
 fn processors(servers: &[Server; 2], dashboard: &Process, proxy: &Process) -> [f64; 4] {
-    let of_server = |server: &Server| {
-        let info = server.run(&["INFO", "cpu"]).text();
-        let field = |name: &str| {
-            let line = info.lines().find_map(|line| line.strip_prefix(name));
-            line.and_then(|seconds| seconds.trim().parse::<f64>().ok())
-        };
-        // A child process writes the snapshot.
-        let names = ["user", "sys", "user_children", "sys_children"].iter();
-        names
-            .filter_map(|name| field(&format!("used_cpu_{name}:")))
-            .sum()
-    };
     let of_process = |process: &Process| {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", process.pid()));
         let stat = stat.unwrap_or_default();
@@ -290,4 +308,18 @@ fn processors(servers: &[Server; 2], dashboard: &Process, proxy: &Process) -> [f
         of_process(dashboard),
         of_process(proxy),
     ]
+}
+
+/// CPU seconds that a server has used.
+fn of_server(server: &Server) -> f64 {
+    let info = server.run(&["INFO", "cpu"]).text();
+    let field = |name: &str| {
+        let line = info.lines().find_map(|line| line.strip_prefix(name));
+        line.and_then(|seconds| seconds.trim().parse::<f64>().ok())
+    };
+    // A child process writes the snapshot.
+    let names = ["user", "sys", "user_children", "sys_children"].iter();
+    names
+        .filter_map(|name| field(&format!("used_cpu_{name}:")))
+        .sum()
 }

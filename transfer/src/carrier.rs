@@ -277,6 +277,12 @@ impl Carrier {
             return Ok(None);
         };
         self.source.flush().await?;
+        if let Read::Scan { db, .. } = pending.read {
+            let is_wanted = |key: &[u8]| self.pass.iter().any(|it| it.slots.has_key(key));
+            let page = pending.page(&mut self.source, is_wanted).await?;
+            self.take_page(db, page);
+            return Ok(Some(Copied::default()));
+        }
         let answer = pending.answer(&mut self.source).await?;
         let mut written = HashSet::new();
         if let Some(offsets) = answer.offsets {
@@ -287,12 +293,7 @@ impl Carrier {
         if let (Read::Keys(keys, Aspect::Size), Some(manifest)) = (&pending.read, &self.manifest) {
             manifest.add(keys.db, &keys.keys)?;
         }
-        let copied = if let Read::Scan { db, .. } = pending.read {
-            self.take_page(db, answer.values)
-                .map(|()| Copied::default())
-        } else {
-            self.copier(written).take(pending.read, answer.values)
-        };
+        let copied = self.copier(written).take(pending.read, answer.values);
         let copied = copied.map_err(|why| broken(self.source.addr(), &why))?;
         self.progress.count(copied);
         for target in &mut self.targets {

@@ -7,8 +7,9 @@ use codis_core::resp::Value;
 use codis_core::slot::SlotId;
 use codis_runtime::peer::{Error, Login};
 
-use crate::link::{Link, broken, refused};
-use crate::sweep::{databases, read_page};
+use crate::link::{Link, refused};
+use crate::scan::Page;
+use crate::sweep::databases;
 
 const SCAN_COUNT: &str = "1000";
 /// Of larger values only the length is compared.
@@ -60,9 +61,8 @@ pub async fn compare(
         }
         let mut cursor = "0".to_owned();
         loop {
-            let page = source.call(&["SCAN", &cursor, "COUNT", SCAN_COUNT]).await?;
-            let (next, keys) = read_page(page).map_err(|why| broken(source.addr(), &why))?;
-            let keys = exist(&mut links, targets, keys).await?;
+            let page = Page::call(&mut source, (&cursor, SCAN_COUNT), |_| true).await?;
+            let keys = exist(&mut links, targets, page.keys).await?;
             for (key, addr, is_there) in keys {
                 if let Some(link) = links.get_mut(addr) {
                     let of = (&key[..], is_there);
@@ -70,7 +70,7 @@ pub async fn compare(
                 }
             }
             progress(&comparison);
-            cursor = next;
+            cursor = page.cursor;
             if cursor == "0" {
                 break;
             }

@@ -30,6 +30,7 @@ mod pieces;
 mod progress;
 mod read;
 mod request;
+mod scan;
 mod slots;
 mod snapshot;
 mod sweep;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bytes::{Buf as _, BytesMut};
+use bytes::{Buf as _, Bytes, BytesMut};
 use codis_core::addr::Addr;
 use codis_core::resp::{Limits, ReplyScanner, Value, encode_command};
 use codis_runtime::peer::{CONNECT_MAX, Error, Login};
@@ -104,10 +104,15 @@ impl Link {
 
     /// The next reply.
     pub async fn receive(&mut self) -> Result<Value, Error> {
-        let len = self.complete().await?;
-        let reply = self.input.split_to(len).freeze();
+        let reply = self.receive_encoded().await?;
         let value = Value::of_reply(&reply).map_err(|error| broken(&self.addr, &error))?;
         value.ok_or_else(|| broken(&self.addr, &"a reply without an end"))
+    }
+
+    /// The bytes of the next reply.
+    pub async fn receive_encoded(&mut self) -> Result<Bytes, Error> {
+        let len = self.complete().await?;
+        Ok(self.input.split_to(len).freeze())
     }
 
     /// Reads and drops replies. An error reply is an error.

@@ -16,6 +16,7 @@ use codis_runtime::peer::Error;
 
 use crate::link::{Link, broken, refused};
 use crate::log;
+use crate::scan::Page;
 pub use piece::{Kind, Large, Piece};
 
 /// `COUNT` of a `SCAN`.
@@ -168,7 +169,7 @@ pub fn command<'a>(head: &[&'a [u8]], list: &'a [impl AsRef<[u8]>]) -> Vec<&'a [
 /// The answer to a read.
 #[derive(Debug)]
 pub struct Answer {
-    /// The part of the log that was written during the read; `None` for names, sizes and types.
+    /// The part of the log that was written during the read; `None` for sizes and types.
     pub offsets: Option<Range<u64>>,
     /// One value for each command.
     pub values: Vec<Value>,
@@ -212,7 +213,17 @@ impl PendingRead {
         }
     }
 
-    /// Reads the answer.
+    /// Reads the answer to a scan.
+    pub async fn page(
+        &self,
+        link: &mut Link,
+        is_wanted: impl Fn(&[u8]) -> bool,
+    ) -> Result<Page, Error> {
+        link.expect(self.has_selected.into()).await?;
+        Page::receive(link, is_wanted).await
+    }
+
+    /// Reads the answer to any other read.
     pub async fn answer(&self, link: &mut Link) -> Result<Answer, Error> {
         link.expect(self.has_selected.into()).await?;
         let start = self.offset(link).await?;

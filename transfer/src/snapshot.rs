@@ -4,6 +4,7 @@
 //! price is a fork, and the memory of the pages that change while the child runs.
 
 mod input;
+mod lzf;
 pub mod rdb;
 
 use std::io::{self, BufRead as _, BufReader, Read as _};

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codis_core::resp::Value;
 use codis_core::slot::SlotId;
 use codis_runtime::peer::{Error, Login};
 
 use crate::fence::Name;
-use crate::link::{Link, broken};
+use crate::link::Link;
+use crate::read::command;
+use crate::scan::Page;
 use crate::target::replicate;
 
 /// `COUNT` of a `SCAN`: it takes a fraction of a millisecond.
@@ -61,23 +62,17 @@ pub async fn sweep(
         link.call(&["SELECT", &db.to_string()]).await?;
         let mut cursor = "0".to_owned();
         loop {
-            let page = link.call(&["SCAN", &cursor, "COUNT", SCAN_COUNT]).await?;
-            let (next, keys) = read_page(page).map_err(|why| broken(addr, &why))?;
-            let keys: Vec<_> = keys
-                .into_iter()
-                .filter(|key| slots.contains(&SlotId::of_key(key)))
-                .collect();
+            let is_wanted = |key: &[u8]| slots.contains(&SlotId::of_key(key));
+            let page = Page::call(&mut link, (&cursor, SCAN_COUNT), is_wanted).await?;
+            let keys = page.keys;
             for key in &keys {
                 *found.entry(SlotId::of_key(key)).or_insert(0) += 1;
             }
             if act == Act::Delete && !keys.is_empty() {
                 name.check()?;
-                let command: Vec<&[u8]> = std::iter::once(&b"UNLINK"[..])
-                    .chain(keys.iter().map(AsRef::as_ref))
-                    .collect();
-                delete(&mut link, command).await?;
+                delete(&mut link, command(&[b"UNLINK"], &keys)).await?;
             }
-            cursor = next;
+            cursor = page.cursor;
             if cursor == "0" {
                 break;
             }
@@ -99,24 +94,6 @@ async fn delete(link: &mut Link, mut command: Vec<&[u8]>) -> Result<(), Error> {
         }
         outcome => outcome.map(drop),
     }
-}
-
-/// The next cursor and the keys in an answer to `SCAN`. Any other answer is an error: as an empty
-/// page it would end the scan too early.
-pub fn read_page(page: Value) -> Result<(String, Vec<bytes::Bytes>), &'static str> {
-    const NO_PAGE: &str = "SCAN gave no page";
-    let Value::Array(Some(parts)) = page else {
-        return Err(NO_PAGE);
-    };
-    let Ok([cursor, Value::Array(Some(keys))]) = <[Value; 2]>::try_from(parts) else {
-        return Err(NO_PAGE);
-    };
-    let key = |value| match value {
-        Value::Bulk(Some(key)) => Ok(key),
-        _ => Err(NO_PAGE),
-    };
-    let keys = keys.into_iter().map(key).collect::<Result<_, _>>()?;
-    Ok((cursor.as_str().ok_or(NO_PAGE)?.to_owned(), keys))
 }
 
 #[cfg(test)]

@@ -6,15 +6,14 @@ use std::collections::{HashSet, VecDeque};
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
-use codis_core::resp::Value;
 use codis_core::slot::SlotId;
 use codis_runtime::peer::Error;
 
 use super::Carrier;
 use crate::ledger::Key;
-use crate::link::broken;
 use crate::read::{Aspect, Keys, Read};
 use crate::request::Done;
+use crate::scan::Page;
 use crate::slots::Slots;
 use crate::snapshot::{self, Snapshot};
 use crate::sweep;
@@ -151,15 +150,18 @@ impl Carrier {
     }
 
     /// Processes one page of a `SCAN`.
-    pub(super) fn take_page(&mut self, db: u32, values: Vec<Value>) -> Result<(), &'static str> {
+    pub(super) fn take_page(
+        &mut self,
+        db: u32,
+        Page {
+            cursor,
+            keys,
+            found,
+        }: Page,
+    ) {
         let Some(pass) = &mut self.pass else {
-            return Ok(());
+            return;
         };
-        let page = values.into_iter().next();
-        let page = page.ok_or("SCAN gave nothing").and_then(sweep::read_page);
-        let (cursor, mut keys) = page?;
-        let found = keys.len();
-        keys.retain(|key| pass.slots.has_key(key));
         pass.is_sparse = is_sparse(keys.len(), found);
         pass.is_scanning = false;
         if cursor == "0" {
@@ -178,7 +180,6 @@ impl Carrier {
             };
             self.todo.push_back(Read::Keys(keys, Aspect::Size));
         }
-        Ok(())
     }
 
     /// Whether a snapshot for the next pass is allowed, and costs less than a scan. The keys of
@@ -193,10 +194,9 @@ impl Carrier {
         }
         self.source.call(&["SELECT", &db.to_string()]).await?;
         self.selected = db;
-        let sample = self.source.call(&["SCAN", "0", "COUNT", SAMPLE]).await?;
-        let (_, keys) = sweep::read_page(sample).map_err(|why| broken(self.source.addr(), &why))?;
-        let leaving = keys.iter().filter(|it| self.next.slots.has_key(it)).count();
-        Ok(leaving > 0 && !is_sparse(leaving, keys.len()))
+        let leaves = |key: &[u8]| self.next.slots.has_key(key);
+        let sample = Page::call(&mut self.source, ("0", SAMPLE), leaves).await?;
+        Ok(!sample.keys.is_empty() && !is_sparse(sample.keys.len(), sample.found))
     }
 
     async fn begin_snapshot(&self, info: &str) -> Option<Loading> {

@@ -51,7 +51,7 @@ impl Copy<'_> {
             key,
             bytes: 0,
         };
-        let next = writer.write(pieces, piece, values);
+        let next = writer.write(pieces, piece, &values);
         let copied = Copied {
             keys: matches!(next, Some(Next::Done)).into(),
             bytes: writer.bytes as u64,
@@ -121,21 +121,21 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    fn write(&mut self, pieces: &mut Pieces, piece: Piece, mut values: Vec<Value>) -> Option<Next> {
+    fn write(&mut self, pieces: &mut Pieces, piece: Piece, values: &[Value]) -> Option<Next> {
         match (piece, pieces) {
-            (Piece::Page(kind, _), Pieces::Changed(_)) => self.page(kind, values.pop()?),
+            (Piece::Page(kind, _), Pieces::Changed(_)) => self.page(kind, values.first()?),
             (Piece::FieldTtls { fields, cursor }, Pieces::Changed(_)) => {
                 self.expire_fields(&fields, values.first()?)?;
                 Some(Next::after_page(Kind::ExpiringHash, cursor))
             }
             (Piece::Elements(kind, elements), Pieces::Changed(changed)) => {
-                self.elements(kind, &elements, &values, changed)
+                self.elements(kind, &elements, values, changed)
             }
-            (Piece::Ranges(ranges), Pieces::List(run)) => self.ranges(run, &ranges, &values),
-            (Piece::Bytes(range), Pieces::String(prefix)) => self.part(prefix, &range, &values),
+            (Piece::Ranges(ranges), Pieces::List(run)) => self.ranges(run, &ranges, values),
+            (Piece::Bytes(range), Pieces::String(prefix)) => self.part(prefix, &range, values),
             (Piece::Entries(query), Pieces::Stream(cursor)) => {
                 let mut push = |command: &[&[u8]]| self.target.push(self.db, command);
-                let extended = cursor.extend(self.key, (&query, &values), &mut push)?;
+                let extended = cursor.extend(self.key, (&query, values), &mut push)?;
                 self.bytes = extended.bytes;
                 Some(
                     extended
@@ -152,12 +152,19 @@ impl Writer<'_> {
         self.target.push(self.db, &command(&[name, self.key], args));
     }
 
-    fn page(&mut self, kind: Kind, page: Value) -> Option<Next> {
-        let (cursor, mut elements) = crate::sweep::read_page(page).ok()?;
+    fn page(&mut self, kind: Kind, page: &Value) -> Option<Next> {
+        let [cursor, Value::Array(Some(elements))] = page.as_array()? else {
+            return None;
+        };
+        let cursor = cursor.as_str()?.to_owned();
+        let mut elements: Vec<&[u8]> = elements
+            .iter()
+            .map(Value::as_bytes)
+            .collect::<Option<_>>()?;
         if elements.is_empty() {
             return Some(Next::after_page(kind, cursor));
         }
-        self.bytes = elements.iter().map(Bytes::len).sum();
+        self.bytes = elements.iter().map(|it| it.len()).sum();
         if kind == Kind::SortedSet {
             // `ZADD` takes the score first.
             elements.chunks_mut(2).for_each(<[_]>::reverse);
@@ -167,7 +174,11 @@ impl Writer<'_> {
         if kind != Kind::ExpiringHash {
             return Some(Next::after_page(kind, cursor));
         }
-        let fields = elements.into_iter().step_by(2).collect();
+        let fields = elements
+            .into_iter()
+            .step_by(2)
+            .map(Bytes::copy_from_slice)
+            .collect();
         Some(Next::Read(Piece::FieldTtls { fields, cursor }))
     }
 

@@ -2,8 +2,7 @@
 
 use std::io::{self, BufRead, Write as _};
 
-/// LZF writes at most 264 bytes for 3.
-const LZF_RATIO_MAX: usize = 88;
+use super::lzf;
 
 /// The error of data that is no RDB file, or a newer one.
 pub fn invalid(what: impl Into<String>) -> io::Error {
@@ -49,6 +48,7 @@ impl<R: BufRead> Input<R> {
     }
 
     /// Passes the next `len` bytes to `take`, in the parts in which they arrive.
+    #[inline]
     fn parts(&mut self, mut len: u64, mut take: impl FnMut(&[u8])) -> io::Result<()> {
         while len > 0 {
             let arrived = match self.reader.fill_buf() {
@@ -86,6 +86,7 @@ impl<R: BufRead> Input<R> {
     }
 
     /// The next byte.
+    #[inline]
     pub fn byte(&mut self) -> io::Result<u8> {
         let mut byte = 0;
         self.parts(1, |part| byte = part[0])?;
@@ -140,10 +141,8 @@ impl<R: BufRead> Input<R> {
                 self.parts(compressed_len, |part| compressed.extend_from_slice(part))?;
                 let plain = usize::try_from(len)
                     .ok()
-                    .filter(|len| len / LZF_RATIO_MAX <= compressed.len())
-                    .and_then(|len| lzf::decompress(&compressed, len).ok())
-                    .filter(|plain| plain.len() as u64 == len);
-                out.extend(plain.ok_or_else(|| invalid("a damaged compressed string"))?);
+                    .and_then(|len| lzf::decompress(&compressed, len, out));
+                plain.ok_or_else(|| invalid("a damaged compressed string"))?;
                 self.compressed = compressed;
             }
         }

@@ -1,0 +1,117 @@
+//! Answers to `SCAN`. Most keys of a scan may be dropped, so no value is built for them.
+
+use bytes::Bytes;
+use codis_core::resp::Value;
+use codis_runtime::peer::Error;
+
+use crate::link::{Link, broken, refused};
+
+/// One answer.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Page {
+    /// The cursor of the next page; `0` after the last.
+    pub cursor: String,
+    /// The keys that are wanted.
+    pub keys: Vec<Bytes>,
+    /// The number of all its keys.
+    pub found: usize,
+}
+
+impl Page {
+    /// Scans `count` keys from a cursor.
+    pub async fn call(
+        link: &mut Link,
+        (cursor, count): (&str, &str),
+        is_wanted: impl Fn(&[u8]) -> bool,
+    ) -> Result<Self, Error> {
+        link.push(&["SCAN", cursor, "COUNT", count]);
+        link.flush().await?;
+        Self::receive(link, is_wanted).await
+    }
+
+    /// Reads the next reply. Any other than a page is an error: as an empty page it would end the
+    /// scan too early.
+    pub async fn receive(
+        link: &mut Link,
+        is_wanted: impl Fn(&[u8]) -> bool,
+    ) -> Result<Self, Error> {
+        let reply = link.receive_encoded().await?;
+        Self::parse(&reply, is_wanted).ok_or_else(|| {
+            let refusal = Value::of_reply(&reply)
+                .ok()
+                .flatten()
+                .and_then(|it| refused(it).err());
+            refusal.unwrap_or_else(|| broken(link.addr(), &"SCAN gave no page"))
+        })
+    }
+
+    fn parse(reply: &Bytes, is_wanted: impl Fn(&[u8]) -> bool) -> Option<Self> {
+        let mut rest = reply.strip_prefix(b"*2\r\n")?;
+        let cursor = str::from_utf8(bulk(&mut rest)?).ok()?.to_owned();
+        let (found, mut keys) = (length(&mut rest, b'*')?, Vec::new());
+        for _ in 0..found {
+            let key = bulk(&mut rest)?;
+            if is_wanted(key) {
+                keys.push(reply.slice_ref(key));
+            }
+        }
+        Some(Self {
+            cursor,
+            keys,
+            found,
+        })
+    }
+}
+
+fn length(rest: &mut &[u8], kind: u8) -> Option<usize> {
+    let (mut digits, mut len) = (rest.strip_prefix(&[kind])?, 0_usize);
+    while let [digit @ b'0'..=b'9', after @ ..] = digits {
+        len = len.checked_mul(10)?.checked_add((digit - b'0').into())?;
+        digits = after;
+    }
+    *rest = digits.strip_prefix(b"\r\n")?;
+    Some(len)
+}
+
+fn bulk<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let len = length(rest, b'$')?;
+    let (bytes, after) = rest.split_at_checked(len)?;
+    *rest = after.strip_prefix(b"\r\n")?;
+    Some(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use codis_core::rng::SplitMix64;
+
+    use super::*;
+
+    #[test]
+    fn a_page_has_the_wanted_keys_and_a_part_of_it_is_none() {
+        for seed in 0..100 {
+            let mut dice = SplitMix64::new(seed);
+            let mut key = |len| {
+                (0..len)
+                    .map(|_| b"\r\n$*1"[dice.next_u64() as usize % 5])
+                    .collect()
+            };
+            let mut keys: Vec<Bytes> = (0..seed % 15).map(&mut key).collect();
+            let list = Value::array(keys.iter().cloned().map(Value::bulk));
+            let (cursor, found) = (seed.to_string(), keys.len());
+            let reply = Value::array([Value::bulk(cursor.clone()), list]).to_bytes();
+            let is_wanted = |key: &[u8]| !key.starts_with(b"1");
+            keys.retain(|key| is_wanted(key));
+            assert_eq!(
+                Page::parse(&reply, is_wanted),
+                Some(Page {
+                    cursor,
+                    keys,
+                    found
+                })
+            );
+            for len in 0..reply.len() {
+                assert_eq!(Page::parse(&reply.slice(..len), is_wanted), None);
+            }
+        }
+    }
+}
