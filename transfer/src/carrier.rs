@@ -213,7 +213,7 @@ impl Carrier {
         let is_due = self.pace.may_scan();
         let is_next = |read: &Read| match held {
             Some(held) => read.concerns(held),
-            None => is_due || !read.is_paced(),
+            None => is_due || !read.is_of_scan(),
         };
         if let Some(at) = self.todo.iter().position(is_next) {
             return self.todo.remove(at);
@@ -260,7 +260,7 @@ impl Carrier {
             let pending = PendingRead::push(&mut self.source, &mut self.selected, read);
             self.pending.push_back(pending);
         }
-        let is_paced = self.pending.front().is_some_and(|it| it.read.is_paced());
+        let is_paced = self.pending.front().is_some_and(|it| it.read.is_of_scan());
         let Some(copied) = self.take_next().await? else {
             return Ok(false);
         };

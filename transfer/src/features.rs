@@ -7,8 +7,6 @@ use crate::link::field;
 pub struct Features {
     /// Fields of a hash may have a TTL, which `HSCAN` does not show.
     pub has_field_ttls: bool,
-    /// `SMISMEMBER` and `ZMSCORE` exist.
-    pub has_member_lists: bool,
     /// It is a node of a Redis Cluster, and refuses a command with keys of two of its slots.
     pub is_cluster: bool,
 }
@@ -20,10 +18,11 @@ impl Features {
             let mut parts = field(info, name)?.split('.').map(str::parse);
             Some((parts.next()?.ok()?, parts.next()?.ok()?))
         };
-        let is_since = |first| version("redis_version").is_none_or(|it| it >= first);
         Self {
-            has_field_ttls: version("valkey_version").map_or(is_since((7, 4)), |it| it >= (9, 0)),
-            has_member_lists: is_since((6, 2)),
+            has_field_ttls: match version("valkey_version") {
+                Some(version) => version >= (9, 0),
+                None => version("redis_version").is_none_or(|version| version >= (7, 4)),
+            },
             is_cluster: field(info, "cluster_enabled") == Some("1"),
         }
     }

@@ -78,18 +78,14 @@ pub enum Read {
 }
 
 impl Read {
-    /// Whether a scan can only end after it.
+    /// Whether a scan can only end after it. The limits of a copy apply to these reads alone: small
+    /// keys are read as fast as clients write them.
     pub const fn is_of_scan(&self) -> bool {
         match self {
             // Clients of a held slot would wait for all pieces of a large key.
             Self::Scan { .. } | Self::Piece(..) | Self::Keys(_, Aspect::Type) => true,
             Self::Keys(keys, _) => keys.is_found,
         }
-    }
-
-    /// Whether the limits of a copy apply. What clients change is read as fast as they change it.
-    pub const fn is_paced(&self) -> bool {
-        self.is_of_scan() && !matches!(self, Self::Piece(_, Piece::Elements(..)))
     }
 
     /// Whether the copy of these slots is incomplete without it.

@@ -1,6 +1,5 @@
 //! Copies large keys piece by piece.
 
-use std::collections::HashSet;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -13,8 +12,6 @@ use crate::pieces::{PIECE_BYTES, Pieces, stream, string};
 use crate::read::{Kind, Large, Piece, Read, command};
 use crate::target::Target;
 
-/// Changed elements that are read together.
-const ELEMENTS: usize = 500;
 /// Elements in a piece of a list.
 const RANGE_ELEMENTS: usize = 2000;
 
@@ -104,10 +101,10 @@ enum Next {
 
 impl Next {
     fn after_page(kind: Kind, cursor: String) -> Self {
-        Self::Read(match cursor.as_str() {
-            "0" => Piece::Elements(kind, Vec::new()),
-            _ => Piece::Page(kind, cursor),
-        })
+        match cursor.as_str() {
+            "0" => Self::Done,
+            _ => Self::Read(Piece::Page(kind, cursor)),
+        }
     }
 }
 
@@ -123,13 +120,10 @@ struct Writer<'a> {
 impl Writer<'_> {
     fn write(&mut self, pieces: &mut Pieces, piece: Piece, values: &[Value]) -> Option<Next> {
         match (piece, pieces) {
-            (Piece::Page(kind, _), Pieces::Changed(_)) => self.page(kind, values.first()?),
-            (Piece::FieldTtls { fields, cursor }, Pieces::Changed(_)) => {
+            (Piece::Page(kind, _), Pieces::Named(_)) => self.page(kind, values.first()?),
+            (Piece::FieldTtls { fields, cursor }, Pieces::Named(_)) => {
                 self.expire_fields(&fields, values.first()?)?;
                 Some(Next::after_page(Kind::ExpiringHash, cursor))
-            }
-            (Piece::Elements(kind, elements), Pieces::Changed(changed)) => {
-                self.elements(kind, &elements, values, changed)
             }
             (Piece::Ranges(ranges), Pieces::List(run)) => self.ranges(run, &ranges, values),
             (Piece::Bytes(range), Pieces::String(prefix)) => self.part(prefix, &range, values),
@@ -169,8 +163,7 @@ impl Writer<'_> {
             // `ZADD` takes the score first.
             elements.chunks_mut(2).for_each(<[_]>::reverse);
         }
-        let [put, _] = kind.changes();
-        self.push(put, &elements);
+        self.push(kind.put(), &elements);
         if kind != Kind::ExpiringHash {
             return Some(Next::after_page(kind, cursor));
         }
@@ -180,36 +173,6 @@ impl Writer<'_> {
             .map(Bytes::copy_from_slice)
             .collect();
         Some(Next::Read(Piece::FieldTtls { fields, cursor }))
-    }
-
-    /// Copies elements that changed while the collection was read. Other changed ones are next.
-    fn elements(
-        &mut self,
-        kind: Kind,
-        elements: &[Box<[u8]>],
-        values: &[Value],
-        changed: &mut HashSet<Box<[u8]>>,
-    ) -> Option<Next> {
-        let [put, remove] = kind.changes();
-        for (at, element) in elements.iter().map(AsRef::as_ref).enumerate() {
-            match (kind, values.first()?.as_array()?.get(at)?) {
-                (Kind::Set, Value::Integer(1)) => self.push(put, &[element]),
-                (Kind::SortedSet, Value::Bulk(Some(score))) => {
-                    self.push(put, &[&score[..], element])
-                }
-                (_, Value::Bulk(Some(value))) => self.push(put, &[element, &value[..]]),
-                _ => self.push(remove, &[element]),
-            }
-            changed.remove::<[u8]>(element);
-        }
-        if let Some(ttls) = values.get(1) {
-            self.expire_fields(elements, ttls)?;
-        }
-        if changed.is_empty() {
-            return Some(Next::Done);
-        }
-        let next = changed.extract_if(|_| true).take(ELEMENTS).collect();
-        Some(Next::Read(Piece::Elements(kind, next)))
     }
 
     /// Gives fields the TTLs in an answer to `HPTTL`.

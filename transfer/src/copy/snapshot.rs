@@ -84,8 +84,7 @@ fn push_record(target: &mut Target, batch: &Batch, record: &Record, date: u64) {
             if is_first {
                 target.push(db, &[b"DEL", key]);
             }
-            let [put, _] = kind.changes();
-            let command = [put, key].into_iter().chain(batch.words(record));
+            let command = [kind.put(), key].into_iter().chain(batch.words(record));
             target.push(db, &command.collect::<Vec<_>>());
             if let Some(ttl) = ttl.filter(|_| is_last) {
                 target.push(db, &[b"PEXPIRE", key, ttl]);

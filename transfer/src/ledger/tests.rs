@@ -81,12 +81,13 @@ fn databases_are_apart() {
 }
 
 #[test]
-fn changes_of_a_key_in_pieces_are_noted_by_element() {
+fn changes_of_a_key_in_pieces_are_forwarded_until_it_is_replaced() {
     let mut ledger = ledger();
     ledger.divide(0, b"h", Pieces::unchanged());
-    take(&mut ledger, at(0), "HSET h a 1 b 2");
-    take(&mut ledger, at(0), "PEXPIREAT h 5");
-    assert!(matches!(ledger.pieces(0, b"h"), Some(Pieces::Changed(it)) if it.len() == 2));
+    let verdict = take(&mut ledger, at(0), "HSET h a 1 b 2");
+    assert!(matches!(verdict, Verdict::Forward { .. }));
+    assert_eq!(take(&mut ledger, at(0), "PEXPIREAT h 5"), Verdict::Drop);
+    assert!(ledger.pieces(0, b"h").is_some());
     take(&mut ledger, at(0), "DEL h");
     assert!(ledger.pieces(0, b"h").is_none());
     assert_eq!(ledger.stale(9, None), None, "the current read restarts");

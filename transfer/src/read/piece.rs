@@ -34,13 +34,13 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// The kind with this name in answers to `TYPE`, if the source can read it in pieces.
+    /// The kind with this name in answers to `TYPE`.
     pub fn named(name: &str, features: Features) -> Option<Self> {
         match name {
             "hash" if features.has_field_ttls => Some(Self::ExpiringHash),
             "hash" => Some(Self::Hash),
-            "set" if features.has_member_lists => Some(Self::Set),
-            "zset" if features.has_member_lists => Some(Self::SortedSet),
+            "set" => Some(Self::Set),
+            "zset" => Some(Self::SortedSet),
             _ => None,
         }
     }
@@ -53,12 +53,12 @@ impl Kind {
         }
     }
 
-    /// The commands that add and remove elements.
-    pub const fn changes(self) -> [&'static [u8]; 2] {
+    /// The command that adds elements.
+    pub const fn put(self) -> &'static [u8] {
         match self {
-            Self::Hash | Self::ExpiringHash => [b"HSET", b"HDEL"],
-            Self::Set => [b"SADD", b"SREM"],
-            Self::SortedSet => [b"ZADD", b"ZREM"],
+            Self::Hash | Self::ExpiringHash => b"HSET",
+            Self::Set => b"SADD",
+            Self::SortedSet => b"ZADD",
         }
     }
 }
@@ -75,8 +75,6 @@ pub enum Piece {
         /// The cursor after the page.
         cursor: String,
     },
-    /// These elements of a collection.
-    Elements(Kind, Vec<Box<[u8]>>),
     /// The length of a list, and the elements at these indexes. No range is empty.
     Ranges([Range<usize>; 2]),
     /// These bytes of a string.
@@ -98,18 +96,12 @@ impl Piece {
                     PAGE,
                 ]);
             }
-            Self::FieldTtls { fields, .. } => field_ttls(key, fields, push),
-            Self::Elements(_, elements) if elements.is_empty() => {}
-            Self::Elements(kind, elements) => {
-                let name: &[u8] = match kind {
-                    Kind::Hash | Kind::ExpiringHash => b"HMGET",
-                    Kind::Set => b"SMISMEMBER",
-                    Kind::SortedSet => b"ZMSCORE",
-                };
-                push(&command(&[name, key], elements));
-                if *kind == Kind::ExpiringHash {
-                    field_ttls(key, elements, push);
-                }
+            Self::FieldTtls { fields, .. } => {
+                let count = fields.len().to_string();
+                push(&command(
+                    &[b"HPTTL", key, b"FIELDS", count.as_bytes()],
+                    fields,
+                ));
             }
             Self::Ranges(ranges) => {
                 push(&[b"LLEN", key]);
@@ -125,12 +117,4 @@ impl Piece {
             Self::Entries(query) => query.commands(key, push),
         }
     }
-}
-
-fn field_ttls(key: &[u8], fields: &[impl AsRef<[u8]>], push: &mut impl FnMut(&[&[u8]])) {
-    let count = fields.len().to_string();
-    push(&command(
-        &[b"HPTTL", key, b"FIELDS", count.as_bytes()],
-        fields,
-    ));
 }

@@ -69,6 +69,31 @@ async fn a_list_is_pushed_popped_and_trimmed_meanwhile() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn collections_are_scanned_once_however_often_they_are_written() {
+    let (source, target) = (Server::start(&[]), Server::start(&[]));
+    let fill = "for i = 1, 20000 do
+        redis.call('HSET', 'counts', i, i)
+        redis.call('ZADD', 'scores', i, i)
+        redis.call('ZADD', 'window', i, i)
+    end";
+    source.run(&["EVAL", fill, "0"]);
+    let round = |n: u32| {
+        let (one, other) = (n * 7919 % 21_000, n * 31 % 500);
+        vec![
+            format!("HINCRBY counts {one} 3"),
+            format!("HINCRBYFLOAT counts {other} 2"),
+            format!("HDEL counts {n}"),
+            format!("ZINCRBY scores 1.5 {one}"),
+            format!("ZADD scores GT 9000 {one} 9000 {other}"),
+            format!("ZADD window {} {one}", 20_000 + n),
+            format!("ZREMRANGEBYSCORE window 0 {n}"),
+        ]
+    };
+    copy_in_pieces(&source, &target, round).await;
+    assert_eq!(calls(&target, "del"), 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn fields_of_a_hash_keep_their_ttls() {
     let Some(program) = peer("valkey-9") else {
         return;
