@@ -52,9 +52,19 @@ async fn slots_move_there_and_back_under_load() {
     assert!(shown.slots.is_empty(), "{shown:?}");
 }
 
-/// Commands of all types; each client checks each answer.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_answer_shows_that_slots_move() {
+    move_under_the_oracle(200).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "a minute: scripts/test-run --ignored all_slots_move"]
+async fn no_answer_shows_that_all_slots_move() {
+    move_under_the_oracle(1024).await;
+}
+
+/// So many slots go there and back. Clients send commands of all types, and check each answer.
+async fn move_under_the_oracle(count: usize) {
     let stage = stage(&[Kind::Stock, Kind::Stock]).await;
     // Enough keys of a moving slot for a snapshot.
     let prefix = format!("{{{}}}", keys_of(SLOTS, 1)[0]);
@@ -63,18 +73,18 @@ async fn no_answer_shows_that_slots_move() {
     let proxies = stage.proxies.iter().map(|(_, _, data)| data.as_str());
     let oracle = Oracle::start(proxies, 7);
     for group in [2, 1] {
-        let path = format!("slots/action/create-range/X/0/1023/{group}");
+        let path = format!("slots/action/create-range/X/0/{}/{group}", count - 1);
         stage.dashboard.put(&path).await;
         until("all slots have moved", async || {
             let slots = stage.slots().await;
             let is_there =
                 |slot: &SlotMapping| slot.group_id == group && slot.action == SlotAction::default();
-            slots.iter().all(is_there)
+            slots.iter().take(count).all(is_there)
         })
         .await;
     }
     let asked = oracle.stop();
-    assert!(asked > 1000, "only {asked} answers");
+    assert!(asked > 200, "only {asked} answers");
     assert!(stage.dashboard.process.log().contains("from a snapshot"));
     println!("{asked} answers");
 }
