@@ -131,7 +131,8 @@ impl Carrier {
         })
     }
 
-    /// Lists each key in a manifest before it is read. Keys of a snapshot are not listed.
+    /// Lists each key in a manifest before it is copied, and deletes no other key at a target.
+    /// Keys of a snapshot are not listed, so the limits must allow none.
     pub fn list_keys_in(&mut self, manifest: Arc<Manifest>) {
         self.manifest = Some(manifest);
     }
@@ -290,8 +291,8 @@ impl Carrier {
             let note = |entry: &Entry| written.extend(entry.arguments());
             self.follow(Some(offsets.end), note).await?;
         }
-        if let (Read::Keys(keys, Aspect::Size), Some(manifest)) = (&pending.read, &self.manifest) {
-            manifest.add(keys.db, &keys.keys)?;
+        if let (Read::Keys(keys, aspect), Some(manifest)) = (&pending.read, &self.manifest) {
+            manifest.add(keys.db, keys.present(*aspect, &answer.values))?;
         }
         let copied = self.copier(written).take(pending.read, answer.values);
         let copied = copied.map_err(|why| broken(self.source.addr(), &why))?;
@@ -319,6 +320,7 @@ impl Carrier {
             targets: &mut self.targets,
             todo: &mut self.todo,
             features: self.features,
+            manifest: self.manifest.as_deref(),
             written,
         }
     }

@@ -10,6 +10,7 @@ use codis_core::resp::Value;
 
 use crate::features::Features;
 use crate::ledger::{Clock, Ledger};
+use crate::manifest::Manifest;
 use crate::read::{Aspect, Keys, Read, command};
 use crate::target::Target;
 
@@ -48,6 +49,8 @@ pub struct Copy<'a> {
     pub todo: &'a mut VecDeque<Read>,
     /// Those of the source.
     pub features: Features,
+    /// The keys that may be deleted at the targets, if not all may.
+    pub manifest: Option<&'a Manifest>,
     /// The arguments of the commands that were logged during the read. The value of a key among
     /// them belongs to no known offset, and is read again.
     pub written: HashSet<Bytes>,
@@ -208,7 +211,9 @@ impl Copy<'_> {
                 // A late replica hides a key whose TTL the master has extended in time. So the key
                 // counts as one that expires now, and is read again after its next command.
                 self.ledger.copied(self.clock, keys.db, key, Some(0));
-                self.targets[target].push(keys.db, &[&b"DEL"[..], key]);
+                if self.manifest.is_none_or(|it| it.has(keys.db, key)) {
+                    self.targets[target].push(keys.db, &[&b"DEL"[..], key]);
+                }
                 continue;
             };
             self.ledger.copied(self.clock, keys.db, key, ends_in);

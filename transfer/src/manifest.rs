@@ -1,12 +1,15 @@
-//! The names of the keys that were copied, for targets that cannot be emptied before a new try.
+//! The names of the keys that were copied, for targets that have keys of their own.
 //!
-//! A key that is deleted at the source between two tries of an import is in no log that is
-//! followed, and no scan finds it. Only its name distinguishes it from the target's own keys.
+//! Only a listed key is ever deleted there: an argument of an unknown command may look like a key
+//! that the source lacks. And a key that is deleted at the source between two tries of an import is
+//! in no log that is followed, so only the list finds its copy.
 
+use std::collections::HashSet;
 use std::fs::File;
+use std::hash::BuildHasher as _;
 use std::io;
 use std::os::unix::fs::FileExt as _;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use codis_core::resp::Value;
@@ -17,36 +20,70 @@ use crate::link::{Link, broken, refused};
 use crate::read::is_redirect;
 use crate::request::Request;
 
-/// Batches of names in a file, for one carrier at a time. Its calls block for the disk.
+/// Batches of names in a file, and their hashes in memory. Its calls block for the disk.
 #[derive(Debug)]
 pub struct Manifest {
     file: File,
-    len: AtomicU64,
+    listed: Mutex<Listed>,
+}
+
+#[derive(Debug, Default)]
+struct Listed {
+    hashes: HashSet<u64>,
+    /// The length of the file.
+    end: u64,
+}
+
+impl Listed {
+    fn hash(&self, db: u32, key: &[u8]) -> u64 {
+        self.hashes.hasher().hash_one((db, key))
+    }
+
+    fn has(&self, db: u32, key: &[u8]) -> bool {
+        self.hashes.contains(&self.hash(db, key))
+    }
 }
 
 impl Manifest {
     /// Uses an empty file.
-    pub const fn new(file: File) -> Self {
-        let len = AtomicU64::new(0);
-        Self { file, len }
+    pub fn new(file: File) -> Self {
+        let listed = Mutex::default();
+        Self { file, listed }
+    }
+
+    fn listed(&self) -> MutexGuard<'_, Listed> {
+        self.listed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The position after the names so far.
     pub fn end(&self) -> u64 {
-        self.len.load(Ordering::Acquire)
+        self.listed().end
     }
 
-    pub(crate) fn add(&self, db: u32, keys: &[Bytes]) -> Result<(), Error> {
+    pub(crate) fn has(&self, db: u32, key: &[u8]) -> bool {
+        self.listed().has(db, key)
+    }
+
+    pub(crate) fn add(&self, db: u32, mut keys: Vec<&Bytes>) -> Result<(), Error> {
+        let mut listed = self.listed();
+        keys.retain(|key| !listed.has(db, key));
+        if keys.is_empty() {
+            return Ok(());
+        }
         let mut batch = db.to_be_bytes().to_vec();
-        for key in keys {
+        for key in &keys {
             batch.put_u64(key.len() as u64);
             batch.put_slice(key);
         }
         let framed = [&(batch.len() as u64).to_be_bytes()[..], &batch].concat();
         self.file
-            .write_all_at(&framed, self.end())
+            .write_all_at(&framed, listed.end)
             .map_err(failed)?;
-        self.len.fetch_add(framed.len() as u64, Ordering::Release);
+        listed.end += framed.len() as u64;
+        for key in keys {
+            let hash = listed.hash(db, key);
+            listed.hashes.insert(hash);
+        }
         Ok(())
     }
 

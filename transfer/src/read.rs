@@ -44,6 +44,21 @@ impl Keys {
     pub const fn with(&self, keys: Vec<Bytes>) -> Self {
         Self { keys, ..*self }
     }
+
+    /// Those that the source has, by the answer to a read. A size is no evidence: old servers have
+    /// none for any key.
+    pub fn present(&self, aspect: Aspect, answer: &[Value]) -> Vec<&Bytes> {
+        let (values, step) = match (aspect, answer) {
+            (Aspect::String, [Value::Array(Some(strings)), ..]) => (&strings[..], 1),
+            (Aspect::Dump, _) => (answer, 2),
+            // The type is read only of keys that were large a moment ago.
+            (Aspect::Type, _) => return self.keys.iter().collect(),
+            (Aspect::Size | Aspect::String, _) => return Vec::new(),
+        };
+        let pairs = self.keys.iter().zip(values.iter().step_by(step));
+        let present = pairs.filter(|(_, value)| matches!(value, Value::Bulk(Some(_))));
+        present.map(|(key, _)| key).collect()
+    }
 }
 
 /// What is read of each of several keys.

@@ -260,7 +260,6 @@ async fn a_key_that_is_deleted_between_two_tries_is_deleted_in_the_product() {
     let (board, servers) = product(&bed).await;
     let source = Server::start(&[]);
     fill(&source);
-    servers[0].call(&["SET", "own", "1"]).await.unwrap();
     let mut import = Attended::start(&board, &source);
     let mut client = source.client();
     for command in ["MULTI", "CLIENT KILL TYPE replica", "DEL s:1 h:2", "EXEC"] {
@@ -271,7 +270,24 @@ async fn a_key_that_is_deleted_between_two_tries_is_deleted_in_the_product() {
     import.enter();
     import.prints("900 of 900 keys");
     assert_eq!(count(&servers, &["EXISTS", "s:1", "h:2"]).await, 0);
-    assert_eq!(count(&servers, &["EXISTS", "own"]).await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_of_the_product_is_not_deleted_because_a_command_names_it() {
+    let bed = Bed::new();
+    let (board, servers) = product(&bed).await;
+    let source = Server::start(&[]);
+    fill(&source);
+    for server in &servers {
+        server.call(&["SET", "own", "1"]).await.unwrap();
+    }
+    let mut import = Attended::start(&board, &source);
+    source.run(&["BITOP", "OR", "new", "s:1", "own"]);
+    source.run(&["DEL", "s:2", "h:2"]);
+    import.enter();
+    import.prints("901 of 901 keys");
+    assert_eq!(count(&servers, &["EXISTS", "own"]).await, 2);
+    assert_eq!(count(&servers, &["EXISTS", "s:2", "h:2"]).await, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

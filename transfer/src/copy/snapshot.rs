@@ -122,6 +122,7 @@ mod tests {
             targets: &mut [],
             todo: &mut todo,
             features: Features::default(),
+            manifest: None,
             written: HashSet::new(),
         };
         assert_eq!(copy.batch(&decoder.batch().unwrap(), &slots, 0).keys, 0);
