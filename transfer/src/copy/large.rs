@@ -231,14 +231,15 @@ impl Writer<'_> {
         range: &Range<u64>,
         values: &[Value],
     ) -> Option<Next> {
-        let [Value::Bulk(Some(part))] = values else {
+        let [Value::Integer(len @ 1..), Value::Bulk(Some(part))] = values else {
             return None;
         };
         self.bytes = part.len();
-        match range.start {
-            0 => self.push(b"SET", &[part]),
-            start => self.push(b"SETRANGE", &[start.to_string().as_bytes(), part]),
+        if range.start == 0 {
+            // The server would copy a growing string again and again.
+            self.push(b"SETRANGE", &[(len - 1).to_string().as_str(), "\0"]);
         }
+        self.push(b"SETRANGE", &[range.start.to_string().as_bytes(), part]);
         if prefix.extend(range, part.len()) {
             return Some(Next::Done);
         }

@@ -77,7 +77,7 @@ pub enum Piece {
     },
     /// The length of a list, and the elements at these indexes. No range is empty.
     Ranges([Range<usize>; 2]),
-    /// These bytes of a string.
+    /// The length of a string, and these bytes.
     Bytes(Range<u64>),
     /// Entries of a stream.
     Entries(stream::Query),
@@ -111,6 +111,7 @@ impl Piece {
                 }
             }
             Self::Bytes(range) => {
+                push(&[b"STRLEN", key]);
                 let ends = [range.start, range.end - 1].map(|it| it.to_string());
                 push(&command(&[b"GETRANGE", key], &ends));
             }
