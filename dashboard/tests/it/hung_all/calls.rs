@@ -241,7 +241,8 @@ impl<'a> Calls<'a> {
                 answer.status == 800 && hung.iter().any(|name| answer.body.contains(name))
             }
         };
-        assert!(is_right, "{path}: {} {}", answer.status, answer.body);
+        let (status, body, hung) = (answer.status, &answer.body, self.world.hung());
+        assert!(is_right, "{path}: {status} {body}, while {hung:?} hang");
     }
 
     async fn timed(&mut self, method: &'static str, path: &str, body: &str) -> Answer {

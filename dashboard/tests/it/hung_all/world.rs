@@ -15,7 +15,6 @@ pub const HELD: [u16; 3] = [200, 250, 299];
 /// Groups 1 and 2 have a master and a replica each, group 3 the server that hangs; 4 and 5 have one
 /// server each that knows its slots.
 pub struct World {
-    pub bed: Bed,
     pub board: Dashboard,
     pub first: Vec<Redis>,
     _second: Vec<Redis>,
@@ -30,6 +29,8 @@ pub struct World {
     /// A sentinel that is in nobody's list.
     pub more: Redis,
     _sites: Vec<(Server, Double)>,
+    /// Dropped last: it has the logs that the processes print when a test fails.
+    pub bed: Bed,
 }
 
 async fn behind_a_shim(redis: Redis) -> Remote {
