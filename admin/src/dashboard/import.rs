@@ -19,7 +19,7 @@ use codis_core::slot::{SLOTS, SlotId};
 use codis_runtime::peer::Login;
 use codis_runtime::secret::Secret;
 use codis_transfer::{Comparison, Manifest, Names, Progress, compare};
-use futures_util::future::{BoxFuture, FutureExt as _, Shared, select_all};
+use futures_util::future::{BoxFuture, FutureExt as _, select_all};
 use running::Running;
 use serde_json::json;
 use sources::Source;
@@ -54,13 +54,13 @@ pub async fn run(dashboard: &Dashboard, options: &Options) -> anyhow::Result<Ans
     let manifest = |_| tempfile::tempfile().map(|file| Arc::new(Manifest::new(file)));
     let manifests: Result<_, _> = sources.iter().map(manifest).collect();
     let is_asked = !options.has("cut-over") && std::io::stdin().is_terminal();
-    let import = Import {
+    let mut import = Import {
         dashboard,
         logins: &logins,
         sources: &sources,
         names: Names::new(&names, ""),
         manifests: manifests.context("create a file for the names of copied keys; see TMPDIR")?,
-        enter: is_asked.then(|| enter().boxed().shared()),
+        enter: is_asked.then(|| enter().boxed()),
     };
     let mut tries = 0;
     loop {
@@ -165,15 +165,15 @@ struct Import<'a> {
     names: Names,
     /// One for each source.
     manifests: Vec<Arc<Manifest>>,
-    /// Completes when the operator has ordered the cut-over, in this try or an earlier one.
-    enter: Option<Shared<BoxFuture<'static, ()>>>,
+    /// Completes at the next Enter. It outlives a failed try, as its thread still reads the line.
+    enter: Option<BoxFuture<'static, ()>>,
 }
 
 impl Import<'_> {
-    async fn attempt(&self, masters: &Masters) -> anyhow::Result<()> {
+    async fn attempt(&mut self, masters: &Masters) -> anyhow::Result<()> {
         self.check_sources().await?;
         let mut running = self.copy(masters).await?;
-        if let Some(enter) = self.enter.clone() {
+        if let Some(line) = &mut self.enter {
             eprintln!(
                 "codis-admin: everything is copied, and what clients write is followed. Press \
                  Enter to cut over: the source then takes no writes for {} s",
@@ -181,7 +181,7 @@ impl Import<'_> {
             );
             let ended = select_all(running.iter_mut().map(|it| it.ended().boxed()));
             tokio::select! {
-                () = enter => {}
+                () = &mut *line => *line = enter().boxed(),
                 (why, ..) = ended => bail!(why),
                 changed = watch(self.dashboard, masters, || {}) => return Err(changed),
             }

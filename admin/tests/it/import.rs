@@ -302,3 +302,22 @@ async fn a_source_that_restarts_empty_does_not_empty_the_product() {
     import.prints("has restarted");
     assert_eq!(count(&servers, &["DBSIZE"]).await, 901);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cut_over_that_failed_needs_another_enter() {
+    let bed = Bed::new();
+    let (board, _servers) = product(&bed).await;
+    let source = Server::start(&[]);
+    let mut import = Attended::start(&board, &source);
+    let mut client = source.client();
+    // The copy has its connections; the cut-over opens new ones.
+    client.run(&["CONFIG", "SET", "maxclients", "1"]);
+    import.enter();
+    import.prints("beginning anew");
+    client.run(&["CONFIG", "SET", "maxclients", "100"]);
+    import.prints("Press Enter");
+    tokio::time::sleep(SILENT).await;
+    assert_eq!(client.text(&["SET", "k", "not paused"]), "OK");
+    import.enter();
+    import.prints("1 of 1 keys");
+}
