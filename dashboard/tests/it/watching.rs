@@ -5,7 +5,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use codis_bed::product::{Bed, DOWN_AFTER_MILLIS, Dashboard, Redis, neighbour, until};
+use codis_bed::product::{
+    Bed, DOWN_AFTER_MILLIS, Dashboard, Redis, neighbour, until, until_within,
+};
+
+/// How long a sentinel may keep a wrong setting or lack a monitor. It is polled every second.
+const RIGHT_WITHIN: Duration = Duration::from_secs(12);
 
 /// The fields of a monitor; none when the sentinel says that it has no such one.
 async fn monitor(sentinel: &Redis, name: &str) -> BTreeMap<String, String> {
@@ -48,7 +53,7 @@ async fn watched(bed: &Bed, binary: &Path) -> (Dashboard, Vec<Redis>, Redis) {
 /// The monitor is back, with its settings, and knows the replica.
 async fn is_watched_again(sentinel: &Redis) {
     let down_after = DOWN_AFTER_MILLIS.to_string();
-    until("the monitor is back", async || {
+    until_within(RIGHT_WITHIN, "the monitor is back", async || {
         field(sentinel, "demo-1", "down-after-milliseconds").await == down_after
     })
     .await;
@@ -71,7 +76,7 @@ async fn what_is_lost_comes_back(binary: PathBuf) {
             .call(&["SENTINEL", "SET", "demo-1", option, "70007"])
             .await
             .unwrap();
-        until("the option is put right", async || {
+        until_within(RIGHT_WITHIN, "the option is put right", async || {
             let fields = monitor(&sentinel, "demo-1").await;
             assert_eq!(fields["num-slaves"], "1", "the monitor was made anew");
             fields[option] == value.to_string()

@@ -84,7 +84,7 @@ async fn move_under_the_oracle(count: usize) {
         .await;
     }
     let asked = oracle.stop();
-    assert!(asked > 200, "only {asked} answers");
+    assert!(asked > 1000, "only {asked} answers");
     assert!(stage.dashboard.process.log().contains("from a snapshot"));
     println!("{asked} answers");
 }

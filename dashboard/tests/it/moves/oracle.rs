@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use codis_bed::plain::{Client, Server};
 use codis_core::resp::Value;
@@ -14,8 +13,6 @@ use codis_core::rng::SplitMix64;
 const KEYS: u64 = 12;
 /// The allowed difference of TTLs.
 const TIME_MAX: i64 = 1000;
-/// Between two commands of a client. Without it the clients take the processors from the moves.
-const PAUSE: Duration = Duration::from_millis(2);
 
 /// Clients that run until they are stopped.
 pub struct Oracle {
@@ -66,7 +63,6 @@ fn ask(
     let mut round = 0;
     while !stop.load(Ordering::Relaxed) {
         round += 1;
-        std::thread::sleep(PAUSE);
         let command = command(number, round, &mut dice);
         let words: Vec<&str> = command.split(' ').collect();
         let (answer, wanted) = (proxy.run(&words), oracle.run(&words));
