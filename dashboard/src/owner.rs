@@ -142,6 +142,7 @@ impl Owner {
     }
 
     async fn run(mut self, shutdown: &Shutdown) -> anyhow::Result<()> {
+        let mut arrived = Vec::new();
         loop {
             self.carry_out_all();
             if self.machine.is_closed() {
@@ -151,7 +152,9 @@ impl Owner {
             let timeout = timeout.map(|at| (self.origin + at.since_origin()).into());
             let end = self.closing.map(|since| since + END_MAX);
             tokio::select! {
-                Some(message) = self.messages.recv() => self.take_all(message),
+                1.. = self.messages.recv_many(&mut arrived, QUEUE_MAX) => {
+                    arrived.drain(..).for_each(|message| self.take(message));
+                }
                 done = leading::finish(&mut self.work) => {
                     self.work = None;
                     self.done(done);
@@ -213,26 +216,20 @@ impl Owner {
         }
     }
 
-    /// Takes in a message, and those that wait behind it.
-    fn take_all(&mut self, first: Message) {
-        let mut next = Some(first);
-        for _ in 0..QUEUE_MAX {
-            match next {
-                Some(Message::Happened(input)) => {
-                    if let Input::Answered { id, .. } = &input {
-                        self.calls.remove(id);
-                    }
-                    self.handle(input);
+    fn take(&mut self, message: Message) {
+        match message {
+            Message::Happened(input) => {
+                if let Input::Answered { id, .. } = &input {
+                    self.calls.remove(id);
                 }
-                Some(Message::Asked(request, reply)) => {
-                    self.last_ticket += 1;
-                    let ticket = self.last_ticket;
-                    self.waiting.insert(ticket, reply);
-                    self.handle(Input::Asked { ticket, request });
-                }
-                None => return,
+                self.handle(input);
             }
-            next = self.messages.try_recv().ok();
+            Message::Asked(request, reply) => {
+                self.last_ticket += 1;
+                let ticket = self.last_ticket;
+                self.waiting.insert(ticket, reply);
+                self.handle(Input::Asked { ticket, request });
+            }
         }
     }
 
