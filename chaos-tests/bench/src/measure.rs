@@ -1,6 +1,7 @@
 //! One measurement: a load on one contender, and what it cost.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -73,6 +74,16 @@ pub async fn measure(
     })
 }
 
+/// Keeps all processors busy until the result is dropped.
+fn occupy_processors() -> std::io::Result<Arc<()>> {
+    let guard = Arc::new(());
+    for _ in 0..std::thread::available_parallelism()?.get() {
+        let guard = Arc::downgrade(&guard);
+        std::thread::Builder::new().spawn(move || while guard.strong_count() > 0 {})?;
+    }
+    Ok(guard)
+}
+
 impl Task {
     fn run(&self) -> anyhow::Result<Sample> {
         let shape = &self.shape;
@@ -83,6 +94,7 @@ impl Task {
             Pace::Idle => anyhow::bail!("no requests are sent over idle connections"),
         }
         self.send(&mut load, (self.requests / WARM_UP_PART).max(1))?;
+        let _busy = shape.busy_host.then(occupy_processors).transpose()?;
         let before = self.cpu()?;
         let seen = self.send(&mut load, self.requests)?;
         let after = self.cpu()?;

@@ -53,6 +53,8 @@ pub struct Shape {
     pub rounds: usize,
     /// Whether ours with two worker threads takes part.
     pub two_workers: bool,
+    /// Whether a thread for each processor computes all the time, as the child of a `BGSAVE` does.
+    pub busy_host: bool,
     /// What it is held to.
     pub targets: &'static [Target],
 }
@@ -115,6 +117,7 @@ const fn closed(name: &'static str, about: &'static str, work: Work, pipeline: u
         requests,
         rounds,
         two_workers: work.value_bytes == 64 && work.keys == 1,
+        busy_host: false,
         targets: match (pipeline, work.keys, work.value_bytes) {
             (1, 1, 64) => SINGLE,
             (1, ..) => MANY_OR_LARGE,
@@ -125,7 +128,7 @@ const fn closed(name: &'static str, about: &'static str, work: Work, pipeline: u
 }
 
 /// All shapes, in the order in which they are measured and shown.
-pub const SHAPES: [Shape; 14] = [
+pub const SHAPES: [Shape; 15] = [
     closed("get-1", "GET, 64 B, -P 1", one_key(Command::Get), 1),
     closed("set-1", "SET, 64 B, -P 1", one_key(Command::Set), 1),
     closed("get-16", "GET, 64 B, -P 16", one_key(Command::Get), 16),
@@ -168,6 +171,18 @@ pub const SHAPES: [Shape; 14] = [
         ..closed(
             "rate-20k",
             "GET, 64 B, 20,000 a second",
+            one_key(Command::Get),
+            1,
+        )
+    },
+    Shape {
+        busy_host: true,
+        requests: 20_000,
+        rounds: 9,
+        targets: NO_SLOWER,
+        ..closed(
+            "busy-host",
+            "GET, 64 B, all processors busy",
             one_key(Command::Get),
             1,
         )

@@ -80,9 +80,6 @@ impl Worker {
             if !more {
                 break;
             }
-            // On a busy machine this lets clients and backends send what can be gathered; with a
-            // processor free for each it costs less than the write that it saves.
-            std::thread::yield_now();
         }
         for id in late {
             self.give_turn(id, Ready::default());
