@@ -4,8 +4,9 @@ DRILL = target/release/codis-drill
 PROGRAMS = -p codis-sentinel -p codis-proxy -p codis-dashboard -p codis-fe -p codis-ha -p codis-admin -p codis-server -p codis-chaos
 
 PREFIX ?= /usr/local
+SEEDS ?= $(shell seq 20)
 
-.PHONY: help setup build packages install up drill drill-hosts bench bench-quick bench-dashboard bench-slots quorums sim check test crashes fmt
+.PHONY: help setup build packages install up drill drill-hosts bench bench-quick bench-dashboard bench-slots quorums sim check test crashes kills fmt
 
 help:
 	@echo 'make up     start the six-host cluster on 127.0.10.20 - 127.0.10.25; Ctrl-C stops it'
@@ -20,6 +21,7 @@ help:
 	@echo 'make check  quick checks while you edit: format, lints, unit tests, tests of the pure crates'
 	@echo 'make test   run all checks that a change must pass'
 	@echo 'make crashes  kill a dashboard at each store write while sentinels are added, removed and promote a replica'
+	@echo 'make kills  move all slots there and back under checked clients, and kill each kind of process, 20 times'
 	@echo 'make fmt    format the code'
 	@echo 'make packages  build .deb files and a tarball in target/packages'
 	@echo 'make install   install what `make build` built below DESTDIR, for PREFIX (/usr/local)'
@@ -89,6 +91,11 @@ test: setup
 
 crashes: setup
 	@scripts/test-run --ignored codis-dashboard::crash::
+
+kills: build setup
+	@for seed in $(SEEDS); do echo "seed $$seed"; \
+		SEED=$$seed CODIS_TEST_BIN='$(CURDIR)/target/release' scripts/test-run --ignored moves::kills:: || exit; \
+	done
 
 fmt:
 	@cargo fmt --all

@@ -202,7 +202,8 @@ impl Client {
 
     /// Reads once. Gives whether there was anything before the end of the stream.
     fn fill(&mut self) -> bool {
-        let mut chunk = vec![0; 256 * 1024];
+        // Zeroing a large buffer would take longer than the read of a small reply.
+        let mut chunk = vec![0; if self.buf.is_empty() { 4 } else { 256 } * 1024];
         match self.stream.read(&mut chunk) {
             Ok(n) => {
                 self.buf.extend_from_slice(&chunk[..n]);
@@ -220,6 +221,14 @@ impl Client {
     pub fn run(&mut self, args: &[&str]) -> Value {
         self.send(args);
         self.read()
+    }
+
+    /// The reply to a command, or `None` if the connection is lost.
+    pub fn try_run(&mut self, args: &[&str]) -> Option<Value> {
+        let mut out = Vec::new();
+        encode_command(&mut out, args);
+        self.stream.write_all(&out).ok()?;
+        self.try_read()
     }
 
     pub fn text(&mut self, args: &[&str]) -> String {

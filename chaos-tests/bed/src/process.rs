@@ -170,10 +170,12 @@ pub fn peer(name: &str) -> Option<PathBuf> {
     found.ok()
 }
 
-/// A binary of another crate, beside this test in the target directory.
+/// A binary of another crate, beside this test in the target directory or in `CODIS_TEST_BIN`.
 pub fn neighbour(name: &str) -> PathBuf {
     let test = std::env::current_exe().unwrap();
-    let path = test.parent().and_then(Path::parent).unwrap().join(name);
+    let beside = test.parent().and_then(Path::parent).unwrap();
+    let chosen = std::env::var_os("CODIS_TEST_BIN").map(PathBuf::from);
+    let path = chosen.as_deref().unwrap_or(beside).join(name);
     assert!(
         path.exists(),
         "{} is missing: run `cargo build -p {name}` first",

@@ -7,6 +7,7 @@ mod crash;
 mod dark;
 mod failover;
 mod hung;
+mod kills;
 mod leaders;
 mod load;
 mod oracle;

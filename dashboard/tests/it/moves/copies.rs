@@ -52,26 +52,17 @@ async fn slots_move_there_and_back_under_load() {
     assert!(shown.slots.is_empty(), "{shown:?}");
 }
 
+/// Slots go there and back. Clients send commands of all types, and check each answer.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_answer_shows_that_slots_move() {
-    move_under_the_oracle(200).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "a minute: scripts/test-run --ignored all_slots_move"]
-async fn no_answer_shows_that_all_slots_move() {
-    move_under_the_oracle(1024).await;
-}
-
-/// So many slots go there and back. Clients send commands of all types, and check each answer.
-async fn move_under_the_oracle(count: usize) {
+    let count = 200;
     let stage = stage(&[Kind::Stock, Kind::Stock]).await;
     // Enough keys of a moving slot for a snapshot.
     let prefix = format!("{{{}}}", keys_of(SLOTS, 1)[0]);
     let fill = ["DEBUG", "POPULATE", "4096", &prefix, "2048"];
     stage.sites[0].data.run(&fill);
-    let proxies = stage.proxies.iter().map(|(_, _, data)| data.as_str());
-    let oracle = Oracle::start(proxies, 7);
+    let proxies = stage.proxies.iter().map(|(_, _, data)| data.clone());
+    let oracle = Oracle::start(&proxies.collect::<Vec<_>>(), 7);
     for group in [2, 1] {
         let path = format!("slots/action/create-range/X/0/{}/{group}", count - 1);
         stage.dashboard.put(&path).await;
@@ -83,10 +74,12 @@ async fn move_under_the_oracle(count: usize) {
         })
         .await;
     }
-    let asked = oracle.stop();
-    assert!(asked > 1000, "only {asked} answers");
+    let tally = oracle.stop();
+    assert!(
+        tally.answers > 1000 && tally.failures.is_empty(),
+        "{tally:?}"
+    );
     assert!(stage.dashboard.process.log().contains("from a snapshot"));
-    println!("{asked} answers");
 }
 
 /// The error names the full server.

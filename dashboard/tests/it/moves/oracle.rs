@@ -2,110 +2,246 @@
 //! server which receives the same commands.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
-use codis_bed::plain::{Client, Server};
+use codis_bed::plain::{Client, Server, Text as _, wait_for};
 use codis_core::resp::Value;
 use codis_core::rng::SplitMix64;
 
-/// Keys per type and client. Keys with the same tag are in one slot.
-const KEYS: u64 = 12;
-/// The allowed difference of TTLs.
-const TIME_MAX: i64 = 1000;
+/// The failure of a request whose proxy has gone.
+pub const DISCONNECTED: &str = "disconnected";
+/// Hash tags of a client. Each has a key of every type, in one slot.
+const TAGS: u64 = 12;
+/// Elements of a large key. They take so much memory that it is copied in pieces.
+const ELEMENTS: u64 = 1500;
+/// Between two requests of a client.
+const PAUSE: Duration = Duration::from_micros(500);
+/// The allowed difference of TTLs, in milliseconds.
+const TIME_MAX: u64 = 1000;
+/// Keys expire after this date. A relative TTL would depend on how long its request was held.
+const EXPIRY: u64 = 4_000_000_000;
+/// Reads of all that the keys of a tag hold; `#` stands for the tag.
+const STATE: [&str; 16] = [
+    "GET s#",
+    "PEXPIRETIME s#",
+    "HGETALL h#",
+    "PEXPIRETIME h#",
+    "LRANGE l# 0 -1",
+    "SMEMBERS t#",
+    "SMEMBERS u#",
+    "ZRANGE z# 0 -1 WITHSCORES",
+    "XRANGE x# - +",
+    "XPENDING x# g",
+    "XINFO GROUPS x#",
+    "GET b#",
+    "PFCOUNT p#",
+    "HGETALL large-h#",
+    "LRANGE large-l# 0 -1",
+    "ZRANGE large-z# 0 -1 WITHSCORES",
+];
 
 /// Clients that run until they are stopped.
 pub struct Oracle {
     server: Server,
     stop: Arc<AtomicBool>,
-    asked: Arc<AtomicU64>,
-    clients: Vec<JoinHandle<()>>,
+    clients: Vec<JoinHandle<Checker>>,
+}
+
+/// What all clients have seen.
+#[derive(Debug)]
+pub struct Tally {
+    /// Right answers.
+    pub answers: u64,
+    /// Errors of the product. Each such request was executed once or not at all.
+    pub failures: Vec<String>,
+    /// The keys that exist at the end.
+    pub keys: i64,
 }
 
 impl Oracle {
-    /// Starts clients at each of these proxies.
-    pub fn start<'a>(proxies: impl Iterator<Item = &'a str>, seed: u64) -> Self {
+    /// Starts two clients at each proxy. One that loses its proxy connects to the last.
+    pub fn start(proxies: &[String], seed: u64) -> Self {
         let server = Server::start(&[]);
         let stop = Arc::new(AtomicBool::new(false));
-        let asked = Arc::new(AtomicU64::new(0));
-        let proxies = proxies.flat_map(|proxy| [proxy, proxy]);
-        let client = |(number, proxy): (usize, &str)| {
-            let both = [Client::connect(proxy), server.client()];
-            let (stop, asked) = (stop.clone(), asked.clone());
-            let dice = SplitMix64::new(seed * 100 + number as u64);
-            std::thread::spawn(move || ask(number, both, dice, &stop, &asked))
+        let client = |(number, proxy): (u64, &String)| {
+            let mut checker = Checker {
+                number,
+                proxy: Client::connect(proxy),
+                spare: proxies.last().unwrap().clone(),
+                oracle: server.client(),
+                answers: 0,
+                failures: Vec::new(),
+            };
+            checker.fill();
+            let (stop, dice) = (stop.clone(), SplitMix64::new(seed * 100 + number));
+            std::thread::spawn(move || checker.run(dice, &stop))
         };
-        let clients = proxies.enumerate().map(client).collect();
+        let twice = proxies.iter().flat_map(|proxy| [proxy, proxy]);
+        let clients = (0..).zip(twice).map(client).collect();
         Self {
             server,
             stop,
-            asked,
             clients,
         }
     }
 
-    /// Stops the clients, and returns the number of answers.
-    pub fn stop(self) -> u64 {
+    /// Stops the clients, which then compare all their keys.
+    pub fn stop(self) -> Tally {
         self.stop.store(true, Ordering::Relaxed);
-        self.clients.into_iter().for_each(|it| it.join().unwrap());
-        drop(self.server);
-        self.asked.load(Ordering::Relaxed)
-    }
-}
-
-fn ask(
-    number: usize,
-    [mut proxy, mut oracle]: [Client; 2],
-    mut dice: SplitMix64,
-    stop: &AtomicBool,
-    asked: &AtomicU64,
-) {
-    let mut round = 0;
-    while !stop.load(Ordering::Relaxed) {
-        round += 1;
-        let command = command(number, round, &mut dice);
-        let words: Vec<&str> = command.split(' ').collect();
-        let (answer, wanted) = (proxy.run(&words), oracle.run(&words));
-        let is_right = match (&answer, &wanted) {
-            (Value::Integer(here), Value::Integer(there)) if words[0] == "PTTL" => {
-                here.abs_diff(*there) <= TIME_MAX as u64
-            }
-            _ => in_order(&words, answer.clone()) == in_order(&words, wanted.clone()),
-        };
-        assert!(is_right, "{command}: {answer:?}, not {wanted:?}");
-        asked.fetch_add(1, Ordering::Relaxed);
-    }
-}
-
-/// Sets and hashes have no order.
-fn in_order(words: &[&str], value: Value) -> Value {
-    match value {
-        Value::Array(Some(mut all)) if matches!(words[0], "SMEMBERS" | "HKEYS") => {
-            all.sort_by_key(|it| it.as_bytes().map(<[u8]>::to_vec));
-            Value::Array(Some(all))
+        let clients = self.clients.into_iter().map(|it| it.join().unwrap());
+        let clients: Vec<Checker> = clients.collect();
+        Tally {
+            answers: clients.iter().map(|it| it.answers).sum(),
+            failures: clients.into_iter().flat_map(|it| it.failures).collect(),
+            keys: self.server.run(&["DBSIZE"]).as_int().unwrap(),
         }
-        other => other,
     }
 }
 
-fn command(client: usize, round: u64, dice: &mut SplitMix64) -> String {
+/// One client. No other one uses its keys.
+struct Checker {
+    number: u64,
+    proxy: Client,
+    spare: String,
+    oracle: Client,
+    answers: u64,
+    failures: Vec<String>,
+}
+
+impl Checker {
+    fn tag(&self, tag: u64) -> String {
+        format!(":{{{}.{tag}}}", self.number)
+    }
+
+    /// Writes the large keys, which the first tag has.
+    fn fill(&mut self) {
+        let tag = self.tag(0);
+        let all = |each: fn(u64) -> String| (0..ELEMENTS).map(each).collect::<Vec<_>>().join(" ");
+        for (command, elements) in [
+            ("HSET large-h", all(|n| format!("{n:0200} 0"))),
+            ("RPUSH large-l", all(|n| format!("{n:0200}"))),
+            ("ZADD large-z", all(|n| format!("0 {n:0200}"))),
+        ] {
+            self.check(&tag, &format!("{command}{tag} {elements}"));
+        }
+    }
+
+    fn run(mut self, mut dice: SplitMix64, stop: &AtomicBool) -> Self {
+        for round in (1..).take_while(|_| !stop.load(Ordering::Relaxed)) {
+            std::thread::sleep(PAUSE);
+            if round % 8 == 0 {
+                let tag = self.tag(0);
+                self.check(&tag, &large_command(&tag, round, &mut dice));
+            } else {
+                let tag = self.tag(dice.next_u64() % TAGS);
+                self.check(&tag, &command(&tag, round, &mut dice));
+            }
+        }
+        for tag in 0..TAGS {
+            assert_eq!(self.difference(&self.tag(tag)), None, "at the end");
+        }
+        self
+    }
+
+    fn check(&mut self, tag: &str, command: &str) {
+        let words: Vec<&str> = command.split(' ').collect();
+        if let Some(answer) = self.ask(&words) {
+            let wanted = self.oracle.run(&words);
+            assert!(
+                is_same(words[0], &answer, &wanted),
+                "{command}: {answer:?}, not {wanted:?}"
+            );
+            self.answers += 1;
+        } else if self.difference(tag).is_some() {
+            // Only the request that failed can explain it.
+            self.oracle.run(&words);
+            assert_eq!(self.difference(tag), None, "after {command} failed");
+        }
+    }
+
+    /// The answer of a server behind the proxy; `None` after a failure.
+    fn ask(&mut self, words: &[&str]) -> Option<Value> {
+        let Some(answer) = self.proxy.try_run(words) else {
+            self.proxy = Client::connect(&self.spare);
+            self.failures.push(DISCONNECTED.to_owned());
+            return None;
+        };
+        match answer.as_error() {
+            Some(text) if text.starts_with("ERR handle") || text.starts_with("NOREPLICAS") => {
+                self.failures.push(text.into_owned());
+                None
+            }
+            Some(_) | None => Some(answer),
+        }
+    }
+
+    /// The first read of the keys of a tag that the product answers wrongly.
+    fn difference(&mut self, tag: &str) -> Option<String> {
+        STATE.iter().find_map(|read| {
+            let read = read.replace('#', tag);
+            let words: Vec<&str> = read.split(' ').collect();
+            let mut answer = None;
+            wait_for("a read succeeds", || {
+                answer = self.ask(&words);
+                answer.is_some()
+            });
+            let (answer, wanted) = (answer.unwrap(), self.oracle.run(&words));
+            let is_wrong = !is_same(words[0], &answer, &wanted);
+            is_wrong.then(|| format!("{read}: {:.500}, not {:.500}", answer.text(), wanted.text()))
+        })
+    }
+}
+
+fn is_same(command: &str, answer: &Value, wanted: &Value) -> bool {
+    // Sets and hashes have no order.
+    let sorted = |all: &[Value], width| {
+        let element = |it: &[Value]| it.iter().map(Value::to_bytes).collect::<Vec<_>>();
+        let mut elements: Vec<_> = all.chunks(width).map(element).collect();
+        elements.sort();
+        elements
+    };
+    match (command, answer, wanted) {
+        ("PEXPIRETIME", Value::Integer(a @ 0..), Value::Integer(b)) => a.abs_diff(*b) <= TIME_MAX,
+        ("SMEMBERS", Value::Array(Some(a)), Value::Array(Some(b))) => sorted(a, 1) == sorted(b, 1),
+        ("HGETALL", Value::Array(Some(a)), Value::Array(Some(b))) => sorted(a, 2) == sorted(b, 2),
+        // The log of Redis 7.0 lacks `entries-read` and `lag`, which come last.
+        ("XINFO", ..) => {
+            answer.text().split("entries-read").next() == wanted.text().split("entries-read").next()
+        }
+        _ => answer == wanted,
+    }
+}
+
+fn large_command(tag: &str, round: u64, dice: &mut SplitMix64) -> String {
+    let n = dice.next_u64() % ELEMENTS;
+    match dice.next_u64() % 4 {
+        0 => format!("HINCRBY large-h{tag} {n:0200} 1"),
+        1 => format!("ZINCRBY large-z{tag} 1 {n:0200}"),
+        2 => format!("RPUSH large-l{tag} {round:0200}"),
+        _ => format!("LPOP large-l{tag}"),
+    }
+}
+
+fn command(tag: &str, round: u64, dice: &mut SplitMix64) -> String {
     let mut roll = |sides: u64| dice.next_u64() % sides;
-    let (tag, n) = (roll(KEYS), roll(50));
-    let key = |kind: &str| format!("{kind}:{{{client}.{tag}}}");
+    let n = roll(50);
+    let key = |kind: &str| format!("{kind}{tag}");
     let (s, h, l, t, z, x) = (key("s"), key("h"), key("l"), key("t"), key("z"), key("x"));
     match roll(36) {
         0 => format!("SET {s} {n}"),
-        1 => format!("SET {s} {n} PX {}", 60_000 + n * 1000),
+        1 => format!("SET {s} {n} EXAT {}", EXPIRY + n * 10),
         2 => format!("INCRBY {s} {n}"),
-        3 => format!("PTTL {s}"),
+        3 => format!("PEXPIRETIME {s}"),
         4 | 5 => format!("GET {s}"),
         6 => format!("DEL {s} {h}"),
         7 => format!("PERSIST {s}"),
-        8 => format!("EXPIRE {h} {}", 60 + n),
+        8 => format!("EXPIREAT {h} {}", EXPIRY + n * 10),
         9 => format!("HSET {h} f{n} {round}"),
         10 => format!("HINCRBY {h} n{n} 1"),
         11 => format!("HGET {h} f{n}"),
-        12 => format!("HKEYS {h}"),
+        12 => format!("HGETALL {h}"),
         13 => format!("HDEL {h} f{n}"),
         14 => format!("RPUSH {l} {round}"),
         15 => format!("LPOP {l}"),
