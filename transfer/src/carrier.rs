@@ -197,6 +197,7 @@ impl Carrier {
             return Ok(());
         }
         self.ticked = Instant::now();
+        self.forget_left();
         self.log.keep_alive().await?;
         // A server may close connections on which nothing is sent.
         self.master.call(&["PING"]).await?;

@@ -22,7 +22,9 @@ pub struct Target {
     link: Link,
     failure: Option<String>,
     db: u32,
+    /// Commands without an answer, and how many of them are sent.
     awaited: usize,
+    sent: usize,
     /// `evicted_keys` of the server when the connection was opened.
     evicted: u64,
 }
@@ -38,6 +40,7 @@ impl Target {
             failure: None,
             db: 0,
             awaited: 0,
+            sent: 0,
             evicted,
         })
     }
@@ -94,6 +97,15 @@ impl Target {
         }
     }
 
+    /// Sends what is queued when the server has executed what was sent before.
+    pub async fn send_when_idle(&mut self) {
+        if self.failure.is_none() {
+            let answered = self.expect(self.sent).await;
+            self.note(answered);
+        }
+        self.send(true).await;
+    }
+
     /// Waits until the server has executed all commands.
     pub async fn settle(&mut self) {
         self.exchange(self.awaited).await;
@@ -104,6 +116,7 @@ impl Target {
         if self.failure.is_some() {
             return;
         }
+        self.sent = self.awaited;
         let exchanged = match self.link.flush().await {
             Ok(()) => self.expect(answers).await,
             Err(error) => Err(error),
@@ -121,6 +134,7 @@ impl Target {
     async fn expect(&mut self, replies: usize) -> Result<(), Error> {
         let taken = self.link.expect(replies).await;
         self.awaited -= replies;
+        self.sent -= replies;
         // The copy has a gap, and the remaining answers are unread: the connection is unusable.
         taken.map_err(|error| match error {
             Error::Refused(why) if why.contains("DUMP payload version") => {

@@ -44,7 +44,6 @@ impl Carrier {
                 }
             }
         }
-        self.forget_left();
         if complete.is_empty() {
             return Ok(());
         }
@@ -60,8 +59,6 @@ impl Carrier {
             }
             let _gone = done.send(failure.cloned().map_or(Ok(()), Err));
         }
-        // Clients wait for these answers, and not for this.
-        self.forget_left();
         Ok(())
     }
 
@@ -102,8 +99,9 @@ impl Carrier {
         Failure::Lost(why.unwrap_or_else(|| "the slot has no copy, and is copied anew".to_owned()))
     }
 
-    /// Forgets the keys of slots that are not followed any more, before one of them is again.
-    fn forget_left(&mut self) {
+    /// Forgets the keys of slots that are not followed any more, before one of them is again. That
+    /// visits every written key, which is too slow to follow each hold.
+    pub(super) fn forget_left(&mut self) {
         if std::mem::take(&mut self.has_left) {
             self.ledger.forget();
         }

@@ -245,13 +245,10 @@ impl Carrier {
         }
         let copied = self.copier(HashSet::new()).batch(&batch, &slots, date);
         self.progress.count(copied);
+        // A snapshot arrives faster than a target stores it. Clients of the target and of held
+        // slots would wait for a whole backlog.
         for target in &mut self.targets {
-            target.send(true).await;
-        }
-        // A snapshot arrives faster than a target stores it. A target with a backlog would be busy
-        // all the time, and clients of held slots would wait for the whole backlog.
-        for target in &mut self.targets {
-            target.settle().await;
+            target.send_when_idle().await;
         }
         self.probe().await?;
         self.pace.rest(copied).await;
