@@ -32,8 +32,8 @@ const REST: Duration = Duration::from_secs(3);
 const BATCH: usize = 1_000;
 /// How often the slot of the hot key moves.
 const HOT_MOVES: usize = 6;
-/// How often the dashboard is polled: each answer takes it 1 to 2 ms.
-const LOOK: Duration = Duration::from_millis(100);
+/// How often the record of a slot is read.
+const LOOK: Duration = Duration::from_millis(10);
 
 #[tokio::main]
 async fn main() {
@@ -76,9 +76,9 @@ async fn measure(bed: Bed) {
     dashboard
         .put(&format!("slots/action/create-range/X/0/{last}/2"))
         .await;
-    until_more(&dashboard, 0).await;
-    println!("the first slots have moved after {:.2?}", begun.elapsed());
-    wait(&dashboard, 0..SLOTS, 2).await;
+    wait(&bed, 0..1, 2).await;
+    println!("the first slot has moved after {:.2?}", begun.elapsed());
+    wait(&bed, 0..SLOTS, 2).await;
     let took = begun.elapsed();
     println!("{SLOTS} slots have moved after {took:.2?}");
     print("slots move", &load.stop());
@@ -93,12 +93,12 @@ async fn measure(bed: Bed) {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     println!("outdated keys are deleted after {:.2?}", begun.elapsed());
-    move_one_slot(&dashboard, &servers[1]).await;
+    move_one_slot(&bed, &dashboard, &servers[1]).await;
     let load = Load::start(&data, any_key);
     let ratio = took.div_duration_f64(replicate(&servers[1]));
     print("a replica syncs", &load.stop());
     println!("the slots took {ratio:.2} times as long as the replica");
-    move_hot_key(&dashboard, &servers[0], &data).await;
+    move_hot_key(&bed, &dashboard, &servers[0], &data).await;
 }
 
 /// How long a new replica takes for the data of a server.
@@ -114,16 +114,16 @@ fn replicate(server: &Server) -> Duration {
     took
 }
 
-async fn move_one_slot(dashboard: &Dashboard, source: &Server) {
+async fn move_one_slot(bed: &Bed, dashboard: &Dashboard, source: &Server) {
     let (begun, before) = (Instant::now(), of_server(source));
     dashboard.put("slots/action/create/X/7/1").await;
-    wait(dashboard, 7..8, 1).await;
+    wait(bed, 7..8, 1).await;
     let (took, used) = (begun.elapsed(), of_server(source) - before);
     println!("one slot has moved after {took:.2?}; processor of the source: {used:.2} s");
 }
 
 /// Moves the slot of a large key there and back while clients write nothing but this key.
-async fn move_hot_key(dashboard: &Dashboard, server: &Server, proxy: &str) {
+async fn move_hot_key(bed: &Bed, dashboard: &Dashboard, server: &Server, proxy: &str) {
     let stays = |key: &String| SlotId::of_key(key.as_bytes()).get() >= SLOTS;
     let mut names = (0..).map(|n| format!("hot:{n}")).filter(stays);
     let key = names.next().expect("a key of any slot");
@@ -148,7 +148,7 @@ async fn move_hot_key(dashboard: &Dashboard, server: &Server, proxy: &str) {
         dashboard
             .put(&format!("slots/action/create/X/{slot}/{group}"))
             .await;
-        wait(dashboard, slot..slot + 1, group).await;
+        wait(bed, slot..slot + 1, group).await;
         let took = begun.elapsed();
         print(&format!("a hot key moves in {took:.2?}"), &load.stop());
     }
@@ -180,35 +180,20 @@ fn fill(server: &Server) -> Vec<String> {
     keys
 }
 
-/// Waits until more than this many slots have moved.
-async fn until_more(dashboard: &Dashboard, than: usize) {
-    let has_moved = |slot: &&SlotMapping| slot.group_id == 2;
-    while dashboard
-        .stats()
-        .await
-        .slots
-        .iter()
-        .filter(has_moved)
-        .count()
-        <= than
-    {
-        tokio::time::sleep(LOOK).await;
-    }
-}
-
-async fn wait(dashboard: &Dashboard, slots: std::ops::Range<u16>, group: u32) {
+/// Waits until the records show that slots have moved. Each poll of the statistics would take
+/// milliseconds from the processors that are measured.
+async fn wait(bed: &Bed, slots: std::ops::Range<u16>, group: u32) {
     let deadline = Instant::now() + Duration::from_secs(120);
-    loop {
-        let stats = dashboard.stats().await;
-        let has_moved = |id: u16| {
-            let slot = &stats.slots[usize::from(id)];
-            slot.group_id == group && slot.action.state == ActionState::Nothing
-        };
-        if slots.clone().all(has_moved) {
-            return;
+    for id in slots {
+        loop {
+            let record = bed.record(&format!("/codis3/demo/slots/slot-{id:04}"));
+            let slot: SlotMapping = serde_json::from_str(&record.expect("a slot")).expect("JSON");
+            if slot.group_id == group && slot.action.state == ActionState::Nothing {
+                break;
+            }
+            assert!(Instant::now() < deadline, "{slot:?}");
+            tokio::time::sleep(LOOK).await;
         }
-        assert!(Instant::now() < deadline, "{:?}", stats.slot_action);
-        tokio::time::sleep(LOOK).await;
     }
 }
 
