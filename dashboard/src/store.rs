@@ -112,12 +112,8 @@ impl Store {
     /// # Errors
     /// The store refused. Then a large edit may still happen, with the next [`Store::load`].
     pub async fn commit(&self, changes: &[Change]) -> Result<(), Error> {
-        let mut batch = Batch::default();
-        for change in changes {
-            if let Some(path) = self.path(change) {
-                batch.put(path, value(change));
-            }
-        }
+        let writes = changes.iter().filter_map(|it| Some((self.path(it)?, it)));
+        let batch = Batch::of(writes, value);
         if batch.is_empty() {
             return Ok(());
         }

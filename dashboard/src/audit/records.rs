@@ -48,7 +48,8 @@ impl Changed {
 fn decided(actions: &SlotActions) -> SlotActions {
     SlotActions {
         copies: BTreeMap::new(),
-        ..actions.clone()
+        cancelled: actions.cancelled.clone(),
+        ..*actions
     }
 }
 

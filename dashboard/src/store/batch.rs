@@ -5,12 +5,14 @@
 //! the fence, and the last one deletes that record. Carrying it out twice does no harm, because it
 //! says what each record holds afterwards.
 
+use std::collections::HashSet;
+
 use codis_coordinator::{COMMIT_WRITES_MAX, Expected, Guard, VALUE_BYTES_MAX, Write};
 use codis_core::json;
 use serde::{Deserialize, Serialize};
 
 /// Writes in order, each of its own record.
-#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Batch {
     writes: Vec<Planned>,
 }
@@ -23,12 +25,21 @@ struct Planned {
 }
 
 impl Batch {
-    /// Adds a write; it replaces an earlier one of the same record.
-    pub fn put(&mut self, path: String, value: Option<Vec<u8>>) {
-        self.writes.retain(|planned| planned.path != path);
-        // Records are JSON, which is text.
-        let value = value.map(|value| String::from_utf8_lossy(&value).into_owned());
-        self.writes.push(Planned { path, value });
+    /// The last change of each path. The others are not encoded.
+    pub fn of<T>(
+        changes: impl DoubleEndedIterator<Item = (String, T)>,
+        encode: impl Fn(T) -> Option<Vec<u8>>,
+    ) -> Self {
+        let mut seen = HashSet::new();
+        let last = changes.rev().filter(|(path, _)| seen.insert(path.clone()));
+        let planned = last.map(|(path, change)| Planned {
+            path,
+            // Records are JSON, which is text.
+            value: encode(change).map(|value| String::from_utf8_lossy(&value).into_owned()),
+        });
+        let mut writes: Vec<Planned> = planned.collect();
+        writes.reverse();
+        Self { writes }
     }
 
     /// Whether there is nothing to write.
@@ -125,11 +136,8 @@ mod tests {
     const LEADER: &str = "/codis3/demo/ha/leader";
 
     fn batch(count: usize, value: &str) -> Batch {
-        let mut batch = Batch::default();
-        for id in 0..count {
-            batch.put(format!("/codis3/demo/slots/{id}"), Some(value.into()));
-        }
-        batch
+        let changes = (0..count).map(|id| (format!("/codis3/demo/slots/{id}"), value));
+        Batch::of(changes, |value| Some(value.into()))
     }
 
     #[test]
@@ -151,8 +159,9 @@ mod tests {
 
     #[test]
     fn the_last_write_of_a_record_counts() {
-        let mut batch = batch(2, "old");
-        batch.put("/codis3/demo/slots/0".to_owned(), None);
+        let changes = [("/0", Some("first")), ("/1", Some("old")), ("/0", None)];
+        let changes = changes.map(|(path, value)| (path.to_owned(), value));
+        let batch = Batch::of(changes.into_iter(), |value| value.map(Vec::from));
         let written: Vec<_> = batch.writes.iter().map(|w| w.value.as_deref()).collect();
         assert_eq!(written, [Some("old"), None]);
     }

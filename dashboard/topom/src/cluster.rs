@@ -179,7 +179,7 @@ impl Cluster {
     pub fn slot(&self, id: u16) -> Result<&SlotMapping, Refusal> {
         self.slots
             .get(usize::from(id))
-            .ok_or(Refusal::SlotMissing(i64::from(id)))
+            .ok_or_else(|| Refusal::SlotMissing(i64::from(id)))
     }
 
     /// How slot actions are carried out.

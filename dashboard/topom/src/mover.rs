@@ -296,10 +296,12 @@ impl Mover {
     /// Starts what may be started, in order: what is under way, then pending slots as far as there
     /// is room, then migrate commands as far as the parts of their groups allow.
     fn sweep(&mut self, cluster: &Cluster) {
-        for slot in cluster.slots() {
-            if is_under_way(slot) || cluster.slot_actions().has_copies(slot.id) {
-                self.moves.entry(slot.id).or_default();
-            }
+        let under_way = cluster.slots().iter().filter(|slot| is_under_way(slot));
+        let with_copies = cluster.slot_actions().copies.values().flatten();
+        let with_copies = with_copies.filter_map(|id| cluster.slot(*id).ok());
+        let at_rest = with_copies.filter(|slot| !is_under_way(slot));
+        for slot in under_way.chain(at_rest) {
+            self.moves.entry(slot.id).or_default();
         }
         for slot in plan::startable(&self.moves, &self.whole, self.limits, cluster) {
             self.moves.entry(slot).or_default();

@@ -60,9 +60,10 @@ impl Batch {
         }
     }
 
-    /// How many changes there are.
-    pub const fn len(&self) -> usize {
-        self.changes.len()
+    /// How many changes there are. Those of the slot actions are one write, and count once.
+    pub fn len(&self) -> usize {
+        let is_of_actions = |it: &&Change| matches!(it, Change::PutSlotActions(_));
+        self.changes.len() - self.changes.iter().filter(is_of_actions).skip(1).count()
     }
 
     /// Whether nobody waits for a commit.

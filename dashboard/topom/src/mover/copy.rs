@@ -128,9 +128,9 @@ impl Move {
     /// Whether a copy runs for a record or masters that have changed.
     pub fn is_astray(&self, cluster: &Cluster, record: &SlotMapping) -> bool {
         let groups = [record.group_id, record.action.target_id];
-        let masters = groups.map(|group| cluster.master(group));
+        let masters = || groups.map(|group| cluster.master(group));
         matches!(self.state, State::Copying | State::Completing)
-            && (record.action.state != ActionState::Preparing || self.masters != masters)
+            && (record.action.state != ActionState::Preparing || self.masters != masters())
     }
 
     /// Drops a copy that runs.

@@ -11,7 +11,7 @@ use super::slot::{Move, State};
 use super::{Act, plan};
 use crate::Cluster;
 
-/// Slots that are held at the same time. A flip is two changes, and one commit takes 32.
+/// Slots that are held at the same time. Their clients wait for one commit of all their records.
 const HOLDS_MAX: usize = 16;
 
 /// What slots wait for at one moment.

@@ -224,12 +224,12 @@ impl Tree {
 
     /// Whether a record can lie at `path`: it is no directory, and no record is above it.
     pub fn check_put(&self, operation: &'static str, path: &str) -> Result<(), Error> {
-        if self.file(path).is_dir() {
-            return Err(kind(operation, path, DIRECTORY));
-        }
-        match path::ancestors(path).any(|above| self.file(above).is_file()) {
-            true => Err(kind(operation, path, PARENT_IS_RECORD)),
-            false => Ok(()),
+        match fs::metadata(self.file(path)) {
+            Ok(found) if found.is_dir() => Err(kind(operation, path, DIRECTORY)),
+            Err(error) if error.kind() == ErrorKind::NotADirectory => {
+                Err(kind(operation, path, PARENT_IS_RECORD))
+            }
+            Ok(_) | Err(_) => Ok(()),
         }
     }
 

@@ -81,3 +81,15 @@ fn who_changes_nothing_and_saw_no_change_does_not_wait() {
     assert_eq!(nothing.map(told), Some(Ok(7)));
     assert!(batch.is_empty());
 }
+
+#[test]
+fn changes_of_the_slot_actions_take_one_place_in_a_commit() {
+    let mut batch = empty();
+    for slot in 0..3 {
+        batch.add(asked(1, move |cluster| {
+            let actions = Change::PutSlotActions(cluster.slot_actions().clone());
+            Ok(vec![Change::PutSlot(cluster.slot(slot)?.clone()), actions])
+        }));
+    }
+    assert_eq!((batch.changes().len(), batch.len()), (6, 4));
+}
