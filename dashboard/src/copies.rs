@@ -339,6 +339,14 @@ impl Copying {
         lock(&self.0).insert(source.to_owned(), Arc::downgrade(progress));
     }
 
+    /// A source whose copy waits for written keys, and their number.
+    pub fn backlog(&self) -> Option<(String, u64)> {
+        lock(&self.0).iter().find_map(|(source, progress)| {
+            let keys = progress.upgrade()?.figures().backlog;
+            (keys > 0).then(|| (source.clone(), keys))
+        })
+    }
+
     /// The progress of each copy.
     pub fn shown(&self) -> Vec<CopyProgress> {
         let mut copies = lock(&self.0);

@@ -6,6 +6,7 @@ use codis_core::api::{CopyProgress, Progress, SlotActionSection, SlotProgress};
 use codis_core::model::ActionState;
 
 use codis_topom::mover;
+use codis_transfer::OVERTAKEN;
 
 use crate::context::Context;
 
@@ -33,7 +34,12 @@ pub fn section(context: &Context) -> SlotActionSection {
         interval: actions.interval,
         disabled: actions.disabled,
         progress: Progress {
-            status: status(&shown.slots.status, &copies),
+            status: match context.copying.backlog() {
+                Some((source, keys)) => {
+                    format!("[ERROR] {source} is {keys} keys ahead; {OVERTAKEN}")
+                }
+                None => status(&shown.slots.status, &copies),
+            },
         },
         executor: u32::try_from(shown.slots.commands).unwrap_or(u32::MAX),
         slots: slots.collect(),

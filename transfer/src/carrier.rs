@@ -135,6 +135,7 @@ impl Carrier {
     /// Keys of a snapshot are not listed, so the limits must allow none.
     pub fn list_keys_in(&mut self, manifest: Arc<Manifest>) {
         self.manifest = Some(manifest);
+        self.ledger.reads_first = true;
     }
 
     /// Handles requests until no slot is followed, or the channel is closed.
@@ -204,10 +205,11 @@ impl Carrier {
         if self.pending.is_empty() {
             self.source.call(&["PING"]).await?;
         }
-        for target in &mut self.targets {
-            target.check_memory().await;
+        for number in 0..self.targets.len() {
+            self.targets[number].check_memory().await;
+            self.ledger.confirm(self.clock().now, number);
         }
-        Ok(())
+        self.check_backlog()
     }
 
     /// The next read, if any. While clients wait for the slots in `held`, other slots are not read.

@@ -1,14 +1,16 @@
-//! The differences between sources that change how they are read.
+//! The differences between servers that change how keys are copied.
 
 use crate::link::field;
 
-/// The features of a source.
+/// The features of a server.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Features {
     /// Fields of a hash may have a TTL, which `HSCAN` does not show.
     pub has_field_ttls: bool,
     /// It is a node of a Redis Cluster, and refuses a command with keys of two of its slots.
     pub is_cluster: bool,
+    /// It has `SET ... PXAT` and `UNLINK`, which the logs of newer servers contain.
+    pub has_pxat: bool,
 }
 
 impl Features {
@@ -23,6 +25,7 @@ impl Features {
                 Some(version) => version >= (9, 0),
                 None => version("redis_version").is_none_or(|version| version >= (7, 4)),
             },
+            has_pxat: version("redis_version") >= Some((6, 2)),
             is_cluster: field(info, "cluster_enabled") == Some("1"),
         }
     }

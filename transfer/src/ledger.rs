@@ -3,7 +3,10 @@
 //! A key that is never written needs no entry: its first copy stays right. A key that is written
 //! becomes stale, and is read again. From then on it is in sync, and its later commands are sent to
 //! the target unchanged. So a large key that is written all the time is read only once, and the
-//! memory depends on the number of written keys.
+//! memory depends on the number of written keys. A command that overwrites a key, such as `SET`,
+//! needs no read.
+
+mod unconfirmed;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
@@ -14,10 +17,15 @@ use codis_core::time::Time;
 
 use crate::meaning::{self, Expiry, Meaning};
 use crate::pieces::{Followed, Pieces};
+use unconfirmed::Unconfirmed;
 
 /// A key close to its TTL may have expired at only one of the servers, and the same command would
 /// have different results. Such keys are read instead.
 const FADES_BEFORE: Duration = Duration::from_secs(2);
+/// The part of that time that a target may take for a command. The rest is for clocks that differ.
+const DELAY_MAX: Duration = Duration::from_millis(1500);
+/// No target takes this long for a command without failing.
+const DELAY_NEVER: Duration = Duration::from_secs(120);
 /// Entries of keys in sync. At this limit all are dropped, and a key is read again when it is
 /// written again.
 const IN_SYNC_MAX: usize = if cfg!(test) { 100 } else { 500_000 };
@@ -114,6 +122,10 @@ pub struct Ledger {
     in_sync: usize,
     /// Entries were dropped, so a written key may have none.
     pub has_forgotten: bool,
+    /// No command is forwarded before its keys were read.
+    pub reads_first: bool,
+    /// By target.
+    unconfirmed: BTreeMap<usize, Unconfirmed>,
 }
 
 impl Ledger {
@@ -138,7 +150,7 @@ impl Ledger {
         }
     }
 
-    /// Forwards a command if all its keys are in sync at one target.
+    /// Forwards a command if all its keys go to one target, and are in sync or overwritten.
     fn change<A: Args + ?Sized>(&mut self, clock: Clock, args: &A, keys: &[usize]) -> Verdict {
         let routes: Vec<_> = keys
             .iter()
@@ -149,10 +161,24 @@ impl Ledger {
         };
         let is_alone = routes.iter().all(|route| *route == Some(target));
         let db = self.db;
-        if is_alone && keys.iter().all(|at| self.is_in_sync(clock, args.get(*at))) {
-            for at in keys {
-                self.age(clock, args.get(*at), meaning::expiry(args));
+        let names = keys.iter().map(|at| args.get(*at));
+        let overwrites = is_alone && !self.reads_first && meaning::overwrites(args);
+        if overwrites && !names.clone().any(|key| self.is_being_read(key)) {
+            for key in names {
+                self.overwrite(clock, key, meaning::expiry(args));
             }
+            return Verdict::Forward { target, db };
+        }
+        if is_alone && names.clone().all(|key| self.is_in_sync(clock, key)) {
+            let aged = names
+                .clone()
+                .filter_map(|key| self.age(clock, key, meaning::expiry(args)));
+            let until = aged.min().filter(|until| *until < clock.now + DELAY_NEVER);
+            let unconfirmed = self.unconfirmed.entry(target).or_default();
+            unconfirmed.add(
+                until.map(|it| it + DELAY_MAX),
+                names.map(|key| (db, key.into())),
+            );
             return Verdict::Forward { target, db };
         }
         for at in keys {
@@ -180,17 +206,38 @@ impl Ledger {
         }
     }
 
-    /// Records the new TTL of a key in sync.
-    fn age(&mut self, clock: Clock, key: &[u8], expiry: Expiry) {
-        let db = self.db;
-        let ends_in = match expiry {
-            Expiry::Same => return,
-            Expiry::Never => None,
-            Expiry::In(millis) => Some(millis),
-            Expiry::At(date) => Some(date.saturating_sub(clock.date)),
+    fn is_being_read(&mut self, key: &[u8]) -> bool {
+        !matches!(self.entry(self.db, key), None | Some(Known::InSync { .. }))
+    }
+
+    fn overwrite(&mut self, clock: Clock, key: &[u8], expiry: Expiry) {
+        let keys = self.keys.entry(self.db).or_default();
+        if !keys.contains_key(key) {
+            keys.insert(key.into(), Known::InSync { until: None });
+            self.count_in_sync();
+        }
+        self.age(clock, key, expiry);
+    }
+
+    /// Records the new TTL of a key in sync. Returns when it would have faded by the old one.
+    fn age(&mut self, clock: Clock, key: &[u8], expiry: Expiry) -> Option<Time> {
+        let Known::InSync { until } = self.entry(self.db, key)? else {
+            return None;
         };
-        if let Some(Known::InSync { until }) = self.entry(db, key) {
-            *until = ends_in.map(|millis| fades(clock, millis));
+        let new = match expiry {
+            Expiry::Same => *until,
+            Expiry::Never => None,
+            Expiry::In(millis) => Some(fades(clock, millis)),
+            Expiry::At(date) => Some(fades(clock, date.saturating_sub(clock.date))),
+        };
+        std::mem::replace(until, new)
+    }
+
+    /// A target has executed all that was forwarded. Keys for which that was too late become stale.
+    pub fn confirm(&mut self, now: Time, target: usize) {
+        let unconfirmed = self.unconfirmed.remove(&target).unwrap_or_default();
+        for (db, key) in unconfirmed.into_late(now) {
+            self.mark_stale(db, &key);
         }
     }
 
@@ -226,11 +273,15 @@ impl Ledger {
         };
         if !matches!(known, Known::InSync { .. }) {
             *known = Known::InSync { until };
-            self.in_sync += 1;
+            self.count_in_sync();
             if !self.interrupted.is_empty() {
                 self.interrupted.remove(&(db, key.into()));
             }
         }
+    }
+
+    fn count_in_sync(&mut self) {
+        self.in_sync += 1;
         if self.in_sync > IN_SYNC_MAX {
             self.in_sync = 0;
             self.has_forgotten = true;

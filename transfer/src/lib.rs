@@ -41,6 +41,6 @@ pub use compare::{Comparison, compare};
 pub use fence::{Name, Names};
 pub use manifest::Manifest;
 pub use pace::{Limits, Pace};
-pub use progress::{Figures, Progress};
+pub use progress::{Figures, OVERTAKEN, Progress};
 pub use request::{Done, Failure, Request, Route};
 pub use sweep::{Act, sweep};

@@ -62,6 +62,16 @@ pub fn of<A: Args + ?Sized>(args: &A) -> Meaning {
 
 const UNKNOWN: Meaning = Meaning::Unknown { other_db: None };
 
+/// Whether a command gives all its keys a state that does not depend on the one before.
+pub fn overwrites<A: Args + ?Sized>(args: &A) -> bool {
+    let word = |at| args.get(at).to_ascii_uppercase();
+    match (&word(0)[..], args.count()) {
+        (b"SET", 3) | (b"SETEX" | b"PSETEX" | b"MSET" | b"DEL" | b"UNLINK", _) => true,
+        (b"SET", 5) => matches!(&word(3)[..], b"EX" | b"PX" | b"EXAT" | b"PXAT"),
+        _ => false,
+    }
+}
+
 /// The TTL of a key after a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expiry {

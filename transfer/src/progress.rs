@@ -6,11 +6,16 @@ use std::time::Instant;
 
 use crate::copy::Copied;
 
+/// Why a copy has a backlog, and what to do.
+pub const OVERTAKEN: &str = "clients change keys faster than they can be copied: move fewer slots \
+                             at a time, or wait for less load";
+
 /// Counters that can be read while the copy runs.
 #[derive(Debug, Default)]
 pub struct Progress {
     keys: AtomicU64,
     bytes: AtomicU64,
+    backlog: AtomicU64,
     /// `keys` at the start of the current scan.
     before: AtomicU64,
     /// The scanned part of the source, in units of 1 / [`WHOLE`].
@@ -32,6 +37,8 @@ pub struct Figures {
     pub keys_left: u64,
     /// Keys per second in the current scan.
     pub rate: u64,
+    /// Written keys to read, if they have kept the scan waiting for seconds.
+    pub backlog: u64,
 }
 
 impl Progress {
@@ -50,6 +57,11 @@ impl Progress {
     /// The scan has ended.
     pub fn end(&self) {
         self.scanned.store(WHOLE, Ordering::Relaxed);
+    }
+
+    /// Sets [`Figures::backlog`].
+    pub fn set_backlog(&self, keys: usize) {
+        self.backlog.store(keys as u64, Ordering::Relaxed);
     }
 
     /// Adds copied data.
@@ -83,6 +95,7 @@ impl Progress {
             .map_or(0.0, |began| began.elapsed().as_secs_f64());
         Figures {
             rate: (found as f64 / seconds.max(0.001)) as u64,
+            backlog: self.backlog.load(Ordering::Relaxed),
             keys,
             bytes: self.bytes.load(Ordering::Relaxed),
             keys_left: u64::try_from(left / u128::from(scanned.max(1))).unwrap_or(u64::MAX),

@@ -2,6 +2,7 @@
 
 use codis_runtime::peer::{Error, Login};
 
+use crate::features::Features;
 use crate::fence::Name;
 use crate::link::{Link, broken, field};
 use crate::request::Failure;
@@ -19,6 +20,8 @@ const REPLICATED_MAX: &str = "500";
 /// servers continue.
 #[derive(Debug)]
 pub struct Target {
+    /// Those of the server.
+    pub features: Features,
     link: Link,
     failure: Option<String>,
     db: u32,
@@ -36,6 +39,7 @@ impl Target {
         name.take(&mut link).await?;
         let evicted = evicted(&mut link).await?;
         Ok(Self {
+            features: Features::of(&link.info("default").await?),
             link,
             failure: None,
             db: 0,

@@ -168,6 +168,7 @@ impl Carrier {
         let target = Target::open(addr, login, &self.name).await?;
         let source = (self.source.addr(), &self.route.login);
         functions::copy(source, (addr, login)).await?;
+        self.ledger.reads_first |= !target.features.has_pxat;
         match known {
             Some(number) => {
                 self.targets[number] = target;
@@ -199,11 +200,15 @@ impl Carrier {
         }
         self.finish_reads().await?;
         self.follow(Some(position.offset), |_| ()).await?;
-        while self.step(Some(slots)).await? {}
         let numbers: BTreeSet<usize> = slots
             .iter()
             .filter_map(|slot| self.ledger.routes.get(*slot))
             .collect();
+        for number in &numbers {
+            self.targets[*number].settle().await;
+            self.ledger.confirm(self.clock().now, *number);
+        }
+        while self.step(Some(slots)).await? {}
         let mut failures = BTreeMap::new();
         for number in numbers {
             let replicated = self.targets[number].replicate().await;

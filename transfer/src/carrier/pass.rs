@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 use codis_core::slot::SlotId;
 use codis_runtime::peer::Error;
 
-use super::Carrier;
+use super::{Carrier, STALE_MAX};
 use crate::ledger::Key;
+use crate::progress::OVERTAKEN;
 use crate::read::{Aspect, Keys, Read};
 use crate::request::Done;
 use crate::scan::Page;
@@ -21,6 +22,10 @@ use crate::sweep;
 /// A pass can end with this many written keys still to read: on a busy server there are always
 /// some.
 const STALE_FEW: usize = 100;
+/// After so many ticks in a row with a backlog of written keys, a pass counts as overtaken.
+const BEHIND_TICKS: u32 = 5;
+/// A pass fails at this backlog, which takes some hundred MiB.
+const BACKLOG_MAX: usize = 2_000_000;
 /// So many keys show which part of all keys leaves.
 const SAMPLE: &str = "500";
 /// A server without replicas forks when it starts its log. A pass waits so long for the end of that
@@ -52,6 +57,8 @@ pub struct Pass {
     pub is_sparse: bool,
     /// A `SCAN` is in flight.
     pub is_scanning: bool,
+    /// Ticks in a row at which it was paused for written keys.
+    behind: u32,
     /// A snapshot is requested as soon as the source has no child process.
     wants_snapshot: bool,
     /// While there is a snapshot, the scan does not start.
@@ -147,6 +154,31 @@ impl Carrier {
                 }
             }
         }
+    }
+
+    /// Reports a pass that makes no progress because clients write too many keys.
+    pub(super) fn check_backlog(&mut self) -> Result<(), Error> {
+        let backlog = self.ledger.stale_len();
+        let behind = self.pass.as_mut().map_or(0, |pass| {
+            pass.behind = if backlog < STALE_MAX {
+                0
+            } else {
+                pass.behind + 1
+            };
+            pass.behind
+        });
+        self.progress
+            .set_backlog(if behind < BEHIND_TICKS { 0 } else { backlog });
+        let server = &self.route.master;
+        if behind > 0 && backlog > BACKLOG_MAX {
+            return Err(Error::Refused(format!("{server}: {OVERTAKEN}")));
+        }
+        if behind == BEHIND_TICKS {
+            tracing::warn!(server, backlog, "{OVERTAKEN}");
+            // Its child process would keep the memory of all pages that are written meanwhile.
+            self.abandon_snapshot(&"the copy waits for written keys");
+        }
+        Ok(())
     }
 
     /// Processes one page of a `SCAN`.

@@ -50,7 +50,7 @@ fn a_key_is_read_once_and_then_followed() {
 #[test]
 fn a_key_that_is_about_to_end_is_read() {
     let mut ledger = ledger();
-    take(&mut ledger, at(0), "SET a 1");
+    take(&mut ledger, at(0), "INCR a");
     stale(&mut ledger);
     ledger.copied(at(0), 0, b"a", Some(5000));
     assert!(matches!(
@@ -69,9 +69,9 @@ fn a_key_that_is_about_to_end_is_read() {
 #[test]
 fn databases_are_apart() {
     let mut ledger = ledger();
-    take(&mut ledger, at(0), "SET a 1");
+    take(&mut ledger, at(0), "INCR a");
     take(&mut ledger, at(0), "SELECT 3");
-    take(&mut ledger, at(0), "SET a 1");
+    take(&mut ledger, at(0), "INCR a");
     assert_eq!(ledger.stale(9, None).unwrap().0, 0);
     assert_eq!(ledger.stale(9, None).unwrap().0, 3);
     assert_eq!(ledger.stale(9, None), None);
@@ -112,6 +112,7 @@ fn a_key_that_is_never_left_alone_is_read_in_one_go() {
 #[test]
 fn keys_that_clients_wait_for_are_read_without_the_others() {
     let mut ledger = ledger();
+    ledger.reads_first = true;
     take(&mut ledger, at(0), "MSET a 1 b 2 c 3");
     let held = BTreeSet::from([SlotId::of_key(b"b")]);
     let (_, keys) = ledger.stale(9, Some(&held)).unwrap();
@@ -123,10 +124,10 @@ fn keys_that_clients_wait_for_are_read_without_the_others() {
 #[test]
 fn slots_that_stay_have_no_entries() {
     let mut ledger = Ledger::default();
-    take(&mut ledger, at(0), "SET a 1");
+    take(&mut ledger, at(0), "INCR a");
     assert_eq!(ledger.stale(9, None), None);
     let mut ledger = self::ledger();
-    take(&mut ledger, at(0), "SET a 1");
+    take(&mut ledger, at(0), "INCR a");
     ledger.routes = Routes::default();
     ledger.forget();
     assert_eq!(ledger.stale(9, None), None);
@@ -143,4 +144,50 @@ fn it_stays_small_and_shows_that_it_forgot() {
     }
     assert!(ledger.has_forgotten);
     assert!(!ledger.has(0, b"0"));
+}
+
+fn is_forwarded(ledger: &mut Ledger, millis: u64, text: &str) -> bool {
+    matches!(take(ledger, at(millis), text), Verdict::Forward { .. })
+}
+
+#[test]
+fn a_key_that_is_overwritten_needs_no_read() {
+    for (commands, reads) in [
+        ("SET a 1,INCR a", 0),
+        ("SET a 1 PX 5,set a 2 px 5,DEL a,RPUSH a 1", 0),
+        ("MSET {a}1 1 {a}2 2,INCR {a}2", 0),
+        ("SET a 1 PX 5,INCR a", 1),
+        ("INCR a,SET a 1", 1),
+        ("SET a 1 NX", 1),
+        ("SET a 1 XX KEEPTTL", 1),
+    ] {
+        let mut ledger = ledger();
+        let last = commands
+            .split(',')
+            .fold(false, |_, it| is_forwarded(&mut ledger, 0, it));
+        assert_eq!(
+            (last, stale(&mut ledger).len()),
+            (reads == 0, reads),
+            "{commands}"
+        );
+    }
+    let mut ledger = ledger();
+    ledger.reads_first = true;
+    assert!(!is_forwarded(&mut ledger, 0, "DEL a"));
+}
+
+#[test]
+fn keys_that_may_have_expired_at_a_late_target_are_read() {
+    for (confirmed, wanted) in [(1000, &[][..]), (2600, &["{a}1", "{a}2"])] {
+        let mut ledger = ledger();
+        let commands = "DEL {a}1 {a}2 {a}3,SADD {a}1 x,PEXPIRE {a}1 3000,PERSIST {a}1,\
+                        SMOVE {a}1 {a}2 x,INCR {a}3";
+        assert!(
+            commands
+                .split(',')
+                .all(|it| is_forwarded(&mut ledger, 0, it))
+        );
+        ledger.confirm(at(confirmed).now, ledger.routes.of(b"a").unwrap());
+        assert_eq!(stale(&mut ledger), wanted);
+    }
 }

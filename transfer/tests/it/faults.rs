@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use codis_bed::plain::{Server, Text as _, wait_for};
+use codis_bed::process::Signal;
 use codis_bed::wait::until;
 use codis_core::slot::{SLOTS, SlotId};
 use codis_transfer::Names;
@@ -236,7 +237,8 @@ async fn a_key_that_seems_expired_at_a_late_replica_is_kept() {
     running.copy(&target, all()).await;
     // This thread also runs the carrier, so the key is read only after these steps.
     let is_shown = || replica.run(&["EXISTS", "key"]).text() == "1";
-    source.run(&["SET", "key", "value", "EX", "3"]);
+    source.run(&["APPEND", "key", "value"]);
+    source.run(&["EXPIRE", "key", "3"]);
     wait_for("the replica has the key", is_shown);
     replica.run(&["CLIENT", "PAUSE", "600000", "WRITE"]);
     assert_eq!(source.run(&["PERSIST", "key"]).text(), "1");
@@ -245,4 +247,21 @@ async fn a_key_that_seems_expired_at_a_late_replica_is_kept() {
     replica.run(&["CLIENT", "UNPAUSE"]);
     running.complete(all()).await;
     assert_eq!(target.run(&["GET", "key"]).text(), "value");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_whose_ttl_is_removed_while_the_target_hangs_is_not_lost() {
+    let (source, target) = (Server::start(&[]), Server::start(&[]));
+    let running = Running::start(&source, None, &Names::new("test", "1")).await;
+    running.copy(&target, all()).await;
+    source.run(&["SET", "lock", "held", "PX", "4000"]);
+    wait_for("it is copied", || {
+        target.run(&["EXISTS", "lock"]).text() == "1"
+    });
+    target.signal(Signal::STOP);
+    source.run(&["PERSIST", "lock"]);
+    tokio::time::sleep(Duration::from_millis(4100)).await;
+    target.signal(Signal::CONT);
+    running.complete(all()).await;
+    assert_eq!(target.run(&["GET", "lock"]).text(), "held");
 }
