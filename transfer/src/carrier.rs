@@ -297,9 +297,14 @@ impl Carrier {
         if let (Read::Keys(keys, aspect), Some(manifest)) = (&pending.read, &self.manifest) {
             manifest.add(keys.db, keys.present(*aspect, &answer.values))?;
         }
+        let is_of_scan = pending.read.is_of_scan();
         let copied = self.copier(written).take(pending.read, answer.values);
         let copied = copied.map_err(|why| broken(self.source.addr(), &why))?;
-        self.progress.count(copied);
+        if is_of_scan {
+            self.progress.count(copied);
+        } else {
+            self.progress.count_written(copied);
+        }
         for target in &mut self.targets {
             target.send(false).await;
         }

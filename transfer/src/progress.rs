@@ -16,8 +16,8 @@ pub struct Progress {
     keys: AtomicU64,
     bytes: AtomicU64,
     backlog: AtomicU64,
-    /// `keys` at the start of the current scan.
-    before: AtomicU64,
+    /// The keys that the current scan has copied.
+    found: AtomicU64,
     /// The scanned part of the source, in units of 1 / [`WHOLE`].
     scanned: AtomicU64,
     /// The start of the current scan.
@@ -44,8 +44,7 @@ pub struct Figures {
 impl Progress {
     /// A scan starts.
     pub fn begin(&self) {
-        let keys = self.keys.load(Ordering::Relaxed);
-        self.before.store(keys, Ordering::Relaxed);
+        self.found.store(0, Ordering::Relaxed);
         self.scanned.store(0, Ordering::Relaxed);
         *self.began() = Some(Instant::now());
     }
@@ -64,8 +63,14 @@ impl Progress {
         self.backlog.store(keys as u64, Ordering::Relaxed);
     }
 
-    /// Adds copied data.
+    /// Adds data that the scan has found.
     pub fn count(&self, copied: Copied) {
+        self.found.fetch_add(copied.keys, Ordering::Relaxed);
+        self.count_written(copied);
+    }
+
+    /// Adds data that was copied because clients wrote it. It says nothing about what is left.
+    pub fn count_written(&self, copied: Copied) {
         self.keys.fetch_add(copied.keys, Ordering::Relaxed);
         self.bytes.fetch_add(copied.bytes, Ordering::Relaxed);
     }
@@ -88,7 +93,7 @@ impl Progress {
     pub fn figures(&self) -> Figures {
         let keys = self.keys.load(Ordering::Relaxed);
         let scanned = self.scanned.load(Ordering::Relaxed);
-        let found = keys.saturating_sub(self.before.load(Ordering::Relaxed));
+        let found = self.found.load(Ordering::Relaxed);
         let left = u128::from(found) * u128::from(WHOLE - scanned.min(WHOLE));
         let seconds = self
             .began()
@@ -115,6 +120,7 @@ mod tests {
             keys: 300,
             bytes: 1,
         });
+        progress.count_written(Copied { keys: 50, bytes: 1 });
         // A table of 16 places: 0, 8, 4, 12, ...; the next one is 12.
         progress.scan("12");
         assert_eq!(progress.figures().keys_left, 1300);

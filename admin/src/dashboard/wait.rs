@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use codis_core::api::Stats;
 use codis_core::model::ActionState;
+use codis_transfer::OVERTAKEN;
 
 use super::Dashboard;
 use crate::progress::Bar;
@@ -35,7 +36,11 @@ pub async fn until_moved(dashboard: &Dashboard, wanted: &BTreeMap<u16, u32>) -> 
                 answered = Instant::now();
                 let seen = look(&stats, wanted);
                 bar.at(seen.moved);
-                bar.tell(&stats.slot_action.progress.status);
+                let status = &stats.slot_action.progress.status;
+                bar.tell(status);
+                if status.ends_with(OVERTAKEN) && reasons.insert(OVERTAKEN.to_owned()) {
+                    bar.note(status);
+                }
                 for slot in &stats.slot_action.slots {
                     let fails = wanted.contains_key(&slot.id) && !slot.error.is_empty();
                     if fails && reasons.insert(slot.error.clone()) {
