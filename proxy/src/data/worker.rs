@@ -14,6 +14,7 @@ pub mod seldom;
 pub mod slow;
 pub mod sweep;
 pub mod unsafe_memory;
+mod yields;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::HashMap;

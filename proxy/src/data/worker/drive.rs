@@ -7,11 +7,13 @@
 //! backend together with all others that came with it, and no one waits for a timer.
 
 use std::rc::Rc;
+use std::time::Instant;
 
 use rustix::event::epoll::Event;
 use tokio::task::yield_now;
 
 use super::poller::{self, PeerId, Ready};
+use super::yields::Yields;
 use crate::data::backend::link::Link;
 use crate::data::client::io::{Io, Next};
 use crate::data::client::unsafe_io::watch;
@@ -40,9 +42,9 @@ impl Worker {
     pub(crate) async fn drive(self: Rc<Self>) -> std::io::Result<()> {
         let sockets = watch(self.poller.handle()?)?;
         let mut events = Vec::new();
-        let mut quiet = false;
+        let (mut quiet, mut yields) = (false, Yields::default());
         loop {
-            if self.round(&mut events, &mut quiet) {
+            if self.round(&mut events, &mut quiet, &mut yields) {
                 yield_now().await;
                 continue;
             }
@@ -55,7 +57,12 @@ impl Worker {
 
     /// Gives whether there may be more to do at once. `quiet` is whether the rounds before had
     /// nothing to gather.
-    fn round(self: &Rc<Self>, events: &mut Vec<Event>, quiet: &mut bool) -> bool {
+    fn round(
+        self: &Rc<Self>,
+        events: &mut Vec<Event>,
+        quiet: &mut bool,
+        yields: &mut Yields,
+    ) -> bool {
         let ready_set = &self.local.ready_set;
         ready_set.driving.set(true);
         let mut more = false;
@@ -79,6 +86,11 @@ impl Worker {
             }
             if !more {
                 break;
+            }
+            if yields.after_look(self.local.now(), events.len()) {
+                let began = Instant::now();
+                std::thread::yield_now();
+                yields.took(began.elapsed().as_micros() as u64);
             }
         }
         for id in late {
