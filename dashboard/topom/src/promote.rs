@@ -264,6 +264,11 @@ impl Promotion {
         self.group
     }
 
+    /// The server that the next effect makes a master, if it does.
+    pub fn promotes_next(&self) -> Option<&str> {
+        matches!(self.effects.front(), Some(Effect::Promote { .. })).then_some(&self.candidate)
+    }
+
     /// The next thing to do.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()

@@ -126,6 +126,12 @@ impl Calls {
         self.open.remove(&id)
     }
 
+    /// Whether the order of a sync action to a server is unanswered.
+    pub fn is_syncing(&self, server: &str) -> bool {
+        let mut open = self.open.values();
+        open.any(|purpose| matches!(purpose, Purpose::Sync(to) if to == server))
+    }
+
     /// Gives a call up.
     pub fn cancel(&mut self, id: u64) {
         if self.open.remove(&id).is_some() {

@@ -150,6 +150,11 @@ impl Promotions {
                     return has_begun;
                 };
                 job.ask(group, effect, cx);
+            } else if let Some(candidate) = job.promotion.promotes_next()
+                && cx.calls.is_syncing(candidate)
+            {
+                // If that order arrived second, the new master would follow the old one.
+                return has_begun;
             } else if matches!(job.wait, Wait::Nothing)
                 && let Some(effect) = job.promotion.poll_effect()
             {

@@ -23,3 +23,9 @@ fn seed_30037_a_proxy_that_lies_before_it_has_shown_an_epoch() {
 fn seed_6242_a_master_that_answers_others_and_not_the_dashboard() {
     holds(6242, Profile::Late);
 }
+
+/// The order of a sync action reached a replica after its promotion, and undid its writes.
+#[test]
+fn seed_4967_a_sync_action_that_a_promotion_overtakes() {
+    holds(4967, Profile::Suspend);
+}
