@@ -80,15 +80,16 @@ impl Product {
         bed.proxy_settings = "ha_hold = \"1m\"\nproxy_write_ack_timeout = \"20s\"\n".to_owned();
         let dashboard = bed.dashboard().await;
         let groups = vec![bed.replicated(2).await, bed.replicated(2).await];
+        for (id, servers) in (1..).zip(&groups) {
+            dashboard.fill_group(id, servers).await;
+        }
+        // A server that is busy with this would answer too late to be added to a group.
         let mut source = Client::connect(&groups[0][0].addr);
         let fill = "for n = 1, ARGV[1] do redis.call('SET', n, string.rep(n, 100)) end";
         assert_eq!(
             source.text(&["EVAL", fill, "0", &FILLER.to_string()]),
             "(nil)"
         );
-        for (id, servers) in (1..).zip(&groups) {
-            dashboard.fill_group(id, servers).await;
-        }
         dashboard.give(0..=1023, 1).await;
         let sentinels = bed
             .sentinels(&neighbour("codis-sentinel"), &dashboard, 2)
