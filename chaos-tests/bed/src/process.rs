@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::net::TcpListener;
+use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -21,6 +22,8 @@ const SHOWN_MAX: usize = 150;
 pub struct Process {
     child: Child,
     log: PathBuf,
+    /// The log stays readable when its directory is dropped first.
+    file: File,
 }
 
 impl Process {
@@ -37,6 +40,7 @@ impl Process {
         Self {
             child,
             log: log.to_owned(),
+            file: File::open(log).unwrap(),
         }
     }
 
@@ -91,7 +95,8 @@ impl Process {
 
     /// What it wrote.
     pub fn log(&self) -> String {
-        let log = std::fs::read(&self.log).unwrap_or_default();
+        let log = std::fs::read(format!("/proc/self/fd/{}", self.file.as_raw_fd()));
+        let log = log.unwrap_or_default();
         String::from_utf8_lossy(&log).into_owned()
     }
 }
