@@ -79,12 +79,14 @@ impl Copies {
     /// Copies a slot, and follows it from then on.
     pub async fn copy(&self, call: u64, copy: &SlotCopy) -> Outcome {
         let mut why = OVER.to_owned();
+        let queued = self.leaving(&copy.source);
         // An idle task may end at this moment; then a new one is started.
         for _ in 0..2 {
             let task = self.source(&copy.source);
             let request = |done| Request::Copy {
                 slots: slots(copy.slot),
                 target: copy.target.clone(),
+                queued,
                 done,
             };
             let Some(asked) = self.in_turn((call, copy.slot), || task.ask(request)) else {
@@ -99,6 +101,15 @@ impl Copies {
             }
         }
         Outcome::Lost(why)
+    }
+
+    /// The number of slots that are to leave a master.
+    fn leaving(&self, master: &str) -> Option<usize> {
+        let cluster = self.context.state.cluster();
+        let (group, _) = cluster.find_server(master)?;
+        let own = cluster.slots().iter().filter(|it| it.group_id == group.id);
+        let leaving = own.filter(|it| it.action.state != ActionState::Nothing);
+        Some(leaving.count())
     }
 
     /// Copies the last changes of a slot that no client writes.
@@ -235,7 +246,7 @@ impl Copies {
         let mut known = 0;
         let mut grown = Instant::now();
         loop {
-            tokio::time::sleep(GATHER).await;
+            self.gather(&key).await;
             let slots: Vec<u16> = {
                 let mut searches = lock(&self.searches);
                 let waiting = searches.entry(key.clone()).or_default();
@@ -258,6 +269,17 @@ impl Copies {
             let waiting = lock(&self.searches).get_mut(&key).map(std::mem::take);
             self.look(&key.0, key.1, waiting.unwrap_or_default()).await;
             known = 0;
+        }
+    }
+
+    /// Waits for more slots, unless a search already has all that are queued.
+    async fn gather(&self, key: &(String, Act)) {
+        let cluster = self.context.state.cluster();
+        let states = cluster.slots().iter().map(|slot| slot.action.state);
+        let queued = states.filter(|it| *it == ActionState::Pending).count();
+        let waiting = lock(&self.searches).get(key).map_or(0, Vec::len);
+        if key.1 == Act::Delete || waiting < queued {
+            tokio::time::sleep(GATHER).await;
         }
     }
 

@@ -285,6 +285,11 @@ impl Carrier {
             let is_wanted = |key: &[u8]| self.pass.iter().any(|it| it.slots.has_key(key));
             let page = pending.page(&mut self.source, is_wanted).await?;
             self.take_page(db, page);
+            // A scan that finds no key reads no value, and the log would pile up at the source.
+            if self.pending.is_empty() {
+                self.log.try_fill()?;
+                self.follow(None, |_| ()).await?;
+            }
             return Ok(Some(Copied::default()));
         }
         let answer = pending.answer(&mut self.source).await?;

@@ -4,6 +4,7 @@
 //! from there. With the offset after the last byte, it receives all later writes, and the server
 //! makes no snapshot.
 
+use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -202,7 +203,20 @@ impl Log {
 
     /// Waits for more input. Cancel-safe.
     pub async fn fill(&mut self) -> Result<(), Error> {
-        match self.stream.read_buf(&mut self.input).await {
+        let read = self.stream.read_buf(&mut self.input).await;
+        self.check(read)
+    }
+
+    /// Takes input that has arrived.
+    pub fn try_fill(&mut self) -> Result<(), Error> {
+        match self.stream.try_read_buf(&mut self.input) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),
+            read => self.check(read),
+        }
+    }
+
+    fn check(&self, read: io::Result<usize>) -> Result<(), Error> {
+        match read {
             Ok(0) => Err(broken(&self.addr, &"the server ended its replication log")),
             Ok(_) => Ok(()),
             Err(error) => Err(broken(&self.addr, &error)),

@@ -17,6 +17,9 @@ pub enum Request {
         slots: Vec<SlotId>,
         /// The address of the server.
         target: String,
+        /// The number of all slots that are to leave the source, if it is known. When all are
+        /// requested, the copy starts without waiting for more.
+        queued: Option<usize>,
         /// For the answer.
         done: Done,
     },

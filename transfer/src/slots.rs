@@ -23,6 +23,11 @@ impl Slots {
         self.0[slot.index()]
     }
 
+    /// Their number.
+    pub fn len(&self) -> usize {
+        self.0.iter().filter(|is_in| **is_in).count()
+    }
+
     /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         !self.0.contains(&true)

@@ -1,7 +1,6 @@
 //! Handles requests.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
 
 use codis_core::slot::SlotId;
 use codis_runtime::peer::Error;
@@ -22,8 +21,9 @@ impl Carrier {
                 Request::Copy {
                     slots,
                     target,
+                    queued,
                     done,
-                } => self.copy(slots, &target, done).await,
+                } => self.copy(slots, &target, queued, done).await,
                 Request::Complete { slots, done } => {
                     if slots.iter().all(|slot| self.is_copied(*slot)) {
                         complete.push((slots, done));
@@ -62,7 +62,7 @@ impl Carrier {
         Ok(())
     }
 
-    async fn copy(&mut self, slots: Vec<SlotId>, addr: &str, done: Done) {
+    async fn copy(&mut self, slots: Vec<SlotId>, addr: &str, queued: Option<usize>, done: Done) {
         let target = match self.target(addr).await {
             Ok(target) => target,
             Err(error) => {
@@ -80,9 +80,7 @@ impl Carrier {
             self.next.slots.set(*slot, true);
             self.lost.remove(slot);
         }
-        let now = Instant::now();
-        let first = self.next.came.map_or(now, |(first, _)| first);
-        self.next.came = Some((first, now));
+        self.next.gather(queued);
         self.next.waiting.push(Waiting { slots, done });
     }
 

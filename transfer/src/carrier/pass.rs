@@ -6,6 +6,7 @@ use std::collections::{HashSet, VecDeque};
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use codis_core::slot::SlotId;
 use codis_runtime::peer::Error;
 
@@ -31,6 +32,9 @@ const SAMPLE: &str = "500";
 /// A server without replicas forks when it starts its log. A pass waits so long for the end of that
 /// child process.
 const FORKED_MAX: Duration = Duration::from_secs(2);
+const FORKED_POLL: Duration = Duration::from_millis(10);
+/// A sparse scan collects so many keys before they are read.
+const FOUND_MIN: usize = 100;
 /// How long a pass waits for more slots after the last request, and after the first.
 const GATHER: Duration = Duration::from_millis(60);
 const GATHER_MAX: Duration = Duration::from_millis(1000);
@@ -47,14 +51,18 @@ pub struct Waiting {
 pub struct Pass {
     pub slots: Slots,
     pub waiting: Vec<Waiting>,
-    /// When the first and the last request arrived.
-    pub came: Option<(Instant, Instant)>,
+    /// When the first request arrived.
+    requested: Option<Instant>,
+    /// When it may begin.
+    due: Option<Instant>,
     /// Databases that are left to scan, and whether any of their keys has a TTL.
     pub dbs: VecDeque<(u32, bool)>,
     /// The cursor in the first of them.
     pub cursor: String,
     /// Most scanned keys belong to other slots.
     pub is_sparse: bool,
+    /// Scanned keys whose read is not queued yet.
+    found: Vec<Bytes>,
     /// A `SCAN` is in flight.
     pub is_scanning: bool,
     /// Ticks in a row at which it was paused for written keys.
@@ -72,11 +80,20 @@ impl Pass {
         self.loading = None;
     }
 
-    /// How long to wait for more slots; `None` without any slot.
+    /// Waits for more slots after a request, unless it has as many as are `queued`.
+    pub fn gather(&mut self, queued: Option<usize>) {
+        let now = Instant::now();
+        let first = *self.requested.get_or_insert(now);
+        self.due = Some(match queued {
+            Some(queued) if queued <= self.slots.len() => now,
+            _ => (now + GATHER).min(first + GATHER_MAX),
+        });
+    }
+
+    /// The time until it may begin; `None` without any slot.
     pub fn wait(&self) -> Option<Duration> {
-        let (first, last) = self.came.filter(|_| !self.slots.is_empty())?;
-        let more = GATHER.saturating_sub(last.elapsed());
-        Some(more.min(GATHER_MAX.saturating_sub(first.elapsed())))
+        let due = self.due.filter(|_| !self.slots.is_empty())?;
+        Some(due.saturating_duration_since(Instant::now()))
     }
 }
 
@@ -120,7 +137,7 @@ impl Carrier {
             if !snapshot::is_forked(&info) {
                 self.next.loading = self.begin_snapshot(&info).await;
             } else if self.began.elapsed() < FORKED_MAX {
-                self.next.came = Some((Instant::now(), Instant::now()));
+                self.next.due = Some(Instant::now() + FORKED_POLL);
                 return Ok(());
             }
         }
@@ -196,6 +213,8 @@ impl Carrier {
         };
         pass.is_sparse = is_sparse(keys.len(), found);
         pass.is_scanning = false;
+        pass.found.extend(keys);
+        let is_due = !pass.is_sparse || pass.found.len() >= FOUND_MIN || cursor == "0";
         if cursor == "0" {
             pass.dbs.pop_front();
             pass.cursor = "0".to_owned();
@@ -203,10 +222,10 @@ impl Carrier {
             self.progress.scan(&cursor);
             pass.cursor = cursor;
         }
-        if !keys.is_empty() {
+        if is_due && !pass.found.is_empty() {
             let keys = Keys {
                 db,
-                keys,
+                keys: std::mem::take(&mut pass.found),
                 is_found: true,
                 is_timed: self.timed.get(&db).copied().unwrap_or(true),
             };

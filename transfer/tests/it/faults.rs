@@ -8,7 +8,7 @@ use codis_bed::plain::{Server, Text as _, wait_for};
 use codis_bed::process::Signal;
 use codis_bed::wait::until;
 use codis_core::slot::{SLOTS, SlotId};
-use codis_transfer::Names;
+use codis_transfer::{Limits, Names, Pace};
 
 use crate::follow::{Running, compare};
 
@@ -57,6 +57,47 @@ async fn a_second_target_can_join_while_keys_are_read() {
     running.complete(all()).await;
     let sizes = targets.map(|target| target.run(&["DBSIZE"]).as_int().unwrap());
     assert_eq!(sizes.iter().sum::<i64>(), KEYS as i64, "{sizes:?}");
+}
+
+/// An unread log grows in the memory of the source, until the source closes its connection.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_log_is_followed_while_a_scan_finds_no_key() {
+    let (source, target) = (Server::start(&[]), Server::start(&[]));
+    source.run(&["DEBUG", "POPULATE", "500000", "{stays}"]);
+    // So the scan takes 15 s.
+    let pace = Pace::new(|| Limits {
+        pause: Duration::from_millis(30),
+        ..Limits::default()
+    });
+    let running = Running::paced(&source, None, &Names::new("test", "1"), pace).await;
+    let is_forwarded = async {
+        until("the scan begins", async || calls(&source, "scan") > 0).await;
+        let script = "redis.call('SET', 'key', 1) redis.call('DEL', 'key')";
+        source.run(&["EVAL", script, "0"]);
+        until("the write arrives", async || calls(&target, "set") > 0).await;
+    };
+    tokio::select! {
+        () = running.copy(&target, vec![SlotId::of_key(b"key")]) => panic!("the scan ended first"),
+        () = is_forwarded => {}
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_few_keys_of_a_sparse_scan_are_read_together_in_each_database() {
+    let (source, target) = (Server::start(&[]), Server::start(&[]));
+    let mut client = source.client();
+    for (db, keys) in [("0", "150"), ("3", "20")] {
+        client.run(&["SELECT", db]);
+        client.run(&["DEBUG", "POPULATE", "30000", "{stays}"]);
+        client.run(&["DEBUG", "POPULATE", keys, "{leaves}"]);
+    }
+    let slots = vec![SlotId::of_key(b"leaves")];
+    start(&source).await.copy(&target, slots).await;
+    let keyspace = target.run(&["INFO", "keyspace"]).text();
+    for keys in ["db0:keys=150,", "db3:keys=20,"] {
+        assert!(keyspace.contains(keys), "{keyspace}");
+    }
+    assert_eq!(calls(&source, "mget"), 3);
 }
 
 /// Keys that are in sync at the first target are missing at the second one.

@@ -64,6 +64,7 @@ impl Running {
         let request = |done| Request::Copy {
             slots,
             target,
+            queued: None,
             done,
         };
         self.ask(request).await

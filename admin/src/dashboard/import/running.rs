@@ -65,6 +65,7 @@ impl Running {
             let request = |done| Request::Copy {
                 slots,
                 target,
+                queued: None,
                 done,
             };
             answers.push(running.ask(request).await);
