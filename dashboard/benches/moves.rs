@@ -27,6 +27,8 @@ const MEMBERS: usize = 100_000;
 /// Requests per second of all clients.
 const RATE: u32 = 1_000;
 const CLIENTS: u32 = 4;
+/// The mean time between two requests of a client.
+const GAP_MICROS: u64 = (1_000_000 * CLIENTS / RATE) as u64;
 /// How long the latency is measured without a migration.
 const REST: Duration = Duration::from_secs(3);
 const BATCH: usize = 1_000;
@@ -93,7 +95,9 @@ async fn measure(bed: Bed) {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     println!("outdated keys are deleted after {:.2?}", begun.elapsed());
+    let load = Load::start(&data, any_key.clone());
     move_one_slot(&bed, &dashboard, &servers[1]).await;
+    print("one slot moves", &load.stop());
     let load = Load::start(&data, any_key);
     let ratio = took.div_duration_f64(replicate(&servers[1]));
     print("a replica syncs", &load.stop());
@@ -216,7 +220,8 @@ impl Load {
             std::thread::spawn(move || {
                 let (mut times, mut due) = (Vec::new(), Instant::now());
                 while !stop.load(Ordering::Relaxed) {
-                    due += Duration::from_secs(1) * CLIENTS / RATE;
+                    // A fixed gap of 4 ms would meet the tick of the scheduler at one phase.
+                    due += Duration::from_micros(dice.next_u64() % (2 * GAP_MICROS));
                     std::thread::sleep(due.saturating_duration_since(Instant::now()));
                     let command = command(&mut dice);
                     let command: Vec<&str> = command.iter().map(String::as_str).collect();
