@@ -1,5 +1,6 @@
 //! The connection to a server that receives copies.
 
+use codis_core::resp::{encode_command, write_array, write_bulk};
 use codis_runtime::peer::{Error, Login};
 
 use crate::features::Features;
@@ -13,6 +14,20 @@ const AWAITED_MAX: usize = 4096;
 const SENT_TOGETHER: usize = 64 * 1024;
 /// How long `WAIT` may take, in milliseconds.
 const REPLICATED_MAX: &str = "500";
+
+/// A part of a command.
+#[derive(Clone, Copy, Debug)]
+pub enum Argument<'a> {
+    /// One word.
+    Word(&'a [u8]),
+    /// Words that are bulk strings already.
+    Encoded {
+        /// Their number.
+        words: usize,
+        /// All of them.
+        bytes: &'a [u8],
+    },
+}
 
 /// A connection for copies alone.
 ///
@@ -61,30 +76,42 @@ impl Target {
 
     /// Queues a command for a database.
     pub fn push<A: AsRef<[u8]>>(&mut self, db: u32, args: &[A]) {
-        if self.failure.is_some() {
-            return;
-        }
-        self.select(db);
-        self.link.push(args);
-        self.awaited += 1;
+        self.queue(db, |out| encode_command(out, args));
+    }
+
+    /// The same for a command with words that are encoded.
+    pub fn push_arguments(&mut self, db: u32, arguments: &[Argument<'_>]) {
+        let words = |argument: &Argument<'_>| match argument {
+            Argument::Word(_) => 1,
+            Argument::Encoded { words, .. } => *words,
+        };
+        self.queue(db, |out| {
+            write_array(out, arguments.iter().map(words).sum());
+            for argument in arguments {
+                match argument {
+                    Argument::Word(word) => write_bulk(out, word),
+                    Argument::Encoded { bytes, .. } => out.extend_from_slice(bytes),
+                }
+            }
+        });
     }
 
     /// Queues an encoded command for a database.
     pub fn forward(&mut self, db: u32, command: &[u8]) {
+        self.queue(db, |out| out.extend_from_slice(command));
+    }
+
+    fn queue(&mut self, db: u32, write: impl FnOnce(&mut Vec<u8>)) {
         if self.failure.is_some() {
             return;
         }
-        self.select(db);
-        self.link.output().extend_from_slice(command);
-        self.awaited += 1;
-    }
-
-    fn select(&mut self, db: u32) {
         if self.db != db {
             self.db = db;
             self.link.push(&["SELECT", &db.to_string()]);
             self.awaited += 1;
         }
+        write(self.link.output());
+        self.awaited += 1;
     }
 
     /// Sends what is queued if there is enough of it, or if `all` is set. Limits the commands in

@@ -11,13 +11,14 @@ use super::{Copied, Copy};
 use crate::read::{Aspect, Keys, Read};
 use crate::slots::Slots;
 use crate::snapshot::rdb::{Batch, Form, Record};
+use crate::target::Argument::{self, Word};
 use crate::target::Target;
 
 impl Copy<'_> {
     /// Queues the keys of `slots` at the targets; `date` is that of the source.
     pub fn batch(&mut self, batch: &Batch, slots: &Slots, date: u64) -> Copied {
         let mut copied = Copied::default();
-        let mut plain: BTreeMap<(usize, u32), Vec<&[u8]>> = BTreeMap::new();
+        let mut plain: BTreeMap<(usize, u32), Vec<Argument<'_>>> = BTreeMap::new();
         let mut unread: BTreeMap<u32, Vec<Bytes>> = BTreeMap::new();
         for record in batch.records.iter().filter(|it| slots.contains(it.slot)) {
             let (db, key) = (record.db, batch.key(record));
@@ -35,17 +36,20 @@ impl Copy<'_> {
                 continue;
             }
             if record.form == Form::String && record.expires.is_none() {
-                let command = plain.entry((number, db)).or_insert_with(|| vec![b"MSET"]);
-                command.push(key);
-                command.extend(batch.words(record));
+                let command = plain.entry((number, db)).or_insert_with(|| {
+                    let mut command = Vec::with_capacity(1 + 2 * batch.records.len());
+                    command.push(Word(b"MSET"));
+                    command
+                });
+                command.extend([Word(key), batch.value(record)]);
             } else {
                 push_record(&mut self.targets[number], batch, record, date);
             }
             copied.keys += u64::from(is_last);
-            copied.bytes += batch.words(record).map(|it| it.len() as u64).sum::<u64>();
+            copied.bytes += record.bytes as u64;
         }
         for ((number, db), command) in plain {
-            self.targets[number].push(db, &command);
+            self.targets[number].push_arguments(db, &command);
         }
         for (db, keys) in unread {
             let keys = Keys {
@@ -61,17 +65,17 @@ impl Copy<'_> {
 }
 
 fn push_record(target: &mut Target, batch: &Batch, record: &Record, date: u64) {
-    let (db, key) = (record.db, batch.key(record));
-    let value = batch.words(record).next().unwrap_or_default();
+    let (key, value) = (Word(batch.key(record)), batch.value(record));
+    let mut push = |arguments: &[Argument<'_>]| target.push_arguments(record.db, arguments);
     // A key that has expired gets 1 ms, as 0 would mean no TTL.
     let millis = |at: u64| at.saturating_sub(date).max(1).to_string().into_bytes();
-    match (record.form, record.expires.map(millis).as_deref()) {
+    match (record.form, record.expires.map(millis).as_deref().map(Word)) {
         (Form::Omitted, _) => {}
-        (Form::String, None) => target.push(db, &[b"SET", key, value]),
-        (Form::String, Some(ttl)) => target.push(db, &[b"SET", key, value, b"PX", ttl]),
+        (Form::String, None) => push(&[Word(b"SET"), key, value]),
+        (Form::String, Some(ttl)) => push(&[Word(b"SET"), key, value, Word(b"PX"), ttl]),
         (Form::Dump, ttl) => {
-            let ttl = ttl.unwrap_or(b"0");
-            target.push(db, &[b"RESTORE", key, ttl, value, b"REPLACE"]);
+            let ttl = ttl.unwrap_or(Word(b"0"));
+            push(&[Word(b"RESTORE"), key, ttl, value, Word(b"REPLACE")]);
         }
         (
             Form::Piece {
@@ -82,12 +86,11 @@ fn push_record(target: &mut Target, batch: &Batch, record: &Record, date: u64) {
             ttl,
         ) => {
             if is_first {
-                target.push(db, &[b"DEL", key]);
+                push(&[Word(b"DEL"), key]);
             }
-            let command = [kind.put(), key].into_iter().chain(batch.words(record));
-            target.push(db, &command.collect::<Vec<_>>());
+            push(&[Word(kind.put()), key, value]);
             if let Some(ttl) = ttl.filter(|_| is_last) {
-                target.push(db, &[b"PEXPIRE", key, ttl]);
+                push(&[Word(b"PEXPIRE"), key, ttl]);
             }
         }
     }

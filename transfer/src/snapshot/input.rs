@@ -1,8 +1,12 @@
 //! The numbers and strings that an RDB file consists of.
 
-use std::io::{self, BufRead, Write as _};
+use std::io::{self, Read, Write as _};
+use std::ops::Range;
 
 use super::lzf;
+
+/// The size of the buffer, until a string needs more.
+const BUFFER_BYTES: usize = 64 * 1024;
 
 /// The error of data that is no RDB file, or a newer one.
 pub fn invalid(what: impl Into<String>) -> io::Error {
@@ -21,17 +25,22 @@ enum Prefix {
 #[derive(Debug)]
 pub struct Input<R> {
     reader: R,
-    compressed: Vec<u8>,
-    /// The bytes that were read since [`Self::record`], and their limit.
-    recorded: Option<(Vec<u8>, usize)>,
+    buffer: Vec<u8>,
+    unread: Range<usize>,
+    /// The last string that was a number or compressed.
+    decoded: Vec<u8>,
+    /// Where in the buffer [`Self::record`] began, and its limit.
+    recorded: Option<(usize, usize)>,
 }
 
-impl<R: BufRead> Input<R> {
+impl<R: Read> Input<R> {
     /// Reads from the current position.
-    pub const fn new(reader: R) -> Self {
+    pub fn new(reader: R) -> Self {
         Self {
             reader,
-            compressed: Vec::new(),
+            buffer: vec![0; BUFFER_BYTES],
+            unread: 0..0,
+            decoded: Vec::new(),
             recorded: None,
         }
     }
@@ -41,58 +50,62 @@ impl<R: BufRead> Input<R> {
         &mut self,
         max: usize,
         read: impl FnOnce(&mut Self) -> io::Result<()>,
-    ) -> io::Result<Option<Vec<u8>>> {
-        self.recorded = Some((Vec::new(), max));
+    ) -> io::Result<Option<&[u8]>> {
+        self.recorded = Some((self.unread.start, max));
         read(self)?;
-        Ok(self.recorded.take().map(|(bytes, _)| bytes))
+        let bytes = |(start, _)| &self.buffer[start..self.unread.start];
+        Ok(self.recorded.take().map(bytes).filter(|it| it.len() <= max))
     }
 
-    /// Passes the next `len` bytes to `take`, in the parts in which they arrive.
+    /// Consumes `len` bytes, and returns their place in the buffer.
     #[inline]
-    fn parts(&mut self, mut len: u64, mut take: impl FnMut(&[u8])) -> io::Result<()> {
-        while len > 0 {
-            let arrived = match self.reader.fill_buf() {
-                Ok([]) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-                arrived => arrived?,
-            };
-            let taken = arrived.len().min(len.try_into().unwrap_or(usize::MAX));
-            let part = &arrived[..taken];
-            take(part);
-            match &mut self.recorded {
-                Some((bytes, max)) if bytes.len() + taken <= *max => bytes.extend_from_slice(part),
-                Some(_) => self.recorded = None,
-                None => {}
+    fn take(&mut self, len: usize) -> io::Result<Range<usize>> {
+        if self.unread.len() < len {
+            self.refill(len)?;
+        }
+        let start = self.unread.start;
+        self.unread.start += len;
+        Ok(start..self.unread.start)
+    }
+
+    /// Reads until `len` bytes are unread.
+    #[cold]
+    fn refill(&mut self, len: usize) -> io::Result<()> {
+        let Range { start, end } = self.unread;
+        self.recorded.take_if(|(from, max)| start - *from > *max);
+        let from = self.recorded.as_mut().map(|(from, _)| from);
+        let kept = from.map_or(start, std::mem::take);
+        self.buffer.copy_within(kept..end, 0);
+        self.unread = start - kept..end - kept;
+        while self.unread.len() < len {
+            if self.unread.end == self.buffer.len() {
+                self.buffer.resize(2 * self.buffer.len(), 0);
             }
-            self.reader.consume(taken);
-            len -= taken as u64;
+            match self.reader.read(&mut self.buffer[self.unread.end..]) {
+                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+                Ok(arrived) => self.unread.end += arrived,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
         }
         Ok(())
     }
 
-    fn fill(&mut self, out: &mut [u8]) -> io::Result<()> {
-        let mut at = 0;
-        self.parts(out.len() as u64, |part| {
-            out[at..at + part.len()].copy_from_slice(part);
-            at += part.len();
-        })
-    }
-
     /// The next bytes.
+    #[inline]
     pub fn array<const N: usize>(&mut self) -> io::Result<[u8; N]> {
-        let mut bytes = [0; N];
-        self.fill(&mut bytes)?;
+        let (mut bytes, place) = ([0; N], self.take(N)?);
+        bytes.copy_from_slice(&self.buffer[place]);
         Ok(bytes)
     }
 
     /// The next byte.
     #[inline]
     pub fn byte(&mut self) -> io::Result<u8> {
-        let mut byte = 0;
-        self.parts(1, |part| byte = part[0])?;
-        Ok(byte)
+        self.array().map(|[byte]| byte)
     }
 
+    #[inline]
     fn prefix(&mut self) -> io::Result<Prefix> {
         Ok(match self.byte()? {
             first @ 0x00..=0x3f => Prefix::Length(first.into()),
@@ -115,43 +128,57 @@ impl<R: BufRead> Input<R> {
         }
     }
 
-    /// Appends a string to `out`, as a client would read it.
-    pub fn string(&mut self, out: &mut Vec<u8>) -> io::Result<()> {
-        self.string_up_to(u64::MAX, out).map(drop)
+    /// The next string, as a client would read it.
+    #[inline]
+    pub fn string(&mut self) -> io::Result<&[u8]> {
+        let string = self.string_up_to(usize::MAX)?;
+        string.ok_or_else(|| invalid("a string is too long"))
     }
 
-    /// The same, but a string that is longer than `max` is skipped. Returns whether it is appended.
-    pub fn string_up_to(&mut self, max: u64, out: &mut Vec<u8>) -> io::Result<bool> {
+    /// The same, but a string that is longer than `max` is skipped.
+    #[inline]
+    pub fn string_up_to(&mut self, max: usize) -> io::Result<Option<&[u8]>> {
         match self.prefix()? {
-            Prefix::Length(len) if len > max => return self.skip(len).map(|()| false),
-            Prefix::Length(len) => self.parts(len, |part| out.extend_from_slice(part))?,
-            Prefix::Integer(len) => {
-                // In the upper bytes the shift keeps its sign.
-                let mut bytes = [0; 4];
-                self.fill(&mut bytes[4 - len..])?;
-                write!(out, "{}", i32::from_le_bytes(bytes) >> (32 - 8 * len))?;
+            Prefix::Length(len) if len > max as u64 => self.skip(len).map(|()| None),
+            Prefix::Length(len) => {
+                let place = self.take(len as usize)?;
+                Ok(Some(&self.buffer[place]))
             }
-            Prefix::Compressed => {
-                let (compressed_len, len) = (self.number()?, self.number()?);
-                if len > max {
-                    return self.skip(compressed_len).map(|()| false);
-                }
-                let mut compressed = std::mem::take(&mut self.compressed);
-                compressed.clear();
-                self.parts(compressed_len, |part| compressed.extend_from_slice(part))?;
-                let plain = usize::try_from(len)
-                    .ok()
-                    .and_then(|len| lzf::decompress(&compressed, len, out));
-                plain.ok_or_else(|| invalid("a damaged compressed string"))?;
-                self.compressed = compressed;
-            }
+            Prefix::Integer(len) => self.integer(len).map(Some),
+            Prefix::Compressed => self.compressed(max),
         }
-        Ok(true)
+    }
+
+    fn integer(&mut self, len: usize) -> io::Result<&[u8]> {
+        // In the upper bytes the shift keeps its sign.
+        let (mut bytes, place) = ([0; 4], self.take(len)?);
+        bytes[4 - len..].copy_from_slice(&self.buffer[place]);
+        let number = i32::from_le_bytes(bytes) >> (32 - 8 * len);
+        self.decoded.clear();
+        write!(self.decoded, "{number}")?;
+        Ok(&self.decoded)
+    }
+
+    fn compressed(&mut self, max: usize) -> io::Result<Option<&[u8]>> {
+        let (compressed_len, len) = (self.number()?, self.number()?);
+        if len.max(compressed_len) > max as u64 {
+            return self.skip(compressed_len).map(|()| None);
+        }
+        let place = self.take(compressed_len as usize)?;
+        self.decoded.clear();
+        lzf::decompress(&self.buffer[place], len as usize, &mut self.decoded)
+            .ok_or_else(|| invalid("a damaged compressed string"))?;
+        Ok(Some(&self.decoded))
     }
 
     /// Skips bytes.
-    pub fn skip(&mut self, len: u64) -> io::Result<()> {
-        self.parts(len, |_| {})
+    pub fn skip(&mut self, mut len: u64) -> io::Result<()> {
+        while len > 0 {
+            let part = len.min(self.unread.len().max(1) as u64);
+            self.take(part as usize)?;
+            len -= part;
+        }
+        Ok(())
     }
 
     /// Skips a string.

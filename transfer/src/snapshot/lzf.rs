@@ -14,6 +14,9 @@ pub fn decompress(mut input: &[u8], len: usize, out: &mut Vec<u8>) -> Option<()>
             let mut next = || input.split_off_first().copied().map(usize::from);
             let end = out.len() + 2 + run + if run == 7 { next()? } else { 0 };
             let from = start + (out.len() - start).checked_sub((low << 8) + next()? + 1)?;
+            if let [byte] = out[from..] {
+                out.resize(end, byte);
+            }
             // A run may repeat its own beginning.
             while out.len() < end {
                 out.extend_from_within(from..out.len().min(from + end - out.len()));

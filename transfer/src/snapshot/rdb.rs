@@ -2,22 +2,25 @@
 
 mod layout;
 
-use std::io::{self, BufRead, Write as _};
+use std::io::{self, Read, Write as _};
 use std::ops::Range;
 
+use codis_core::resp::write_bulk;
 use codis_core::slot::SlotId;
+use crc::{Crc, Table};
 
 use super::input::{Input, invalid};
 use crate::copy::LARGE;
 use crate::read::Kind;
 use crate::slots::Slots;
+use crate::target::Argument;
 use layout::{Dialect, Part};
 
 /// A batch is full with so many bytes or words. It keeps a target busy for less than a millisecond.
 const BATCH_BYTES: usize = 64 * 1024;
 const BATCH_WORDS: usize = 1000;
 
-static CRC: crc::Crc<u64> = crc::Crc::<u64>::new(&crc::CRC_64_REDIS);
+static CRC: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&crc::CRC_64_REDIS);
 
 const STRING: u8 = 0;
 const SET: u8 = 2;
@@ -33,7 +36,8 @@ const EXPIRES: u8 = 252;
 const SELECT: u8 = 254;
 const END: u8 = 255;
 
-/// Keys with their values. All words share one buffer.
+/// Keys with their values, in one buffer. The words of a value are encoded as bulk strings, so that
+/// a command takes all of them in one copy.
 #[derive(Debug, Default)]
 pub struct Batch {
     /// The keys.
@@ -43,7 +47,7 @@ pub struct Batch {
     /// The file ends here.
     pub is_last: bool,
     bytes: Vec<u8>,
-    words: Vec<Range<usize>>,
+    words: usize,
 }
 
 /// A key in a batch.
@@ -57,8 +61,11 @@ pub struct Record {
     pub expires: Option<u64>,
     /// What its words are.
     pub form: Form,
-    /// The key, and then its words.
-    words: Range<usize>,
+    /// The length of its words before they are encoded.
+    pub bytes: usize,
+    key: Range<usize>,
+    value: Range<usize>,
+    words: usize,
 }
 
 /// The form of a value.
@@ -84,24 +91,29 @@ pub enum Form {
 impl Batch {
     /// The key of a record.
     pub fn key(&self, record: &Record) -> &[u8] {
-        &self.bytes[self.words[record.words.start].clone()]
+        &self.bytes[record.key.clone()]
     }
 
     /// The value of a record.
-    pub fn words(&self, record: &Record) -> impl Iterator<Item = &[u8]> {
-        let words = &self.words[record.words.start + 1..record.words.end];
-        words.iter().map(|word| &self.bytes[word.clone()])
+    pub fn value(&self, record: &Record) -> Argument<'_> {
+        Argument::Encoded {
+            words: record.words,
+            bytes: &self.bytes[record.value.clone()],
+        }
     }
 
-    fn is_full(&self) -> bool {
-        self.bytes.len() >= BATCH_BYTES || self.words.len() >= BATCH_WORDS
+    const fn is_full(&self) -> bool {
+        self.bytes.len() >= BATCH_BYTES || self.words >= BATCH_WORDS
     }
 
-    fn push<T>(&mut self, write: impl FnOnce(&mut Vec<u8>) -> io::Result<T>) -> io::Result<T> {
-        let start = self.bytes.len();
-        let written = write(&mut self.bytes)?;
-        self.words.push(start..self.bytes.len());
-        Ok(written)
+    /// Adds a word to the value of a record that is not in the list yet.
+    #[inline]
+    fn push(&mut self, record: &mut Record, word: &[u8]) {
+        write_bulk(&mut self.bytes, word);
+        self.words += 1;
+        record.value.end = self.bytes.len();
+        record.words += 1;
+        record.bytes += word.len();
     }
 }
 
@@ -118,11 +130,13 @@ pub struct Decoder<R> {
     key: Vec<u8>,
     slot: SlotId,
     expires: Option<u64>,
+    /// Room for a word that is put together, or read ahead of its turn.
+    word: Vec<u8>,
     /// If it is a collection that continues in the next batch: the number of elements left.
     rest: Option<(Kind, u64)>,
 }
 
-impl<R: BufRead> Decoder<R> {
+impl<R: Read> Decoder<R> {
     /// Reads the header.
     pub fn new(reader: R, slots: Slots) -> io::Result<Self> {
         let mut input = Input::new(reader);
@@ -142,6 +156,7 @@ impl<R: BufRead> Decoder<R> {
             key: Vec::new(),
             slot: SlotId::default(),
             expires: None,
+            word: Vec::new(),
             rest: None,
         })
     }
@@ -152,32 +167,45 @@ impl<R: BufRead> Decoder<R> {
     /// The file is cut short or damaged, or has an unknown type. The batches before are valid.
     pub fn batch(&mut self) -> io::Result<Batch> {
         let mut batch = Batch {
-            bytes: Vec::with_capacity(BATCH_BYTES),
-            words: Vec::with_capacity(BATCH_WORDS),
+            records: Vec::with_capacity(BATCH_WORDS / 2),
+            // The last word may end beyond the limit.
+            bytes: Vec::with_capacity(BATCH_BYTES + BATCH_BYTES / 4),
             ..Batch::default()
         };
         while !batch.is_full() {
-            let first = batch.words.len();
-            let form = if let Some((kind, left)) = self.rest.take() {
-                batch.push(|out| out.write_all(&self.key))?;
-                self.piece(&mut batch, kind, left, false)?
+            let mut record;
+            if let Some((kind, left)) = self.rest.take() {
+                record = self.begin_record(&mut batch);
+                record.form = self.piece(&mut batch, &mut record, (kind, left), false)?;
             } else if let Some(code) = self.next_key()? {
-                batch.push(|out| out.write_all(&self.key))?;
-                self.value(&mut batch, code)?
+                record = self.begin_record(&mut batch);
+                record.form = self.value(&mut batch, &mut record, code)?;
             } else {
                 batch.is_last = true;
                 break;
-            };
-            batch.records.push(Record {
-                db: self.db,
-                slot: self.slot,
-                expires: self.expires,
-                form,
-                words: first..batch.words.len(),
-            });
+            }
+            batch.records.push(record);
         }
         batch.keys_seen = self.keys_seen;
         Ok(batch)
+    }
+
+    /// The current key, without a value.
+    fn begin_record(&self, batch: &mut Batch) -> Record {
+        let start = batch.bytes.len();
+        batch.bytes.extend_from_slice(&self.key);
+        batch.words += 1;
+        let end = batch.bytes.len();
+        Record {
+            db: self.db,
+            slot: self.slot,
+            expires: self.expires,
+            form: Form::Omitted,
+            bytes: 0,
+            key: start..end,
+            value: end..end,
+            words: 0,
+        }
     }
 
     /// Reads up to the value of the next key of the slots, and returns its type.
@@ -204,11 +232,11 @@ impl<R: BufRead> Decoder<R> {
                 FUNCTION => &[Part::Text],
                 code => {
                     let value = layout::of(code, self.dialect)?;
-                    self.key.clear();
-                    self.input.string(&mut self.key)?;
+                    let key = self.input.string()?;
                     self.keys_seen += 1;
-                    self.slot = SlotId::of_key(&self.key);
+                    self.slot = SlotId::of_key(key);
                     if self.slots.contains(self.slot) {
+                        key.clone_into(&mut self.key);
                         return Ok(Some(code));
                     }
                     self.expires = None;
@@ -219,58 +247,65 @@ impl<R: BufRead> Decoder<R> {
         }
     }
 
-    fn value(&mut self, batch: &mut Batch, code: u8) -> io::Result<Form> {
+    fn value(&mut self, batch: &mut Batch, record: &mut Record, code: u8) -> io::Result<Form> {
         let kind = match code {
             STRING => {
-                let fits = batch.push(|out| self.input.string_up_to(LARGE as u64, out))?;
-                return Ok(if fits { Form::String } else { Form::Omitted });
+                let Some(string) = self.input.string_up_to(LARGE)? else {
+                    return Ok(Form::Omitted);
+                };
+                batch.push(record, string);
+                return Ok(Form::String);
             }
             SET => Kind::Set,
             HASH => Kind::Hash,
             SORTED_SET => Kind::SortedSet,
-            _ => return self.dump(batch, code),
+            _ => return self.dump(batch, record, code),
         };
         match self.input.number()? {
             0 => Ok(Form::Omitted),
-            elements => self.piece(batch, kind, elements, true),
+            elements => self.piece(batch, record, (kind, elements), true),
         }
     }
 
     /// `DUMP` gives the bytes of the file, followed by its version and a checksum.
-    fn dump(&mut self, batch: &mut Batch, code: u8) -> io::Result<Form> {
+    fn dump(&mut self, batch: &mut Batch, record: &mut Record, code: u8) -> io::Result<Form> {
         let parts = layout::of(code, self.dialect)?;
         let Some(value) = self.input.record(LARGE, |it| layout::skip(it, parts))? else {
             return Ok(Form::Omitted);
         };
-        batch.push(|out| {
-            let start = out.len();
-            out.push(code);
-            out.extend(value);
-            out.extend(self.version.to_le_bytes());
-            out.write_all(&CRC.checksum(&out[start..]).to_le_bytes())
-        })?;
+        let dump = &mut self.word;
+        dump.clear();
+        dump.push(code);
+        dump.extend_from_slice(value);
+        dump.extend(self.version.to_le_bytes());
+        dump.extend(CRC.checksum(dump).to_le_bytes());
+        batch.push(record, dump);
         Ok(Form::Dump)
     }
 
-    /// Reads at least one element, and more until the batch is full.
+    /// Reads at least one of the elements that are left, and more until the batch is full.
     fn piece(
         &mut self,
         batch: &mut Batch,
-        kind: Kind,
-        mut left: u64,
+        record: &mut Record,
+        (kind, mut left): (Kind, u64),
         is_first: bool,
     ) -> io::Result<Form> {
         loop {
-            batch.push(|out| self.input.string(out))?;
             match kind {
-                Kind::Set => {}
-                Kind::Hash | Kind::ExpiringHash => batch.push(|out| self.input.string(out))?,
+                Kind::Set => batch.push(record, self.input.string()?),
+                Kind::Hash | Kind::ExpiringHash => {
+                    batch.push(record, self.input.string()?);
+                    batch.push(record, self.input.string()?);
+                }
+                // `ZADD` takes the score first.
                 Kind::SortedSet => {
-                    let score = f64::from_le_bytes(self.input.array()?);
-                    batch.push(|out| write!(out, "{score:e}"))?;
-                    // `ZADD` takes the score first.
-                    let last = batch.words.len() - 1;
-                    batch.words.swap(last - 1, last);
+                    self.input.string()?.clone_into(&mut self.word);
+                    let member_len = self.word.len();
+                    write!(self.word, "{:e}", f64::from_le_bytes(self.input.array()?))?;
+                    let (member, score) = self.word.split_at(member_len);
+                    batch.push(record, score);
+                    batch.push(record, member);
                 }
             }
             left -= 1;

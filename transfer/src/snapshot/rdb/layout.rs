@@ -1,6 +1,6 @@
 //! The layout of each type of value in an RDB file, as far as it shows where the value ends.
 
-use std::io::{self, BufRead};
+use std::io::{self, Read};
 
 use crate::snapshot::input::{Input, invalid};
 use Part::{Bytes, Module, Numbers, Repeated, Text};
@@ -82,7 +82,7 @@ pub fn of(code: u8, dialect: Dialect) -> io::Result<&'static [Part]> {
 }
 
 /// Reads past these parts.
-pub fn skip(input: &mut Input<impl BufRead>, parts: &[Part]) -> io::Result<()> {
+pub fn skip(input: &mut Input<impl Read>, parts: &[Part]) -> io::Result<()> {
     parts.iter().try_for_each(|part| match *part {
         Text => input.skip_string(),
         Numbers(count) => (0..count).try_for_each(|_| input.number().map(drop)),
@@ -92,7 +92,7 @@ pub fn skip(input: &mut Input<impl BufRead>, parts: &[Part]) -> io::Result<()> {
     })
 }
 
-fn skip_module(input: &mut Input<impl BufRead>) -> io::Result<()> {
+fn skip_module(input: &mut Input<impl Read>) -> io::Result<()> {
     input.number()?;
     loop {
         let datum = match input.number()? {

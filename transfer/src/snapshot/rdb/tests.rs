@@ -1,5 +1,4 @@
-use std::io::BufReader;
-
+use codis_core::resp::{Limits, Value, write_array};
 use codis_core::rng::SplitMix64;
 
 use super::*;
@@ -23,14 +22,37 @@ fn slots(is_in: impl Fn(SlotId) -> bool) -> Slots {
     slots
 }
 
+/// Gives at most so many bytes at a time.
+struct Trickle<'a>(&'a [u8], usize);
+
+impl Read for Trickle<'_> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let len = out.len().min(self.1);
+        self.0.read(&mut out[..len])
+    }
+}
+
+/// The words of a value, as a server would read them.
+fn words(batch: &Batch, record: &Record) -> Vec<Vec<u8>> {
+    let mut list = Vec::new();
+    write_array(&mut list, record.words);
+    list.extend(&batch.bytes[record.value.clone()]);
+    let (value, len) = Value::parse(&list, &Limits::default()).unwrap().unwrap();
+    assert_eq!(len, list.len());
+    let words = value.as_array().unwrap().iter();
+    let words: Vec<_> = words.map(|it| it.as_bytes().unwrap().to_vec()).collect();
+    assert_eq!(words.concat().len(), record.bytes);
+    words
+}
+
 /// Each record as text, with its form.
-fn decode(reader: impl BufRead, slots: Slots) -> io::Result<Vec<(String, Form)>> {
+fn decode(reader: impl Read, slots: Slots) -> io::Result<Vec<(String, Form)>> {
     let mut decoder = Decoder::new(reader, slots)?;
     let mut records = Vec::new();
     loop {
         let batch = decoder.batch()?;
         for record in &batch.records {
-            let words = std::iter::once(batch.key(record)).chain(batch.words(record));
+            let words = std::iter::once(batch.key(record).to_vec()).chain(words(&batch, record));
             let words: Vec<_> = words.map(|it| it.escape_ascii().to_string()).collect();
             let text = format!("{} {:?} {}", record.db, record.expires, words.join(" "));
             records.push((text, record.form));
@@ -44,9 +66,8 @@ fn decode(reader: impl BufRead, slots: Slots) -> io::Result<Vec<(String, Form)>>
 #[test]
 fn keys_are_the_same_however_the_bytes_arrive() {
     let file = file();
-    for capacity in 1..=file.len() {
-        let reader = BufReader::with_capacity(capacity, &file[..]);
-        let records = decode(reader, slots(|_| true)).unwrap();
+    for len in 1..=file.len() {
+        let records = decode(Trickle(&file, len), slots(|_| true)).unwrap();
         let texts: Vec<&str> = records.iter().map(|(text, _)| text.as_str()).collect();
         let wanted = [
             "0 None a -1",
@@ -85,6 +106,29 @@ fn large_values_come_in_pieces_or_not_at_all() {
     };
     let pieces = [piece(true, false), piece(false, false), piece(false, true)];
     assert_eq!(forms, [&pieces[..], &[Form::Omitted]].concat());
+}
+
+#[test]
+fn values_are_whole_up_to_the_limit_wherever_the_buffer_ends() {
+    let mut dice = SplitMix64::new(1);
+    for len in [1, 70_000, LARGE - 5, LARGE - 4, LARGE, LARGE + 1] {
+        let text: Vec<u8> = (0..len)
+            .map(|_| b'a' + dice.next_u64() as u8 % 26)
+            .collect();
+        let string = [&[0x80][..], &(len as u32).to_be_bytes(), &text].concat();
+        // A string, a listpack, and a member of a set.
+        let keys: [&[u8]; 3] = [b"\x00\x01a", b"\x10\x01b", b"\x02\x01c\x01"];
+        let keys = keys.map(|key| [key, &string].concat()).concat();
+        let file = [&b"REDIS0010"[..], &keys, &[END]].concat();
+        let text = String::from_utf8(text).unwrap();
+        for step in [1000, 65_535, usize::MAX] {
+            let records = decode(Trickle(&file, step), slots(|_| true)).unwrap();
+            let is_whole =
+                |(it, form): &(String, Form)| *form != Form::Omitted && it.contains(&text);
+            let whole: Vec<bool> = records.iter().map(is_whole).collect();
+            assert_eq!(whole, [len <= LARGE, string.len() <= LARGE, true], "{len}");
+        }
+    }
 }
 
 #[test]
