@@ -22,7 +22,7 @@ use crate::features::Features;
 use crate::fence::Name;
 use crate::ledger::{Clock, Ledger, Verdict};
 use crate::link::{ANSWER_MAX, Link, broken, timed_out};
-use crate::log::{Entry, Log};
+use crate::log::{self, Entry, Log};
 use crate::manifest::Manifest;
 use crate::pace::Pace;
 use crate::progress::Progress;
@@ -53,7 +53,8 @@ pub struct Carrier {
     selected: u32,
     /// For the offset and the latency of the master.
     master: Link,
-    log: Log,
+    /// Followed from the first pass on.
+    log: Option<Log>,
     targets: Vec<Target>,
     ledger: Ledger,
     /// The ledger has keys of slots that are not followed any more.
@@ -79,7 +80,7 @@ impl Carrier {
     /// Connects to the source.
     ///
     /// # Errors
-    /// The source cannot be reached, or its log cannot be followed.
+    /// The source cannot be reached, or is a cluster with several databases.
     pub async fn begin(
         route: Route,
         name: Name,
@@ -94,11 +95,10 @@ impl Carrier {
             Err(error) => return Err(error),
         }
         let features = Features::of(&source.info("default").await?);
-        let mut log = Log::follow(read, &route.login).await?;
         let mut master = Link::open(&route.master, &route.login).await?;
-        if !features.is_cluster {
-            log.find_database(&mut master).await?;
-        } else if let Some((db @ 1.., _)) = sweep::databases(&mut master).await?.pop() {
+        if features.is_cluster
+            && let Some((db @ 1.., _)) = sweep::databases(&mut master).await?.pop()
+        {
             // The log of a cluster has no `PUBLISH`, so its database cannot be found.
             return Err(Error::Refused(format!(
                 "{read} has keys in database {db}: of a cluster only database 0 can be copied"
@@ -109,7 +109,7 @@ impl Carrier {
             source,
             selected: 0,
             master,
-            log,
+            log: None,
             route,
             name,
             targets: Vec::new(),
@@ -141,7 +141,7 @@ impl Carrier {
     /// Handles requests until no slot is followed, or the channel is closed.
     ///
     /// # Errors
-    /// The source does not answer, or its log has a gap. All copies are lost.
+    /// The source does not answer, or its log cannot be followed or has a gap. All copies are lost.
     pub async fn run(&mut self, requests: &mut mpsc::Receiver<Request>) -> Result<(), Error> {
         loop {
             let mut waiting = Vec::new();
@@ -167,7 +167,7 @@ impl Carrier {
                     Some(request) => self.handle(vec![request]).await?,
                     None => return Ok(()),
                 },
-                filled = self.log.fill() => filled?,
+                filled = log::fill(self.log.as_mut()) => filled?,
                 () = pass::next_batch(self.pass.as_mut()), if may_read => {}
                 () = tokio::time::sleep(idle) => {
                     if self.ledger.routes.is_empty() {
@@ -199,7 +199,9 @@ impl Carrier {
         }
         self.ticked = Instant::now();
         self.forget_left();
-        self.log.keep_alive().await?;
+        if let Some(log) = &mut self.log {
+            log.keep_alive().await?;
+        }
         // A server may close connections on which nothing is sent.
         self.master.call(&["PING"]).await?;
         if self.pending.is_empty() {
@@ -214,6 +216,8 @@ impl Carrier {
 
     /// The next read, if any. While clients wait for the slots in `held`, other slots are not read.
     fn next_read(&mut self, held: Option<&BTreeSet<SlotId>>) -> Option<Read> {
+        // A value that is read before the log is followed would not stay in sync.
+        self.log.as_ref()?;
         let is_due = self.pace.may_scan();
         let is_next = |read: &Read| match held {
             Some(held) => read.concerns(held),
@@ -286,8 +290,10 @@ impl Carrier {
             let page = pending.page(&mut self.source, is_wanted).await?;
             self.take_page(db, page);
             // A scan that finds no key reads no value, and the log would pile up at the source.
-            if self.pending.is_empty() {
-                self.log.try_fill()?;
+            if self.pending.is_empty()
+                && let Some(log) = &mut self.log
+            {
+                log.try_fill()?;
                 self.follow(None, |_| ()).await?;
             }
             return Ok(Some(Copied::default()));
@@ -341,12 +347,14 @@ impl Carrier {
     /// Applies the log: what has arrived, or everything up to an offset.
     async fn follow(&mut self, to: Option<u64>, mut each: impl FnMut(&Entry)) -> Result<(), Error> {
         let clock = self.clock();
-        while to.is_none_or(|to| self.log.position().offset < to) {
-            let Some(entry) = self.log.take()? else {
+        while let Some(log) = &mut self.log
+            && to.is_none_or(|to| log.position().offset < to)
+        {
+            let Some(entry) = log.take()? else {
                 if to.is_none() {
                     return Ok(());
                 }
-                let filled = tokio::time::timeout(ANSWER_MAX, self.log.fill()).await;
+                let filled = tokio::time::timeout(ANSWER_MAX, log.fill()).await;
                 filled.map_err(|_| timed_out(self.source.addr()))??;
                 continue;
             };

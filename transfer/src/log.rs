@@ -79,11 +79,25 @@ impl Position {
         let offset = offset(&info).ok_or_else(|| broken(link.addr(), &"no replication offset"))?;
         Ok(Self { id, offset })
     }
+
+    /// That of a snapshot, by the answer to its `PSYNC`.
+    pub fn of_snapshot(answer: &str) -> Option<Self> {
+        let (id, offset) = answer.strip_prefix("FULLRESYNC ")?.split_once(' ')?;
+        Some(Self {
+            id: id.to_owned(),
+            offset: offset.parse().ok()?,
+        })
+    }
 }
 
 /// The current offset in the text of `INFO`.
 pub fn offset(info: &str) -> Option<u64> {
     field(info, "master_repl_offset")?.parse().ok()
+}
+
+/// Whether a server keeps a log, by the text of `INFO`.
+pub fn is_kept(info: &str) -> bool {
+    field(info, "repl_backlog_active") == Some("1")
 }
 
 /// The log of one server.
@@ -104,9 +118,12 @@ impl Log {
         let mut link = Link::open(addr, login).await?;
         begin(&mut link, login).await?;
         let position = Position::of(&mut link).await?;
-        let following = Self::psync(link, position);
-        let followed = tokio::time::timeout(ANSWER_MAX, following).await;
-        followed.map_err(|_| timed_out(addr))?
+        Self::psync(link, position).await
+    }
+
+    /// Follows it from a position that the server still has in its backlog.
+    pub async fn follow_from(addr: &str, login: &Login, position: Position) -> Result<Self, Error> {
+        Self::psync(Link::open(addr, login).await?, position).await
     }
 
     async fn psync(link: Link, position: Position) -> Result<Self, Error> {
@@ -125,7 +142,8 @@ impl Log {
         codis_core::resp::encode_command(&mut question, &words);
         let sent = log.stream.write_all(&question).await;
         sent.map_err(|error| broken(&log.addr, &error))?;
-        let answer = log.line().await?;
+        let answer = tokio::time::timeout(ANSWER_MAX, log.line()).await;
+        let answer = answer.map_err(|_| timed_out(&log.addr))??;
         if answer.starts_with("+CONTINUE") {
             Ok(log)
         } else {
@@ -230,12 +248,19 @@ impl Log {
     }
 }
 
+/// Waits for more input; stays pending without a log. Cancel-safe.
+pub async fn fill(log: Option<&mut Log>) -> Result<(), Error> {
+    match log {
+        Some(log) => log.fill().await,
+        None => std::future::pending().await,
+    }
+}
+
 /// Makes a server keep a log. A server starts one when its first replica connects. The connection
 /// is closed at once, which ends the snapshot; with diskless replication it leaves no file.
 async fn begin(link: &mut Link, login: &Login) -> Result<(), Error> {
     const LOOKS: u32 = 200;
-    let is_active = |info: &str| field(info, "repl_backlog_active") == Some("1");
-    if is_active(&link.info("replication").await?) {
+    if is_kept(&link.info("replication").await?) {
         return Ok(());
     }
     let mut replica = Link::open(link.addr(), login).await?;
@@ -243,7 +268,7 @@ async fn begin(link: &mut Link, login: &Login) -> Result<(), Error> {
     replica.push(&["PSYNC", "?", "-1"]);
     replica.flush().await?;
     for _ in 0..LOOKS {
-        if is_active(&link.info("replication").await?) {
+        if is_kept(&link.info("replication").await?) {
             return Ok(());
         }
         tokio::time::sleep(Duration::from_millis(5)).await;

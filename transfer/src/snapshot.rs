@@ -16,6 +16,7 @@ use codis_runtime::peer::{Error, Login};
 use tokio::sync::mpsc;
 
 use crate::link::{ANSWER_MAX, Link, broken, field};
+use crate::log::Position;
 use crate::slots::Slots;
 use rdb::Batch;
 
@@ -29,13 +30,14 @@ const SETTINGS: [(&str, &str); 2] = [
 ];
 /// Batches that are decoded ahead.
 const BATCHES_MAX: usize = 2;
-const INPUT_BYTES: usize = 64 * 1024;
 /// A limit for the lines before the data.
-const PREAMBLE_BYTES_MAX: u64 = 1024;
+const PREAMBLE_BYTES_MAX: usize = 1024;
 
 /// A snapshot that is being received. Dropping it ends the child process of the server.
 #[derive(Debug)]
 pub struct Snapshot {
+    /// The end of the log at the fork.
+    pub position: Position,
     stream: TcpStream,
     batches: mpsc::Receiver<io::Result<Batch>>,
     next: Option<io::Result<Batch>>,
@@ -81,11 +83,18 @@ impl Snapshot {
             Ok(_) | Err(Error::Refused(_)) => {}
             Err(error) => return Err(error),
         }
-        link.call(&["PSYNC", "?", "-1"]).await?;
-        Self::receive(link, slots, date).map_err(|error| broken(addr, &error))
+        let answer = link.call(&["PSYNC", "?", "-1"]).await?;
+        let position = answer.as_str().and_then(Position::of_snapshot);
+        let position = position.ok_or_else(|| broken(addr, &"PSYNC gave no offset"))?;
+        Self::receive(link, slots, position, date).map_err(|error| broken(addr, &error))
     }
 
-    fn receive(link: Link, slots: Slots, date: (u64, Instant)) -> io::Result<Self> {
+    fn receive(
+        link: Link,
+        slots: Slots,
+        position: Position,
+        date: (u64, Instant),
+    ) -> io::Result<Self> {
         let (stream, arrived) = link.into_parts();
         let stream = stream.into_std()?;
         stream.set_nonblocking(false)?;
@@ -99,6 +108,7 @@ impl Snapshot {
             }
         })?;
         Ok(Self {
+            position,
             stream,
             batches,
             next: None,
@@ -154,9 +164,10 @@ fn decode(
     slots: Slots,
     batches: &mpsc::Sender<io::Result<Batch>>,
 ) -> io::Result<()> {
-    let mut input = BufReader::with_capacity(INPUT_BYTES, input);
+    // The decoder has a larger buffer of its own, which is filled past this one.
+    let mut input = BufReader::with_capacity(PREAMBLE_BYTES_MAX, input);
     // Empty lines keep the connection alive; `$EOF:mark` comes before the data.
-    let mut preamble = input.by_ref().take(PREAMBLE_BYTES_MAX);
+    let mut preamble = input.by_ref().take(PREAMBLE_BYTES_MAX as u64);
     preamble.skip_until(b'$')?;
     preamble.skip_until(b'\n')?;
     let mut decoder = rdb::Decoder::new(&mut input, slots)?;

@@ -26,11 +26,11 @@ pub enum Act {
 /// The databases of a server that have keys, and whether any of these has a TTL.
 pub async fn databases(link: &mut Link) -> Result<Vec<(u32, bool)>, Error> {
     let info = link.info("keyspace").await?;
-    Ok(parse(&info))
+    Ok(databases_in(&info))
 }
 
-/// `db0:keys=1,expires=0,avg_ttl=0` a line.
-fn parse(info: &str) -> Vec<(u32, bool)> {
+/// The same by the text of `INFO`, which has a line `db0:keys=1,expires=0,avg_ttl=0` for each.
+pub fn databases_in(info: &str) -> Vec<(u32, bool)> {
     let line = |line: &str| {
         let (name, figures) = line.trim_end().strip_prefix("db")?.split_once(':')?;
         let ends = figures.split(',').any(|figure| figure == "expires=0");
@@ -98,12 +98,12 @@ async fn delete(link: &mut Link, mut command: Vec<&[u8]>) -> Result<(), Error> {
 
 #[cfg(test)]
 mod tests {
-    use super::{keys, parse};
+    use super::{databases_in, keys};
 
     #[test]
     fn databases_are_listed_with_whether_keys_end_in_them() {
         let text = "# Keyspace\r\ndb0:keys=12,expires=0,avg_ttl=0\r\ndb11:keys=3,expires=1\r\n";
-        assert_eq!(parse(text), [(0, false), (11, true)]);
+        assert_eq!(databases_in(text), [(0, false), (11, true)]);
         assert_eq!(keys(text), 15);
     }
 }

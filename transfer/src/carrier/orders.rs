@@ -188,7 +188,11 @@ impl Carrier {
         slots: &BTreeSet<SlotId>,
     ) -> Result<BTreeMap<usize, Failure>, Error> {
         let position = Position::of(&mut self.master).await?;
-        if position.id != self.log.position().id {
+        if self
+            .log
+            .as_ref()
+            .is_none_or(|log| log.position().id != position.id)
+        {
             return Err(broken(&self.route.master, &"it has another log by now"));
         }
         // A former master keeps its own log until it has synchronised with the new one.

@@ -12,6 +12,8 @@ use codis_runtime::peer::Error;
 
 use super::{Carrier, STALE_MAX};
 use crate::ledger::Key;
+use crate::link::field;
+use crate::log::{self, Log};
 use crate::progress::OVERTAKEN;
 use crate::read::{Aspect, Keys, Read};
 use crate::request::Done;
@@ -29,10 +31,6 @@ const BEHIND_TICKS: u32 = 5;
 const BACKLOG_MAX: usize = 2_000_000;
 /// So many keys show which part of all keys leaves.
 const SAMPLE: &str = "500";
-/// A server without replicas forks when it starts its log. A pass waits so long for the end of that
-/// child process.
-const FORKED_MAX: Duration = Duration::from_secs(2);
-const FORKED_POLL: Duration = Duration::from_millis(10);
 /// A sparse scan collects so many keys before they are read.
 const FOUND_MIN: usize = 100;
 /// How long a pass waits for more slots after the last request, and after the first.
@@ -67,8 +65,6 @@ pub struct Pass {
     pub is_scanning: bool,
     /// Ticks in a row at which it was paused for written keys.
     behind: u32,
-    /// A snapshot is requested as soon as the source has no child process.
-    wants_snapshot: bool,
     /// While there is a snapshot, the scan does not start.
     pub loading: Option<Loading>,
 }
@@ -126,27 +122,44 @@ impl Carrier {
         if self.pass.is_some() || self.next.wait() != Some(Duration::ZERO) {
             return Ok(());
         }
+        self.finish_reads().await?;
+        let info = self.source.info("default").await?;
+        // A master without replicas forks to start its log. If that is the fork of the snapshot,
+        // its clients wait once.
+        let starts_log = field(&info, "role") == Some("master") && !log::is_kept(&info);
+        if !starts_log {
+            self.follow_log().await?;
+        }
+        if self.snapshot_pays(&info).await? {
+            self.next.loading = self.begin_snapshot(&info).await;
+        }
+        if let (None, Some(loading)) = (&self.log, &self.next.loading) {
+            // The log that follows a snapshot begins with a `SELECT`.
+            let (server, position) = (self.source.addr(), loading.snapshot.position.clone());
+            self.log = Some(Log::follow_from(server, &self.route.login, position).await?);
+        }
+        self.follow_log().await?;
         // A key that gets a TTL from here on is in the log, so without `expires` in `INFO` the
         // other keys of a database need no `PTTL`.
-        self.finish_reads().await?;
         let dbs = sweep::databases(&mut self.source).await?;
-        let db = dbs.first().map_or(0, |(db, _)| *db);
-        self.next.wants_snapshot = self.next.wants_snapshot || self.snapshot_pays(db).await?;
-        if self.next.wants_snapshot {
-            let info = self.source.info("default").await?;
-            if !snapshot::is_forked(&info) {
-                self.next.loading = self.begin_snapshot(&info).await;
-            } else if self.began.elapsed() < FORKED_MAX {
-                self.next.due = Some(Instant::now() + FORKED_POLL);
-                return Ok(());
-            }
-        }
         self.timed = dbs.iter().copied().collect();
         let mut pass = std::mem::take(&mut self.next);
         pass.dbs = dbs.into();
         pass.cursor = "0".to_owned();
         self.progress.begin();
         self.pass = Some(pass);
+        Ok(())
+    }
+
+    /// Follows the log from its current end, unless it is followed already.
+    async fn follow_log(&mut self) -> Result<(), Error> {
+        if self.log.is_none() {
+            let mut log = Log::follow(self.source.addr(), &self.route.login).await?;
+            if !self.features.is_cluster {
+                log.find_database(&mut self.master).await?;
+            }
+            self.log = Some(log);
+        }
         Ok(())
     }
 
@@ -233,16 +246,15 @@ impl Carrier {
         }
     }
 
-    /// Whether a snapshot for the next pass is allowed, and costs less than a scan. The keys of
-    /// `db` stand for all.
-    async fn snapshot_pays(&mut self, db: u32) -> Result<bool, Error> {
-        let Some(memory_max) = self.pace.snapshot_memory() else {
-            return Ok(false);
-        };
-        let info = self.source.info("memory").await?;
-        if !snapshot::has_right_size(&info, memory_max) || self.ledger.has_forgotten {
+    /// Whether a snapshot for the next pass is allowed, and costs less than a scan. The keys of the
+    /// first database stand for all.
+    async fn snapshot_pays(&mut self, info: &str) -> Result<bool, Error> {
+        let memory_max = self.pace.snapshot_memory();
+        let fits = memory_max.is_some_and(|max| snapshot::has_right_size(info, max));
+        if !fits || snapshot::is_forked(info) || self.ledger.has_forgotten {
             return Ok(false);
         }
+        let db = sweep::databases_in(info).first().map_or(0, |(db, _)| *db);
         self.source.call(&["SELECT", &db.to_string()]).await?;
         self.selected = db;
         let leaves = |key: &[u8]| self.next.slots.has_key(key);

@@ -50,6 +50,58 @@ async fn a_snapshot_of_a_replica_and_its_log_have_all_that_clients_write() {
     assert!(!was_scanned(&source) && !was_scanned(&replica));
 }
 
+/// Its log begins with the snapshot. No key is written twice, which would hide a missed write.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_master_without_replicas_forks_once_and_no_write_is_missed() {
+    let (source, target) = (fill(Server::start(&[])), Server::start(&[]));
+    let (mut client, is_copied) = (source.client(), Arc::new(AtomicBool::new(false)));
+    client.run(&["SELECT", "3"]);
+    let writes = std::thread::spawn({
+        let is_copied = is_copied.clone();
+        move || {
+            for key in (0_u64..).take_while(|_| !is_copied.load(Ordering::Relaxed)) {
+                client.run(&["SET", &key.to_string(), "1"]);
+            }
+        }
+    });
+    let running = start(&source, Pace::new(limits)).await;
+    running.copy(&target, all()).await;
+    is_copied.store(true, Ordering::Relaxed);
+    writes.join().unwrap();
+    running.complete(all()).await;
+    compare(&source, &target).await;
+    assert!(!was_scanned(&source));
+    let stats = source.run(&["INFO", "stats"]).text();
+    assert!(stats.contains("total_forks:1\r"), "{stats}");
+}
+
+/// Vector sets are a module of Redis 8: neither their type nor their commands are known here.
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_of_a_module_are_copied_and_followed() {
+    let Some(program) = peer("redis-8") else {
+        return;
+    };
+    let settings = [&SETTINGS[..], &["--enable-debug-command", "yes"]].concat();
+    for limits in [limits(), Limits::default()] {
+        let [source, target] = [(); 2].map(|()| of(program.clone(), &settings));
+        let source = fill(source);
+        let add = |key, member| {
+            let added = source.run(&["VADD", key, "VALUES", "2", "1", "2", member]);
+            assert_eq!(added.text(), "1");
+        };
+        add("unchanged", "a");
+        add("changed", "a");
+        let running = start(&source, Pace::new(move || limits)).await;
+        running.copy(&target, all()).await;
+        add("changed", "b");
+        add("new", "a");
+        running.complete(all()).await;
+        let sizes = ["unchanged", "changed", "new"].map(|key| target.run(&["VCARD", key]).text());
+        assert_eq!(sizes, ["1", "2", "1"]);
+        assert_eq!(was_scanned(&source), limits.snapshot_memory == 0);
+    }
+}
+
 /// Each type in each of its encodings, with and without a TTL.
 const EVERY_TYPE: &str = "
     for _, size in ipairs({1, 3, 700, 2500}) do
@@ -171,9 +223,9 @@ async fn survives(fault: impl AsyncFnOnce(&Server, &AtomicBool)) {
 async fn a_snapshot_that_is_cut_is_replaced_by_a_scan() {
     survives(async |source, _| {
         let replicas = source.run(&["CLIENT", "LIST", "TYPE", "replica"]).text();
-        // The one before it follows the log.
-        let newest = replicas.lines().last().unwrap();
-        let id = newest.split(['=', ' ']).nth(1).unwrap();
+        // The one after it follows the log.
+        let oldest = replicas.lines().next().unwrap();
+        let id = oldest.split(['=', ' ']).nth(1).unwrap();
         assert_eq!(source.run(&["CLIENT", "KILL", "ID", id]).text(), "1");
     })
     .await;
