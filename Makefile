@@ -61,7 +61,7 @@ bench-dashboard:
 	@cargo bench -p codis-dashboard --bench scale
 
 bench-slots: build
-	@cargo bench -p codis-dashboard --bench moves
+	@cargo bench -p codis-dashboard --bench moves -- $(OPTIONS)
 
 drill-hosts: build
 	@scripts/setup hosts

@@ -1,0 +1,220 @@
+//! A dashboard, a proxy and two groups of one server each.
+
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use codis_bed::plain::{Client, Server, Text as _, free_port};
+use codis_bed::product::{Bed, Dashboard, Process};
+use codis_core::model::{ActionState, SlotMapping};
+use codis_core::rng::SplitMix64;
+use codis_core::slot::SlotId;
+
+/// The first so many slots have keys.
+pub const SLOTS: u16 = 512;
+pub const MEMBERS: usize = 100_000;
+const KEYS: usize = 1_000_000;
+const VALUE_BYTES: usize = 100;
+const SETS: usize = 20;
+/// Keys or members in one command of the fill, and in one page of the bare scan.
+const BATCH: usize = 1_000;
+/// How often a record is read.
+const POLL: Duration = Duration::from_millis(10);
+const WAIT_MAX: Duration = Duration::from_secs(120);
+
+pub struct Product {
+    dashboard: Dashboard,
+    proxy: Process,
+    proxy_addr: String,
+    program: PathBuf,
+    servers: [Server; 2],
+    bed: Bed,
+}
+
+/// Processor time.
+#[derive(Clone, Copy)]
+pub struct Cpu {
+    pub servers: [Duration; 2],
+    pub dashboard: Duration,
+    pub proxy: Duration,
+}
+
+impl Product {
+    /// Group 1 has all slots.
+    pub async fn start(program: &Path, is_scanned: bool) -> Self {
+        let bed = match is_scanned {
+            true => Bed::with_settings("migration_snapshot_max_memory = \"0\""),
+            false => Bed::new(),
+        };
+        let dashboard = bed.dashboard().await;
+        let servers = [(); 2].map(|()| Server::start_program(program, free_port(), &[]));
+        for (group, server) in (1..).zip(&servers) {
+            dashboard.put(&format!("group/create/X/{group}")).await;
+            let path = format!("group/add/X/{group}/{}", server.addr());
+            dashboard.put(&path).await;
+        }
+        dashboard.give(0..=1023, 1).await;
+        let (proxy, admin, proxy_addr) = bed.proxy().await;
+        dashboard.put(&format!("proxy/create/X/{admin}")).await;
+        Self {
+            dashboard,
+            proxy,
+            proxy_addr,
+            program: program.to_owned(),
+            servers,
+            bed,
+        }
+    }
+
+    pub fn proxy_addr(&self) -> &str {
+        &self.proxy_addr
+    }
+
+    /// Writes strings and sets to group 1, and returns the keys of the strings.
+    pub fn fill(&self, is_random: bool) -> Vec<String> {
+        let names = |prefix: &'static str| {
+            let moves = |key: &String| SlotId::of_key(key.as_bytes()).get() < SLOTS;
+            (0..).map(move |n| format!("{prefix}:{n}")).filter(moves)
+        };
+        let mut dice = SplitMix64::new(1);
+        let mut letter = |_| char::from(b'!' + (dice.next_u64() % 94) as u8);
+        let mut value = || match is_random {
+            true => (0..VALUE_BYTES).map(&mut letter).collect(),
+            false => "x".repeat(VALUE_BYTES),
+        };
+        let mut client = self.servers[0].client();
+        let keys: Vec<String> = names("key").take(KEYS).collect();
+        let pairs = keys.iter().map(|key| [key.clone(), value()]);
+        write(&mut client, &["MSET"], pairs);
+        for set in names("set").take(SETS) {
+            let members = (0..MEMBERS).map(|n| [format!("member:{n}")]);
+            write(&mut client, &["SADD", &set], members);
+        }
+        keys
+    }
+
+    /// Writes a sorted set to group 1.
+    pub fn fill_sorted_set(&self, key: &str) {
+        let members = (0..MEMBERS).map(|n| [n.to_string(), format!("member:{n}")]);
+        write(&mut self.servers[0].client(), &["ZADD", key], members);
+    }
+
+    /// Returns when the records show that the slots have moved. Each poll of the statistics would
+    /// take milliseconds from the processors that are measured.
+    pub async fn move_slots(&self, slots: RangeInclusive<u16>, group: u32) -> Duration {
+        let (begun, first, last) = (Instant::now(), slots.start(), slots.end());
+        let path = format!("slots/action/create-range/X/{first}/{last}/{group}");
+        self.dashboard.put(&path).await;
+        for id in slots {
+            let has_moved = |record: &str| {
+                let slot: SlotMapping = serde_json::from_str(record).expect("JSON");
+                slot.group_id == group && slot.action.state == ActionState::Nothing
+            };
+            self.wait(&format!("slots/slot-{id:04}"), has_moved).await;
+        }
+        begun.elapsed()
+    }
+
+    /// Waits until outdated keys are deleted.
+    pub async fn wait_until_clean(&self) {
+        let is_clean = |record: &str| !record.contains("copies");
+        self.wait("ha/slot-action", is_clean).await;
+    }
+
+    async fn wait(&self, path: &str, condition: impl Fn(&str) -> bool) {
+        let deadline = Instant::now() + WAIT_MAX;
+        loop {
+            let record = self.bed.record(&format!("/codis3/demo/{path}"));
+            let record = record.expect("a record");
+            if condition(&record) {
+                return;
+            }
+            assert!(Instant::now() < deadline, "{record}");
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    /// How long the server of a group takes to list its keys. They are not looked at.
+    pub fn scan(&self, group: usize) -> Duration {
+        let (mut client, begun) = (self.servers[group - 1].client(), Instant::now());
+        let mut cursor = "0".to_owned();
+        loop {
+            client.send(&["SCAN", &cursor, "COUNT", &BATCH.to_string()]);
+            let page = client.try_read_raw().expect("a page");
+            let next = page.split(|byte| *byte == b'\n').nth(2).expect("a cursor");
+            cursor = String::from_utf8_lossy(next.trim_ascii()).into_owned();
+            if cursor == "0" {
+                return begun.elapsed();
+            }
+        }
+    }
+
+    /// How long a new replica takes for the data of a group, and the CPU time of both servers.
+    pub fn sync_replica(&self, group: usize) -> (Duration, Duration) {
+        let (master, diskless) = (&self.servers[group - 1], ["--repl-diskless-load", "swapdb"]);
+        let replica = Server::start_program(&self.program, free_port(), &diskless);
+        let (begun, before) = (Instant::now(), of_server(master));
+        replica.follow(master);
+        let took = begun.elapsed();
+        (took, of_server(master) + of_server(&replica) - before)
+    }
+
+    pub fn cpu(&self) -> Cpu {
+        Cpu {
+            servers: self.servers.each_ref().map(of_server),
+            dashboard: of_process(&self.dashboard.process),
+            proxy: of_process(&self.proxy),
+        }
+    }
+}
+
+impl Cpu {
+    pub fn since(self, before: Self) -> Self {
+        Self {
+            servers: [0, 1].map(|at| self.servers[at] - before.servers[at]),
+            dashboard: self.dashboard - before.dashboard,
+            proxy: self.proxy - before.proxy,
+        }
+    }
+
+    pub fn total(self) -> Duration {
+        self.servers.iter().sum::<Duration>() + self.dashboard + self.proxy
+    }
+}
+
+/// Sends `head` with a batch of elements at a time.
+fn write<const N: usize>(
+    client: &mut Client,
+    head: &[&str],
+    mut elements: impl Iterator<Item = [String; N]>,
+) {
+    loop {
+        let batch: Vec<String> = elements.by_ref().take(BATCH).flatten().collect();
+        if batch.is_empty() {
+            return;
+        }
+        let words = head.iter().copied().chain(batch.iter().map(String::as_str));
+        let reply = client.text(&words.collect::<Vec<_>>());
+        assert!(!reply.starts_with('-'), "{head:?}: {reply}");
+    }
+}
+
+fn of_process(process: &Process) -> Duration {
+    let stat = std::fs::read_to_string(format!("/proc/{}/stat", process.pid()));
+    let stat = stat.expect("a running process");
+    let fields = stat.rsplit(") ").next().unwrap_or_default().split(' ');
+    let ticks = fields.skip(11).take(2).flat_map(str::parse::<u64>);
+    Duration::from_millis(10 * ticks.sum::<u64>())
+}
+
+fn of_server(server: &Server) -> Duration {
+    let info = server.run(&["INFO", "cpu"]).text();
+    let field = |name: &str| {
+        let line = info.lines().find_map(|line| line.strip_prefix(name));
+        line.and_then(|seconds| seconds.trim().parse::<f64>().ok())
+    };
+    // A child process writes the snapshot.
+    let names = ["user", "sys", "user_children", "sys_children"].iter();
+    let seconds = names.filter_map(|name| field(&format!("used_cpu_{name}:")));
+    Duration::from_secs_f64(seconds.sum())
+}
