@@ -231,6 +231,14 @@ export const slotActions = {
     command: () => flags({ "slot-action": true, cancel: true, sid }),
     effect: (_, stats) => [`Keys of slot-${sid} that have moved are moved back to group-${stats.slots[sid]?.group_id}.`],
   }),
+  cancelAll: {
+    title: "Cancel all migrations",
+    danger: true,
+    words: () => ["slots", "action", "cancel-range", "X", 0, 1023],
+    command: () => flags({ "slot-action": true, "cancel-range": true, beg: 0, end: 1023 }),
+    effect: (_, stats) => [`${stats.slots.filter((slot) => slot.action?.state).length} slots stay in their groups, and keys that have left them are moved back.`,
+      "Slots that have moved already stay where they are."],
+  },
   disabled: (on) => ({
     title: `${on ? "Disable" : "Enable"} migration`,
     words: () => ["slots", "action", "disabled", "X", on ? 1 : 0],

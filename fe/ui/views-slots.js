@@ -82,6 +82,7 @@ function actions(all, act) {
   });
   const more = moving.length - rows.length;
   return [
+    h("p", {}, button("Cancel all", () => act(slotActions.cancelAll), "danger")),
     table(["Slot", "Group", "Target", "Index", "State", ""], rows, moving.map((slot) => slot.id)),
     more > 0 && h("p", { class: "dim" }, `and ${more} more`),
   ];

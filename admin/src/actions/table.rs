@@ -104,6 +104,7 @@ pub static ACTIONS: &[Action] = &[
     slot_action("create").needs(&["sid", "gid"]).may(&["wait"]),
     slot_action("remove").needs(&["sid"]),
     slot_action("cancel").needs(&["sid"]),
+    slot_action("cancel-range").needs(&["beg", "end"]),
     slot_action("create-some")
         .needs(&["gid-from", "gid-to", "num-slots"])
         .may(&["wait"]),

@@ -178,6 +178,10 @@ const SWITCHES: &[(&str, &str)] = &[
         "with --slot-action: stop a migration, started or not, and roll it back",
     ),
     (
+        "cancel-range",
+        "with --slot-action: cancel the migrations of a range of slots",
+    ),
+    (
         "create-some",
         "with --slot-action: move --num-slots slots from one group to another",
     ),

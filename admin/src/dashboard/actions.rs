@@ -20,6 +20,12 @@ pub async fn run(dashboard: &Dashboard, invocation: &Invocation) -> anyhow::Resu
                 .put(&format!("slots/action/{form}"), &[&sid])
                 .await
         }
+        "cancel-range" => {
+            let (beg, end) = (number(options, "beg")?, number(options, "end")?);
+            dashboard
+                .put("slots/action/cancel-range", &[&beg, &end])
+                .await
+        }
         setting => {
             let value = options.needed_integer(setting)?.to_string();
             let call = format!("slots/action/{setting}");

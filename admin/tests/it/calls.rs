@@ -49,6 +49,10 @@ const CALLS: &[(&str, &str)] = &[
     ("--slot-action --remove --sid=7", "slots/action/remove/X/7"),
     ("--slot-action --cancel --sid=7", "slots/action/cancel/X/7"),
     (
+        "--slot-action --cancel-range --beg=0 --end=1023",
+        "slots/action/cancel-range/X/0/1023",
+    ),
+    (
         "--slot-action --create-some --gid-from=1 --gid-to=2 --num-slots=10",
         "slots/action/create-some/X/1/2/10",
     ),

@@ -24,6 +24,10 @@ pub fn routes() -> Router<App> {
         )
         .route("/slots/action/remove/{xauth}/{sid}", put(remove))
         .route("/slots/action/cancel/{xauth}/{sid}", put(cancel))
+        .route(
+            "/slots/action/cancel-range/{xauth}/{beg}/{end}",
+            put(cancel_range),
+        )
         .route("/slots/action/interval/{xauth}/{value}", put(interval))
         .route("/slots/action/disabled/{xauth}/{value}", put(disabled))
         .route("/slots/rebalance/{xauth}/{confirm}", put(rebalance))
@@ -59,6 +63,12 @@ async fn remove(call: Call) -> Reply {
 async fn cancel(call: Call) -> Reply {
     let sid = call.integer("sid")?;
     call.edit(move |cluster| edit::cancel_action(cluster, sid))
+        .await
+}
+
+async fn cancel_range(call: Call) -> Reply {
+    let (beg, end) = (call.integer("beg")?, call.integer("end")?);
+    call.edit(move |cluster| edit::cancel_range(cluster, beg, end))
         .await
 }
 

@@ -44,6 +44,8 @@ const TABLE = [
   [slotActions.one, { sid: 7, gid: 2 }, "slots/action/create/X/7/2", "--slot-action --create --sid=7 --gid=2"],
   [slotActions.remove(7), {}, "slots/action/remove/X/7", "--slot-action --remove --sid=7"],
   [slotActions.cancel(7), {}, "slots/action/cancel/X/7", "--slot-action --cancel --sid=7"],
+  [slotActions.cancelAll, {}, "slots/action/cancel-range/X/0/1023",
+    "--slot-action --cancel-range --beg=0 --end=1023"],
   [slotActions.disabled(true), {}, "slots/action/disabled/X/1", "--slot-action --disabled=1"],
   [slotActions.interval(0), { us: 10 }, "slots/action/interval/X/10", "--slot-action --interval=10"],
   [slotActions.rebalance("slots"), {}, "slots/rebalance/X/1", "--rebalance --confirm"],

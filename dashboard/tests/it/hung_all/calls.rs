@@ -149,7 +149,7 @@ impl<'a> Calls<'a> {
             "slots/action/remove/X/310",
             "slots/action/remove/X/300",
             "slots/action/cancel/X/320",
-            "slots/action/cancel/X/321",
+            "slots/action/cancel-range/X/320/321",
             "slots/action/disabled/X/0",
         ];
         for change in changes {

@@ -1,5 +1,6 @@
 //! Slots of servers without commands for them, which move as whole copies.
 
+use codis_bed::plain::Client;
 use codis_bed::product::{Bed, redis_call, until};
 use codis_core::model::{SlotAction, SlotMapping};
 
@@ -204,6 +205,51 @@ async fn a_copy_that_is_cancelled_leaves_nothing() {
     stage.is_clean().await;
     load.go_on();
     stage.check(load, false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_call_cancels_a_range_in_the_middle_of_its_copy() {
+    let bed = Bed::with_settings("migration_keys_per_second = 100");
+    let dashboard = bed.dashboard().await;
+    let stage = Stage::of(bed, dashboard, &[Kind::Stock, Kind::Stock]).await;
+    let (source, target) = (&stage.sites[0].data, &stage.sites[1].data);
+    // So the copy would take minutes.
+    let prefix = format!("{{{}}}", keys_of(SLOTS, 1)[0]);
+    source.run(&["DEBUG", "POPULATE", "20000", &prefix]);
+    let (keys, owners) = (source.run(&["DBSIZE"]), stage.slots().await);
+    let size = || target.run(&["DBSIZE"]).as_int().unwrap();
+    stage
+        .dashboard
+        .put("slots/action/create-range/X/0/11/2")
+        .await;
+    until("keys arrive", async || size() > 0).await;
+    stage
+        .dashboard
+        .put("slots/action/cancel-range/X/0/1023")
+        .await;
+    stage.is_clean().await;
+    assert_eq!(stage.slots().await, owners);
+    assert_eq!((source.run(&["DBSIZE"]), size()), (keys, 0));
+}
+
+/// No server lists its scripts, so they reach a new group from the proxy that loaded them.
+#[tokio::test(flavor = "multi_thread")]
+async fn scripts_and_functions_run_at_a_group_that_joined_after_they_were_loaded() {
+    let stage = stage(&[Kind::Stock]).await;
+    let (key, mut client) = (&keys_of(SLOTS, 1)[0], Client::connect(&stage.proxies[0].2));
+    let sha = client.text(&["SCRIPT", "LOAD", "return redis.call('INCR', KEYS[1])"]);
+    let code = "#!lua name=lib\n\
+                redis.register_function('up', function(k) return redis.call('INCR', k[1]) end)";
+    stage.sites[0].data.run(&["FUNCTION", "LOAD", code]);
+    client.run(&["SET", key, "0"]);
+    let server = stage.bed.redis().await;
+    stage
+        .dashboard
+        .fill_group(2, std::slice::from_ref(&server))
+        .await;
+    stage.send_to(2).await;
+    assert_eq!(client.text(&["EVALSHA", &sha, "1", key]), "1");
+    assert_eq!(client.text(&["FCALL", "up", "1", key]), "2");
 }
 
 impl Stage {

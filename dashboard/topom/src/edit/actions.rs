@@ -91,6 +91,28 @@ pub fn cancel_action(cluster: &Cluster, sid: i64) -> Edit {
     }
 }
 
+/// Cancels all actions of a range, or none. Slots that can only go forward keep theirs.
+pub fn cancel_range(cluster: &Cluster, beg: i64, end: i64) -> Edit {
+    let (mut after, mut changes) = (cluster.clone(), Vec::new());
+    for id in range(beg, end)? {
+        let own = match cancel_action(&after, id.into()) {
+            Err(Refusal::ActionMissing(_) | Refusal::SlotMoved(_) | Refusal::NoWayBack(_)) => {
+                continue;
+            }
+            own => own?,
+        };
+        own.iter().for_each(|change| after.apply(change));
+        changes.extend(
+            own.into_iter()
+                .filter(|it| matches!(it, Change::PutSlot(_))),
+        );
+    }
+    changes.extend(put_actions(cluster, |it| {
+        it.clone_from(after.slot_actions())
+    })?);
+    Ok(changes)
+}
+
 fn turn_round(cluster: &Cluster, slot: &SlotMapping) -> Edit {
     if slot.group_id == 0 {
         return Err(Refusal::NoWayBack(slot.id));

@@ -12,8 +12,8 @@ mod slots;
 mod syncs;
 
 pub use actions::{
-    cancel_action, create_action, create_range, create_some, queue_all, remove_action,
-    set_disabled, set_interval,
+    cancel_action, cancel_range, create_action, create_range, create_some, queue_all,
+    remove_action, set_disabled, set_interval,
 };
 pub use groups::{create_group, group_id, mark_out_of_sync, mark_synced, remove_group};
 pub use lent::{Lent, give_back, lend, lent};

@@ -130,6 +130,41 @@ fn cancel_clears_or_records_the_wish_once() {
 }
 
 #[test]
+fn a_range_is_cancelled_but_for_slots_that_cannot_go_back() {
+    use ActionState::{Finished, Migrating, Nothing, Pending, Preparing};
+    let mut c = cluster();
+    assert_eq!(edit::cancel_range(&c, 0, 1023), Ok(Vec::new()));
+    assert!(edit::cancel_range(&c, 5, 4).is_err());
+    let slots = [
+        (1, Pending),
+        (1, Preparing),
+        (1, Migrating),
+        (1, Migrating),
+        (0, Migrating),
+        (1, Finished),
+        (1, Pending),
+    ];
+    for (id, (group, state)) in (1..).zip(slots) {
+        put(&mut c, id, group, state, 2);
+    }
+    let mut actions = c.slot_actions().clone();
+    actions.note_copy(1, 6);
+    c.apply(&Change::PutSlotActions(actions));
+    change(&mut c, |c| edit::cancel_range(c, 0, 6));
+    let states: Vec<_> = (1..=7).map(|id| action(&c, id).1).collect();
+    let wanted = [
+        Nothing, Nothing, Migrating, Migrating, Migrating, Finished, Pending,
+    ];
+    assert_eq!(states, wanted);
+    assert!(c.slot_actions().cancelled.keys().eq(&[3, 4]));
+    put(&mut c, 8, 7, Migrating, 2);
+    assert_eq!(
+        refused(edit::cancel_range(&c, 7, 8)),
+        "group-[7] doesn't exist"
+    );
+}
+
+#[test]
 fn a_slot_with_an_action_is_not_assigned() {
     let mut c = cluster();
     let states = [
