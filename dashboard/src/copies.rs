@@ -49,7 +49,6 @@ type Of = (u64, u16);
 #[derive(Clone, Debug)]
 struct Source {
     requests: mpsc::Sender<Request>,
-    progress: Arc<Progress>,
     /// The error that ended the task.
     ended: Arc<Mutex<String>>,
 }
@@ -189,13 +188,13 @@ impl Copies {
         let (requests, mut received) = mpsc::channel(REQUESTS_MAX);
         let source = Source {
             requests,
-            progress: Arc::default(),
             ended: Arc::default(),
         };
         sources.insert(master.to_owned(), source.clone());
         let (context, login) = (self.context.clone(), self.login.clone());
         let (name, ended) = (self.names.hold(), source.ended.clone());
-        let (progress, master) = (source.progress.clone(), master.to_owned());
+        // Only the task holds the progress, so it leaves the statistics when the task ends.
+        let (progress, master) = (Arc::<Progress>::default(), master.to_owned());
         self.context.copying.add(&master, &progress);
         self.context.lease.spawn(async move {
             let replica = replica_of(&context, &master).await;

@@ -42,6 +42,9 @@ const STALE_MAX: usize = 2000;
 const PROBE: Duration = Duration::from_millis(20);
 /// How often connections are kept alive, and the memory of the targets is checked.
 const TICK: Duration = Duration::from_secs(1);
+/// How long a carrier waits for its first slot, and for another one after its last.
+const FIRST_SLOT_MAX: Duration = Duration::from_secs(10);
+const NEXT_SLOT_MAX: Duration = Duration::from_secs(1);
 
 /// Copies the slots of one source.
 #[derive(Debug)]
@@ -74,6 +77,8 @@ pub struct Carrier {
     began: Instant,
     ticked: Instant,
     probed: Instant,
+    /// When it ends, unless a slot is followed by then.
+    ends: Instant,
 }
 
 impl Carrier {
@@ -128,6 +133,7 @@ impl Carrier {
             began: now,
             ticked: now,
             probed: now,
+            ends: now + FIRST_SLOT_MAX,
         })
     }
 
@@ -149,6 +155,11 @@ impl Carrier {
                 waiting.push(request);
             }
             self.handle(waiting).await?;
+            if !self.ledger.routes.is_empty() {
+                self.ends = Instant::now() + NEXT_SLOT_MAX;
+            } else if self.ends <= Instant::now() {
+                return Ok(());
+            }
             self.tick().await?;
             self.unfollow_failed_targets();
             self.begin_pass().await?;
@@ -169,11 +180,7 @@ impl Carrier {
                 },
                 filled = log::fill(self.log.as_mut()) => filled?,
                 () = pass::next_batch(self.pass.as_mut()), if may_read => {}
-                () = tokio::time::sleep(idle) => {
-                    if self.ledger.routes.is_empty() {
-                        return Ok(());
-                    }
-                }
+                () = tokio::time::sleep(idle) => {}
             }
             self.follow(None, |_| ()).await?;
         }
@@ -197,7 +204,11 @@ impl Carrier {
         if self.ticked.elapsed() < TICK {
             return Ok(());
         }
+        if self.pace.is_paused() {
+            self.progress.skip(self.ticked.elapsed());
+        }
         self.ticked = Instant::now();
+        self.unfollow_abandoned();
         self.forget_left();
         if let Some(log) = &mut self.log {
             log.keep_alive().await?;

@@ -56,7 +56,12 @@ impl Pace {
 
     /// Whether the scan may continue now.
     pub fn may_scan(&self) -> bool {
-        !(self.limits)().is_paused && self.left().is_none()
+        !self.is_paused() && self.left().is_none()
+    }
+
+    /// Whether an operator has paused the copy.
+    pub fn is_paused(&self) -> bool {
+        (self.limits)().is_paused
     }
 
     /// The most memory of a source that makes a snapshot. `None` for a copy that is slowed down on

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use crate::copy::Copied;
 
@@ -20,7 +20,7 @@ pub struct Progress {
     found: AtomicU64,
     /// The scanned part of the source, in units of 1 / [`WHOLE`].
     scanned: AtomicU64,
-    /// The start of the current scan.
+    /// The start of the current scan, plus the time that it was paused.
     began: Mutex<Option<Instant>>,
 }
 
@@ -51,6 +51,13 @@ impl Progress {
 
     fn began(&self) -> MutexGuard<'_, Option<Instant>> {
         self.began.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Leaves a pause out of the rate.
+    pub fn skip(&self, pause: Duration) {
+        if let Some(began) = &mut *self.began() {
+            *began = Instant::now().min(*began + pause);
+        }
     }
 
     /// The scan has ended.
@@ -111,6 +118,19 @@ impl Progress {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_pause_does_not_lower_the_rate() {
+        let progress = Progress::default();
+        *progress.began() = Instant::now().checked_sub(Duration::from_secs(10));
+        progress.count(Copied {
+            keys: 600,
+            bytes: 1,
+        });
+        assert!(progress.figures().rate <= 60);
+        progress.skip(Duration::from_secs(9));
+        assert!(progress.figures().rate > 60);
+    }
 
     #[test]
     fn what_is_left_follows_from_the_cursor() {

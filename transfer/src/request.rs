@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 #[derive(Debug)]
 pub enum Request {
     /// Copy slots to a server, and follow their changes. Answered when the copy is in sync but for
-    /// the changes of the last milliseconds.
+    /// the changes of the last milliseconds. Dropping the receiver of the answer ends the copy.
     Copy {
         /// The slots.
         slots: Vec<SlotId>,

@@ -133,6 +133,17 @@ impl Carrier {
         }
     }
 
+    /// Ends the copies whose requests were dropped before their answer.
+    pub(super) fn unfollow_abandoned(&mut self) {
+        let passes = self.pass.iter().chain([&self.next]);
+        let waiting = passes.flat_map(|pass| &pass.waiting);
+        let abandoned = waiting.filter(|it| it.done.is_closed());
+        let slots: Vec<SlotId> = abandoned.flat_map(|it| it.slots.clone()).collect();
+        if !slots.is_empty() {
+            self.unfollow(&slots);
+        }
+    }
+
     /// Ends the copies at targets that failed.
     pub(super) fn unfollow_failed_targets(&mut self) {
         if self.targets.iter().all(|it| it.failure().is_none()) {

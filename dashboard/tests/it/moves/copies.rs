@@ -208,7 +208,7 @@ async fn a_copy_that_is_cancelled_leaves_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_call_cancels_a_range_in_the_middle_of_its_copy() {
+async fn one_call_cancels_a_range_whose_copy_is_paused() {
     let bed = Bed::with_settings("migration_keys_per_second = 100");
     let dashboard = bed.dashboard().await;
     let stage = Stage::of(bed, dashboard, &[Kind::Stock, Kind::Stock]).await;
@@ -223,13 +223,32 @@ async fn one_call_cancels_a_range_in_the_middle_of_its_copy() {
         .put("slots/action/create-range/X/0/11/2")
         .await;
     until("keys arrive", async || size() > 0).await;
-    stage
-        .dashboard
-        .put("slots/action/cancel-range/X/0/1023")
-        .await;
+    for order in ["disabled/X/1", "cancel-range/X/0/1023"] {
+        stage.dashboard.put(&format!("slots/action/{order}")).await;
+    }
+    until("the statistics show no copy", async || {
+        let shown = stage.slot_action().await;
+        shown.copies.is_empty() && shown.progress.status.is_empty()
+    })
+    .await;
+    stage.dashboard.put("slots/action/disabled/X/0").await;
     stage.is_clean().await;
     assert_eq!(stage.slots().await, owners);
     assert_eq!((source.run(&["DBSIZE"]), size()), (keys, 0));
+}
+
+/// A master would send all its writes to the dashboard, and count it for `min-replicas-to-write`.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_log_of_a_busy_source_is_not_followed_after_the_move() {
+    let stage = stage(&[Kind::Stock, Kind::Stock]).await;
+    stage.send_to(2).await;
+    let mut source = stage.sites[0].data.client();
+    until("the source has no replica", async || {
+        source.run(&["INCR", "stays"]);
+        let info = source.text(&["INFO", "replication"]);
+        info.contains("connected_slaves:0")
+    })
+    .await;
 }
 
 /// No server lists its scripts, so they reach a new group from the proxy that loaded them.
