@@ -8,6 +8,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 /// How often the clock of a bar moves on when nothing else happens.
 const TICK: Duration = Duration::from_millis(200);
 const TEMPLATE: &str = "{prefix} [{bar:32}] {pos}/{len} {per_sec} {eta} left {wide_msg}";
+const TEMPLATE_WITH_ESTIMATE: &str = "{prefix} [{bar:32}] {pos}/{len}\n{msg}";
 
 /// A bar that goes away when it is dropped.
 pub struct Bar(ProgressBar);
@@ -16,9 +17,7 @@ impl Bar {
     /// A bar for `len` steps of `what`.
     pub fn new(what: &str, len: usize) -> Self {
         let bar = ProgressBar::new(len as u64);
-        if let Ok(style) = ProgressStyle::with_template(TEMPLATE) {
-            bar.set_style(style.progress_chars("=> "));
-        }
+        set_template(&bar, TEMPLATE);
         bar.set_prefix(what.to_owned());
         if !bar.is_hidden() {
             bar.enable_steady_tick(TICK);
@@ -46,6 +45,12 @@ impl Bar {
         self.0.set_message(text.to_owned());
     }
 
+    /// From now on the text of [`Self::tell`] has the rate and the time left. It gets a line of its
+    /// own, and the bar shows no estimate.
+    pub fn leave_estimate_to_text(&self) {
+        set_template(&self.0, TEMPLATE_WITH_ESTIMATE);
+    }
+
     /// A line for stderr that stays, above the bar.
     pub fn note(&self, text: &str) {
         self.0.suspend(|| eprintln!("codis-admin: {text}"));
@@ -54,6 +59,12 @@ impl Bar {
     /// Does something to the terminal while the bar is out of the way.
     pub fn aside<T>(&self, action: impl FnOnce() -> T) -> T {
         self.0.suspend(action)
+    }
+}
+
+fn set_template(bar: &ProgressBar, template: &str) {
+    if let Ok(style) = ProgressStyle::with_template(template) {
+        bar.set_style(style.progress_chars("=> "));
     }
 }
 

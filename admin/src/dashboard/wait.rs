@@ -36,6 +36,10 @@ pub async fn until_moved(dashboard: &Dashboard, wanted: &BTreeMap<u16, u32>) -> 
                 answered = Instant::now();
                 let seen = look(&stats, wanted);
                 bar.at(seen.moved);
+                // Copied slots all move at the end, so their number says nothing of the time left.
+                if !stats.slot_action.copies.is_empty() {
+                    bar.leave_estimate_to_text();
+                }
                 let status = &stats.slot_action.progress.status;
                 bar.tell(status);
                 if status.ends_with(OVERTAKEN) && reasons.insert(OVERTAKEN.to_owned()) {

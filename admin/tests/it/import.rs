@@ -1,12 +1,11 @@
 //! Data of other servers comes into a product while their clients write.
 
-use std::io::{BufRead as _, BufReader, Lines, Write as _};
-use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use codis_bed::plain::{Server, Text as _, free_port, wait_for};
 use codis_bed::product::{Bed, Dashboard, Redis};
 
+use crate::terminal::Terminal;
 use crate::tool::{admin, refusal, stdout};
 
 /// After so long without an answer a server takes no writes any more.
@@ -158,53 +157,14 @@ fn cluster() -> [Server; 2] {
     [one, other]
 }
 
-/// An import at a terminal, where it waits for Enter before the cut-over.
-struct Attended {
-    child: Child,
-    lines: Lines<BufReader<ChildStdout>>,
+/// Starts an import at a terminal, where it waits for Enter before the cut-over. Returns when
+/// everything is copied.
+fn attended(board: &Dashboard, source: &Server) -> Terminal {
+    let mut terminal = Terminal::run(board, &format!("--import --from={}", source.addr()));
+    terminal.prints("Press Enter");
+    terminal
 }
 
-impl Attended {
-    /// Returns when everything is copied.
-    fn start(board: &Dashboard, source: &Server) -> Self {
-        let import = format!(
-            "\"$ADMIN\" --dashboard={} --import --from={}",
-            board.addr,
-            source.addr()
-        );
-        let mut child = Command::new("script")
-            .args(["--quiet", "--return", "--command", &import, "/dev/null"])
-            .env("ADMIN", env!("CARGO_BIN_EXE_codis-admin"))
-            .env("SHELL", "/bin/sh")
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        let mut attended = Self { child, lines };
-        attended.prints("Press Enter");
-        attended
-    }
-
-    fn prints(&mut self, text: &str) {
-        let lines = self.lines.by_ref().map(Result::unwrap);
-        let mut lines = lines.inspect(|line| println!("{line}"));
-        assert!(lines.any(|line| line.contains(text)), "{text}");
-    }
-
-    fn enter(&mut self) {
-        self.child.stdin.as_mut().unwrap().write_all(b"\n").unwrap();
-    }
-}
-
-impl Drop for Attended {
-    fn drop(&mut self) {
-        let _ended = self.child.kill();
-        let _status = self.child.wait();
-    }
-}
-
-/// The sum of what the servers answer.
 async fn count(servers: &[Redis], command: &[&str]) -> u64 {
     let mut sum = 0;
     for server in servers {
@@ -222,7 +182,7 @@ async fn all_masters_of_a_cluster_are_imported() {
     nodes.iter().for_each(fill);
     nodes[0].run(&["SET", "b", "kept"]);
     nodes[1].run(&["SETRANGE", "{a}large", "1000000", "end"]);
-    let mut import = Attended::start(&board, &nodes[0]);
+    let mut import = attended(&board, &nodes[0]);
     // Any argument of these commands may be a key, and some belong to the other node.
     for command in [
         "RPUSH {a}1 x y",
@@ -234,8 +194,8 @@ async fn all_masters_of_a_cluster_are_imported() {
         }
     }
     import.enter();
-    assert!(import.child.wait().unwrap().success());
-    assert!(!import.lines.any(|line| line.unwrap().contains("anew")));
+    let (status, rest) = import.finish();
+    assert!(status.success() && !rest.contains("anew"), "{rest}");
     assert_eq!(count(&servers, &["DBSIZE"]).await, 907);
     assert_eq!(count(&servers, &["STRLEN", "{a}large"]).await, 1_000_003);
 }
@@ -245,12 +205,12 @@ async fn a_cluster_whose_slots_move_is_not_cut_over() {
     let bed = Bed::new();
     let (board, _servers) = product(&bed).await;
     let nodes = cluster();
-    let mut import = Attended::start(&board, &nodes[0]);
+    let mut import = attended(&board, &nodes[0]);
     let other = nodes[1].run(&["CLUSTER", "MYID"]).text();
     nodes[0].run(&["CLUSTER", "SETSLOT", "0", "MIGRATING", &other]);
     import.enter();
     import.prints("other slots of its cluster");
-    assert_eq!(import.child.wait().unwrap().code(), Some(1));
+    assert_eq!(import.finish().0.code(), Some(1));
     assert_eq!(nodes[0].run(&["SET", "b", "not paused"]).text(), "OK");
 }
 
@@ -260,7 +220,7 @@ async fn a_key_that_is_deleted_between_two_tries_is_deleted_in_the_product() {
     let (board, servers) = product(&bed).await;
     let source = Server::start(&[]);
     fill(&source);
-    let mut import = Attended::start(&board, &source);
+    let mut import = attended(&board, &source);
     let mut client = source.client();
     for command in ["MULTI", "CLIENT KILL TYPE replica", "DEL s:1 h:2", "EXEC"] {
         client.run(&command.split(' ').collect::<Vec<_>>());
@@ -281,7 +241,7 @@ async fn a_key_of_the_product_is_not_deleted_because_a_command_names_it() {
     for server in &servers {
         server.call(&["SET", "own", "1"]).await.unwrap();
     }
-    let mut import = Attended::start(&board, &source);
+    let mut import = attended(&board, &source);
     source.run(&["BITOP", "OR", "new", "s:1", "own"]);
     source.run(&["DEL", "s:2", "h:2"]);
     import.enter();
@@ -296,7 +256,7 @@ async fn a_source_that_restarts_empty_does_not_empty_the_product() {
     let (board, servers) = product(&bed).await;
     let mut source = Server::start(&[]);
     fill(&source);
-    let mut import = Attended::start(&board, &source);
+    let mut import = attended(&board, &source);
     source.kill();
     let _empty = Server::start_at(source.port, &[]);
     import.prints("has restarted");
@@ -308,7 +268,7 @@ async fn a_cut_over_that_failed_needs_another_enter() {
     let bed = Bed::new();
     let (board, _servers) = product(&bed).await;
     let source = Server::start(&[]);
-    let mut import = Attended::start(&board, &source);
+    let mut import = attended(&board, &source);
     let mut client = source.client();
     // The copy has its connections; the cut-over opens new ones.
     client.run(&["CONFIG", "SET", "maxclients", "1"]);

@@ -10,5 +10,7 @@ mod legacy;
 mod life;
 mod mock_dashboard;
 mod records;
+mod terminal;
 mod tool;
 mod usage;
+mod wait;
