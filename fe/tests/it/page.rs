@@ -55,6 +55,7 @@ async fn problems_come_first_and_a_promotion_is_previewed() {
 
     refused_where_it_was_asked_for(&mut page).await;
     promoted_after_a_preview(&mut page, &dashboard, &servers).await;
+    all_migrations_are_cancelled(&mut page, &dashboard).await;
     stale_figures_are_told_with_their_age(&mut page, &servers[0]).await;
     page.check();
 }
@@ -111,6 +112,18 @@ async fn promoted_after_a_preview(page: &mut Browser, dashboard: &Dashboard, ser
     let told =
         format!("document.getElementById('main').innerText.includes('group/promote/1/{new}')");
     page.until("the history tells of it", &told).await;
+}
+
+async fn all_migrations_are_cancelled(page: &mut Browser, dashboard: &Dashboard) {
+    dashboard.put("slots/action/disabled/X/1").await;
+    dashboard.put("slots/action/create/X/1023/1").await;
+    page.click("nav.tabs a", "slots").await;
+    page.click("#main button", "Cancel all").await;
+    page.click("#dialog button", "JUST DO IT").await;
+    let is_gone = "!document.getElementById('main').innerText.includes('Cancel all') \
+                   && !document.getElementById('dialog').open";
+    page.until("no migration is listed", is_gone).await;
+    assert_eq!(dashboard.stats().await.slots[1023].action.target_id, 0);
 }
 
 /// A server that hangs is shown as it was, and since when.
