@@ -42,6 +42,9 @@ struct Options {
     /// Copy by scans alone, as from a server that is too large for a snapshot
     #[arg(long)]
     scan: bool,
+    /// Give the target a replica
+    #[arg(long)]
+    replica: bool,
     /// Fill with values that do not compress
     #[arg(long)]
     random_values: bool,
@@ -60,6 +63,7 @@ async fn main() {
     for round in 1..=options.rounds {
         eprintln!("round {round} of {}", options.rounds);
         let product = Product::start(&options.server, options.scan).await;
+        let _replica = options.replica.then(|| product.replica_of(2));
         let any_key = any_key(product.fill(options.random_values));
         let took = move_range(&product, &any_key, &mut figures).await;
         if !options.quick {

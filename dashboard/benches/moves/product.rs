@@ -151,12 +151,19 @@ impl Product {
 
     /// How long a new replica takes for the data of a group, and the CPU time of both servers.
     pub fn sync_replica(&self, group: usize) -> (Duration, Duration) {
-        let (master, diskless) = (&self.servers[group - 1], ["--repl-diskless-load", "swapdb"]);
-        let replica = Server::start_program(&self.program, free_port(), &diskless);
+        let master = &self.servers[group - 1];
         let (begun, before) = (Instant::now(), of_server(master));
-        replica.follow(master);
+        let replica = self.replica_of(group);
         let took = begun.elapsed();
         (took, of_server(master) + of_server(&replica) - before)
+    }
+
+    /// Starts a replica, and returns when it is in sync.
+    pub fn replica_of(&self, group: usize) -> Server {
+        let diskless = ["--repl-diskless-load", "swapdb"];
+        let replica = Server::start_program(&self.program, free_port(), &diskless);
+        replica.follow(&self.servers[group - 1]);
+        replica
     }
 
     pub fn cpu(&self) -> Cpu {
