@@ -368,6 +368,12 @@ impl Copying {
         })
     }
 
+    /// A target whose replicas a copy waits for.
+    pub fn late_target(&self) -> Option<String> {
+        let copies = lock(&self.0);
+        copies.values().find_map(|it| it.upgrade()?.late_target())
+    }
+
     /// The progress of each copy.
     pub fn shown(&self) -> Vec<CopyProgress> {
         let mut copies = lock(&self.0);

@@ -38,7 +38,7 @@ pub fn section(context: &Context) -> SlotActionSection {
                 Some((source, keys)) => {
                     format!("[ERROR] {source} is {keys} keys ahead; {OVERTAKEN}")
                 }
-                None => status(&shown.slots.status, &copies),
+                None => status(&shown.slots.status, &copies, context.copying.late_target()),
             },
         },
         executor: u32::try_from(shown.slots.commands).unwrap_or(u32::MAX),
@@ -48,10 +48,14 @@ pub fn section(context: &Context) -> SlotActionSection {
 }
 
 /// The one line about all slots. What fails comes before what goes well.
-fn status(shown: &str, copies: &[CopyProgress]) -> String {
+fn status(shown: &str, copies: &[CopyProgress], late_target: Option<String>) -> String {
     let busy: Vec<_> = copies.iter().filter(|copy| copy.keys_left > 0).collect();
-    if busy.is_empty() || shown.starts_with("[ERROR]") {
+    if shown.starts_with("[ERROR]") {
         return shown.to_owned();
+    }
+    if busy.is_empty() {
+        let waits = |target| format!("[OK] keys are copied; waiting for the replicas of {target}");
+        return late_target.map_or_else(|| shown.to_owned(), waits);
     }
     let sum = |of: fn(&CopyProgress) -> u64| busy.iter().map(|copy| of(copy)).sum::<u64>();
     let (left, rate) = (sum(|it| it.keys_left), sum(|it| it.keys_per_second));

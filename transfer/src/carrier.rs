@@ -4,6 +4,7 @@
 //! in the order of the log. So the targets always have the copied keys as the source had them at
 //! one offset.
 
+mod catch_up;
 mod orders;
 mod pass;
 
@@ -30,6 +31,7 @@ use crate::read::{Aspect, Keys, PendingRead, Read};
 use crate::request::{Request, Route};
 use crate::sweep;
 use crate::target::Target;
+use catch_up::CatchUp;
 use pass::{Pass, Waiting};
 
 /// Reads in flight: the source works on one while the answer to another is processed.
@@ -188,8 +190,11 @@ impl Carrier {
 
     /// When to run again at the latest.
     fn idle(&self) -> Duration {
-        let next = self.next.wait().unwrap_or(TICK);
-        next.min(self.pace.left().unwrap_or(TICK))
+        let next = match &self.pass {
+            Some(pass) => pass.catch_up.as_ref().map(CatchUp::wait),
+            None => self.next.wait(),
+        };
+        next.unwrap_or(TICK).min(self.pace.left().unwrap_or(TICK))
     }
 
     fn clock(&self) -> Clock {

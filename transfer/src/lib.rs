@@ -29,6 +29,7 @@ mod pace;
 mod pieces;
 mod progress;
 mod read;
+mod replicas;
 mod request;
 mod scan;
 mod slots;

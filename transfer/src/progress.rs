@@ -22,6 +22,7 @@ pub struct Progress {
     scanned: AtomicU64,
     /// The start of the current scan, plus the time that it was paused.
     began: Mutex<Option<Instant>>,
+    late_target: Mutex<Option<String>>,
 }
 
 const WHOLE: u64 = 1_000_000;
@@ -50,7 +51,17 @@ impl Progress {
     }
 
     fn began(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.began.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.began)
+    }
+
+    /// A target whose replicas the copy waits for.
+    pub fn late_target(&self) -> Option<String> {
+        lock(&self.late_target).clone()
+    }
+
+    /// Sets [`Self::late_target`].
+    pub fn set_late_target(&self, addr: Option<String>) {
+        *lock(&self.late_target) = addr;
     }
 
     /// Leaves a pause out of the rate.
@@ -113,6 +124,10 @@ impl Progress {
             keys_left: u64::try_from(left / u128::from(scanned.max(1))).unwrap_or(u64::MAX),
         }
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -10,8 +10,9 @@ use tokio::sync::oneshot;
 /// A request to a carrier.
 #[derive(Debug)]
 pub enum Request {
-    /// Copy slots to a server, and follow their changes. Answered when the copy is in sync but for
-    /// the changes of the last milliseconds. Dropping the receiver of the answer ends the copy.
+    /// Copy slots to a server, and follow their changes. Answered when the copy is in sync, also at
+    /// the replicas, but for the changes of the last milliseconds. Dropping the receiver of the
+    /// answer ends the copy.
     Copy {
         /// The slots.
         slots: Vec<SlotId>,

@@ -8,8 +8,8 @@ use codis_runtime::peer::{Error, Login};
 use crate::fence::Name;
 use crate::link::Link;
 use crate::read::command;
+use crate::replicas::replicate;
 use crate::scan::Page;
-use crate::target::replicate;
 
 /// `COUNT` of a `SCAN`: it takes a fraction of a millisecond.
 const SCAN_COUNT: &str = "200";

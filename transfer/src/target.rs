@@ -6,14 +6,13 @@ use codis_runtime::peer::{Error, Login};
 use crate::features::Features;
 use crate::fence::Name;
 use crate::link::{Link, broken, field};
+use crate::replicas;
 use crate::request::Failure;
 
 /// Commands in flight.
 const AWAITED_MAX: usize = 4096;
 /// Bytes that are collected before they are sent.
 const SENT_TOGETHER: usize = 64 * 1024;
-/// How long `WAIT` may take, in milliseconds.
-const REPLICATED_MAX: &str = "500";
 
 /// A part of a command.
 #[derive(Clone, Copy, Debug)]
@@ -176,13 +175,25 @@ impl Target {
         })
     }
 
+    /// Whether a replica lacks the log up to `goal`; see [`replicas::have_reached`].
+    pub async fn has_late_replica(&mut self, goal: &mut Option<u64>) -> bool {
+        self.settle().await;
+        if self.failure.is_some() {
+            return false;
+        }
+        let reached = replicas::have_reached(&mut self.link, goal).await;
+        let is_late = matches!(reached, Ok(false));
+        self.note(reached.map(drop));
+        is_late
+    }
+
     /// Waits until the server and its replicas have executed all commands.
     pub async fn replicate(&mut self) -> Result<(), Failure> {
         self.check_memory().await;
         if let Some(why) = &self.failure {
             return Err(Failure::Lost(why.clone()));
         }
-        match replicate(&mut self.link).await {
+        match replicas::replicate(&mut self.link).await {
             Err(Error::Refused(why)) => Err(Failure::Late(why)),
             outcome => {
                 let outcome = outcome.map_err(|error| error.to_string());
@@ -210,29 +221,6 @@ impl Target {
         }
         Ok(())
     }
-}
-
-/// Waits until the replicas of a server have all writes of this connection.
-pub async fn replicate(link: &mut Link) -> Result<(), Error> {
-    let info = link.info("replication").await?;
-    // A carrier that follows the log is listed as a replica with port 0, and has no data.
-    let is_online = |line: &&str| {
-        let is_replica = line.starts_with("slave") && line.contains("state=online");
-        is_replica && !line.contains(",port=0,")
-    };
-    let replicas = info.lines().filter(is_online).count();
-    if replicas == 0 {
-        return Ok(());
-    }
-    let wait = ["WAIT", &replicas.to_string(), REPLICATED_MAX];
-    let have = link.call(&wait).await?.as_int().unwrap_or(0);
-    if usize::try_from(have).is_ok_and(|have| have >= replicas) {
-        return Ok(());
-    }
-    Err(Error::Refused(format!(
-        "{}: {have} of its {replicas} replicas have all changes; the others are late",
-        link.addr()
-    )))
 }
 
 async fn evicted(link: &mut Link) -> Result<u64, Error> {

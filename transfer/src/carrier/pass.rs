@@ -10,6 +10,7 @@ use bytes::Bytes;
 use codis_core::slot::SlotId;
 use codis_runtime::peer::Error;
 
+use super::catch_up::CatchUp;
 use super::{Carrier, STALE_MAX};
 use crate::ledger::Key;
 use crate::link::field;
@@ -67,6 +68,8 @@ pub struct Pass {
     behind: u32,
     /// While there is a snapshot, the scan does not start.
     pub loading: Option<Loading>,
+    /// All keys are at the targets, but not at their replicas.
+    pub catch_up: Option<CatchUp>,
 }
 
 impl Pass {
@@ -163,7 +166,7 @@ impl Carrier {
         Ok(())
     }
 
-    /// Ends the scan when all its keys are at the targets, and answers its requests.
+    /// Ends the scan when the targets and their replicas have its keys, and answers its requests.
     pub(super) async fn end_pass(&mut self) {
         let pending = self.pending.iter().map(|it| &it.read);
         let is_busy = self.todo.iter().chain(pending).any(Read::is_of_scan);
@@ -174,8 +177,8 @@ impl Carrier {
         // Clients would wait for a large collection that is still to be read.
         if is_over && self.ledger.stale_len() <= STALE_FEW && !self.ledger.has_interrupted() {
             self.progress.end();
-            for target in &mut self.targets {
-                target.settle().await;
+            if self.waits_for_replicas().await {
+                return;
             }
             self.unfollow_failed_targets();
             if let Some(pass) = self.pass.take() {

@@ -6,4 +6,5 @@ mod faults;
 mod follow;
 mod large;
 mod load;
+mod replicas;
 mod snapshots;
