@@ -77,7 +77,7 @@ impl Product {
             (0..).map(move |n| format!("{prefix}:{n}")).filter(moves)
         };
         let mut dice = SplitMix64::new(1);
-        let mut letter = |_| char::from(b'!' + (dice.next_u64() % 94) as u8);
+        let mut letter = |_| char::from(b'0' + (dice.next_u64() % 75) as u8);
         let mut value = || match is_random {
             true => (0..VALUE_BYTES).map(&mut letter).collect(),
             false => "x".repeat(VALUE_BYTES),
