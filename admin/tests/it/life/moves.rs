@@ -23,7 +23,7 @@ fn settings(life: &Life) {
     assert_eq!(life.asked(&["stats"])["slot_action"]["interval"], 0);
 }
 
-/// What has not started is taken back in two ways.
+/// What has not started is taken back in three ways.
 async fn pending(life: &Life) {
     life.done(&CREATE);
     life.refused(&CREATE, "slot-[1008] action already exists");
@@ -51,6 +51,12 @@ async fn pending(life: &Life) {
     life.done(&CREATE);
     life.done(&["--slot-action", "--cancel", "--sid=1008"]);
     until("the cancelled action is gone", async || {
+        state(life, 1008).await.is_empty()
+    })
+    .await;
+    life.done(&CREATE);
+    life.done(&["--slot-action", "--cancel-range", "--beg=0", "--end=1023"]);
+    until("the actions of the range are gone", async || {
         state(life, 1008).await.is_empty()
     })
     .await;
