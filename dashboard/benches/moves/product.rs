@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use codis_bed::plain::{Client, Server, Text as _, free_port};
+use codis_bed::plain::{Client, Server, Text as _, free_port, wait_for};
 use codis_bed::product::{Bed, Dashboard, Process};
 use codis_core::model::{ActionState, SlotMapping};
 use codis_core::rng::SplitMix64;
@@ -215,12 +215,19 @@ fn of_process(process: &Process) -> Duration {
 }
 
 fn of_server(server: &Server) -> Duration {
+    // A child process writes the snapshot, and its time is added when it has ended.
+    let has_no_child = || {
+        server
+            .run(&["INFO"])
+            .text()
+            .contains("rdb_bgsave_in_progress:0")
+    };
+    wait_for("the child process ends", has_no_child);
     let info = server.run(&["INFO", "cpu"]).text();
     let field = |name: &str| {
         let line = info.lines().find_map(|line| line.strip_prefix(name));
         line.and_then(|seconds| seconds.trim().parse::<f64>().ok())
     };
-    // A child process writes the snapshot.
     let names = ["user", "sys", "user_children", "sys_children"].iter();
     let seconds = names.filter_map(|name| field(&format!("used_cpu_{name}:")));
     Duration::from_secs_f64(seconds.sum())
