@@ -349,6 +349,7 @@ fn stats(cluster: &Cluster) -> Stats {
     proxies.sort_by_key(|proxy| proxy.id);
     Stats {
         closed: false,
+        problems: Vec::new(),
         slots: cluster.slots().to_vec(),
         group: GroupSection {
             models: cluster.groups().cloned().collect(),

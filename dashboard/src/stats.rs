@@ -34,6 +34,7 @@ pub fn stats(context: &Context) -> Stats {
     let blocked = blocked_by(context, &servers, &sentinels);
     Stats {
         closed: false,
+        problems: Vec::new(),
         slots: cluster.slots().to_vec(),
         group: GroupSection {
             models: cluster.groups().cloned().collect(),

@@ -2,6 +2,7 @@
 
 mod dashboard;
 mod digest;
+mod problem;
 mod proxy;
 
 pub use dashboard::{
@@ -10,6 +11,7 @@ pub use dashboard::{
     SlotActionSection, SlotProgress, SlotRange, Stats,
 };
 pub use digest::slots_digest;
+pub use problem::Problem;
 pub use proxy::{
     Backend, CommandStats, Ops, OpsRedis, ProxyOverview, ProxySentinels, ProxyStats, Runtime,
     RuntimeGc, RuntimeGeneral, RuntimeHeap, Rusage, RusageRaw, Sessions, Slot,

@@ -43,6 +43,9 @@ pub struct Stats {
     pub slot_action: SlotActionSection,
     /// Sentinels.
     pub sentinels: SentinelSection,
+    /// Extension: why writes fail, and where data is at risk or was lost.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub problems: Vec<super::Problem>,
 }
 
 impl Stats {

@@ -73,6 +73,15 @@ pub struct ProxyStats {
     /// Ours: how often one of its workers was stopped.
     #[serde(skip_serializing_if = "is_zero")]
     pub stalls: u64,
+    /// Extension: the slot fence covers this proxy.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub fenced: bool,
+    /// Extension: whether `/ready` answers 200. Proxies that omit it report no problems either.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ready: Option<bool>,
+    /// Extension: why writes through this proxy fail.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub problems: Vec<super::Problem>,
     /// The language's runtime; only with flag 4.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub runtime: Option<Runtime>,

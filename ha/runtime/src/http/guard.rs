@@ -27,7 +27,7 @@ pub(super) const PROGRAM: HeaderName = HeaderName::from_static("sec-codis");
 pub(super) const PROGRAM_VALUE: HeaderValue = HeaderValue::from_static("1");
 
 /// What anybody may ask: balancers have no password and call by any name.
-const OPEN: [&str; 2] = ["/live", "/ready"];
+const OPEN: [&str; 3] = ["/live", "/ready", "/ready/reads"];
 /// The user that programs of ours say they are; any will do.
 const USER: &str = "codis";
 const CHALLENGE: HeaderValue = HeaderValue::from_static("Basic realm=\"codis\", charset=\"UTF-8\"");
