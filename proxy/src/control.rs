@@ -16,6 +16,7 @@ pub mod leases;
 pub mod metrics;
 pub mod online;
 pub mod prometheus;
+pub mod readiness;
 pub mod report;
 pub mod sentinels;
 pub mod slowlog;
@@ -111,6 +112,7 @@ pub struct Control {
     pub(crate) fill_queue: fill_queue::FillQueue,
     fill_order: fill_order::FillOrder,
     watching: Mutex<sentinels::Watching>,
+    judge: Mutex<readiness::judge::Judge>,
     leases: leases::Keeper,
 }
 
@@ -145,6 +147,7 @@ impl Control {
             fill_queue: fill_queue::FillQueue::default(),
             fill_order: fill_order::FillOrder::default(),
             watching: Mutex::default(),
+            judge: Mutex::default(),
         });
         let asked = Arc::downgrade(&control);
         let info = move || asked.upgrade().map_or_else(String::new, |it| it.info());
@@ -461,6 +464,8 @@ impl Control {
         stats.backend.primary_only = self.settings().backend_primary_only;
         stats.stall_fence = self.settings().ha_hold.duration() >= fence::HOLD_MIN;
         stats.stalls = self.shared.fence.stalls();
+        stats.ready = Some(self.readiness().is_ok());
+        stats.problems = self.problems();
         stats
     }
 
@@ -468,7 +473,7 @@ impl Control {
     ///
     /// # Errors
     /// What is missing.
-    pub fn readiness(&self) -> Result<(), String> {
+    fn check_serving(&self) -> Result<(), String> {
         if self.shutdown.is_requested() {
             return Err("shutting down".to_owned());
         }

@@ -184,6 +184,7 @@ impl Proxy {
                     }
                 }
                 () = sampling => {}
+                () = control.clone().check_masters() => {}
             }
         }));
     }

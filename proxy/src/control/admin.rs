@@ -20,6 +20,7 @@ use super::Control;
 use super::fill_order::FillNumber;
 use super::metrics::FLAG_ALL;
 use super::prometheus::ProxyCollector;
+use super::readiness::judge::Traffic;
 use crate::settings::ACKS_TOO_LATE;
 
 type Api = State<Arc<Control>>;
@@ -49,12 +50,13 @@ fn routes(control: Arc<Control>) -> Router {
     let (remarking, mut standard) = (control.clone(), Standard::new(metrics));
     standard = standard
         .ready(move || asked.readiness())
-        .remark(move || remarking.remark());
+        .remark(move || remarking.remarks());
     if let Some(log) = &control.log {
         standard = standard.log(log.clone());
     }
     Router::new()
         .route("/", get(to_overview))
+        .route("/ready/reads", get(ready_for_reads))
         .route("/proxy", get(overview))
         .route("/proxy/model", get(model))
         .route("/proxy/stats", get(stats))
@@ -102,6 +104,20 @@ async fn of_term(State(control): Api, request: Request, next: Next) -> Response 
 /// A redirect with the status of the original.
 async fn to_overview() -> Response {
     (StatusCode::FOUND, [(header::LOCATION, "/proxy")]).into_response()
+}
+
+async fn ready_for_reads(State(control): Api) -> (StatusCode, String) {
+    match control.readiness_for(Traffic::Reads) {
+        Ok(()) => {
+            let remarks = control.remarks().map(|lines| lines + "\n");
+            let body = format!("ready\n{}", remarks.unwrap_or_default());
+            (StatusCode::OK, body)
+        }
+        Err(why) => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!("not ready: {why}\n"),
+        ),
+    }
 }
 
 async fn no_profiler() -> Response {

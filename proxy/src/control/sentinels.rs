@@ -65,6 +65,7 @@ impl Control {
         );
         watching.seen.restart(&watching.servers);
         self.follow_pace(watching);
+        self.judge().follow(watching.servers.len());
         self.set_monitored(Default::default());
         self.leases.follow(&watching.servers);
         self.confirmed.send_replace(Default::default());

@@ -15,7 +15,7 @@ use crate::data::commands::scripts::Scripts;
 use crate::data::slots::drained::Drained;
 use crate::data::slots::fence::Fence;
 use crate::data::worker::counters::Counters;
-use crate::data::worker::metrics::{Info, LinkMetrics};
+use crate::data::worker::metrics::{Info, LinkMetrics, Refusals};
 use crate::data::worker::seldom::Seldom;
 use crate::data::worker::slow::SlowLog;
 use crate::route::Table;
@@ -61,6 +61,8 @@ pub struct Shared {
     pub ports: Box<[Arc<Port>]>,
     /// The text of `INFO proxy`.
     pub info: Info,
+    /// Writes that servers refused recently.
+    pub refusals: Refusals,
     /// Counts what the sentinels should hear of masters: first writes, and lost connections.
     pub noted: watch::Sender<u64>,
     /// What clients loaded with `SCRIPT LOAD`.
@@ -144,6 +146,7 @@ impl Shared {
             acknowledged: Notify::new(),
             ports,
             info: Info::default(),
+            refusals: Refusals::default(),
             noted: watch::Sender::default(),
             scripts: Scripts::default(),
             browsers: Seldom::default(),

@@ -18,7 +18,7 @@ use super::sentinels::Sentinel;
 const NAME: &str = "codis-demo-1";
 
 /// Three sentinels that know each other and `replicas` of the master.
-fn sentinels(master: &Server, replicas: usize) -> Vec<Sentinel> {
+pub fn sentinels(master: &Server, replicas: usize) -> Vec<Sentinel> {
     let lease = format!("sentinel lease-milliseconds {NAME} 500");
     let sentinels: Vec<_> = (0..3)
         .map(|_| Sentinel::start_ours(NAME, master, &lease))
@@ -35,7 +35,7 @@ fn sentinels(master: &Server, replicas: usize) -> Vec<Sentinel> {
     sentinels
 }
 
-fn follow(fixture: &Fixture, sentinels: &[Sentinel], lease: &str) {
+pub fn follow(fixture: &Fixture, sentinels: &[Sentinel], lease: &str) {
     let body = model::Sentinel {
         servers: sentinels.iter().map(Sentinel::addr).collect(),
         out_of_sync: false,

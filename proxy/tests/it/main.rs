@@ -41,6 +41,7 @@ mod moving;
 mod ordering;
 mod process;
 mod protocol;
+mod ready;
 mod replicas;
 mod reporters;
 mod reporters_tls;

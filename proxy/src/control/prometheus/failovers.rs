@@ -19,6 +19,16 @@ pub(super) fn encode(
         (watching.servers().len(), watching.seen().followed())
     };
     let gauges = [
+        (
+            "ready",
+            "1 if /ready answers 200",
+            usize::from(control.readiness().is_ok()),
+        ),
+        (
+            "write_problems",
+            "Reasons why writes through this proxy fail",
+            control.problems().len(),
+        ),
         ("sentinels", "Sentinels of the product", on_record),
         (
             "sentinels_followed",

@@ -1,14 +1,17 @@
-//! Asking the sentinels after how long a silence they replace a master.
+//! Asking the sentinels after how long a silence they replace a master, and which masters they
+//! reach.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::paths::monitored_group;
+use codis_core::time::Time;
 use codis_runtime::peer::{Error, Fields, Login};
 use codis_runtime::sentinels;
 use tokio::task::JoinSet;
 
 use crate::control::Control;
+use crate::control::readiness::judge::View;
 
 /// How often a sentinel is asked.
 const ASK_EVERY: Duration = Duration::from_secs(10);
@@ -16,6 +19,8 @@ const ASK_EVERY: Duration = Duration::from_secs(10);
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// How long an answer may take.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
+/// How often while the readiness of the proxy depends on the answer.
+const ASK_IN_TROUBLE: Duration = Duration::from_millis(400);
 
 /// Asks each of `sentinels`, again and again. The tasks end when the set is dropped.
 pub fn ask_all(control: &Arc<Control>, sentinels: &[String], login: &Login) -> JoinSet<()> {
@@ -24,18 +29,39 @@ pub fn ask_all(control: &Arc<Control>, sentinels: &[String], login: &Login) -> J
 }
 
 async fn ask(control: Arc<Control>, sentinel: String, login: Login) {
+    let product = &control.settings().product_name;
     loop {
-        let asked = down_after(&control.settings().product_name, &sentinel, &login).await;
-        let pause = match asked {
-            Ok(Some(_)) => ASK_EVERY,
-            Ok(None) | Err(_) => ASK_AGAIN,
-        };
+        let asked = control.uptime();
+        let mut pause = ASK_AGAIN;
         // What it said before it was lost still holds.
-        if let Ok(down_after) = asked {
+        if let Ok(masters) = masters(&sentinel, &login).await {
+            let down_after = longest(product, &masters);
             control.set_pace(&sentinel, down_after);
+            pause = down_after.map_or(ASK_AGAIN, |_| ASK_EVERY);
+            let views = masters.iter().filter_map(|it| view(product, it, asked));
+            let now = control.uptime();
+            control
+                .judge()
+                .handle_answer(now, &sentinel, views.collect());
         }
-        tokio::time::sleep(pause).await;
+        loop {
+            tokio::time::sleep(ASK_IN_TROUBLE).await;
+            if control.uptime().since(asked) >= pause || control.judge().needs_answers() {
+                break;
+            }
+        }
     }
+}
+
+/// Reads the state of a group's master from an entry of `SENTINEL MASTERS`.
+fn view(product: &str, fields: &Fields, asked: Time) -> Option<(u32, View)> {
+    let group = monitored_group(product, fields.get("name")?)?;
+    let mut flags = fields.get("flags")?.split(',');
+    if flags.any(|flag| matches!(flag, "s_down" | "o_down" | "failover_in_progress")) {
+        return Some((group, View::Down));
+    }
+    let silence = Duration::from_millis(fields.get("last-ok-ping-reply")?.parse().ok()?);
+    Some((group, View::Up(asked.before(silence))))
 }
 
 impl Control {
@@ -46,17 +72,12 @@ impl Control {
     }
 }
 
-/// The longest down-after of the product's groups; nothing when it monitors none.
-async fn down_after(
-    product: &str,
-    sentinel: &str,
-    login: &Login,
-) -> Result<Option<Duration>, Error> {
+async fn masters(sentinel: &str, login: &Login) -> Result<Vec<Fields>, Error> {
     let mut peer = sentinels::connect(sentinel, login, ANSWER_MAX).await?;
-    let masters = peer.masters().await?;
-    Ok(longest(product, &masters))
+    peer.masters().await
 }
 
+/// The longest down-after of the product's groups; nothing when it monitors none.
 fn longest(product: &str, masters: &[Fields]) -> Option<Duration> {
     let of_product = |fields: &&Fields| {
         let name = fields.get("name");

@@ -13,6 +13,8 @@ use crate::data::worker::Worker;
 /// With requests in flight and no reply for so long, no more is sent: the server is busy, and then
 /// sending more gains nothing, or frozen, and then what was not sent can go to the next master.
 const STALL_MIN: Duration = Duration::from_millis(100);
+/// A connection with requests in flight and no reply for so long is reported as failed.
+const SILENCE_MAX: Duration = Duration::from_secs(1);
 /// A replica that does not answer for so long is not asked any more; its reads go elsewhere.
 const REPLICA_QUIET_MAX: Duration = Duration::from_millis(500);
 /// How long requests wait for the first dial, however short the hold is.
@@ -25,7 +27,7 @@ const PROBE: Bytes = Bytes::from_static(b"*1\r\n$4\r\nPING\r\n");
 impl Conn {
     /// Looks at the deadlines of this connection.
     pub fn sweep(&self, worker: &Rc<Worker>) {
-        self.show();
+        self.show(worker);
         if self.is_up() {
             self.sweep_link(worker);
             self.sweep_unleased(worker.local.now(), worker.lease_wait(self.backend));
@@ -34,9 +36,16 @@ impl Conn {
         }
     }
 
-    fn show(&self) {
+    fn show(&self, worker: &Worker) {
         let state = self.state.borrow();
         let metrics = &self.metrics;
+        let quiet = Duration::from_micros(worker.local.now().saturating_sub(state.progress_at));
+        let is_silent = !state.flight.is_empty() && !self.is_for_acks && quiet > SILENCE_MAX;
+        metrics.set_failure(match &state.link {
+            LinkState::Down(_, reason) if self.is_useful(worker) => Some(&**reason),
+            LinkState::Up if is_silent => Some("requests are not answered"),
+            LinkState::Fresh | LinkState::Dialled(_) | LinkState::Up | LinkState::Down(..) => None,
+        });
         metrics.up.set(u64::from(state.link == LinkState::Up));
         metrics.queued.set(state.queue.len() as u64);
         metrics.in_flight.set(state.flight.len() as u64);

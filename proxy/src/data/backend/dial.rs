@@ -169,7 +169,10 @@ pub(crate) async fn bring_scripts_late(worker: &Worker, conn: &Conn) -> Infallib
     }
 }
 
-async fn read_reply(stream: &mut TcpStream, buf: &mut BytesMut) -> Result<BytesMut, String> {
+pub(crate) async fn read_reply(
+    stream: &mut TcpStream,
+    buf: &mut BytesMut,
+) -> Result<BytesMut, String> {
     let mut scanner = ReplyScanner::new(Limits::default());
     loop {
         let scanned = scanner.scan(buf).map_err(|error| error.to_string())?;
@@ -183,7 +186,7 @@ async fn read_reply(stream: &mut TcpStream, buf: &mut BytesMut) -> Result<BytesM
     }
 }
 
-async fn connect(address: &str, settings: &Settings) -> io::Result<TcpStream> {
+pub(crate) async fn connect(address: &str, settings: &Settings) -> io::Result<TcpStream> {
     if let Some(path) = unix_path(address) {
         return socket::dial_path(path).await;
     }

@@ -19,6 +19,7 @@ use crate::data::reply::Reply;
 use crate::data::request::{Outcome, Request};
 use crate::data::worker::Worker;
 use crate::data::worker::drive::Peer;
+use crate::data::worker::metrics::Refusal;
 use crate::data::worker::poller::Ready;
 
 /// Bytes that are always gathered for one write before the socket is tried.
@@ -352,8 +353,11 @@ fn is_put_off(worker: &Worker, conn: &Conn, request: &mut Request, reply: &[u8])
         return true;
     }
     // The replicas of a new master are still on their way to it.
-    if retry::lacks_replicas(reply) {
-        return worker.is_new(conn.backend);
+    if retry::lacks_replicas(reply) && worker.is_new(conn.backend) {
+        return true;
+    }
+    if let Some(refusal) = Refusal::of(reply) {
+        worker.note_refusal(&conn.address, refusal);
     }
     retry::lacks_script(reply) && worker.bring_script(conn, request)
 }

@@ -36,6 +36,16 @@ impl Flight {
     }
 }
 
+/// Returns how a request counts that was in flight on a server that is `stalled` or not.
+pub(crate) fn suspect(request: &Request, sent: Sent, stalled: bool) -> Sent {
+    let is_read = request.access != Access::Write && request.is_routed();
+    if sent == Sent::Whole && stalled && is_read && retry::may_block(&request.raw) {
+        Sent::Suspect
+    } else {
+        sent
+    }
+}
+
 impl Conn {
     /// Resolves what was in flight when the link was lost. What may be sent again goes back to
     /// the head of the queue, or to another backend if this one is not the owner of its slots.
@@ -64,6 +74,8 @@ impl Conn {
         if is_first && !is_replica {
             worker.note_loss(self.backend);
         }
+        // A replica is given up long before it could be taken for dead.
+        let stalled = self.state.borrow().stalled && !is_replica;
         let mut again = Vec::new();
         for mut flight in flights {
             let reached = match flight.reached(sent) {
@@ -78,6 +90,7 @@ impl Conn {
                 request.access = Access::ReadMaster;
             }
             if let Some(request) = flight.request
+                && let reached = suspect(&request, reached, stalled)
                 && let Some(request) = give_up(worker, request, reached, reason)
             {
                 again.push(request);
@@ -130,6 +143,9 @@ pub(crate) fn give_up(
             counters.unknown.add(1);
             reply::outcome_unknown(reason)
         }
+        Verdict::Failed if sent == Sent::Suspect => reply::backend_failure(&format!(
+            "the read was not retried because it may have blocked the master: {reason}"
+        )),
         Verdict::Again | Verdict::OutcomeUnknown | Verdict::Failed => {
             reply::backend_failure(reason)
         }

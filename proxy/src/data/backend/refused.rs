@@ -13,10 +13,12 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use codis_core::slot::SlotId;
+use codis_core::time::Time;
 
 use crate::data::reply::Reply;
 use crate::data::request::{Outcome, Request};
 use crate::data::worker::Worker;
+use crate::data::worker::metrics::Refusal;
 
 /// Requests that one worker keeps.
 const REFUSED_MAX: usize = 65_536;
@@ -78,6 +80,12 @@ impl Worker {
         waiting.bytes += request.raw.len();
         let reply = reply.into_bytes();
         waiting.all.push(Refused { request, reply });
+    }
+
+    /// Records for the status that a server has refused a write.
+    pub(crate) fn note_refusal(&self, address: &str, refusal: Refusal) {
+        let now = Time::from_millis(self.local.now() / 1000);
+        self.shared.refusals.note(address, refusal, now);
     }
 
     /// Whether any request waits for a server that refused it by role.

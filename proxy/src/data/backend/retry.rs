@@ -4,8 +4,19 @@
 //! What only reads is asked again when the link broke, but not when the server was too slow: it
 //! would have the same work once more. What may have written is never sent twice: if its answer is
 //! lost, the client is told that the outcome is unknown.
+//!
+//! A slow read can block its master until the sentinels replace it, and would block the next one
+//! too. A server answers a whole batch at once and serves many connections, so the position of a
+//! request does not show whether it is the cause. Its command does: see [`may_block`].
 
 use codis_core::command::Access;
+use codis_core::resp::{Limits, RequestScanner};
+
+/// Reads that take constant or logarithmic time for each argument, besides copying the reply.
+const CHEAP_READS: &str = "DBSIZE EXISTS EXPIRETIME GEODIST GEOHASH GEOPOS GET GETBIT GETRANGE \
+    HEXISTS HEXPIRETIME HGET HLEN HMGET HPEXPIRETIME HPTTL HSTRLEN HTTL LLEN MGET PEXPIRETIME \
+    PTTL SCARD SISMEMBER SMISMEMBER STRLEN SUBSTR TOUCH TTL TYPE XLEN ZCARD ZCOUNT ZLEXCOUNT \
+    ZMSCORE ZRANK ZREVRANK ZSCORE";
 
 /// How far a request got on a connection that is lost or no longer right.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,6 +27,8 @@ pub enum Sent {
     Partly,
     /// All of it left; no answer came.
     Whole,
+    /// All of it left, the server then fell silent, and this request may be the cause.
+    Suspect,
     /// All of it left, and the server took longer than an answer may take.
     Overdue,
 }
@@ -37,9 +50,20 @@ pub const fn on_loss(access: Access, sent: Sent) -> Verdict {
         (_, Sent::Nothing | Sent::Partly) | (Access::Read | Access::ReadMaster, Sent::Whole) => {
             Verdict::Again
         }
-        (Access::Read | Access::ReadMaster, Sent::Overdue) => Verdict::Failed,
-        (Access::Write, Sent::Whole | Sent::Overdue) => Verdict::OutcomeUnknown,
+        (Access::Read | Access::ReadMaster, Sent::Suspect | Sent::Overdue) => Verdict::Failed,
+        (Access::Write, Sent::Whole | Sent::Suspect | Sent::Overdue) => Verdict::OutcomeUnknown,
     }
+}
+
+/// Returns true unless the request is known to be too cheap to block a server.
+pub fn may_block(raw: &[u8]) -> bool {
+    let mut scanner = RequestScanner::new(Limits::default());
+    if !matches!(scanner.scan(raw), Ok(Some(_))) {
+        return true;
+    }
+    let name = scanner.args().first().map(|name| &raw[name.clone()]);
+    let is_named = |cheap: &str| name.is_some_and(|it| it.eq_ignore_ascii_case(cheap.as_bytes()));
+    !CHEAP_READS.split(' ').any(is_named)
 }
 
 /// Whether an error reply proves that the server did not run the command because of its role or

@@ -104,6 +104,8 @@ pub struct WriteAcks {
     is_open: Cell<bool>,
     /// Replies wait: it was open since the setting was raised from 0.
     is_on: Cell<bool>,
+    /// A write has failed for lack of replicas since the last sweep.
+    has_failed: Cell<bool>,
     /// The connection was opened or lost.
     changed: Notify,
     state: RefCell<State>,
@@ -120,6 +122,7 @@ impl WriteAcks {
             local,
             is_open: Cell::new(false),
             is_on: Cell::new(false),
+            has_failed: Cell::new(false),
             changed: Notify::new(),
             state: RefCell::default(),
         }
@@ -275,6 +278,7 @@ impl WriteAcks {
         let (counters, settings) = (self.local.counters(), &self.local.settings);
         let waited = self.local.now().saturating_sub(write.since);
         counters.ack_failures.add(1);
+        self.has_failed.set(true);
         counters.ack_micros.add(waited);
         write.charge(false);
         let needed = self.local.write_ack.get();

@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 
 use super::migrate::machine::Step;
 use crate::data::backend::conn::{Conn, LinkState};
-use crate::data::backend::loss::give_up;
+use crate::data::backend::loss::{give_up, suspect};
 use crate::data::backend::retry::Sent;
 use crate::data::request::{Origin, Request};
 use crate::data::worker::Worker;
@@ -64,7 +64,7 @@ impl Worker {
                 }
                 again.push(request);
             }
-            let sent = state.sent;
+            let (sent, stalled) = (state.sent, state.stalled);
             for flight in &mut state.flight {
                 let reached = flight.reached(sent);
                 let cut = |request: &Request| {
@@ -74,7 +74,9 @@ impl Worker {
                     && let Some(request) = flight.request.take()
                 {
                     // A link that goes on will still send what it has gathered.
-                    given_up.push((request, if retired { reached } else { Sent::Whole }));
+                    let reached = if retired { reached } else { Sent::Whole };
+                    let reached = suspect(&request, reached, stalled);
+                    given_up.push((request, reached));
                 }
             }
         }

@@ -1,7 +1,10 @@
 //! What connections show of themselves, and what clients may ask of the proxy as a whole.
 
+use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use codis_core::time::Time;
 
 use super::counters::Counter;
 
@@ -21,6 +24,7 @@ pub struct LinkMetrics {
     pub replies: Counter,
     /// How often the link was there and got lost.
     pub losses: Counter,
+    failure: Mutex<Option<String>>,
 }
 
 impl LinkMetrics {
@@ -33,7 +37,18 @@ impl LinkMetrics {
             in_flight: Counter::default(),
             replies: Counter::default(),
             losses: Counter::default(),
+            failure: Mutex::default(),
         }
+    }
+
+    /// Returns why the connection serves no requests, if so.
+    pub fn failure(&self) -> Option<String> {
+        locked(&self.failure).clone()
+    }
+
+    /// Sets or clears that reason.
+    pub fn set_failure(&self, why: Option<&str>) {
+        *locked(&self.failure) = why.map(str::to_owned);
     }
 }
 
@@ -60,4 +75,77 @@ impl fmt::Debug for Info {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Info").finish_non_exhaustive()
     }
+}
+
+/// Why a write failed although its master is connected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Refusal {
+    /// `OOM`.
+    Memory,
+    /// `MISCONF`.
+    Disk,
+    /// `NOREPLICAS`, from the server or from the proxy.
+    Replicas,
+    /// `BUSY`.
+    Busy,
+    /// Its slot stayed locked.
+    SlotLocked,
+}
+
+impl Refusal {
+    /// Returns the refusal in an error reply, unless the client caused the error.
+    pub fn of(reply: &[u8]) -> Option<Self> {
+        let codes = [
+            (&b"-OOM "[..], Self::Memory),
+            (b"-MISCONF ", Self::Disk),
+            (b"-NOREPLICAS ", Self::Replicas),
+            (b"-BUSY ", Self::Busy),
+        ];
+        let found = codes.iter().find(|(code, _)| reply.starts_with(code));
+        found.map(|(_, refusal)| *refusal)
+    }
+
+    /// The word for programs.
+    pub const fn reason(self) -> &'static str {
+        match self {
+            Self::Memory => "maxmemory",
+            Self::Disk => "misconf",
+            Self::Replicas => "noreplicas",
+            Self::Busy => "busy",
+            Self::SlotLocked => "slots-locked",
+        }
+    }
+
+    /// The text for people; it follows the name of the master, if it is about one.
+    pub const fn text(self) -> &'static str {
+        match self {
+            Self::Memory => "is at maxmemory (OOM): raise the limit, or move slots away",
+            Self::Disk => "cannot write to its disk (MISCONF): check its log and free space",
+            Self::Replicas => "has too few replicas in sync (NOREPLICAS): start or add replicas",
+            Self::Busy => "is blocked by a script (BUSY)",
+            Self::SlotLocked => "slots stay locked or migrating for longer than requests may wait",
+        }
+    }
+}
+
+/// When each server last refused a write, by cause. Only failed requests touch it.
+#[derive(Debug, Default)]
+pub struct Refusals(Mutex<BTreeMap<(String, Refusal), Time>>);
+
+impl Refusals {
+    /// Records a refusal.
+    pub fn note(&self, address: &str, refusal: Refusal, now: Time) {
+        locked(&self.0).insert((address.to_owned(), refusal), now);
+    }
+
+    /// Returns the refusals since `oldest`, and forgets the others.
+    pub fn since(&self, oldest: Time) -> Vec<(String, Refusal)> {
+        let mut all = locked(&self.0);
+        all.retain(|_, at| *at >= oldest);
+        all.keys().cloned().collect()
+    }
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -7,6 +7,7 @@ use super::WriteAcks;
 use crate::data::backend::conn::{Conn, LinkState};
 use crate::data::backend::lane::Lane;
 use crate::data::worker::Worker;
+use crate::data::worker::metrics::Refusal;
 use crate::route::BackendId;
 
 impl Worker {
@@ -89,6 +90,9 @@ impl Worker {
         let mut waiting = 0;
         for acks in self.all_write_acks() {
             acks.sweep();
+            if acks.has_failed.take() {
+                self.note_refusal(&acks.address, Refusal::Replicas);
+            }
             waiting += acks.state.borrow().writes.len();
         }
         self.local.counters().ack_waiting.set(waiting as u64);

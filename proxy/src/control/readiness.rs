@@ -1,0 +1,212 @@
+//! `/ready`, and the reasons why writes fail: gathers the facts for [`judge`].
+//!
+//! Each master is checked once a second, from what the workers' connections show anyway. Only a
+//! master that has sent them no reply gets a `PING`, on a connection of its own.
+
+pub mod judge;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::BytesMut;
+use codis_core::api::Problem;
+use codis_core::resp::encode_command;
+use codis_core::time::Time;
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::TcpStream;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{MissedTickBehavior, interval, timeout};
+
+use super::Control;
+use crate::data::backend::{dial, retry};
+use crate::data::worker::metrics::{LinkMetrics, Refusal};
+use judge::{Finding, Judge, Traffic, finding};
+
+/// How often a master is checked, and how long it may take to answer.
+const CHECK_PERIOD: Duration = Duration::from_secs(1);
+/// How often leases and routes are looked at.
+const TICK: Duration = Duration::from_millis(250);
+/// For how long a refused write is reported.
+const REFUSAL_SHOWN: Duration = Duration::from_secs(3);
+/// The most reasons in the body of `/ready`.
+const REASONS_MAX: usize = 8;
+
+impl Control {
+    pub(super) fn judge(&self) -> MutexGuard<'_, Judge> {
+        self.judge.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn uptime(&self) -> Time {
+        Time::from_origin(self.shared.origin.elapsed())
+    }
+
+    /// Returns whether a balancer should send reads and writes here.
+    ///
+    /// # Errors
+    /// Why not.
+    pub fn readiness(&self) -> Result<(), String> {
+        self.readiness_for(Traffic::All)
+    }
+
+    /// Returns whether a balancer should send this traffic here.
+    ///
+    /// # Errors
+    /// Why not.
+    pub fn readiness_for(&self, traffic: Traffic) -> Result<(), String> {
+        self.check_serving()?;
+        let findings = self.findings();
+        let refusing = findings.iter().filter(|it| it.refuses.contains(&traffic));
+        describe(refusing.map(|it| &it.problem)).map_or(Ok(()), Err)
+    }
+
+    /// Returns why writes through this proxy fail.
+    pub fn problems(&self) -> Vec<Problem> {
+        self.findings().into_iter().map(|it| it.problem).collect()
+    }
+
+    /// Returns the lines that follow `ready` in the body of `/ready`.
+    pub fn remarks(&self) -> Option<String> {
+        let failing = describe(self.problems().iter()).map(|why| format!("writes fail: {why}"));
+        let lines: Vec<String> = self.remark().into_iter().chain(failing).collect();
+        (!lines.is_empty()).then(|| lines.join("\n"))
+    }
+
+    fn masters(&self) -> BTreeMap<u32, String> {
+        let mut masters = BTreeMap::new();
+        for route in &self.shared.table.load().routes {
+            let slot = &route.wire;
+            let owner = (slot.backend_addr_group_id, &slot.backend_addr);
+            for (group, address) in [owner, (slot.migrate_from_group_id, &slot.migrate_from)] {
+                if !address.is_empty() {
+                    masters.entry(group).or_insert_with(|| address.clone());
+                }
+            }
+        }
+        masters
+    }
+
+    fn findings(&self) -> Vec<Finding> {
+        let (now, masters, leases) = (self.uptime(), self.masters(), self.leases.words());
+        let reads_need_lease = false;
+        let mut findings = self.judge().judge(now, &masters, &leases, reads_need_lease);
+        let refusals = self.shared.refusals.since(now.before(REFUSAL_SHOWN));
+        for (address, refusal) in refusals {
+            let group = masters.iter().find(|(_, master)| **master == address);
+            let (group, text) = match group {
+                Some((group, _)) => (*group, format!("master {address} {}", refusal.text())),
+                None if refusal == Refusal::SlotLocked => (0, refusal.text().to_owned()),
+                None => continue,
+            };
+            findings.push(finding(refusal.reason(), group, text, &[]));
+        }
+        findings
+    }
+
+    /// Keeps one task that checks each master. The tasks end when this future is dropped.
+    pub(crate) async fn check_masters(self: Arc<Self>) {
+        let mut tasks = JoinSet::new();
+        let mut checked: BTreeMap<(u32, String), AbortHandle> = BTreeMap::new();
+        let mut slot_failures = 0;
+        loop {
+            let masters = self.masters();
+            checked.retain(|(group, address), task| {
+                let is_master = masters.get(group) == Some(address);
+                if !is_master {
+                    task.abort();
+                }
+                is_master
+            });
+            while tasks.try_join_next().is_some() {}
+            for master in masters {
+                let start =
+                    |master: &(u32, String)| tasks.spawn(self.clone().check_master(master.clone()));
+                checked.entry(master).or_insert_with_key(start);
+            }
+            let failures =
+                self.metrics.sum(|c| &c.slot_timeouts) + self.metrics.sum(|c| &c.slot_refusals);
+            if std::mem::replace(&mut slot_failures, failures) < failures {
+                let refusals = &self.shared.refusals;
+                refusals.note("", Refusal::SlotLocked, self.uptime());
+            }
+            // The grace period of a lease also runs while no balancer asks.
+            self.findings();
+            tokio::time::sleep(TICK).await;
+        }
+    }
+
+    async fn check_master(self: Arc<Self>, (group, address): (u32, String)) {
+        let mut ticks = interval(CHECK_PERIOD);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut stream, mut replies) = (None, 0);
+        loop {
+            ticks.tick().await;
+            let before = self.judge().view(self.uptime(), group);
+            let links = self.shared.started().flat_map(|port| port.links());
+            let links: Vec<Arc<LinkMetrics>> = links.filter(|it| *it.address == address).collect();
+            let total = links.iter().map(|link| link.replies.get()).sum::<u64>();
+            let is_idle = std::mem::replace(&mut replies, total) == total;
+            let has_sentinels = self.judge().has_sentinels();
+            let result = match links.iter().find_map(|link| link.failure()) {
+                Some(why) => Err(why),
+                None if is_idle && has_sentinels => {
+                    let has_link = links.iter().any(|link| link.up.get() > 0);
+                    let pinged = self.ping(&address, &mut stream, has_link);
+                    let pinged = timeout(CHECK_PERIOD, pinged).await;
+                    pinged.unwrap_or_else(|_| Err("i/o timeout".to_owned()))
+                }
+                None => Ok(()),
+            };
+            let now = self.uptime();
+            self.judge()
+                .handle_check(now, (group, &address), before, result);
+        }
+    }
+
+    /// Sends `PING`. `kept` holds the connection only while no reply is outstanding.
+    async fn ping(
+        &self,
+        address: &str,
+        kept: &mut Option<TcpStream>,
+        has_link: bool,
+    ) -> Result<(), String> {
+        let (mut request, mut count) = (Vec::new(), 1);
+        let auth = &self.settings().product_auth;
+        if kept.is_none() && !auth.is_empty() {
+            encode_command(&mut request, &["AUTH", auth]);
+            count += 1;
+        }
+        encode_command(&mut request, &["PING"]);
+        let mut stream = match kept.take() {
+            Some(stream) => stream,
+            None => dial::connect(address, self.settings())
+                .await
+                .map_err(|error| error.to_string())?,
+        };
+        let sent = stream.write_all(&request).await;
+        sent.map_err(|error| error.to_string())?;
+        let mut buf = BytesMut::new();
+        for _ in 0..count {
+            let reply = dial::read_reply(&mut stream, &mut buf).await?;
+            if !retry::is_alive(&reply) {
+                // A server at maxclients still serves the connections that it has.
+                let why = String::from_utf8_lossy(&reply).trim().to_owned();
+                return if has_link { Ok(()) } else { Err(why) };
+            }
+            if let Some(refusal) = Refusal::of(&reply) {
+                self.shared.refusals.note(address, refusal, self.uptime());
+            }
+        }
+        *kept = Some(stream);
+        Ok(())
+    }
+}
+
+fn describe<'a>(problems: impl Iterator<Item = &'a Problem>) -> Option<String> {
+    let line = |problem: &Problem| match problem.group {
+        0 => problem.text.clone(),
+        group => format!("group {group}: {}", problem.text),
+    };
+    let lines: Vec<String> = problems.take(REASONS_MAX).map(line).collect();
+    (!lines.is_empty()).then(|| lines.join("\n"))
+}
