@@ -1,6 +1,7 @@
 //! The command line.
 
 mod bench;
+mod combined;
 mod sentinels;
 mod status;
 mod up;
@@ -27,7 +28,7 @@ pub const EXIT_ERROR: u8 = 2;
 /// Stopped by a signal: 128 + SIGINT.
 const EXIT_INTERRUPTED: u8 = 130;
 
-/// Starts a cluster of six hosts on loopback, injects faults, and checks the results.
+/// Starts a cluster of six hosts on this machine, injects faults, and checks the results.
 ///
 /// Results go to standard output, everything else to standard error. Exit codes: 0 done (for `run`:
 /// PASS; for `up`: stopped by Ctrl-C), 1 FAIL (for `status`: a process is not ready or a slot is
@@ -62,8 +63,10 @@ enum Command {
     /// Start a new cluster, run a fault scenario, print the results, and stop the cluster.
     Run {
         /// Name of the scenario; `list` shows all.
-        #[arg(value_parser = Scenario::named)]
-        scenario: Scenario,
+        #[arg(value_parser = scenario_name)]
+        scenario: String,
+        #[command(flatten)]
+        selection: combined::Selection,
         /// Directory for data, config and logs; emptied at the start.
         #[arg(long, default_value = "run/drill")]
         state: PathBuf,
@@ -75,6 +78,17 @@ enum Command {
         keep: bool,
         #[arg(long, value_enum, default_value_t)]
         output: Output,
+        #[command(flatten)]
+        cluster: ClusterArgs,
+    },
+    /// One run on isolated hosts; `run` starts this in new namespaces.
+    #[command(hide = true)]
+    Play {
+        scenario: String,
+        #[command(flatten)]
+        selection: combined::Selection,
+        #[arg(long)]
+        state: PathBuf,
         #[command(flatten)]
         cluster: ClusterArgs,
     },
@@ -146,22 +160,30 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
             Command::Up { state, cluster } => up::run(&cluster.options(state)?, &progress).await,
             Command::Run {
                 scenario,
+                selection,
                 state,
                 times,
                 keep,
                 output,
                 cluster,
             } => {
-                drill(
-                    scenario,
-                    cluster.options(state)?,
-                    times,
-                    keep,
-                    output,
-                    &progress,
-                )
-                .await
+                let options = cluster.options(state)?;
+                if let Ok(scenario) = Scenario::named(&scenario) {
+                    anyhow::ensure!(
+                        selection == combined::Selection::default(),
+                        "--seed, --write-ack and --jobs apply only to scenarios that need root"
+                    );
+                    return drill(scenario, options, times, keep, output, &progress).await;
+                }
+                let runs = selection.run(&scenario, &options, (times, keep), &progress);
+                conclude(&runs.await?, output)
             }
+            Command::Play {
+                scenario,
+                selection,
+                state,
+                cluster,
+            } => selection.play(&scenario, &cluster.options(state)?).await,
             Command::Status { net, output } => status::run(net, output).await,
             Command::List { output } => list(output),
             Command::Bench(command) => bench::run(command, &progress).await,
@@ -210,19 +232,48 @@ async fn drill(
     Ok(ExitCode::from(code))
 }
 
+fn conclude(runs: &combined::Runs, output: Output) -> anyhow::Result<ExitCode> {
+    show(runs, output)?;
+    Ok(match (runs.has_failure(), runs.has_error()) {
+        (true, _) => ExitCode::from(EXIT_FAIL),
+        (false, true) => ExitCode::from(EXIT_ERROR),
+        (false, false) => ExitCode::SUCCESS,
+    })
+}
+
+fn scenario_name(name: &str) -> anyhow::Result<String> {
+    let others: Vec<_> = combined::list().into_iter().map(|it| it.0).collect();
+    match Scenario::named(name) {
+        Err(error) if !others.contains(&name) => anyhow::bail!("{error}, {}", others.join(", ")),
+        _ => Ok(name.to_owned()),
+    }
+}
+
 fn list(output: Output) -> anyhow::Result<ExitCode> {
     #[derive(Serialize)]
     struct Entry {
         name: &'static str,
-        about: &'static str,
+        about: String,
+        needs_root: bool,
     }
-    let entries = Scenario::ALL.map(|scenario| Entry {
-        name: scenario.name(),
-        about: scenario.about(),
-    });
-    let mut table = table(&["scenario", "what it does"]);
+    let entry = |needs_root| {
+        move |(name, about)| Entry {
+            name,
+            about,
+            needs_root,
+        }
+    };
+    let on_loopback = Scenario::ALL.map(|it| (it.name(), it.about().to_owned()));
+    let isolated = combined::list().into_iter().map(entry(true));
+    let entries: Vec<_> = on_loopback
+        .into_iter()
+        .map(entry(false))
+        .chain(isolated)
+        .collect();
+    let mut table = table(&["scenario", "needs root", "what it does"]);
     for entry in &entries {
-        table.add_row([entry.name, entry.about]);
+        let root = if entry.needs_root { "yes" } else { "no" };
+        table.add_row([entry.name, root, &entry.about]);
     }
     match output {
         Output::Table => println!("{table}"),

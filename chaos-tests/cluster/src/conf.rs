@@ -7,6 +7,8 @@
 pub mod files {
     /// A data server.
     pub const REDIS: &str = include_str!("../../../conf/redis.conf");
+    /// A data server that `codis-server-start` starts.
+    pub const SERVER: &str = include_str!("../../../conf/server.conf");
     /// A sentinel.
     pub const SENTINEL: &str = include_str!("../../../conf/sentinel.conf");
     /// A proxy.
@@ -68,6 +70,12 @@ impl Rendering {
             Form::Words => self.put(key, format!("{key} {value}")),
             Form::Toml => self.put(key, format!("{key} = {value}")),
         }
+    }
+
+    /// Sets `key` of a TOML file to true or false.
+    #[must_use]
+    pub fn set_flag(self, key: &str, value: bool) -> Self {
+        self.put(key, format!("{key} = {value}"))
     }
 
     fn put(mut self, key: &str, line: String) -> Self {

@@ -46,6 +46,39 @@ pub async fn run(cluster: &Cluster, progress: &Progress) -> anyhow::Result<()> {
     register_sentinels(cluster, &stats).await
 }
 
+/// As [`run`], for sentinels with new state directories. Such a sentinel does not vote for one
+/// election timeout, 10 s, which is shortened until all of them vote.
+pub async fn run_with_new_sentinels(cluster: &Cluster, progress: &Progress) -> anyhow::Result<()> {
+    let set_timeout = async |sentinel: &Addr, millis: &str| {
+        let words = ["SENTINEL", "DEBUG", "ELECTION-TIMEOUT", millis];
+        let deadline = Instant::now() + CHANGE_MAX;
+        while let Err(error) = query::ask(sentinel, &words).await {
+            anyhow::ensure!(Instant::now() < deadline, "configure {sentinel}: {error}");
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        Ok(())
+    };
+    for sentinel in cluster.layout().sentinels() {
+        set_timeout(&sentinel.addr, "100").await?;
+    }
+    run(cluster, progress).await?;
+    progress.step("waiting until the sentinels vote");
+    let deadline = Instant::now() + AGREE_MAX;
+    for sentinel in cluster.layout().sentinels() {
+        loop {
+            let info = query::info(&sentinel.addr, "sentinel").await;
+            if info.is_ok_and(|info| info.get("sentinel_rejoining").is_none_or(|it| it == "0")) {
+                break;
+            }
+            let name = sentinel.name();
+            anyhow::ensure!(Instant::now() < deadline, "{name} is still rejoining");
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        set_timeout(&sentinel.addr, "10000").await?;
+    }
+    Ok(())
+}
+
 /// Makes a change, again while it is refused: as an operator would who reads why.
 async fn insist(change: impl AsyncFn() -> Result<(), ClientError>) -> Result<(), ClientError> {
     let deadline = Instant::now() + CHANGE_MAX;
@@ -116,7 +149,7 @@ async fn follow(control: &Control, stats: &Stats, group: &Group) -> anyhow::Resu
     if known >= group.servers.len() {
         return Ok(());
     }
-    for replica in &group.servers[1..] {
+    for replica in &group.servers[known.max(1)..] {
         let done = insist(async || control.sync_server(replica).await).await;
         done.with_context(|| format!("make {replica} follow"))?;
         wait_following(replica, &group.servers[0]).await?;

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use codis_core::addr::Addr;
-use codis_core::api::{Overview, ProxyStats, Slot, Stats};
+use codis_core::api::{Overview, ProxyStats, Slot, SlotRange, Stats};
 use codis_core::model::{self, SlotMapping};
 use codis_core::records::Term;
 use codis_core::xauth;
@@ -72,6 +72,19 @@ impl Control {
     /// The figures, through the dashboard at `addr` and no other.
     pub async fn stats_at(&self, addr: &Addr) -> Answer<Stats> {
         self.http.get(&addr.to_string(), "/topom/stats").await
+    }
+
+    /// The owners of the slots, in runs.
+    pub async fn slot_ranges(&self) -> Answer<Vec<SlotRange>> {
+        self.get("/topom/slots/ranges").await
+    }
+
+    /// Whether the proxy's `/ready` answers 200.
+    pub async fn proxy_is_ready(&self, admin: &Addr) -> bool {
+        let brief = self.http.with_total_timeout(WHO_MAX);
+        let answer: Answer<serde_json::Value> = brief.get(&admin.to_string(), "/ready").await;
+        // The body is plain text, which fails to decode.
+        matches!(answer, Ok(_) | Err(ClientError::Answer { .. }))
     }
 
     /// `create-group`.

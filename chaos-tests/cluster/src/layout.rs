@@ -1,8 +1,8 @@
 //! The six-host layout: which process runs where, and how the servers form groups.
 //!
 //! Every "host" is a loopback address of one /24, `.20` to `.25`, so standard ports can be used
-//! everywhere and two clusters can run side by side on two nets. A group's master and replica are
-//! never on the same host.
+//! everywhere and two clusters can run side by side on two nets. On [`Net::ISOLATED`] each host is a
+//! network namespace instead. A group's master and replica are never on the same host.
 
 use std::fmt;
 use std::str::FromStr;
@@ -13,13 +13,26 @@ use codis_core::paths;
 /// The product that the cluster serves.
 pub const PRODUCT: &str = "codis-demo";
 
-/// The three first bytes of every address, 127.x.y.
+/// The three first bytes of every address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Net([u8; 3]);
 
 impl Net {
     /// The net of `make up` and of drills.
     pub const STANDARD: Self = Self([127, 0, 10]);
+
+    /// The net of hosts in namespaces ([`crate::hosts`]), which the machine itself cannot reach.
+    pub const ISOLATED: Self = Self([10, 0, 10]);
+
+    /// Whether its hosts are namespaces, set up as the packages and playbooks set up a host.
+    pub fn is_isolated(self) -> bool {
+        self == Self::ISOLATED
+    }
+
+    /// The address of `host`.
+    pub fn ip(self, host: Host) -> String {
+        format!("{self}.{}", 19 + host.0)
+    }
 
     /// 127.`second`.`third`.
     pub const fn loopback(second: u8, third: u8) -> Self {
@@ -64,6 +77,9 @@ impl FromStr for Net {
 pub struct Host(u8);
 
 impl Host {
+    /// All six.
+    pub const ALL: [Self; 6] = [Self(1), Self(2), Self(3), Self(4), Self(5), Self(6)];
+
     /// The directory and display name.
     pub fn name(self) -> String {
         format!("codis{:02}", self.0)
@@ -165,10 +181,12 @@ pub const SPARE: u32 = 4;
 
 const REDIS_PORTS: [u16; 2] = [6379, 6380];
 const SPARE_PORT: u16 = 6381;
-const SENTINEL_PORT: u16 = 26379;
+/// The command port of every sentinel.
+pub const SENTINEL_PORT: u16 = 26379;
 const SENTINEL_METRICS_PORT: u16 = 9355;
 const PROXY_PORT: u16 = 19000;
-const PROXY_ADMIN_PORT: u16 = 11080;
+/// The admin port of every proxy.
+pub const PROXY_ADMIN_PORT: u16 = 11080;
 const DASHBOARD_PORT: u16 = 18080;
 const FRONT_END_PORT: u16 = 18090;
 
@@ -315,7 +333,7 @@ fn servers_of(members: &[Member], group: u32) -> Vec<Addr> {
 }
 
 fn member(net: Net, host: u8, role: Role, port: u16, admin_port: u16) -> Member {
-    let ip = format!("{net}.{}", 19 + host);
+    let ip = net.ip(Host(host));
     Member {
         host: Host(host),
         role,

@@ -7,14 +7,16 @@
 pub mod conf;
 mod configure;
 pub mod control;
+pub mod hosts;
 pub mod layout;
 pub mod plans;
 pub mod ports;
 pub mod preflight;
 mod ready;
+mod service;
 mod views;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
@@ -28,6 +30,7 @@ use codis_harness::progress::Progress;
 use codis_harness::state;
 
 use crate::control::{Control, Who};
+use crate::hosts::Hosts;
 use crate::layout::{Layout, Member, Net, Role};
 use crate::plans::{Planner, Settings};
 
@@ -75,6 +78,11 @@ pub struct Cluster {
     control: Control,
     state: PathBuf,
     processes: BTreeMap<String, Process>,
+    /// When each ended process is due to restart.
+    restarts: BTreeMap<String, Instant>,
+    /// Processes that are not restarted.
+    disabled: BTreeSet<String>,
+    hosts: Option<Hosts>,
     progress: Progress,
     _lock: state::Lock,
 }
@@ -93,6 +101,10 @@ impl Cluster {
         if options.settings.has_spare {
             layout = layout.with_spare();
         }
+        let is_isolated = options.net.is_isolated();
+        if is_isolated {
+            layout.members.retain(|it| it.role != Role::FrontEnd);
+        }
         let lock = preflight::check(&layout, &options.programs, &options.state)?;
         let state = std::path::absolute(&options.state)?;
         keep_net(&state, options.net)?;
@@ -102,19 +114,29 @@ impl Cluster {
             state.clone(),
             options.settings.clone(),
         );
+        let hosts = is_isolated.then(|| Hosts::create(options.net, &state));
         let mut cluster = Self {
             control: Control::new(layout.dashboards().map(|board| &board.addr)),
             layout,
             planner,
             state,
             processes: BTreeMap::new(),
+            restarts: BTreeMap::new(),
+            disabled: BTreeSet::new(),
+            hosts: hosts.transpose().context("create the hosts")?,
             progress: progress.clone(),
             _lock: lock,
         };
         cluster.planner.write_scripts().context("write scripts")?;
-        cluster.start_all(progress)?;
-        cluster.wait_ready(progress).await?;
-        configure::run(&cluster, progress).await?;
+        for wave in cluster.start_order() {
+            cluster.start_all(&wave, progress)?;
+            cluster.wait_ready(&wave, progress).await?;
+        }
+        if is_isolated {
+            configure::run_with_new_sentinels(&cluster, progress).await?;
+        } else {
+            configure::run(&cluster, progress).await?;
+        }
         progress.step("waiting until all processes agree on the masters");
         cluster.agree(configure::AGREE_MAX).await?;
         progress.rest();
@@ -151,6 +173,20 @@ impl Cluster {
         if !self.layout.groups.contains(&group) {
             self.layout.groups.push(group);
         }
+        self.agree(configure::AGREE_MAX).await.map(drop)
+    }
+
+    /// Adds the first spare server to `group` as a further replica, as an operator would.
+    ///
+    /// # Errors
+    /// There is no such group or server, a step is refused for too long, or a part does not know
+    /// the replica in time.
+    pub async fn add_replica(&mut self, group: u32) -> anyhow::Result<()> {
+        let spare = self.layout.spare().servers.into_iter().next();
+        let group = self.layout.groups.iter_mut().find(|it| it.id == group);
+        let group = group.context("no such group")?;
+        group.servers.push(spare.context("no spare server")?);
+        configure::add_group(&self.control, group).await?;
         self.agree(configure::AGREE_MAX).await.map(drop)
     }
 
@@ -249,7 +285,8 @@ impl Cluster {
         }
     }
 
-    async fn has_leases(&self) -> bool {
+    /// Whether every proxy holds a lease for every group.
+    pub async fn has_leases(&self) -> bool {
         for proxy in self.layout.proxies() {
             let Ok(stats) = self.control.proxy_stats(&proxy.admin).await else {
                 return false;
@@ -293,32 +330,51 @@ impl Cluster {
         }
     }
 
-    fn start_all(&mut self, progress: &Progress) -> anyhow::Result<()> {
-        for member in self.layout.members.clone() {
+    /// On isolated hosts the sentinels start first, since the servers wait for them, and so does
+    /// one dashboard, so that every run has the same leader.
+    fn start_order(&self) -> Vec<Vec<Member>> {
+        let members = self.layout.members.clone();
+        if self.hosts.is_none() {
+            return vec![members];
+        }
+        let leader = self.layout.dashboards().next();
+        let is_early = |it: &Member| it.role == Role::Sentinel || Some(it) == leader;
+        let (early, late) = members.into_iter().partition(is_early);
+        vec![early, late]
+    }
+
+    fn start_all(&mut self, members: &[Member], progress: &Progress) -> anyhow::Result<()> {
+        for member in members {
             progress.step(format!("starting {}", member.name()));
-            self.start(&member)?;
+            self.start(member)?;
         }
         Ok(())
     }
 
     fn start(&mut self, member: &Member) -> anyhow::Result<()> {
-        let start = || Process::start(self.planner.plan(member)?);
+        let start = || {
+            let plan = self.planner.plan(member)?;
+            Process::start(match &self.hosts {
+                Some(hosts) => hosts.on(member.host, plan),
+                None => plan,
+            })
+        };
         let process = start().with_context(|| format!("start {}", member.name()))?;
         self.processes.insert(member.name(), process);
         Ok(())
     }
 
-    async fn wait_ready(&mut self, progress: &Progress) -> anyhow::Result<()> {
+    async fn wait_ready(&mut self, members: &[Member], progress: &Progress) -> anyhow::Result<()> {
         let deadline = Instant::now() + ready::READY_MAX;
-        for member in self.layout.members.clone() {
+        for member in members {
             progress.step(format!("waiting for {}", member.name()));
             loop {
-                let Err(error) = ready::check(&self.control, &member).await else {
+                let Err(error) = ready::check(&self.control, member).await else {
                     break;
                 };
-                self.must_run(&member)?;
+                self.must_run(member)?;
                 if Instant::now() >= deadline {
-                    let log = self.planner.log(&member);
+                    let log = self.planner.log(member);
                     let name = member.name();
                     return Err(
                         error.context(format!("{name} is not ready; its log is {}", log.display()))

@@ -3,6 +3,9 @@
 //! Servers and sentinels rewrite their own config, and what they wrote is their memory (whom they
 //! follow, votes, epochs), so their file is rendered once and then left alone. Proxies and
 //! dashboards never write theirs, so it is rendered at each start.
+//!
+//! On an isolated net the members start as the units in `conf/systemd` start them: config files are
+//! only read, and all that a process stores is on the disk of its host.
 
 use std::fs;
 use std::io;
@@ -14,6 +17,7 @@ use codis_harness::process::Plan;
 use codis_harness::programs::Programs;
 
 use crate::conf::{Rendering, files};
+use crate::hosts;
 use crate::layout::{Layout, Member, PRODUCT, Role};
 
 /// The variable that tells the scripts where to write.
@@ -24,12 +28,17 @@ pub const SCRIPT_LOG: &str = "CODIS_SCRIPT_LOG";
 pub struct Settings {
     /// Time without an answer after which a server counts as down.
     pub down_after: Duration,
-    /// After how long a failover that does not get on is given up.
+    /// After how long a failover that does not get on is given up. Isolated hosts keep the
+    /// shipped value.
     pub failover_timeout: Duration,
     /// Lease of the leader: how long a dashboard leads without an answer from the coordinator.
     pub leader_lease: Duration,
     /// Whether two more servers run, for a group that is added later.
     pub has_spare: bool,
+    /// `proxy_write_ack` of the product.
+    pub write_ack: usize,
+    /// `ha_read_lease` of the proxies.
+    pub has_read_lease: bool,
 }
 
 impl Default for Settings {
@@ -39,6 +48,8 @@ impl Default for Settings {
             failover_timeout: Duration::from_secs(10),
             leader_lease: Duration::from_secs(10),
             has_spare: false,
+            write_ack: 0,
+            has_read_lease: false,
         }
     }
 }
@@ -78,6 +89,12 @@ impl Planner {
         self.state.join(member.name())
     }
 
+    /// The directory of `member` on the disk of its isolated host.
+    pub fn data_dir(&self, member: &Member) -> PathBuf {
+        let name = format!("{}-{}", member.role.program(), member.addr.port());
+        hosts::disk_dir(&self.state, member.host).join(name)
+    }
+
     /// The log of `member`.
     pub fn log(&self, member: &Member) -> PathBuf {
         self.dir(member).join("log")
@@ -113,7 +130,25 @@ impl Planner {
         let dir = self.dir(member);
         fs::create_dir_all(&dir)?;
         let mut env = Vec::new();
+        let mut program = member.role.program();
+        let is_isolated = self.layout.net.is_isolated();
+        if is_isolated {
+            // On a full disk this fails, and the process has to cope.
+            let _full = fs::create_dir_all(self.data_dir(member));
+        }
         let args = match member.role {
+            Role::Redis { .. } if is_isolated => {
+                program = "codis-server-start";
+                env = self.server_env();
+                let rendered = Rendering::words(files::SERVER)
+                    .set("bind", member.addr.host())
+                    .set("port", member.addr.port());
+                self.with_state_dir(member, write_once(&dir.join("server.conf"), &rendered)?)
+            }
+            Role::Sentinel if is_isolated => {
+                let rendered = Rendering::words(files::SENTINEL).set("bind", member.addr.host());
+                self.with_state_dir(member, write_once(&dir.join("sentinel.conf"), &rendered)?)
+            }
             Role::Redis { .. } => {
                 let rendered = self.redis(member, &dir);
                 vec![write_once(&dir.join("redis.conf"), &rendered)?]
@@ -126,7 +161,7 @@ impl Planner {
                 )?]
             }
             Role::Proxy => vec![
-                config_flag(write(&dir.join("proxy.toml"), &proxy(member))?),
+                config_flag(write(&dir.join("proxy.toml"), &self.proxy(member))?),
                 format!("--dashboard={}", self.layout.dashboard_list()),
             ],
             Role::Dashboard => {
@@ -142,12 +177,42 @@ impl Planner {
             }
         };
         Ok(Plan {
-            program: self.programs.file(member.role.program()),
+            program: self.programs.file(program),
             args,
             log: self.log(member),
             env,
             dir,
         })
+    }
+
+    fn with_state_dir(&self, member: &Member, config: String) -> Vec<String> {
+        let dir = text(&self.data_dir(member));
+        vec![config, "--state-dir".to_owned(), dir]
+    }
+
+    fn server_env(&self) -> Vec<(String, String)> {
+        let sentinels = self.layout.sentinels();
+        let sentinels: Vec<_> = sentinels.map(|it| it.addr.to_string()).collect();
+        let server = text(&self.programs.redis_server);
+        vec![
+            ("CODIS_SENTINELS".to_owned(), sentinels.join(",")),
+            ("CODIS_SERVER_PROGRAM".to_owned(), server),
+        ]
+    }
+
+    fn proxy(&self, member: &Member) -> Rendering {
+        let mut rendering = Rendering::toml(files::PROXY)
+            .set("product_name", PRODUCT)
+            .set("admin_addr", &member.admin)
+            .set("proxy_addr", &member.addr);
+        if self.layout.net.is_isolated() {
+            let cache = self.data_dir(member).join("proxy.routes");
+            rendering = rendering.set("ha_cache", text(&cache));
+        }
+        if self.settings.has_read_lease {
+            rendering = rendering.set_flag("ha_read_lease", true);
+        }
+        rendering
     }
 
     fn script(&self, name: &str) -> PathBuf {
@@ -166,8 +231,7 @@ impl Planner {
     fn dashboard(&self, member: &Member) -> Rendering {
         let millis = |span: Duration| format!("{}ms", span.as_millis());
         let quorum = self.layout.sentinels().count() / 2 + 1;
-        let rendering = Rendering::toml(files::DASHBOARD);
-        rendering
+        let rendering = Rendering::toml(files::DASHBOARD)
             .set("product_name", PRODUCT)
             .set("admin_addr", &member.addr)
             .set("coordinator_name", "filesystem")
@@ -175,6 +239,11 @@ impl Planner {
             .set("leader_lease", millis(self.settings.leader_lease))
             .set_number("sentinel_quorum", quorum)
             .set("sentinel_down_after", millis(self.settings.down_after))
+            .set_number("proxy_write_ack", self.settings.write_ack);
+        if self.layout.net.is_isolated() {
+            return rendering;
+        }
+        rendering
             .set(
                 "sentinel_failover_timeout",
                 millis(self.settings.failover_timeout),
@@ -200,13 +269,6 @@ fn sentinel(member: &Member, dir: &Path) -> Rendering {
         .set("# codis-ha metrics-bind", member.admin.host())
         .set("# codis-ha metrics-port", member.admin.port())
         .set("sentinel deny-scripts-reconfig", "no")
-}
-
-fn proxy(member: &Member) -> Rendering {
-    Rendering::toml(files::PROXY)
-        .set("product_name", PRODUCT)
-        .set("admin_addr", &member.admin)
-        .set("proxy_addr", &member.addr)
 }
 
 fn config_flag(file: String) -> String {

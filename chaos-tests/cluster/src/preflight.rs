@@ -29,12 +29,14 @@ pub struct Obstacles(pub Vec<String>);
 pub fn check(layout: &Layout, programs: &Programs, state: &Path) -> Result<state::Lock, Obstacles> {
     let mut wrong = Vec::new();
     wrong.extend(check_redis(&programs.redis_server).err());
-    for program in [
-        "codis-sentinel",
-        "codis-proxy",
-        "codis-dashboard",
-        "codis-fe",
-    ] {
+    let is_isolated = layout.net.is_isolated();
+    let others: &[&str] = if is_isolated {
+        &["codis-server-start", "codis-admin"]
+    } else {
+        &["codis-fe"]
+    };
+    let daemons = ["codis-sentinel", "codis-proxy", "codis-dashboard"];
+    for program in daemons.iter().chain(others) {
         let file = programs.file(program);
         if !file.is_file() {
             wrong.push(format!(
@@ -50,7 +52,9 @@ pub fn check(layout: &Layout, programs: &Programs, state: &Path) -> Result<state
             None
         }
     };
-    wrong.extend(check_ports(layout));
+    if !is_isolated {
+        wrong.extend(check_ports(layout));
+    }
     match lock {
         Some(lock) if wrong.is_empty() => Ok(lock),
         _ => Err(Obstacles(wrong)),

@@ -3,10 +3,11 @@
 //! Pure: a history and the final lists in, findings out.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
 
 use serde::Serialize;
 
-use crate::workload::{History, LaneKind, Op, Outcome};
+use crate::workload::{History, Lane, LaneKind, Op, Outcome};
 
 /// What is wrong with the data, added up over all lists.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -44,6 +45,80 @@ pub fn check(history: &History, lists: &BTreeMap<String, Vec<u64>>) -> Findings 
         }
     }
     findings
+}
+
+/// Acknowledged writes of one writer that are lost, with no surviving one between them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Gap {
+    /// The name of the writer's range.
+    pub lane: u32,
+    /// How many writes.
+    pub writes: u64,
+    /// When the first was acknowledged.
+    pub first: Instant,
+    /// When the last was sent.
+    pub last_sent: Instant,
+    /// Whether their server acknowledged one of them after another server had taken over.
+    pub has_second_writer: bool,
+}
+
+/// Finds the gaps in the lists that `lists` has. Each range must be a single slot.
+///
+/// Replication keeps a prefix of a master's writes. So a write that survives, although it was sent
+/// after a lost one was acknowledged, went to another master. If a still later write continued the
+/// lost list, which its reply shows by the length, then two masters were writing.
+pub fn gaps(history: &History, lists: &BTreeMap<String, Vec<u64>>) -> Vec<Gap> {
+    let mut writers = Vec::new();
+    for (lane, ops) in &history.lanes {
+        if let LaneKind::Writer { key } = &lane.kind
+            && let Some(list) = lists.get(key)
+        {
+            let kept: BTreeSet<_> = list.iter().collect();
+            let writes = ops.iter().filter_map(|op| match op.outcome {
+                Outcome::Written(number) => Some((op, number, kept.contains(&number))),
+                _ => None,
+            });
+            writers.push((lane.group, writes.collect::<Vec<_>>()));
+        }
+    }
+    let mut gaps = Vec::new();
+    for (lane, writes) in &writers {
+        let survives_between = |after: &Op, before: &Op| {
+            let same_slot = writers.iter().filter(|(other, _)| other == lane);
+            let mut writes = same_slot.flat_map(|(_, writes)| writes);
+            writes.any(|(op, _, kept)| *kept && op.sent > after.done && op.done < before.sent)
+        };
+        for run in writes.chunk_by(|a, b| a.2 == b.2).filter(|run| !run[0].2) {
+            // Writes are in the same list while number and length grow alike.
+            let skew = |(op, number, _): &(&Op, u64, bool)| op.length.map(|it| *number as i64 - it);
+            let mut branches = run.chunk_by(|a, b| skew(a) == skew(b));
+            gaps.push(Gap {
+                lane: *lane,
+                writes: run.len() as u64,
+                first: run[0].0.done,
+                last_sent: run[run.len() - 1].0.sent,
+                has_second_writer: branches.any(|it| survives_between(it[0].0, it[it.len() - 1].0)),
+            });
+        }
+    }
+    gaps
+}
+
+/// Counts the reads that missed an acknowledged write which was not lost. Each range must have one
+/// writer for each of two proxies.
+pub fn stale_reads_of_kept_writes(history: &History, lists: &BTreeMap<String, Vec<u64>>) -> usize {
+    let is_stale = |(reader, op): &(&Lane, &Op)| {
+        let Outcome::ReadStale { acked, .. } = op.outcome else {
+            return false;
+        };
+        history.lanes.iter().any(|(writer, _)| match &writer.kind {
+            LaneKind::Writer { key } if writer.group == reader.group => {
+                writer.proxy != reader.proxy && lists.get(key).is_some_and(|it| it.contains(&acked))
+            }
+            _ => false,
+        })
+    };
+    history.ops().filter(is_stale).count()
 }
 
 impl Findings {
@@ -106,12 +181,9 @@ impl Findings {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
-
     use codis_core::addr::Addr;
 
     use super::*;
-    use crate::workload::Lane;
 
     fn history(outcomes: Vec<Outcome>) -> History {
         let now = Instant::now();
@@ -126,6 +198,7 @@ mod tests {
             sent: now,
             done: now,
             outcome,
+            length: None,
         };
         let mut history = History::default();
         history.add(lane, outcomes.into_iter().map(op).collect());

@@ -210,6 +210,7 @@ mod tests {
         Op {
             sent,
             done,
+            length: None,
             outcome: Outcome::WriteFailed(1, text.to_owned()),
         }
     }

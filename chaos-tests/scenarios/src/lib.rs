@@ -2,6 +2,7 @@
 //! shows.
 
 pub mod checker;
+pub mod combined;
 mod events;
 mod failover;
 mod growth;

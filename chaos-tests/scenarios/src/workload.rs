@@ -40,11 +40,25 @@ pub struct SlotRange {
     pub slots: (u16, u16),
 }
 
+/// How many clients there are, and how they behave.
+#[derive(Clone, Copy, Debug)]
+pub struct Pace {
+    /// Writers for each proxy and range.
+    pub writers: usize,
+    /// Whether each proxy and range has a reader too.
+    pub has_readers: bool,
+    /// Pause after each operation.
+    pub pause: Duration,
+    /// How long a client waits for one answer before it reconnects.
+    pub patience: Duration,
+}
+
 /// Traffic that goes on until it is stopped.
 pub struct Workload {
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<(Lane, Vec<Op>)>>,
     acked: Vec<(u32, Arc<AtomicU64>)>,
+    counts: Vec<Arc<AtomicU64>>,
 }
 
 /// A list that one writer appends to.
@@ -55,6 +69,8 @@ struct Target {
     proxy: Addr,
     /// The highest number that the writer got an acknowledgement for.
     acked: Arc<AtomicU64>,
+    /// How many of its writes were acknowledged.
+    count: Arc<AtomicU64>,
 }
 
 impl Workload {
@@ -76,31 +92,58 @@ impl Workload {
         run: &str,
         pause: Duration,
     ) -> anyhow::Result<Self> {
+        let pace = Pace {
+            writers: WRITERS,
+            has_readers: true,
+            pause,
+            patience: PATIENCE,
+        };
+        Self::start_paced(layout, ranges, run, pace)
+    }
+
+    /// Starts traffic to slots of these ranges at `pace`.
+    ///
+    /// # Errors
+    /// A thread cannot be started.
+    pub fn start_paced(
+        layout: &Layout,
+        ranges: &[SlotRange],
+        run: &str,
+        pace: Pace,
+    ) -> anyhow::Result<Self> {
         let proxies: Vec<_> = layout.proxies().map(|proxy| proxy.addr.clone()).collect();
-        let targets = targets(ranges, &proxies, run);
+        let targets = targets(ranges, &proxies, run, pace.writers);
         let stop = Arc::new(AtomicBool::new(false));
         let mut threads = Vec::new();
         for target in targets.clone() {
             let stop = stop.clone();
-            threads.push(spawn(move || write_on(target, pause, &stop))?);
+            threads.push(spawn(move || write_on(target, pace, &stop))?);
         }
-        for range in ranges {
+        for range in ranges.iter().filter(|_| pace.has_readers) {
             for proxy in &proxies {
                 let other =
                     |target: &&Target| target.group == range.group && target.proxy != *proxy;
                 let watched: Vec<_> = targets.iter().filter(other).cloned().collect();
                 let (stop, proxy, group) = (stop.clone(), proxy.clone(), range.group);
                 threads.push(spawn(move || {
-                    read_on((proxy, group), &watched, pause, &stop)
+                    read_on((proxy, group), &watched, pace, &stop)
                 })?);
             }
         }
+        let counts = targets.iter().map(|t| t.count.clone()).collect();
         let acked = targets.into_iter().map(|t| (t.group, t.acked)).collect();
         Ok(Self {
             stop,
             threads,
             acked,
+            counts,
         })
+    }
+
+    /// The number of acknowledged writes of each writer, in a fixed order.
+    pub fn counts(&self) -> Vec<u64> {
+        let counts = self.counts.iter();
+        counts.map(|count| count.load(Ordering::Relaxed)).collect()
     }
 
     /// The fewest writes acknowledged to any writer.
@@ -161,17 +204,18 @@ pub fn ranges(layout: &Layout) -> Vec<SlotRange> {
         .collect()
 }
 
-fn targets(ranges: &[SlotRange], proxies: &[Addr], run: &str) -> Vec<Target> {
+fn targets(ranges: &[SlotRange], proxies: &[Addr], run: &str, writers: usize) -> Vec<Target> {
     let mut targets = Vec::new();
     for range in ranges {
         for proxy in proxies {
-            for _ in 0..WRITERS {
+            for _ in 0..writers {
                 let number = targets.len();
                 targets.push(Target {
                     group: range.group,
                     key: key_in(*range, run, number as u32),
                     proxy: proxy.clone(),
-                    acked: Arc::new(AtomicU64::new(0)),
+                    acked: Arc::default(),
+                    count: Arc::default(),
                 });
             }
         }
@@ -181,7 +225,7 @@ fn targets(ranges: &[SlotRange], proxies: &[Addr], run: &str) -> Vec<Target> {
 
 /// A key with a hash tag that lands it in a slot of `range`; every number has tags of its own, so
 /// that keys of one range are in different slots.
-fn key_in(range: SlotRange, run: &str, number: u32) -> String {
+pub(crate) fn key_in(range: SlotRange, run: &str, number: u32) -> String {
     let key = |tag: u32| format!("drill:{run}:{number}:{{{number}.{tag}}}");
     let in_range = |key: &String| {
         let slot = SlotId::of_key(key.as_bytes()).get();
@@ -191,8 +235,8 @@ fn key_in(range: SlotRange, run: &str, number: u32) -> String {
     keys.find(in_range).unwrap_or_default()
 }
 
-fn write_on(target: Target, pause: Duration, stop: &AtomicBool) -> (Lane, Vec<Op>) {
-    let mut client = Client::new(target.proxy.clone());
+fn write_on(target: Target, pace: Pace, stop: &AtomicBool) -> (Lane, Vec<Op>) {
+    let mut client = Client::new(target.proxy.clone()).with_patience(pace.patience);
     let mut ops = Vec::new();
     let mut number = 0;
     while !stop.load(Ordering::Relaxed) && ops.len() < OPS_MAX {
@@ -200,9 +244,10 @@ fn write_on(target: Target, pause: Duration, stop: &AtomicBool) -> (Lane, Vec<Op
         let timed: Timed<i64> = client.call(&["RPUSH", &target.key, &number.to_string()]);
         if timed.answer.is_ok() {
             target.acked.store(number, Ordering::Relaxed);
+            target.count.fetch_add(1, Ordering::Relaxed);
         }
         ops.push(Op::write(number, &timed));
-        std::thread::sleep(pause);
+        std::thread::sleep(pace.pause);
     }
     let lane = Lane {
         proxy: target.proxy,
@@ -215,10 +260,10 @@ fn write_on(target: Target, pause: Duration, stop: &AtomicBool) -> (Lane, Vec<Op
 fn read_on(
     (proxy, group): (Addr, u32),
     watched: &[Target],
-    pause: Duration,
+    pace: Pace,
     stop: &AtomicBool,
 ) -> (Lane, Vec<Op>) {
-    let mut client = Client::new(proxy.clone());
+    let mut client = Client::new(proxy.clone()).with_patience(pace.patience);
     let mut ops = Vec::new();
     for target in watched.iter().cycle() {
         if stop.load(Ordering::Relaxed) || ops.len() >= OPS_MAX {
@@ -227,7 +272,7 @@ fn read_on(
         let acked = target.acked.load(Ordering::Relaxed);
         let timed: Timed<Option<u64>> = client.call(&["LINDEX", &target.key, "-1"]);
         ops.push(Op::read(acked, &timed));
-        std::thread::sleep(pause);
+        std::thread::sleep(pace.pause);
     }
     let lane = Lane {
         proxy,
@@ -264,7 +309,7 @@ mod tests {
     fn every_group_is_written_through_every_proxy() {
         let layout = Layout::six_hosts(Net::STANDARD);
         let proxies: Vec<_> = layout.proxies().map(|proxy| proxy.addr.clone()).collect();
-        let targets = targets(&ranges(&layout), &proxies, "x");
+        let targets = targets(&ranges(&layout), &proxies, "x", WRITERS);
         assert_eq!(targets.len(), 3 * 2 * WRITERS);
         let slots: Vec<_> = targets
             .iter()

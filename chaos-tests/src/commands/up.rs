@@ -1,13 +1,11 @@
 //! `codis-drill up`: the cluster as a playground.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use codis_cluster::layout::{Layout, Member, Role};
 use codis_cluster::{Cluster, Leader, Masters, Options};
-use codis_harness::process::describe;
 use codis_harness::progress::Progress;
 use codis_harness::table::table;
 
@@ -32,22 +30,10 @@ pub async fn run(options: &Options, progress: &Progress) -> anyhow::Result<ExitC
 
 /// Starts again what ended.
 async fn watch(cluster: &mut Cluster, progress: &Progress) -> anyhow::Result<ExitCode> {
-    let mut due: BTreeMap<String, Instant> = BTreeMap::new();
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
-        for ended in cluster.ended() {
-            let name = ended.member.name();
-            let restart = *due.entry(name.clone()).or_insert_with(|| {
-                let seconds = RESTART_AFTER.as_secs();
-                let how = describe(ended.status);
-                progress.line(format!("{name} ended ({how}); restart in {seconds} s"));
-                Instant::now() + RESTART_AFTER
-            });
-            if Instant::now() >= restart {
-                due.remove(&name);
-                cluster.restart(&ended.member.addr)?;
-                progress.line(format!("{name} started"));
-            }
+        for line in cluster.supervise(RESTART_AFTER)? {
+            progress.line(line);
         }
     }
 }

@@ -16,6 +16,7 @@ const CONNECT_MAX: Duration = Duration::from_secs(2);
 pub struct Client {
     addr: Addr,
     connection: Option<Connection>,
+    patience: Duration,
 }
 
 /// When an operation was sent and answered, and the answer.
@@ -34,7 +35,15 @@ impl Client {
         Self {
             addr,
             connection: None,
+            patience: PATIENCE,
         }
+    }
+
+    /// Sets how long it waits for one answer.
+    #[must_use]
+    pub const fn with_patience(mut self, patience: Duration) -> Self {
+        self.patience = patience;
+        self
     }
 
     /// Sends one command and waits for its answer.
@@ -67,7 +76,7 @@ impl Client {
 
     fn connect(&self) -> RedisResult<Connection> {
         let connection = query::client(&self.addr)?.get_connection_with_timeout(CONNECT_MAX)?;
-        connection.set_read_timeout(Some(PATIENCE))?;
+        connection.set_read_timeout(Some(self.patience))?;
         Ok(connection)
     }
 }

@@ -38,6 +38,8 @@ pub struct Op {
     pub done: Instant,
     /// What came of it.
     pub outcome: Outcome,
+    /// The length of the list after an acknowledged write.
+    pub length: Option<i64>,
 }
 
 /// What came of an operation.
@@ -67,7 +69,10 @@ impl Op {
             Ok(_) => Outcome::Written(number),
             Err(text) => Outcome::WriteFailed(number, text.clone()),
         };
-        Self::at(timed, outcome)
+        Self {
+            length: timed.answer.as_ref().ok().copied(),
+            ..Self::at(timed, outcome)
+        }
     }
 
     /// From the answer to a read sent when `acked` was acknowledged.
@@ -88,6 +93,7 @@ impl Op {
             sent: timed.sent,
             done: timed.done,
             outcome,
+            length: None,
         }
     }
 

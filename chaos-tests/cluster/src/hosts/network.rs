@@ -1,0 +1,123 @@
+//! A star of veth links. Every packet between two hosts is forwarded by this process's namespace,
+//! so one nftables transaction there changes all paths at once. Clients and the operator are in
+//! that namespace too, and reach every host that has power.
+
+use std::fs::File;
+use std::path::PathBuf;
+
+use super::{run, text};
+use crate::layout::{Host, Net};
+
+/// What happens to a filtered packet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Block {
+    /// It vanishes.
+    Drop,
+    /// Its sender gets a TCP reset.
+    Reject,
+}
+
+/// Packets in one direction that do not arrive.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Filter {
+    /// Their senders.
+    pub from: Vec<Host>,
+    /// Their receivers.
+    pub to: Vec<Host>,
+    /// Only packets to this port.
+    pub port: Option<u16>,
+    /// What happens to them.
+    pub block: Block,
+}
+
+#[derive(Debug)]
+pub struct Network {
+    net: Net,
+    /// Holds one file for each host, on which its namespace is mounted.
+    dir: PathBuf,
+}
+
+impl Network {
+    pub fn create(net: Net, dir: PathBuf) -> anyhow::Result<Self> {
+        std::fs::write("/proc/sys/net/ipv4/ip_forward", "1")?;
+        // Without this route the router would report a host without power as unreachable.
+        ip(&format!("link set lo up\nroute add blackhole {net}.0/24\n"))?;
+        let network = Self { net, dir };
+        for host in Host::ALL {
+            network.connect(host)?;
+        }
+        Ok(network)
+    }
+
+    /// The flag of `nsenter` and `unshare` for the namespace of `host`.
+    pub fn enter_flag(&self, host: Host) -> String {
+        format!("--net={}", self.file(host))
+    }
+
+    pub fn disconnect(&self, hosts: &[Host]) -> anyhow::Result<()> {
+        let line = |host: &Host| format!("link set {} down\n", host.name());
+        ip(&hosts.iter().map(line).collect::<String>())
+    }
+
+    pub fn reconnect(&self, host: Host) -> anyhow::Result<()> {
+        ip(&format!("link del {}\n", host.name()))?;
+        run(&["umount", &self.file(host)], "")?;
+        self.connect(host)
+    }
+
+    pub fn filter(&self, filters: &[Filter]) -> anyhow::Result<()> {
+        run(&["nft", "-f", "-"], &ruleset(self.net, filters))
+    }
+
+    fn connect(&self, host: Host) -> anyhow::Result<()> {
+        let (name, file, flag) = (host.name(), self.file(host), self.enter_flag(host));
+        let (router, own) = (format!("{}.1", self.net), self.net.ip(host));
+        File::create(&file)?;
+        run(&["unshare", &flag, "true"], "")?;
+        let link = ["ip", "link", "add", &name, "type", "veth", "peer", "name"];
+        run(&[&link[..], &["eth0", "netns", &file]].concat(), "")?;
+        ip(&format!(
+            "address add {router} peer {own} dev {name}\nlink set {name} up\n"
+        ))?;
+        let inside = format!(
+            "link set lo up\naddress add {own} peer {router} dev eth0\nlink set eth0 up\n\
+             route add default via {router}\n"
+        );
+        run(&["nsenter", &flag, "ip", "-batch", "-"], &inside)
+    }
+
+    fn file(&self, host: Host) -> String {
+        text(&self.dir.join(format!("{}.net", host.name())))
+    }
+}
+
+fn ip(commands: &str) -> anyhow::Result<()> {
+    run(&["ip", "-batch", "-"], commands)
+}
+
+fn ruleset(net: Net, filters: &[Filter]) -> String {
+    let set = |hosts: &[Host]| {
+        let addresses: Vec<_> = hosts.iter().map(|host| net.ip(*host)).collect();
+        addresses.join(", ")
+    };
+    let mut text = "add table ip drill\n\
+                    add chain ip drill between { type filter hook forward priority 0; }\n\
+                    flush chain ip drill between\n"
+        .to_owned();
+    for filter in filters {
+        let (from, to) = (set(&filter.from), set(&filter.to));
+        let packets = match filter.port {
+            Some(port) => format!("tcp dport {port}"),
+            None => "ip protocol tcp".to_owned(),
+        };
+        let verdict = match filter.block {
+            Block::Drop => "drop",
+            Block::Reject => "reject with tcp reset",
+        };
+        text.push_str(&format!(
+            "add rule ip drill between ip saddr {{ {from} }} ip daddr {{ {to} }} {packets} \
+             {verdict}\n"
+        ));
+    }
+    text
+}

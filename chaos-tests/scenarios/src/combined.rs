@@ -1,0 +1,90 @@
+//! Several faults at once, on hosts with their own networks and disks.
+//!
+//! A [`Script`] is a list of steps: a named one, or one drawn from a seed. [`run`] plays it under
+//! the verified workload, ends all faults, waits for the recovery, and judges the history.
+
+mod fault;
+mod named;
+mod operator;
+mod pairs;
+mod stage;
+mod verdict;
+
+use std::time::Duration;
+
+use codis_cluster::layout::Net;
+use codis_cluster::{Cluster, Options};
+use codis_harness::progress::Progress;
+
+use fault::Fault;
+use stage::Stage;
+
+pub use named::named;
+pub use pairs::{PAIRS_ABOUT, pairs};
+pub use verdict::{Outcome, Verdict};
+
+/// What happens in one run.
+#[derive(Clone, Debug)]
+pub struct Script {
+    /// Its name on the command line.
+    pub name: &'static str,
+    /// What it does, in one line.
+    pub about: String,
+    /// `proxy_write_ack` of the product.
+    pub write_ack: usize,
+    /// Whether reads need a lease, and stale reads break the promise.
+    has_read_lease: bool,
+    steps: Vec<Step>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+enum Step {
+    Inject(Fault),
+    Heal(Fault),
+    Pause(Duration),
+    /// Gives the product that long to reach a state; the script continues either way.
+    Await(Condition, Duration),
+    /// The product must reach the state within that time.
+    Expect(Condition, Duration),
+    /// No write that is sent from now on may be lost.
+    ForbidLoss,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Condition {
+    /// Every writer has had a write acknowledged since the step began.
+    WritesResume,
+    /// No slot is moving.
+    SlotsIdle,
+    /// The sentinels have replaced the first master of the group.
+    Replaced(u32),
+    /// The status says that writes fail.
+    StatusReportsFailingWrites,
+    /// `/ready` of the first proxy fails.
+    FirstProxyUnready,
+}
+
+/// Starts a cluster on isolated hosts and plays `script`. The process must have been started by a
+/// plan of [`codis_cluster::hosts::isolated`].
+///
+/// # Errors
+/// The cluster does not come up, or a fault cannot be injected. A broken promise is no error.
+pub async fn run(script: &Script, options: &Options) -> anyhow::Result<Verdict> {
+    let mut options = options.clone();
+    options.net = Net::ISOLATED;
+    options.settings.write_ack = script.write_ack;
+    options.settings.has_read_lease = script.has_read_lease;
+    let adds_replica = |step: &Step| matches!(step, Step::Inject(Fault::PreferredReplica(_)));
+    options.settings.has_spare = script.steps.iter().any(adds_replica);
+    let mut cluster = Cluster::up(&options, &Progress::silent()).await?;
+    let mut stage = Stage::new(&mut cluster, &options.programs, script).await?;
+    for step in &script.steps {
+        stage.play(step).await?;
+    }
+    let verdict = stage.finish(script).await?;
+    if verdict.outcome == Outcome::Failed {
+        cluster.hosts()?.copy_disks()?;
+    }
+    cluster.kill();
+    Ok(verdict)
+}

@@ -1,0 +1,169 @@
+//! The faults, and the operator commands that can meet them.
+
+use std::fmt;
+
+use codis_cluster::hosts::{Block, Filter};
+use codis_cluster::layout::{Host, Layout, Member, Net, Role};
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Fault {
+    /// `kill -9`; the process restarts after 1 s.
+    Kill(Member),
+    /// `kill -9`; the process stays down until healed.
+    Stop(Member),
+    Freeze(Member),
+    PowerOff(Vec<Host>),
+    EmptyDisk(Host),
+    FullDisk(Host),
+    SlowDisk(Host),
+    Partition(Partition),
+    /// A server runs with a limit that it has already reached.
+    Limit(Member, Limit),
+    /// One read that keeps the group's master busy for longer than down-after.
+    SlowRead(u32),
+    /// The group gets a second replica, which has the better priority.
+    PreferredReplica(u32),
+    /// The moving slot of the first group goes to the second.
+    Move(u32, u32),
+    Switchover(u32),
+    ForcePromote(u32),
+    ForceRemoveProxy(Member),
+    /// Healing adds the sentinel again.
+    ForceRemoveSentinel(Member),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Limit {
+    Memory,
+    Clients,
+}
+
+impl Limit {
+    /// The setting, and its value in `conf/server.conf`.
+    pub const fn setting(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Memory => ("maxmemory", "0"),
+            Self::Clients => ("maxclients", "10000"),
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Partition {
+    pub filter: Filter,
+    pub is_one_way: bool,
+    pub is_flapping: bool,
+}
+
+impl Partition {
+    /// Between two sets of hosts, both ways.
+    pub fn between(from: &[Host], to: &[Host], block: Block) -> Self {
+        let filter = Filter {
+            from: from.to_vec(),
+            to: to.to_vec(),
+            port: None,
+            block,
+        };
+        Self {
+            filter,
+            is_one_way: false,
+            is_flapping: false,
+        }
+    }
+
+    /// Between these hosts and all others.
+    pub fn around(side: &[Host], block: Block) -> Self {
+        Self::between(side, &others(side), block)
+    }
+
+    /// Between the two servers of a group; their hosts have no other traffic.
+    pub fn replication(group: u32, block: Block) -> Self {
+        Self::between(&[master(group).host], &[replica(group).host], block)
+    }
+
+    /// Only what the first side sends to `port`.
+    pub const fn to_port(mut self, port: u16) -> Self {
+        self.filter.port = Some(port);
+        self.is_one_way = true;
+        self
+    }
+
+    pub fn filters(&self) -> Vec<Filter> {
+        let mut back = self.filter.clone();
+        std::mem::swap(&mut back.from, &mut back.to);
+        let back = (!self.is_one_way).then_some(back);
+        [self.filter.clone()].into_iter().chain(back).collect()
+    }
+}
+
+pub fn others(side: &[Host]) -> Vec<Host> {
+    let all = Host::ALL.into_iter();
+    all.filter(|host| !side.contains(host)).collect()
+}
+
+/// The host of that number, 1..=6.
+pub const fn host(number: usize) -> Host {
+    Host::ALL[number - 1]
+}
+
+/// The members that have `role`, by port and then by host.
+pub fn members(role: Role) -> Vec<Member> {
+    let mut members = Layout::six_hosts(Net::ISOLATED).members;
+    members.retain(|member| member.role == role);
+    members.sort_by_key(|member| (member.addr.port(), member.host));
+    members
+}
+
+/// The server that starts as the master of `group`.
+pub fn master(group: u32) -> Member {
+    members(Role::Redis { group }).swap_remove(0)
+}
+
+/// The server that starts as the replica of `group`.
+pub fn replica(group: u32) -> Member {
+    members(Role::Redis { group }).swap_remove(1)
+}
+
+fn names(hosts: &[Host]) -> String {
+    let names: Vec<_> = hosts.iter().map(|host| host.name()).collect();
+    names.join(",")
+}
+
+impl fmt::Display for Partition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let verb = match self.filter.block {
+            Block::Drop => "drop",
+            Block::Reject => "reject",
+        };
+        let arrow = if self.is_one_way { "->" } else { "<->" };
+        let (from, to) = (names(&self.filter.from), names(&self.filter.to));
+        write!(f, "{verb} {from} {arrow} {to}")?;
+        if let Some(port) = self.filter.port {
+            write!(f, " port {port}")?;
+        }
+        f.write_str(if self.is_flapping { ", flapping" } else { "" })
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Kill(it) => write!(f, "kill {}", it.name()),
+            Self::Stop(it) => write!(f, "kill {} without a restart", it.name()),
+            Self::Freeze(it) => write!(f, "freeze {}", it.name()),
+            Self::PowerOff(hosts) => write!(f, "power off {}", names(hosts)),
+            Self::EmptyDisk(host) => write!(f, "empty the disk of {}", host.name()),
+            Self::FullDisk(host) => write!(f, "fill the disk of {}", host.name()),
+            Self::SlowDisk(host) => write!(f, "stall the disk of {}", host.name()),
+            Self::Partition(partition) => partition.fmt(f),
+            Self::Limit(it, limit) => write!(f, "{} 1 at {}", limit.setting().0, it.name()),
+            Self::SlowRead(group) => write!(f, "slow read in group {group}"),
+            Self::PreferredReplica(group) => write!(f, "add a preferred replica to group {group}"),
+            Self::Move(from, to) => write!(f, "move a slot from group {from} to {to}"),
+            Self::Switchover(group) => write!(f, "switch over group {group}"),
+            Self::ForcePromote(group) => write!(f, "--promote-server --force in group {group}"),
+            Self::ForceRemoveProxy(it) => write!(f, "--remove-proxy --force {}", it.name()),
+            Self::ForceRemoveSentinel(it) => write!(f, "--sentinel-del --force {}", it.name()),
+        }
+    }
+}

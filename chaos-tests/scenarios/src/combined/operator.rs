@@ -1,0 +1,87 @@
+//! What an operator sees and does: `codis-admin` of the version under test, and `/ready`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use codis_cluster::layout::Layout;
+use codis_harness::programs::Programs;
+
+const COMMAND_MAX: Duration = Duration::from_secs(15);
+/// The heading in the status above the groups and proxies whose writes fail.
+const FAILING_WRITES: &str = "Writes are failing";
+
+#[derive(Clone, Debug)]
+pub struct Operator {
+    program: PathBuf,
+    dashboards: String,
+}
+
+/// The result of a command.
+#[derive(Clone, Debug, Default)]
+pub struct Printed {
+    pub is_ok: bool,
+    pub table: String,
+    pub notes: String,
+}
+
+impl Operator {
+    pub fn new(layout: &Layout, programs: &Programs) -> Self {
+        Self {
+            program: programs.file("codis-admin"),
+            dashboards: format!("--dashboard={}", layout.dashboard_list()),
+        }
+    }
+
+    /// Runs `codis-admin` with the words of `line`.
+    pub async fn run(&self, line: &str) -> Printed {
+        let output = tokio::process::Command::new(&self.program)
+            .arg(&self.dashboards)
+            .args(line.split_whitespace())
+            .kill_on_drop(true)
+            .output();
+        let failed = |notes| Printed {
+            notes,
+            ..Printed::default()
+        };
+        match tokio::time::timeout(COMMAND_MAX, output).await {
+            Ok(Ok(output)) => Printed {
+                is_ok: output.status.success(),
+                table: String::from_utf8_lossy(&output.stdout).into_owned(),
+                notes: String::from_utf8_lossy(&output.stderr).into_owned(),
+            },
+            Ok(Err(error)) => failed(error.to_string()),
+            Err(_) => failed("no result in time".to_owned()),
+        }
+    }
+
+    /// `--group-status` and `--proxy-status` together.
+    pub async fn status(&self) -> Printed {
+        let (groups, proxies) =
+            tokio::join!(self.run("--group-status"), self.run("--proxy-status"));
+        Printed {
+            is_ok: groups.is_ok && proxies.is_ok,
+            table: groups.table + &proxies.table,
+            notes: groups.notes + &proxies.notes,
+        }
+    }
+}
+
+impl Printed {
+    /// Whether a status says that all is well.
+    pub fn is_clean(&self) -> bool {
+        let is_fine = |line: &str| line.starts_with("[ ]");
+        self.is_ok && self.notes.is_empty() && self.table.lines().all(is_fine)
+    }
+
+    pub fn reports_failing_writes(&self) -> bool {
+        self.notes.contains(FAILING_WRITES)
+    }
+
+    /// The arguments of the complete command with which a status offers to accept a loss.
+    pub fn advised_promotion(&self) -> Option<&str> {
+        self.notes.lines().find_map(|line| {
+            let command = &line[line.find("--promote-server --gid")?..];
+            Some(&command[..command.find("--force")? + "--force".len()])
+        })
+    }
+}

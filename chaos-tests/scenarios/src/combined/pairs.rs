@@ -1,0 +1,168 @@
+//! Draws two or three overlapping faults from a seed.
+//!
+//! Faults on unrelated processes rarely interact, so most of those on servers hit one group.
+
+use std::time::Duration;
+
+use codis_cluster::hosts::Block;
+use codis_cluster::layout::{Host, Member, PROXY_ADMIN_PORT, Role, SENTINEL_PORT};
+use codis_core::rng::SplitMix64;
+
+use super::fault::{Fault, Partition, master, members, others, replica};
+use super::{Script, Step};
+
+/// What `pairs` does, in one line.
+pub const PAIRS_ABOUT: &str = "two or three faults and their timing, drawn from a seed";
+
+/// The script of `seed`. Odd seeds run with `proxy_write_ack = 1`.
+pub fn pairs(seed: u64) -> Script {
+    let mut rng = SplitMix64::new(seed);
+    let group = rng.within(1..=3) as u32;
+    let mut draw = Draw { rng, group };
+    let mut faults: Vec<Fault> = Vec::new();
+    let count = draw.rng.within(2..=3) as usize;
+    while faults.len() < count {
+        let fault = draw.next(&faults);
+        // Two empty disks could destroy both copies of a group, which proves nothing.
+        let is_empty = |fault: &Fault| matches!(fault, Fault::EmptyDisk(_));
+        let is_second_empty = is_empty(&fault) && faults.iter().any(is_empty);
+        if !faults.contains(&fault) && !is_second_empty {
+            faults.push(fault);
+        }
+    }
+    let texts: Vec<_> = faults.iter().map(ToString::to_string).collect();
+    Script {
+        name: "pairs",
+        about: texts.join("; "),
+        write_ack: (seed % 2) as usize,
+        has_read_lease: false,
+        steps: draw.schedule(faults),
+    }
+}
+
+struct Draw {
+    rng: SplitMix64,
+    /// The group that most faults hit.
+    group: u32,
+}
+
+impl Draw {
+    /// Each fault begins before the one before it is healed.
+    fn schedule(&mut self, faults: Vec<Fault>) -> Vec<Step> {
+        let (mut events, mut begin) = (Vec::new(), 0);
+        for fault in faults {
+            let longest = if self.rng.percent(30) { 300 } else { 4500 };
+            let next = begin + self.rng.within(0..=longest);
+            events.push((begin, Step::Inject(fault.clone())));
+            events.push((next + self.rng.within(500..=5000), Step::Heal(fault)));
+            begin = next;
+        }
+        events.sort_by_key(|(at, _)| *at);
+        let (mut steps, mut now) = (Vec::new(), 0);
+        for (at, step) in events {
+            steps.extend([Step::Pause(Duration::from_millis(at - now)), step]);
+            now = at;
+        }
+        steps
+    }
+
+    fn next(&mut self, earlier: &[Fault]) -> Fault {
+        let advised: Vec<_> = earlier.iter().flat_map(advice).collect();
+        if !advised.is_empty() && self.rng.percent(30) {
+            return self.one_of(advised);
+        }
+        let other = (self.group + self.rng.below(2) as u32) % 3 + 1;
+        match self.rng.below(22) {
+            0..=2 => Fault::Kill(self.member()),
+            3 => Fault::Stop(self.member()),
+            4..=5 => Fault::Freeze(self.member()),
+            6..=7 => Fault::PowerOff(vec![self.member().host]),
+            8 => Fault::PowerOff(Host::ALL.to_vec()),
+            9 => Fault::EmptyDisk(self.member().host),
+            10 => Fault::FullDisk(self.member().host),
+            11 => Fault::SlowDisk(self.member().host),
+            12..=15 => Fault::Partition(self.partition()),
+            16..=17 => Fault::Partition(Partition::replication(self.group, self.block())),
+            18 => Fault::Move(other, self.group),
+            19 => Fault::Move(self.group, other),
+            20 => Fault::Move(other, 6 - other - self.group),
+            _ => Fault::Switchover(self.group),
+        }
+    }
+
+    fn partition(&mut self) -> Partition {
+        let mut side = vec![self.member().host];
+        let mut rest = others(&side);
+        self.rng.shuffle(&mut rest);
+        side.extend(&rest[..self.rng.below(3) as usize]);
+        side.sort();
+        if self.rng.percent(50) {
+            side = others(&side);
+        }
+        let mut partition = Partition::around(&side, self.block());
+        partition.is_flapping = self.rng.percent(25);
+        partition.is_one_way = self.rng.percent(30);
+        if self.rng.percent(20) {
+            let ports = vec![SENTINEL_PORT, PROXY_ADMIN_PORT];
+            partition = partition.to_port(self.one_of(ports));
+        }
+        partition
+    }
+
+    fn block(&mut self) -> Block {
+        self.one_of(vec![Block::Drop, Block::Reject])
+    }
+
+    fn member(&mut self) -> Member {
+        match self.rng.below(10) {
+            0..=3 => master(self.group),
+            4 => replica(self.group),
+            5..=6 => self.one_of(members(Role::Sentinel)),
+            7..=8 => self.one_of(members(Role::Proxy)),
+            _ => self.one_of(members(Role::Dashboard)),
+        }
+    }
+
+    fn one_of<T>(&mut self, mut choices: Vec<T>) -> T {
+        choices.swap_remove(self.rng.below(choices.len() as u64) as usize)
+    }
+}
+
+/// The `--force` commands that status and alerts advise for the processes that `fault` silences.
+fn advice(fault: &Fault) -> Vec<Fault> {
+    let is_silent = |member: &Member| match fault {
+        Fault::Stop(it) | Fault::Freeze(it) => it == member,
+        Fault::PowerOff(hosts) => hosts.len() == 1 && hosts.contains(&member.host),
+        Fault::Partition(Partition { filter, .. }) => [&filter.from, &filter.to]
+            .iter()
+            .any(|side| side.len() <= 3 && side.contains(&member.host)),
+        _ => false,
+    };
+    let silent = |role| members(role).into_iter().filter(is_silent);
+    let groups = (1..=3).filter(|group| is_silent(&master(*group)));
+    groups
+        .map(Fault::ForcePromote)
+        .chain(silent(Role::Proxy).map(Fault::ForceRemoveProxy))
+        .chain(silent(Role::Sentinel).map(Fault::ForceRemoveSentinel))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn two_hundred_seeds_draw_every_kind_of_fault_in_both_modes() {
+        for mode in 0..2 {
+            let scripts = (1..=200).map(pairs).filter(|it| it.write_ack == mode);
+            let all: String = scripts.map(|script| script.about + "\n").collect();
+            assert_eq!(all.lines().count(), 100);
+            let kinds = "kill,freeze,power off,empty,fill,stall,drop,reject, -> ,flapping,move a,\
+                         switch over,--promote-server,--remove-proxy,--sentinel-del";
+            for kind in kinds.split(',') {
+                assert!(all.contains(kind), "{kind} in mode {mode}");
+            }
+        }
+        assert_eq!(pairs(7).steps, pairs(7).steps);
+    }
+}

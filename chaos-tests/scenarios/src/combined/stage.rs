@@ -1,0 +1,261 @@
+//! Plays the steps of a script. All waiting goes through [`Stage::tick`], which restarts processes,
+//! flaps links, and looks at the status while writes fail.
+
+mod inject;
+mod recover;
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use codis_cluster::Cluster;
+use codis_cluster::layout::Group;
+use codis_core::addr::Addr;
+use codis_core::topology::Topology;
+use codis_harness::programs::Programs;
+use codis_harness::query;
+use tokio::task::{JoinHandle, JoinSet};
+
+use super::fault::Fault;
+use super::operator::{Operator, Printed};
+use super::verdict::{Damage, Facts, Sample};
+use super::{Condition, Script, Step};
+use crate::workload::{Client, Pace, SlotRange, Workload};
+
+/// `RestartSec` of the units.
+const RESTART_AFTER: Duration = Duration::from_secs(1);
+const TICK: Duration = Duration::from_millis(50);
+const POLL: Duration = Duration::from_millis(300);
+/// Longer than a lease, and about one down-after.
+const FLAP: Duration = Duration::from_millis(1100);
+/// The status is sampled this often while a writer has made no progress for as long.
+const SAMPLE_EVERY: Duration = Duration::from_secs(3);
+const WARM_UP_MAX: Duration = Duration::from_secs(30);
+/// Each group has two slots with clients: one stays, and one may move. The lanes of the moving slot
+/// are named by the group's id plus this.
+const MOVING: u32 = 10;
+
+pub struct Stage<'a> {
+    cluster: &'a mut Cluster,
+    operator: Operator,
+    workload: Workload,
+    facts: Facts,
+    /// Faults that are not healed yet, with their start.
+    active: Vec<(Fault, Instant)>,
+    /// Whether flapping partitions block at present, and since when.
+    flap: (bool, Instant),
+    /// Connections that were opened before a server reached a limit.
+    consoles: BTreeMap<Addr, Client>,
+    /// Operator commands in progress, each of which ends with a line for the timeline.
+    commands: JoinSet<String>,
+    sampling: Option<JoinHandle<Sample>>,
+    /// The writers' counts at the last check for progress.
+    progress: (Vec<u64>, Instant),
+    /// The master's run id of each group before the faults.
+    first_runs: BTreeMap<u32, String>,
+}
+
+const fn moving_slot(group: &Group) -> u16 {
+    group.slots.0
+}
+
+impl<'a> Stage<'a> {
+    /// Starts the workload, and returns when its first writes are on both disks of each group.
+    pub async fn new(
+        cluster: &'a mut Cluster,
+        programs: &Programs,
+        script: &Script,
+    ) -> anyhow::Result<Self> {
+        cluster.wait_for_leases(WARM_UP_MAX).await;
+        let layout = cluster.layout().clone();
+        let mut ranges = Vec::new();
+        let mut facts = Facts::new(script);
+        for it in &layout.groups {
+            let hosts = it.servers.iter().filter_map(|addr| layout.at(addr));
+            facts.hosts.insert(it.id, hosts.map(|it| it.host).collect());
+            for (group, slot) in [(it.id, it.slots.1), (it.id + MOVING, moving_slot(it))] {
+                let slots = (slot, slot);
+                ranges.push(SlotRange { group, slots });
+                facts.owners.insert(group, vec![it.id]);
+            }
+        }
+        let pace = Pace {
+            writers: 1,
+            has_readers: script.has_read_lease,
+            pause: Duration::from_millis(100),
+            patience: Duration::from_secs(3),
+        };
+        let mut stage = Self {
+            operator: Operator::new(&layout, programs),
+            workload: Workload::start_paced(&layout, &ranges, "x", pace)?,
+            cluster,
+            facts,
+            active: Vec::new(),
+            flap: (true, Instant::now()),
+            consoles: BTreeMap::new(),
+            commands: JoinSet::new(),
+            sampling: None,
+            progress: (Vec::new(), Instant::now()),
+            first_runs: BTreeMap::new(),
+        };
+        let is_warm = stage.reach(Condition::WritesResume, WARM_UP_MAX).await?;
+        anyhow::ensure!(is_warm, "writes fail before the first fault");
+        stage.facts.durable_before = Instant::now();
+        // The sentinels and the dashboard poll each second.
+        stage.pause(Duration::from_millis(1200)).await?;
+        stage.cluster.hosts()?.sync_disks()?;
+        for (group, record) in stage.topology().await {
+            stage.first_runs.insert(group, record.run_id);
+        }
+        stage.facts.began = Instant::now();
+        stage.facts.timeline.clear();
+        Ok(stage)
+    }
+
+    pub async fn play(&mut self, step: &Step) -> anyhow::Result<()> {
+        match step {
+            Step::Inject(fault) => self.inject(fault).await?,
+            Step::Heal(fault) => self.heal(fault)?,
+            Step::Pause(span) => self.pause(*span).await?,
+            Step::Await(condition, limit) => drop(self.reach(*condition, *limit).await?),
+            Step::Expect(condition, limit) => self.expect(*condition, *limit).await?,
+            Step::ForbidLoss => self.facts.no_loss_from = Some(Instant::now()),
+        }
+        Ok(())
+    }
+
+    async fn expect(&mut self, condition: Condition, limit: Duration) -> anyhow::Result<()> {
+        if self.reach(condition, limit).await? {
+            return Ok(());
+        }
+        let (promise, what) = match condition {
+            Condition::WritesResume => ("P4", "writes did not resume"),
+            Condition::SlotsIdle => ("P4", "the slot move did not end"),
+            Condition::Replaced(_) => ("P4", "the master was not replaced"),
+            Condition::StatusReportsFailingWrites => ("P5", "the status did not say writes fail"),
+            Condition::FirstProxyUnready => ("P5", "/ready did not fail"),
+        };
+        let text = format!("{promise}: {what} within {} s", limit.as_secs());
+        let status = self.operator.status().await;
+        let Printed { table, notes, .. } = status;
+        self.facts.note(format!("{text}; status:\n{table}{notes}"));
+        self.facts.broken.push(text);
+        Ok(())
+    }
+
+    /// Returns whether `condition` came true within `limit`.
+    async fn reach(&mut self, condition: Condition, limit: Duration) -> anyhow::Result<bool> {
+        let (deadline, mut before) = (Instant::now() + limit, self.workload.counts());
+        // One write may have been in flight.
+        before.iter_mut().for_each(|count| *count += 1);
+        while Instant::now() < deadline {
+            self.pause(POLL).await?;
+            let is_met = match condition {
+                Condition::WritesResume => {
+                    let now = self.workload.counts();
+                    now.iter().zip(&before).all(|(now, before)| now > before)
+                }
+                Condition::SlotsIdle => self.are_slots_idle().await,
+                Condition::Replaced(group) => {
+                    let first = super::fault::master(group).addr;
+                    let records = self.topology().await;
+                    records.get(&group).is_some_and(|it| it.master != first)
+                }
+                Condition::StatusReportsFailingWrites => {
+                    self.pause(POLL * 2).await?;
+                    self.operator.status().await.reports_failing_writes()
+                }
+                Condition::FirstProxyUnready => match self.cluster.layout().proxies().next() {
+                    Some(proxy) => !self.cluster.control().proxy_is_ready(&proxy.admin).await,
+                    None => false,
+                },
+            };
+            if is_met {
+                self.facts.note(format!("reached {condition:?}"));
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    async fn are_slots_idle(&self) -> bool {
+        if !self.commands.is_empty() {
+            return false;
+        }
+        let ranges = self.cluster.control().slot_ranges().await;
+        ranges.is_ok_and(|ranges| ranges.iter().all(|range| range.target_id == 0))
+    }
+
+    /// The record with the highest epoch of each group, among the sentinels that answer at once.
+    async fn topology(&self) -> BTreeMap<u32, Topology> {
+        let layout = self.cluster.layout();
+        let mut records = Vec::new();
+        for sentinel in layout.sentinels() {
+            let answer = tokio::time::timeout(POLL, query::topology(&sentinel.addr)).await;
+            records.extend(answer.ok().and_then(Result::ok).unwrap_or_default());
+        }
+        let latest = |group: &Group| {
+            let own = records.iter().filter(|it| it.name == group.monitor());
+            Some((group.id, own.max_by_key(|it| it.epoch)?.clone()))
+        };
+        layout.groups.iter().filter_map(latest).collect()
+    }
+
+    async fn pause(&mut self, span: Duration) -> anyhow::Result<()> {
+        let end = Instant::now() + span;
+        while let Some(left) = end.checked_duration_since(Instant::now()) {
+            self.tick().await?;
+            tokio::time::sleep(left.min(TICK)).await;
+        }
+        Ok(())
+    }
+
+    async fn tick(&mut self) -> anyhow::Result<()> {
+        for line in self.cluster.supervise(RESTART_AFTER)? {
+            self.facts.note(line);
+        }
+        while let Some(line) = self.commands.try_join_next() {
+            self.facts.note(line?);
+        }
+        let flaps = |(it, _): &(Fault, _)| matches!(it, Fault::Partition(it) if it.is_flapping);
+        if self.flap.1.elapsed() >= FLAP && self.active.iter().any(flaps) {
+            self.flap = (!self.flap.0, Instant::now());
+            self.apply_partitions()?;
+        }
+        if let Some(done) = self.sampling.take_if(|task| task.is_finished()) {
+            self.facts.samples.push(done.await?);
+        }
+        if self.sampling.is_none() && self.progress.1.elapsed() >= SAMPLE_EVERY {
+            let counts = self.workload.counts();
+            if counts.iter().zip(&self.progress.0).any(|(a, b)| a == b) {
+                self.sampling = Some(tokio::spawn(self.sample()));
+            }
+            self.progress = (counts, Instant::now());
+        }
+        Ok(())
+    }
+
+    fn sample(&self) -> impl Future<Output = Sample> + use<> {
+        let (operator, control) = (self.operator.clone(), self.cluster.control().clone());
+        let proxies: Vec<_> = self.cluster.layout().proxies().cloned().collect();
+        async move {
+            let (began, mut ready) = (Instant::now(), Vec::new());
+            for proxy in proxies {
+                if control.proxy_is_ready(&proxy.admin).await {
+                    ready.push(proxy.addr);
+                }
+            }
+            Sample {
+                is_clean: operator.status().await.is_clean(),
+                ready,
+                began,
+                ended: Instant::now(),
+            }
+        }
+    }
+
+    /// Records that the disk of a host may lack what was written between `from` and now.
+    fn damage(&mut self, host: codis_cluster::layout::Host, from: Option<Instant>) {
+        let until = Instant::now();
+        self.facts.damages.push(Damage { host, from, until });
+    }
+}

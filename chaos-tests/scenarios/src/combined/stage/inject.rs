@@ -1,0 +1,170 @@
+//! Begins and ends each kind of fault.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use codis_cluster::layout::{Host, Member};
+use codis_harness::query;
+
+use super::{Fault, MOVING, Stage, moving_slot};
+use crate::combined::fault::{master, replica};
+use crate::workload::{Client, SlotRange, key_in};
+
+/// Keeps a server busy for `ARGV[1]` microseconds without writing.
+const BUSY_SCRIPT: &str = "local function now() local t = redis.call('TIME') \
+    return t[1] * 1e6 + t[2] end local stop = now() + ARGV[1] while now() < stop do end return 1";
+
+impl Stage<'_> {
+    pub(super) async fn inject(&mut self, fault: &Fault) -> anyhow::Result<()> {
+        self.facts.note(fault.to_string());
+        self.active.push((fault.clone(), Instant::now()));
+        match fault {
+            Fault::Kill(member) | Fault::Stop(member) => {
+                self.cluster.process(&member.addr)?.kill();
+                if matches!(fault, Fault::Stop(_)) {
+                    self.cluster.set_disabled(member, true);
+                }
+            }
+            Fault::Freeze(member) => self.cluster.process(&member.addr)?.freeze(),
+            Fault::PowerOff(hosts) => self.power_off(hosts)?,
+            Fault::EmptyDisk(host) => {
+                self.cluster.empty_disk(*host)?;
+                self.damage(*host, None);
+            }
+            Fault::FullDisk(host) => self.cluster.hosts()?.set_disk_full(*host, true)?,
+            Fault::SlowDisk(host) => self.cluster.hosts()?.set_disk_slow(*host, true)?,
+            Fault::Partition(_) => self.apply_partitions()?,
+            Fault::Limit(member, limit) => self.configure(member, limit.setting().0, "1")?,
+            Fault::SlowRead(group) => self.read_slowly(*group)?,
+            Fault::PreferredReplica(group) => {
+                let spare = self.cluster.layout().spare().servers.swap_remove(0);
+                query::ask(&spare, &["CONFIG", "SET", "replica-priority", "10"]).await?;
+                self.cluster.add_replica(*group).await?;
+            }
+            Fault::Move(from, to) => {
+                let slot = moving_slot(&self.cluster.layout().groups[*from as usize - 1]);
+                let owners = self.facts.owners.entry(from + MOVING).or_default();
+                owners.push(*to);
+                self.command(format!("--slot-action --create --sid={slot} --gid={to}"));
+            }
+            Fault::Switchover(group) => self.promote(*group, "").await,
+            Fault::ForcePromote(group) => {
+                self.facts.forced.insert(*group);
+                self.promote(*group, "--force").await;
+            }
+            Fault::ForceRemoveProxy(proxy) => {
+                self.command(format!("--remove-proxy --addr={} --force", proxy.admin));
+            }
+            Fault::ForceRemoveSentinel(sentinel) => {
+                self.command(format!("--sentinel-del --addr={} --force", sentinel.addr));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn heal(&mut self, fault: &Fault) -> anyhow::Result<()> {
+        // A removed sentinel is added again only when all faults have ended.
+        if matches!(fault, Fault::ForceRemoveSentinel(_)) {
+            return Ok(());
+        }
+        let index = self.active.iter().position(|(it, _)| it == fault);
+        let since = index.map(|index| self.active.remove(index).1);
+        match fault {
+            Fault::Stop(member) => self.cluster.set_disabled(member, false),
+            Fault::Freeze(member) => self.cluster.process(&member.addr)?.thaw(),
+            Fault::PowerOff(hosts) => {
+                for host in hosts {
+                    self.cluster.power_on(*host)?;
+                }
+            }
+            Fault::FullDisk(host) => {
+                self.cluster.hosts()?.set_disk_full(*host, false)?;
+                self.damage(*host, since);
+            }
+            Fault::SlowDisk(host) => self.cluster.hosts()?.set_disk_slow(*host, false)?,
+            Fault::Partition(_) => self.apply_partitions()?,
+            Fault::Limit(member, limit) => {
+                let (key, value) = limit.setting();
+                self.configure(member, key, value)?;
+            }
+            _ => return Ok(()),
+        }
+        self.facts.note(format!("end of: {fault}"));
+        Ok(())
+    }
+
+    pub(super) fn apply_partitions(&mut self) -> anyhow::Result<()> {
+        let mut filters = Vec::new();
+        for (fault, _) in &self.active {
+            if let Fault::Partition(partition) = fault
+                && (self.flap.0 || !partition.is_flapping)
+            {
+                filters.extend(partition.filters());
+            }
+        }
+        self.cluster.hosts()?.filter(&filters)
+    }
+
+    fn power_off(&mut self, hosts: &[Host]) -> anyhow::Result<()> {
+        let now = Instant::now();
+        self.cluster.power_off(hosts)?;
+        for host in hosts {
+            // A server that was stopped or stalled has not synced its last writes since then.
+            let stalls = |(fault, _): &&(Fault, Instant)| match fault {
+                Fault::Stop(it) | Fault::Freeze(it) => it.host == *host,
+                Fault::FullDisk(it) | Fault::SlowDisk(it) => it == host,
+                _ => false,
+            };
+            let since = self.active.iter().find(stalls).map(|(_, since)| *since);
+            self.damage(*host, since.or(Some(now)));
+        }
+        Ok(())
+    }
+
+    /// Starts a command without waiting for it: the next fault may meet it.
+    pub(super) fn command(&mut self, line: String) {
+        let operator = self.operator.clone();
+        self.commands.spawn(async move {
+            let printed = operator.run(&line).await;
+            let result = if printed.is_ok { "done" } else { "refused" };
+            format!("codis-admin {line}: {result} {}", printed.notes.trim())
+        });
+    }
+
+    async fn promote(&mut self, group: u32, flag: &str) {
+        let records = self.topology().await;
+        let second = replica(group).addr;
+        let is_master = records.get(&group).is_some_and(|it| it.master == second);
+        let addr = if is_master {
+            master(group).addr
+        } else {
+            second
+        };
+        self.command(format!(
+            "--promote-server --gid={group} --addr={addr} {flag}"
+        ));
+    }
+
+    fn configure(&mut self, server: &Member, key: &str, value: &str) -> anyhow::Result<()> {
+        let console = self.consoles.entry(server.addr.clone());
+        let console = console.or_insert_with(|| Client::new(server.addr.clone()));
+        let answer = console.call::<()>(&["CONFIG", "SET", key, value]).answer;
+        answer.map_err(|text| anyhow::anyhow!("set {key} at {}: {text}", server.name()))
+    }
+
+    fn read_slowly(&mut self, group: u32) -> anyhow::Result<()> {
+        let layout = self.cluster.layout();
+        let slots = layout.groups[group as usize - 1].slots;
+        let key = key_in(SlotRange { group, slots }, "slow", 0);
+        let proxy = layout.proxies().next().context("no proxy")?.addr.clone();
+        let down_after = self.cluster.planner().settings().down_after;
+        let micros = (down_after + Duration::from_secs(2)).as_micros();
+        self.facts.failovers_max = Some(1);
+        self.commands.spawn_blocking(move || {
+            let words = ["EVAL_RO", BUSY_SCRIPT, "1", &key, &micros.to_string()];
+            let answer = Client::new(proxy).call::<i64>(&words).answer;
+            format!("the slow read returned {answer:?}")
+        });
+        Ok(())
+    }
+}

@@ -1,0 +1,135 @@
+//! Ends all faults, waits for the recovery, and collects what the verdict needs.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::time::{Duration, Instant};
+
+use codis_cluster::layout::Role;
+use codis_harness::query;
+
+use super::{Condition, Fault, POLL, Script, Stage};
+use crate::combined::verdict::{self, Verdict};
+use crate::workload::{LaneKind, read_list};
+
+/// Covers the 20 s that a master gets to return, and the backoff of TCP after a partition.
+const RECOVERY_MAX: Duration = Duration::from_secs(60);
+/// How long the product gets before the drill looks for advice in the status.
+const ADVICE_AFTER: Duration = Duration::from_secs(30);
+const READ_MAX: Duration = Duration::from_secs(15);
+
+impl Stage<'_> {
+    pub async fn finish(mut self, script: &Script) -> anyhow::Result<Verdict> {
+        for (fault, _) in self.active.clone() {
+            self.heal(&fault)?;
+        }
+        let healed = Instant::now();
+        self.recover().await?;
+        let recovery = healed.elapsed();
+        self.inspect().await;
+        let history = self.workload.stop()?;
+        let (mut lists, deadline) = (BTreeMap::new(), Instant::now() + READ_MAX);
+        for (lane, _) in &history.lanes {
+            let LaneKind::Writer { key } = &lane.kind else {
+                continue;
+            };
+            // Through the other proxy: one with old routes would confirm its own lost writes.
+            let mut proxies = self.cluster.layout().proxies().map(|it| &it.addr);
+            let other = proxies.find(|addr| **addr != lane.proxy);
+            match read_list(other.unwrap_or(&lane.proxy), key, deadline) {
+                Ok(list) => drop(lists.insert(key.clone(), list)),
+                Err(error) => self.facts.broken.push(format!("P4: {error}")),
+            }
+        }
+        let verdict = verdict::judge(script, self.facts, &history, &lists);
+        Ok(Verdict {
+            recovery_ms: recovery.as_millis() as u64,
+            ..verdict
+        })
+    }
+
+    async fn recover(&mut self) -> anyhow::Result<()> {
+        if !self.reach(Condition::WritesResume, ADVICE_AFTER).await? {
+            let status = self.operator.status().await;
+            if let Some(advice) = status.advised_promotion() {
+                self.facts.has_followed_advice = true;
+                self.command(advice.to_owned());
+            }
+            let left = RECOVERY_MAX - ADVICE_AFTER;
+            self.expect(Condition::WritesResume, left).await?;
+        }
+        if !self.facts.broken.is_empty() {
+            return Ok(());
+        }
+        self.expect(Condition::SlotsIdle, RECOVERY_MAX).await?;
+        for (fault, _) in self.active.clone() {
+            if let Fault::ForceRemoveSentinel(sentinel) = fault {
+                self.command(format!("--sentinel-add --addr={}", sentinel.addr));
+            }
+        }
+        // A loss shows only when the server that had the writes has copied the other one.
+        let deadline = Instant::now() + RECOVERY_MAX;
+        while let Some(group) = self.unsettled_group().await {
+            if Instant::now() >= deadline {
+                let text = format!("P4: group {group} has no master with all replicas in sync");
+                self.facts.broken.push(text);
+                return Ok(());
+            }
+            self.pause(POLL).await?;
+        }
+        self.expect(Condition::WritesResume, RECOVERY_MAX).await
+    }
+
+    async fn unsettled_group(&self) -> Option<u32> {
+        for group in &self.cluster.layout().groups {
+            let (mut masters, mut replicas) = (0, 0);
+            for server in &group.servers {
+                let info = query::info(server, "replication").await.unwrap_or_default();
+                let has = |key: &str, value: &str| info.get(key).is_some_and(|it| it == value);
+                masters += usize::from(has("role", "master"));
+                replicas += usize::from(has("master_link_status", "up"));
+            }
+            if masters != 1 || masters + replicas != group.servers.len() {
+                return Some(group.id);
+            }
+        }
+        None
+    }
+
+    /// Notes which masters were lost, which losses are reported, and which files were set aside.
+    async fn inspect(&mut self) {
+        let records = self.topology().await;
+        for (group, run) in &self.first_runs {
+            let is_same = |it: &super::Topology| it.run_id == *run && it.epoch.0 == 0;
+            if !records.get(group).is_some_and(is_same) {
+                self.facts.disturbed.insert(*group);
+            }
+        }
+        let failovers = self.operator.run("--failovers").await.table;
+        for group in &self.cluster.layout().groups {
+            let name = format!(" group-{} ", group.id);
+            let mut lines = failovers.lines().filter(|line| line.contains(&name));
+            if lines.any(|line| line.contains("lost")) {
+                self.facts.reported.insert(group.id);
+            }
+        }
+        self.facts.note(format!("failovers:\n{failovers}"));
+        let planner = self.cluster.planner();
+        for member in &self.cluster.layout().members {
+            let log = fs::read(planner.log(member)).unwrap_or_default();
+            let log = String::from_utf8_lossy(&log);
+            if log.contains("panicked at") {
+                let text = format!("P4: {} panicked", member.name());
+                self.facts.broken.push(text);
+            }
+            if member.role == Role::Sentinel {
+                let switches = log.matches("+switch-master").count();
+                self.facts.failovers = self.facts.failovers.max(switches);
+            }
+            if let Role::Redis { group } = member.role
+                && planner.data_dir(member).join("set-aside").exists()
+            {
+                self.facts.set_aside.insert(group);
+            }
+        }
+    }
+}

@@ -1,0 +1,300 @@
+//! Judges a run by the promises of its mode. Pure: facts, history and final lists in.
+//!
+//! Every lost write needs an excuse. In both modes the faults may have destroyed each copy, or the
+//! operator may have accepted the loss. With `proxy_write_ack = 0` a lost master also takes its last
+//! moments with it; a longer loss must be reported, and the old master's files must be kept.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use codis_cluster::layout::Host;
+use codis_core::addr::Addr;
+use serde::{Deserialize, Serialize};
+
+use super::Script;
+use crate::checker::{self, Gap};
+use crate::workload::{self, History, Lane, LaneKind, Op};
+
+/// The last moments: `appendfsync everysec` may be 2 s behind, and sentinels poll each second.
+const TAIL: Duration = Duration::from_secs(3);
+/// How long writes may fail before status and `/ready` must show it.
+const STATUS_DELAY: Duration = Duration::from_secs(8);
+
+/// How a run ended, from best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Outcome {
+    /// Every acknowledged write is there.
+    NoLoss,
+    /// A lost master took its last moments with it, as `proxy_write_ack = 0` allows.
+    TailLost,
+    /// The faults themselves destroyed every copy of some writes.
+    AllCopiesDestroyed,
+    /// A replica that was behind took over; the loss is reported.
+    LossReported,
+    /// A promotion with `--force` accepted a loss.
+    LossAccepted,
+    /// A promise was broken.
+    Failed,
+}
+
+impl Outcome {
+    /// Its name in tables.
+    pub const fn text(self) -> &'static str {
+        match self {
+            Self::NoLoss => "no loss",
+            Self::TailLost => "last moments of a lost master",
+            Self::AllCopiesDestroyed => "faults destroyed every copy",
+            Self::LossReported => "longer loss, reported",
+            Self::LossAccepted => "loss accepted with --force",
+            Self::Failed => "FAIL",
+        }
+    }
+}
+
+/// The result of one run.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Verdict {
+    /// The worst thing that happened.
+    pub outcome: Outcome,
+    /// The broken promises.
+    pub broken: Vec<String>,
+    /// Acknowledged writes.
+    pub acknowledged: u64,
+    /// Of these, the ones that are gone.
+    pub lost: u64,
+    /// From the end of the faults until writes, slots and replicas were back to normal.
+    pub recovery_ms: u64,
+    /// What happened, with seconds since the first fault.
+    pub timeline: Vec<String>,
+}
+
+/// A disk that lacks the writes from [`TAIL`] before `from`, or from the start, to `until`.
+#[derive(Clone, Copy, Debug)]
+pub struct Damage {
+    pub host: Host,
+    pub from: Option<Instant>,
+    pub until: Instant,
+}
+
+/// One look at the status while writes failed.
+#[derive(Clone, Debug)]
+pub struct Sample {
+    pub began: Instant,
+    pub ended: Instant,
+    pub is_clean: bool,
+    /// The proxies whose `/ready` answered 200.
+    pub ready: Vec<Addr>,
+}
+
+/// What the drill did and saw, besides the history.
+#[derive(Clone, Debug)]
+pub struct Facts {
+    pub write_ack: usize,
+    pub began: Instant,
+    /// Writes acknowledged before this were on the disks of both servers before the first fault.
+    pub durable_before: Instant,
+    pub no_loss_from: Option<Instant>,
+    /// The hosts of each group.
+    pub hosts: BTreeMap<u32, Vec<Host>>,
+    /// The groups that may have owned the slot of each lane.
+    pub owners: BTreeMap<u32, Vec<u32>>,
+    pub damages: Vec<Damage>,
+    /// Groups that had an election, or whose master restarted.
+    pub disturbed: BTreeSet<u32>,
+    /// Groups with a reported loss.
+    pub reported: BTreeSet<u32>,
+    /// Groups in which a server kept its old files.
+    pub set_aside: BTreeSet<u32>,
+    /// Groups in which the script promoted with `--force`.
+    pub forced: BTreeSet<u32>,
+    pub has_followed_advice: bool,
+    pub failovers: usize,
+    pub failovers_max: Option<usize>,
+    pub samples: Vec<Sample>,
+    pub broken: Vec<String>,
+    pub timeline: Vec<String>,
+}
+
+impl Facts {
+    pub fn new(script: &Script) -> Self {
+        Self {
+            write_ack: script.write_ack,
+            began: Instant::now(),
+            durable_before: Instant::now(),
+            no_loss_from: None,
+            hosts: BTreeMap::new(),
+            owners: BTreeMap::new(),
+            damages: Vec::new(),
+            disturbed: BTreeSet::new(),
+            reported: BTreeSet::new(),
+            set_aside: BTreeSet::new(),
+            forced: BTreeSet::new(),
+            has_followed_advice: false,
+            failovers: 0,
+            failovers_max: None,
+            samples: Vec::new(),
+            broken: Vec::new(),
+            timeline: Vec::new(),
+        }
+    }
+
+    pub fn note(&mut self, text: String) {
+        let line = format!(
+            "{:5.1} s  {}",
+            self.seconds(Instant::now()),
+            text.trim_end()
+        );
+        self.timeline.push(line);
+    }
+
+    fn seconds(&self, at: Instant) -> f64 {
+        let before = self.began.saturating_duration_since(at);
+        at.saturating_duration_since(self.began).as_secs_f64() - before.as_secs_f64()
+    }
+
+    /// On how many hosts of `group` the faults destroyed all writes of `gap`.
+    fn destroyed(&self, group: u32, gap: &Gap) -> usize {
+        let covers = |it: &&Damage| {
+            it.from.is_none_or(|from| gap.first + TAIL >= from) && gap.last_sent <= it.until
+        };
+        let hosts: BTreeSet<_> = self
+            .damages
+            .iter()
+            .filter(covers)
+            .map(|it| it.host)
+            .collect();
+        let own = self.hosts.get(&group).into_iter().flatten();
+        own.filter(|host| hosts.contains(host)).count()
+    }
+
+    /// The excuse for `gap`, or the promise that it breaks.
+    fn excuse(&self, gap: &Gap) -> Result<Outcome, &'static str> {
+        let owners = self.owners.get(&gap.lane).map_or(&[][..], Vec::as_slice);
+        let any = |groups: &BTreeSet<u32>| owners.iter().any(|it| groups.contains(it));
+        let destroyed = owners.iter().map(|group| self.destroyed(*group, gap));
+        let destroyed = destroyed.max().unwrap_or(0);
+        if gap.has_second_writer {
+            return Err("P1: two masters acknowledged writes");
+        }
+        if self.no_loss_from.is_some_and(|from| gap.last_sent >= from) {
+            return Err("P3: writes were lost although a server had them");
+        }
+        if gap.first < self.durable_before {
+            return Err("P3: writes that were on both disks before the faults were lost");
+        }
+        if destroyed >= 2 {
+            return Ok(Outcome::AllCopiesDestroyed);
+        }
+        if any(&self.forced) || self.has_followed_advice {
+            return Ok(Outcome::LossAccepted);
+        }
+        if self.write_ack > 0 {
+            return Err("P3: writes that a replica had acknowledged were lost");
+        }
+        if !any(&self.disturbed) {
+            return Err("P3: writes were lost although no master was");
+        }
+        if gap.last_sent.saturating_duration_since(gap.first) <= TAIL {
+            return Ok(Outcome::TailLost);
+        }
+        if !any(&self.reported) {
+            return Err("P5: a loss beyond the last moments was not reported");
+        }
+        if destroyed == 0 && !any(&self.set_aside) {
+            return Err("P3: the files of the replaced master were not set aside");
+        }
+        Ok(Outcome::LossReported)
+    }
+
+    /// What status and `/ready` concealed.
+    fn concealed(&self, history: &History) -> Option<String> {
+        let writers = history.lanes.iter();
+        let writers: Vec<_> = writers.filter(|it| it.0.kind != LaneKind::Reader).collect();
+        for sample in &self.samples {
+            let from = sample.began.checked_sub(STATUS_DELAY)?;
+            let until = sample.ended + Duration::from_secs(1);
+            let acks = |ops: &[Op], from: Instant, until: Instant| {
+                let mut within = ops.iter().filter(|op| (from..=until).contains(&op.done));
+                within.any(|op| matches!(op.outcome, workload::Outcome::Written(_)))
+            };
+            // The other proxy served the slot from before the delay until the sample.
+            let is_served = |lane: &Lane| {
+                writers.iter().any(|(other, ops)| {
+                    other.group == lane.group
+                        && acks(ops, from, from + TAIL)
+                        && acks(ops, sample.began, until)
+                })
+            };
+            for (lane, _) in writers.iter().filter(|(_, ops)| !acks(ops, from, until)) {
+                let what = if sample.is_clean {
+                    "the status was clean"
+                } else if sample.ready.contains(&lane.proxy) && is_served(lane) {
+                    "/ready answered 200"
+                } else {
+                    continue;
+                };
+                let (at, Lane { proxy, group, .. }) = (self.seconds(sample.began), lane);
+                return Some(format!(
+                    "P5: {what} at {at:.1} s while writes of lane {group} through {proxy} failed"
+                ));
+            }
+        }
+        None
+    }
+}
+
+/// `lists` lacks the keys that could not be read; that is already among the broken promises.
+pub fn judge(
+    script: &Script,
+    mut facts: Facts,
+    history: &History,
+    lists: &BTreeMap<String, Vec<u64>>,
+) -> Verdict {
+    let findings = checker::check(history, lists);
+    let (mut outcome, mut lost) = (Outcome::NoLoss, 0);
+    let mut unexcused: BTreeMap<&str, u64> = BTreeMap::new();
+    for gap in checker::gaps(history, lists) {
+        lost += gap.writes;
+        let (from, to) = (facts.seconds(gap.first), facts.seconds(gap.last_sent));
+        let Gap { writes, lane, .. } = gap;
+        let line = format!("lane {lane}: {writes} writes from {from:.1} s to {to:.1} s are lost");
+        facts.timeline.push(line);
+        match facts.excuse(&gap) {
+            Ok(excuse) => outcome = outcome.max(excuse),
+            Err(promise) => *unexcused.entry(promise).or_default() += writes,
+        }
+    }
+    let unexcused = unexcused.into_iter();
+    let mut broken: Vec<_> = unexcused.map(|(text, n)| format!("{text} ({n})")).collect();
+    let odd = findings.doubled + findings.foreign;
+    if odd > 0 {
+        broken.push(format!("P1: {odd} writes are duplicated or foreign"));
+    }
+    let stale = checker::stale_reads_of_kept_writes(history, lists);
+    if script.has_read_lease && stale > 0 {
+        broken.push(format!("P1: {stale} stale reads with ha_read_lease"));
+    }
+    if facts.failovers_max.is_some_and(|max| facts.failovers > max) {
+        broken.push(format!("P4: {} failovers in a row", facts.failovers));
+    }
+    if facts.has_followed_advice && facts.damages.is_empty() {
+        broken.push("P4: recovery needed --force although no data was destroyed".to_owned());
+    }
+    broken.extend(facts.concealed(history));
+    broken.append(&mut facts.broken);
+    if !broken.is_empty() {
+        outcome = Outcome::Failed;
+    }
+    let errors = history.ops().filter_map(|(_, op)| op.error());
+    let errors: BTreeSet<_> = errors.map(|text| format!("client error: {text}")).collect();
+    facts.timeline.extend(errors.into_iter().take(12));
+    Verdict {
+        outcome,
+        broken,
+        acknowledged: findings.acknowledged,
+        lost,
+        recovery_ms: 0,
+        timeline: facts.timeline,
+    }
+}

@@ -1,0 +1,272 @@
+//! `codis-drill run` with several faults at once. Each run is a child process in namespaces of its
+//! own, so runs share nothing and leave nothing behind.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use clap::Args;
+use codis_cluster::{Options, hosts};
+use codis_harness::process::{Plan, Process};
+use codis_harness::progress::Progress;
+use codis_harness::state;
+use codis_harness::table::table;
+use codis_scenarios::combined::{self, Outcome, Script, Verdict};
+use serde::Serialize;
+
+/// The name of the random combinations.
+pub const PAIRS: &str = "pairs";
+/// The name of all named combinations together.
+pub const ALL: &str = "combinations";
+const VERDICT_FILE: &str = "verdict.json";
+
+/// Options of the scenarios on isolated hosts.
+#[derive(Args, Clone, Default, PartialEq, Eq)]
+pub struct Selection {
+    /// For `pairs`: a seed, or a range such as 1-200 [default: 1].
+    #[arg(long, value_parser = seeds, value_name = "N[-M]")]
+    seed: Option<RangeInclusive<u64>>,
+    /// `proxy_write_ack` [default: that of the scenario; 1 for odd seeds, 0 for even ones].
+    #[arg(long, value_parser = clap::value_parser!(u8).range(0..=1))]
+    write_ack: Option<u8>,
+    /// Clusters that run side by side [default: 1].
+    #[arg(long, value_parser = clap::value_parser!(u8).range(1..=32))]
+    jobs: Option<u8>,
+}
+
+fn seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    match (first.parse::<u64>(), last.parse::<u64>()) {
+        (Ok(first), Ok(last)) if first <= last && last - first < 100_000 => Ok(first..=last),
+        _ => Err("expected a number, or a range of up to 100000 such as 1-200".to_owned()),
+    }
+}
+
+/// The names and descriptions of the scenarios on isolated hosts.
+pub fn list() -> Vec<(&'static str, String)> {
+    let named = combined::named().into_iter().map(|it| (it.name, it.about));
+    let sets = [
+        (ALL, "each of the scenarios above that need root"),
+        (PAIRS, combined::PAIRS_ABOUT),
+    ];
+    let sets = sets.map(|(name, about)| (name, about.to_owned()));
+    named.chain(sets).collect()
+}
+
+#[derive(Serialize)]
+struct Run {
+    scenario: &'static str,
+    seed: Option<u64>,
+    faults: String,
+    write_ack: usize,
+    state: PathBuf,
+    verdict: Option<Verdict>,
+    /// Why the run could not be carried out.
+    error: Option<String>,
+}
+
+/// The results of all runs.
+#[derive(Serialize)]
+pub struct Runs {
+    runs: Vec<Run>,
+}
+
+impl Selection {
+    fn scripts(&self, name: &str) -> anyhow::Result<Vec<(Option<u64>, Script)>> {
+        let mut scripts: Vec<_> = if name == PAIRS {
+            let seeds = self.seed.clone().unwrap_or(1..=1);
+            seeds.map(|it| (Some(it), combined::pairs(it))).collect()
+        } else {
+            anyhow::ensure!(self.seed.is_none(), "--seed applies only to `{PAIRS}`");
+            let named = combined::named().into_iter();
+            let named = named.filter(|it| name == ALL || name == it.name);
+            named.map(|it| (None, it)).collect()
+        };
+        for (_, script) in &mut scripts {
+            script.write_ack = self.write_ack.map_or(script.write_ack, usize::from);
+        }
+        Ok(scripts)
+    }
+
+    /// Runs each selected script `times` times, each time in a new cluster.
+    pub async fn run(
+        &self,
+        name: &str,
+        options: &Options,
+        (times, keep): (u16, bool),
+        progress: &Progress,
+    ) -> anyhow::Result<Runs> {
+        let scripts = self.scripts(name)?;
+        hosts::check()?;
+        let root = std::path::absolute(&options.state)?;
+        state::clear(&root)?;
+        let _lock = state::lock(&root).map_err(anyhow::Error::msg)?;
+        let mut waiting = VecDeque::new();
+        for time in 1..=times {
+            waiting.extend(scripts.iter().map(|it| Run::new(it, time, &root)));
+        }
+        let (total, mut runs) = (waiting.len(), Vec::new());
+        let mut running: Vec<(Run, Process)> = Vec::new();
+        while runs.len() < total {
+            // One start at a time spreads the load of the starts.
+            if running.len() < usize::from(self.jobs.unwrap_or(1))
+                && let Some(run) = waiting.pop_front()
+            {
+                let process = run.start(options)?;
+                running.push((run, process));
+            }
+            tokio::time::sleep(Duration::from_millis(500)).await;
+            for (mut run, process) in running.extract_if(.., |it| it.1.ended().is_some()) {
+                run.collect(&process, keep)?;
+                progress.line(format!("[{}/{total}] {run}", runs.len() + 1));
+                runs.push(run);
+            }
+        }
+        runs.sort_by_key(|run| (run.seed, run.scenario));
+        Ok(Runs { runs })
+    }
+
+    /// The child's side of one run.
+    pub async fn play(&self, name: &str, options: &Options) -> anyhow::Result<ExitCode> {
+        let (_, script) = self.scripts(name)?.pop().context("no such scenario")?;
+        let verdict = combined::run(&script, options).await?;
+        let text = serde_json::to_string_pretty(&verdict)?;
+        std::fs::write(options.state.join(VERDICT_FILE), text)?;
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+impl Run {
+    fn new((seed, script): &(Option<u64>, Script), time: u16, root: &Path) -> Self {
+        let name = seed.map_or(script.name.to_owned(), |seed| format!("seed-{seed}"));
+        Self {
+            scenario: script.name,
+            seed: *seed,
+            faults: script.about.clone(),
+            write_ack: script.write_ack,
+            state: root.join(format!("{name}.{time}")),
+            verdict: None,
+            error: None,
+        }
+    }
+
+    fn start(&self, options: &Options) -> anyhow::Result<Process> {
+        let settings = &options.settings;
+        let mut args = vec![
+            "play".to_owned(),
+            self.scenario.to_owned(),
+            format!("--state={}", self.state.display()),
+            format!("--write-ack={}", self.write_ack),
+            format!("--bin-dir={}", options.programs.dir.display()),
+            format!("--down-after={}ms", settings.down_after.as_millis()),
+            format!("--leader-lease={}ms", settings.leader_lease.as_millis()),
+        ];
+        args.extend(self.seed.map(|seed| format!("--seed={seed}")));
+        let plan = Plan {
+            program: std::env::current_exe()?,
+            args,
+            dir: std::env::current_dir()?,
+            env: Vec::new(),
+            log: self.state.join("drill.log"),
+        };
+        Process::start(hosts::isolated(plan)).context("start unshare")
+    }
+
+    fn collect(&mut self, process: &Process, keep: bool) -> anyhow::Result<()> {
+        match std::fs::read(self.state.join(VERDICT_FILE)) {
+            Ok(text) => self.verdict = Some(serde_json::from_slice(&text)?),
+            Err(_) => self.error = Some(process.log_tail(20)),
+        }
+        if self.has_passed() && !keep {
+            std::fs::remove_dir_all(&self.state)?;
+        }
+        Ok(())
+    }
+
+    fn has_passed(&self) -> bool {
+        let verdict = self.verdict.as_ref();
+        verdict.is_some_and(|it| it.outcome != Outcome::Failed)
+    }
+}
+
+impl fmt::Display for Run {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.scenario)?;
+        if let Some(seed) = self.seed {
+            write!(f, " --seed {seed} ({})", self.faults)?;
+        }
+        write!(f, ", proxy_write_ack {}: ", self.write_ack)?;
+        let Some(verdict) = &self.verdict else {
+            return write!(f, "ERROR: {}", self.error.as_deref().unwrap_or(""));
+        };
+        let (outcome, seconds) = (verdict.outcome.text(), verdict.recovery_ms / 1000);
+        let (lost, all) = (verdict.lost, verdict.acknowledged);
+        write!(
+            f,
+            "{outcome}; {lost} of {all} writes lost; recovery {seconds} s"
+        )?;
+        let mut broken = verdict.broken.iter();
+        broken.try_for_each(|text| write!(f, "\n    {text}"))
+    }
+}
+
+impl Runs {
+    /// Whether a run broke a promise.
+    pub fn has_failure(&self) -> bool {
+        let mut judged = self.runs.iter().filter(|run| run.verdict.is_some());
+        judged.any(|run| !run.has_passed())
+    }
+
+    /// Whether a run could not be carried out.
+    pub fn has_error(&self) -> bool {
+        self.runs.iter().any(|run| run.error.is_some())
+    }
+}
+
+impl fmt::Display for Runs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let [
+            Run {
+                verdict: Some(verdict),
+                ..
+            },
+        ] = self.runs.as_slice()
+        {
+            writeln!(f, "{}", verdict.timeline.join("\n"))?;
+        }
+        let mut counts: BTreeMap<_, (u64, u64, u64)> = BTreeMap::new();
+        for run in &self.runs {
+            let verdict = run.verdict.as_ref();
+            let key = (run.scenario, run.write_ack, verdict.map(|it| it.outcome));
+            let (runs, lost, slowest) = counts.entry(key).or_default();
+            *runs += 1;
+            *lost += verdict.map_or(0, |it| it.lost);
+            *slowest = verdict.map_or(0, |it| it.recovery_ms).max(*slowest);
+        }
+        let header = "scenario,proxy_write_ack,outcome,runs,writes lost,slowest recovery";
+        let mut shown = table(&header.split(',').collect::<Vec<_>>());
+        for ((scenario, write_ack, outcome), (runs, lost, slowest)) in counts {
+            shown.add_row([
+                scenario.to_owned(),
+                write_ack.to_string(),
+                outcome.map_or("ERROR", Outcome::text).to_owned(),
+                runs.to_string(),
+                lost.to_string(),
+                format!("{} s", slowest / 1000),
+            ]);
+        }
+        writeln!(f, "{shown}")?;
+        for run in self.runs.iter().filter(|run| !run.has_passed()) {
+            writeln!(f, "{run}\n    logs: {}", run.state.display())?;
+        }
+        f.write_str(match (self.has_failure(), self.has_error()) {
+            (true, _) => "FAIL",
+            (false, true) => "ERROR",
+            (false, false) => "PASS",
+        })
+    }
+}
