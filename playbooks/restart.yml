@@ -1,5 +1,5 @@
 # Restarts each process that is older than its program or settings, in an order in which clients
-# notice nothing: replicas, masters after a switchover, sentinels, dashboards, proxies.
+# notice nothing: sentinels, replicas, masters after a switchover, dashboards, proxies.
 - name: Find the processes
   hosts: servers:sentinels:proxies:dashboards:web
   tasks:
@@ -11,6 +11,14 @@
     - name: List them for the next plays
       ansible.builtin.set_fact:
         codis_stale_units: "{{ stale.units | default([]) }}"
+
+- name: Sentinels
+  hosts: sentinels
+  serial: 1
+  tasks:
+    - name: Restart the sentinel
+      ansible.builtin.include_role: {name: restart, tasks_from: service}
+      vars: {restart_unit: codis-sentinel, restart_port: 9355}
 
 - name: Replicas
   hosts: servers
@@ -31,14 +39,6 @@
       vars: {restart_role: master}
       loop: "{{ codis_stale_units | select('match', 'codis-server@') }}"
       loop_control: {loop_var: restart_unit}
-
-- name: Sentinels
-  hosts: sentinels
-  serial: 1
-  tasks:
-    - name: Restart the sentinel
-      ansible.builtin.include_role: {name: restart, tasks_from: service}
-      vars: {restart_unit: codis-sentinel, restart_port: 9355}
 
 - name: Dashboards that stand by
   hosts: dashboards

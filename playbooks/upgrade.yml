@@ -1,5 +1,5 @@
 # Installs new packages on all hosts and then restarts one process at a time, so that clients see no
-# error: replicas, masters after a switchover, sentinels, dashboards, proxies.
+# error: sentinels, replicas, masters after a switchover, dashboards, proxies.
 #
 #   make packages && ansible-playbook upgrade.yml [--check]
 - name: Check that the product can lose a process

@@ -18,8 +18,9 @@ codis_session_auth: ""
 codis_admin_auth: ""
 codis_sentinel_auth: ""
 
-# How long a server may give no answer before it counts as down.
-codis_down_after: 1s
+# How long a server may give no answer before it counts as down, as in the shipped
+# dashboard.toml. One command that runs longer than this causes a failover.
+codis_down_after: 5s
 
 # Who gets a message after a failover: the settings of docs/alerts.md, such as `mail_to` or
 # `slack_url`. Empty: nobody. The sentinels then accept paths of scripts from the dashboard, so

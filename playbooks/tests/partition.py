@@ -16,14 +16,14 @@ import zlib
 
 import hosts
 from hosts import ADDRESS, Failed, playbook, ssh, wait_until
-from story import masters
+from story import DOWN_AFTER_SECONDS, masters
 
 from load import Connection, Refused
 
 ROUNDS = int(sys.argv[1]) if sys.argv[1:] else 20
 ROUNDS_SHORT = 3
 GROUP = 1
-CUT_SECONDS = 4
+CUT_SECONDS = DOWN_AFTER_SECONDS + 3
 NEAR, FAR = (f"{ADDRESS[host]}:19000" for host in ("codis04", "codis05"))
 # The first group has the first third of the slots.
 SLOTS_MAX = 300

@@ -14,7 +14,7 @@ from hosts import ADDRESS, Failed, playbook, power, ssh, wait_until
 from load import Connection, Load
 
 PROXIES = [f"{ADDRESS[host]}:19000" for host in ("codis04", "codis05")]
-DOWN_AFTER_SECONDS = 1.0
+DOWN_AFTER_SECONDS = 5.0
 
 
 def masters():
@@ -61,7 +61,7 @@ def cut_power():
     with Load(PROXIES) as load:
         time.sleep(1)
         power("off", "codis01", "codis04")
-        time.sleep(4)
+        time.sleep(DOWN_AFTER_SECONDS + 3)
     if before == masters():
         raise Failed("no master was replaced")
     pause, lost = load.longest_pause(), load.lost()

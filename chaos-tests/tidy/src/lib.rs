@@ -25,6 +25,21 @@ fn files_are_short() {
 }
 
 #[test]
+fn playbooks_use_the_shipped_down_after() {
+    let tree = Tree::read();
+    let value = |path: &str, key: &str| {
+        let text = std::fs::read_to_string(tree.root.join(path)).unwrap();
+        let value = text.lines().find_map(|line| line.strip_prefix(key));
+        value.unwrap().trim_matches('"').to_owned()
+    };
+    let shipped = value("conf/dashboard.toml", "sentinel_down_after = ");
+    let used = value("playbooks/group_vars/all.yml", "codis_down_after: ");
+    assert_eq!(used, shipped);
+    let tested = value("playbooks/tests/story.py", "DOWN_AFTER_SECONDS = ");
+    assert_eq!(tested.replace(".0", "s"), shipped);
+}
+
+#[test]
 fn no_file_is_empty() {
     let tree = Tree::read();
     let empty = tree.with_extension(texts::OURS).filter_map(|file| {
