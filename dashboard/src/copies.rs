@@ -3,11 +3,13 @@
 //! One task per source copies all slots that leave it. One scan of a server counts or deletes the
 //! keys of all slots that are requested at the time. All tasks end with the term.
 
+mod copying;
+mod guard;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use codis_core::api::CopyProgress;
 use codis_core::model::ActionState;
 use codis_core::slot::SlotId;
 use codis_runtime::peer::{Login, Peer};
@@ -18,6 +20,8 @@ use codis_transfer::{
 use tokio::sync::{mpsc, oneshot};
 
 use crate::context::Context;
+pub use copying::Copying;
+use guard::Guard;
 
 /// The queue of a source. It never fills: there is one request per slot, and a few that were
 /// cancelled.
@@ -36,6 +40,9 @@ pub struct Copies {
     context: Arc<Context>,
     login: Login,
     names: Names,
+    guard: Arc<Guard>,
+    /// The copies that a carrier has made and follows, by slot.
+    followed: Mutex<BTreeMap<u16, SlotCopy>>,
     sources: Mutex<BTreeMap<String, Source>>,
     searches: Mutex<BTreeMap<(String, Act), Vec<Searched>>>,
     /// The newest call for each slot.
@@ -65,8 +72,11 @@ impl Copies {
         let names = Names::new(&model.product_name, &process);
         let of = context.clone();
         let may_write = move || of.order().map(drop).map_err(|it| it.to_string());
+        let login = Login::with_password(&context.settings.product_auth);
         Self {
-            login: Login::with_password(&context.settings.product_auth),
+            guard: Arc::new(Guard::new(context.clone(), login.clone())),
+            followed: Mutex::default(),
+            login,
             names: names.guarded(may_write),
             sources: Mutex::default(),
             searches: Mutex::default(),
@@ -75,8 +85,20 @@ impl Copies {
         }
     }
 
-    /// Copies a slot, and follows it from then on.
+    /// Copies and follows a slot, unless it is followed, and waits for the target's replicas.
     pub async fn copy(&self, call: u64, copy: &SlotCopy) -> Outcome {
+        if lock(&self.followed).get(&copy.slot) != Some(copy) {
+            if let Err(why) = self.follow(call, copy).await {
+                return Outcome::Lost(why);
+            }
+            let note = || lock(&self.followed).insert(copy.slot, copy.clone());
+            self.in_turn((call, copy.slot), note);
+        }
+        self.guard.catch_up(&copy.target).await;
+        Outcome::Done
+    }
+
+    async fn follow(&self, call: u64, copy: &SlotCopy) -> Result<(), String> {
         let mut why = OVER.to_owned();
         let queued = self.leaving(&copy.source);
         // An idle task may end at this moment; then a new one is started.
@@ -92,14 +114,14 @@ impl Copies {
                 break;
             };
             match asked.answer().await {
-                Ok(()) => return Outcome::Done,
+                Ok(()) => return Ok(()),
                 Err(failure) => why = failure.to_string(),
             }
             if why != OVER {
                 break;
             }
         }
-        Outcome::Lost(why)
+        Err(why)
     }
 
     /// The number of slots that are to leave a master.
@@ -124,7 +146,12 @@ impl Copies {
             return Outcome::Lost(OVER.to_owned());
         };
         match asked.answer().await {
-            Ok(()) => Outcome::Done,
+            Ok(()) => {
+                lock(&self.followed).remove(&copy.slot);
+                lock(&self.context.copying.doubted).remove(&copy.slot);
+                let mark = self.guard.take_mark(copy.slot);
+                mark.map_or_else(|| Outcome::Lost(OVER.to_owned()), Outcome::Complete)
+            }
             Err(Failure::Late(why)) => Outcome::Failed(why),
             Err(Failure::Lost(why)) => Outcome::Lost(why),
         }
@@ -158,6 +185,7 @@ impl Copies {
     pub async fn sweep(self: &Arc<Self>, of: Of, server: &str) -> Outcome {
         // A copy that follows the slot would forward the deletion, or write the keys again.
         let left = self.in_turn(of, || {
+            lock(&self.followed).remove(&of.1);
             let sources = lock(&self.sources);
             let leave = |source: &Source| {
                 let slots = slots(of.1);
@@ -195,6 +223,7 @@ impl Copies {
         let (name, ended) = (self.names.hold(), source.ended.clone());
         // Only the task holds the progress, so it leaves the statistics when the task ends.
         let (progress, master) = (Arc::<Progress>::default(), master.to_owned());
+        let guard = self.guard.clone();
         self.context.copying.add(&master, &progress);
         self.context.lease.spawn(async move {
             let replica = replica_of(&context, &master).await;
@@ -208,7 +237,10 @@ impl Copies {
             let pace = Pace::new(move || limits(&of));
             // The reason is stored before the channels close, as the waiting calls read it then.
             match Carrier::begin(route, name, pace, progress).await {
-                Ok(mut carrier) => note(&ended, &carrier.run(&mut received).await),
+                Ok(mut carrier) => {
+                    carrier.confirm_by(guard);
+                    note(&ended, &carrier.run(&mut received).await);
+                }
                 Err(error) => note(&ended, &Err(error)),
             }
             drop(received);
@@ -291,10 +323,37 @@ impl Copies {
         slots.iter().any(is_on_its_way)
     }
 
-    async fn look(&self, server: &str, act: Act, waiting: Vec<Searched>) {
-        let slots: BTreeSet<SlotId> = waiting.iter().map(|(slot, _)| *slot).collect();
-        let name = self.names.hold();
-        let found = sweep((server, &self.login), &name, &slots, act).await;
+    async fn look(&self, server: &str, act: Act, mut waiting: Vec<Searched>) {
+        let slots_of = |all: &[Searched]| all.iter().map(|(slot, _)| *slot).collect();
+        let (mut witness, name) = (self.guard.witness(), self.names.hold());
+        let mut slots: BTreeSet<SlotId> = slots_of(&waiting);
+        let mut kept = match act {
+            Act::Count => BTreeMap::new(),
+            Act::Delete => self.guard.kept(&mut witness, server, &slots).await,
+        };
+        let found = loop {
+            for (slot, done) in waiting.extract_if(.., |it| kept.contains_key(&it.0.get())) {
+                let _gone = done.send(Err(kept[&slot.get()].clone()));
+            }
+            slots = slots_of(&waiting);
+            if slots.is_empty() {
+                return;
+            }
+            // The new owner can lose a copy during the sweep, which then restarts without the slot.
+            let watch = async {
+                loop {
+                    tokio::time::sleep(guard::POLL).await;
+                    let kept = self.guard.kept(&mut witness, server, &slots).await;
+                    if !kept.is_empty() {
+                        return kept;
+                    }
+                }
+            };
+            tokio::select! {
+                found = sweep((server, &self.login), &name, &slots, act) => break found,
+                newly = watch, if act == Act::Delete => kept = newly,
+            }
+        };
         for (slot, done) in waiting {
             let found = found.as_ref().map(|it| it.get(&slot).copied().unwrap_or(0));
             let _gone = done.send(found.map_err(ToString::to_string));
@@ -348,47 +407,6 @@ fn limits(context: &Context) -> Limits {
             .migration_snapshot_max_memory
             .bytes()
             .unsigned_abs(),
-    }
-}
-
-/// The progress of all running copies, for the statistics.
-#[derive(Debug, Default)]
-pub struct Copying(Mutex<BTreeMap<String, Weak<Progress>>>);
-
-impl Copying {
-    fn add(&self, source: &str, progress: &Arc<Progress>) {
-        lock(&self.0).insert(source.to_owned(), Arc::downgrade(progress));
-    }
-
-    /// A source whose copy waits for written keys, and their number.
-    pub fn backlog(&self) -> Option<(String, u64)> {
-        lock(&self.0).iter().find_map(|(source, progress)| {
-            let keys = progress.upgrade()?.figures().backlog;
-            (keys > 0).then(|| (source.clone(), keys))
-        })
-    }
-
-    /// A target whose replicas a copy waits for.
-    pub fn late_target(&self) -> Option<String> {
-        let copies = lock(&self.0);
-        copies.values().find_map(|it| it.upgrade()?.late_target())
-    }
-
-    /// The progress of each copy.
-    pub fn shown(&self) -> Vec<CopyProgress> {
-        let mut copies = lock(&self.0);
-        copies.retain(|_, progress| progress.strong_count() > 0);
-        let shown = copies.iter().filter_map(|(source, progress)| {
-            let figures = progress.upgrade()?.figures();
-            Some(CopyProgress {
-                source: source.clone(),
-                keys: figures.keys,
-                bytes: figures.bytes,
-                keys_left: figures.keys_left,
-                keys_per_second: figures.rate,
-            })
-        });
-        shown.collect()
     }
 }
 

@@ -22,12 +22,17 @@ pub fn section(context: &Context) -> SlotActionSection {
         slot.is_ok_and(|slot| slot.action.state != ActionState::Nothing) || one.failures > 0
     };
     let slots = shown.slots.progress.iter().filter(is_moving);
+    let waits = context.copying.waits();
+    let wait_of = |slot: u16| {
+        let target = cluster.slot(slot).ok()?.action.target_id;
+        waits.get(cluster.master(target))
+    };
     let slots = slots.map(|one| SlotProgress {
         id: one.slot,
         db: one.db,
         left: one.left,
         failures: one.failures,
-        error: one.error.clone(),
+        error: wait_of(one.slot).unwrap_or(&one.error).clone(),
     });
     let copies = context.copying.shown();
     SlotActionSection {
@@ -38,7 +43,7 @@ pub fn section(context: &Context) -> SlotActionSection {
                 Some((source, keys)) => {
                     format!("[ERROR] {source} is {keys} keys ahead; {OVERTAKEN}")
                 }
-                None => status(&shown.slots.status, &copies, context.copying.late_target()),
+                None => status(&shown.slots.status, &copies, waits.values().next()),
             },
         },
         executor: u32::try_from(shown.slots.commands).unwrap_or(u32::MAX),
@@ -48,14 +53,13 @@ pub fn section(context: &Context) -> SlotActionSection {
 }
 
 /// The one line about all slots. What fails comes before what goes well.
-fn status(shown: &str, copies: &[CopyProgress], late_target: Option<String>) -> String {
+fn status(shown: &str, copies: &[CopyProgress], wait: Option<&String>) -> String {
     let busy: Vec<_> = copies.iter().filter(|copy| copy.keys_left > 0).collect();
-    if shown.starts_with("[ERROR]") {
-        return shown.to_owned();
+    if let Some(why) = wait {
+        return format!("[ERROR] keys are copied; {why}");
     }
-    if busy.is_empty() {
-        let waits = |target| format!("[OK] keys are copied; waiting for the replicas of {target}");
-        return late_target.map_or_else(|| shown.to_owned(), waits);
+    if shown.starts_with("[ERROR]") || busy.is_empty() {
+        return shown.to_owned();
     }
     let sum = |of: fn(&CopyProgress) -> u64| busy.iter().map(|copy| of(copy)).sum::<u64>();
     let (left, rate) = (sum(|it| it.keys_left), sum(|it| it.keys_per_second));

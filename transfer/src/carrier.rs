@@ -31,6 +31,7 @@ use crate::read::{Aspect, Keys, PendingRead, Read};
 use crate::request::{Request, Route};
 use crate::sweep;
 use crate::target::Target;
+use crate::witness::{Records, Witness};
 use catch_up::CatchUp;
 use pass::{Pass, Waiting};
 
@@ -69,6 +70,7 @@ pub struct Carrier {
     pending: VecDeque<PendingRead>,
     todo: VecDeque<Read>,
     manifest: Option<Arc<Manifest>>,
+    records: Option<(Arc<dyn Records>, Witness)>,
     pass: Option<Pass>,
     next: Pass,
     features: Features,
@@ -126,6 +128,7 @@ impl Carrier {
             pending: VecDeque::new(),
             todo: VecDeque::new(),
             manifest: None,
+            records: None,
             pass: None,
             next: Pass::default(),
             features,
@@ -144,6 +147,12 @@ impl Carrier {
     pub fn list_keys_in(&mut self, manifest: Arc<Manifest>) {
         self.manifest = Some(manifest);
         self.ledger.reads_first = true;
+    }
+
+    /// Completes a copy only when the replicas on record have it, whichever the target lists.
+    /// [`Request::Copy`] then waits for no replica: the caller does, with a [`Witness`].
+    pub fn confirm_by(&mut self, records: Arc<dyn Records>) {
+        self.records = Some((records, Witness::new(self.route.target_login.clone())));
     }
 
     /// Handles requests until no slot is followed, or the channel is closed.

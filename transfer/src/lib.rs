@@ -36,6 +36,7 @@ mod slots;
 mod snapshot;
 mod sweep;
 mod target;
+mod witness;
 
 pub use carrier::Carrier;
 pub use compare::{Comparison, compare};
@@ -45,3 +46,4 @@ pub use pace::{Limits, Pace};
 pub use progress::{Figures, OVERTAKEN, Progress};
 pub use request::{Done, Failure, Request, Route};
 pub use sweep::{Act, sweep};
+pub use witness::{Records, Witness};

@@ -1,4 +1,5 @@
-//! Checks that the replicas of a server have what was written to it.
+//! Waits for the replicas that a server lists: for imports and deletions, which destroy no last
+//! copy. Slot moves ask the replicas on record ([`crate::Witness`]).
 
 use codis_runtime::peer::Error;
 

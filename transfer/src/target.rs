@@ -1,5 +1,6 @@
 //! The connection to a server that receives copies.
 
+use codis_core::copy::Mark;
 use codis_core::resp::{encode_command, write_array, write_bulk};
 use codis_runtime::peer::{Error, Login};
 
@@ -8,6 +9,7 @@ use crate::fence::Name;
 use crate::link::{Link, broken, field};
 use crate::replicas;
 use crate::request::Failure;
+use crate::witness::{self, Records, Witness};
 
 /// Commands in flight.
 const AWAITED_MAX: usize = 4096;
@@ -37,6 +39,7 @@ pub struct Target {
     /// Those of the server.
     pub features: Features,
     link: Link,
+    run_id: String,
     failure: Option<String>,
     db: u32,
     /// Commands without an answer, and how many of them are sent.
@@ -52,8 +55,11 @@ impl Target {
         let mut link = Link::open(addr, login).await?;
         name.take(&mut link).await?;
         let evicted = evicted(&mut link).await?;
+        let info = link.info("default").await?;
+        let run_id = field(&info, "run_id").ok_or_else(|| broken(addr, &"INFO has no run_id"))?;
         Ok(Self {
-            features: Features::of(&link.info("default").await?),
+            features: Features::of(&info),
+            run_id: run_id.to_owned(),
             link,
             failure: None,
             db: 0,
@@ -185,6 +191,27 @@ impl Target {
         let is_late = matches!(reached, Ok(false));
         self.note(reached.map(drop));
         is_late
+    }
+
+    /// Waits until the server and its replicas on record have executed all commands, and returns
+    /// the mark. It is read on this connection, so it belongs to the process that has the copies.
+    pub async fn confirm(
+        &mut self,
+        witness: &mut Witness,
+        records: &dyn Records,
+    ) -> Result<Mark, Failure> {
+        self.check_memory().await;
+        if let Some(why) = &self.failure {
+            return Err(Failure::Lost(why.clone()));
+        }
+        let confirmed = match witness::report(&mut self.link, &self.run_id).await {
+            Ok(report) => witness.complete((self.addr(), report), records).await,
+            Err(error) => Err(Failure::Lost(error.to_string())),
+        };
+        if let Err(Failure::Lost(why)) = &confirmed {
+            self.failure = Some(why.clone());
+        }
+        confirmed
     }
 
     /// Waits until the server and its replicas have executed all commands.

@@ -12,8 +12,6 @@ use super::mappings::Mappings;
 use super::{App, Reply};
 use crate::groups;
 
-type Decide = fn(&Cluster, &[SlotMapping]) -> Edit;
-
 /// All routes of slots.
 pub fn routes() -> Router<App> {
     Router::new()
@@ -22,7 +20,11 @@ pub fn routes() -> Router<App> {
 }
 
 async fn assign(call: Call, JsonBody(Mappings(slots)): JsonBody<Mappings>) -> Reply {
-    change(call, slots, edit::assign_slots).await
+    let context = call.context.clone();
+    change(call, slots, move |cluster, slots| {
+        edit::assign_doubted_slots(cluster, slots, &context.copying.doubted())
+    })
+    .await
 }
 
 async fn offline(call: Call, JsonBody(Mappings(slots)): JsonBody<Mappings>) -> Reply {
@@ -31,7 +33,11 @@ async fn offline(call: Call, JsonBody(Mappings(slots)): JsonBody<Mappings>) -> R
 
 /// Stores everything or nothing, then waits for the proxies that can answer. One that cannot is
 /// named; it is told as soon as it answers.
-async fn change(call: Call, slots: Vec<SlotMapping>, decide: Decide) -> Reply {
+async fn change(
+    call: Call,
+    slots: Vec<SlotMapping>,
+    decide: impl Fn(&Cluster, &[SlotMapping]) -> Edit + Send + 'static,
+) -> Reply {
     let context = &call.context;
     let ids: Vec<u16> = slots.iter().map(|slot| slot.id).collect();
     let stored = context

@@ -48,6 +48,7 @@ impl Changed {
 fn decided(actions: &SlotActions) -> SlotActions {
     SlotActions {
         copies: BTreeMap::new(),
+        flips: Vec::new(),
         cancelled: actions.cancelled.clone(),
         ..*actions
     }

@@ -12,6 +12,7 @@ mod leaders;
 mod load;
 mod oracle;
 mod promoted;
+mod replicas;
 mod routes;
 mod stock;
 

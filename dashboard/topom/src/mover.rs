@@ -27,6 +27,7 @@ mod step;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use codis_core::copy::Mark;
 use codis_core::model::{ActionState, SlotMapping};
 use codis_core::time::Time;
 
@@ -67,7 +68,7 @@ pub enum Effect {
         server: String,
     },
     /// Copy a slot, and follow what is written to it. Done when the copy is right but for the last
-    /// moment.
+    /// moment, at the replicas on record too. For a slot that is followed it only waits for them.
     Copy(SlotCopy),
     /// Nobody writes to the slot now: have its copy complete, at the replicas of the target too.
     Complete(SlotCopy),
@@ -130,6 +131,8 @@ pub struct Command {
 pub enum Outcome {
     /// It is done.
     Done,
+    /// The copy is complete: the target and its replicas on record have reached this mark.
+    Complete(Mark),
     /// Keys were moved.
     Moved {
         /// Keys of the slot that are left in the database.
@@ -216,8 +219,15 @@ impl Mover {
 
     fn take(&mut self, now: Time, cluster: &Cluster, slot: u16, outcome: Outcome) {
         let interval = Duration::from_micros(u64::from(cluster.slot_actions().interval));
+        if matches!(outcome, Outcome::Failed(_)) {
+            copy::wait_for_replicas(&mut self.moves, slot);
+        }
         if let Some(one) = self.moves.get_mut(&slot) {
             match outcome {
+                Outcome::Complete(mark) => {
+                    one.mark = Some(mark);
+                    one.done(now);
+                }
                 Outcome::Failed(why) => {
                     self.status = format!("[ERROR] Slot[{slot:04}]: {why}");
                     one.failed(now, why, cluster.is_held(slot));

@@ -9,6 +9,7 @@ pub mod audit;
 pub mod backoff;
 pub mod belief;
 pub mod command;
+pub mod copy;
 pub mod epoch;
 pub mod failovers;
 #[doc(hidden)]

@@ -8,6 +8,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::copy::Mark;
 use crate::epoch::Epoch;
 
 /// The newest topology of a group that the dashboard has adopted.
@@ -55,9 +56,51 @@ pub struct SlotActions {
     /// being made, or one that was given away and is not deleted yet.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub copies: BTreeMap<u32, BTreeSet<u16>>,
+    /// What the new owners of copied slots must still have for the old keys to be deleted.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub flips: Vec<Flip>,
+}
+
+/// Slots that were copied to one master, and whose old keys are not deleted yet.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Flip {
+    /// The position of the master after the last of these copies.
+    pub mark: Mark,
+    /// The slots.
+    pub slots: BTreeSet<u16>,
 }
 
 impl SlotActions {
+    /// Returns the mark of a slot that has flipped and is not swept yet.
+    pub fn mark(&self, slot: u16) -> Option<&Mark> {
+        let flip = self.flips.iter().find(|it| it.slots.contains(&slot));
+        flip.map(|it| &it.mark)
+    }
+
+    /// Notes the mark of a slot. Slots of one stream share the highest offset.
+    pub fn note_flip(&mut self, slot: u16, mark: &Mark) {
+        let mut flips = self.flips.iter_mut();
+        match flips.find(|it| it.mark.stream == mark.stream) {
+            Some(flip) => {
+                flip.mark.offset = flip.mark.offset.max(mark.offset);
+                flip.slots.insert(slot);
+            }
+            None => self.flips.push(Flip {
+                mark: mark.clone(),
+                slots: [slot].into(),
+            }),
+        }
+    }
+
+    /// Removes the mark of a slot, so that its old keys are deleted without a check.
+    pub fn forget_flip(&mut self, slot: u16) {
+        self.flips.retain_mut(|flip| {
+            flip.slots.remove(&slot);
+            !flip.slots.is_empty()
+        });
+    }
+
     /// Whether any group may have such keys of a slot.
     pub fn has_copies(&self, slot: u16) -> bool {
         self.groups_with_copies(slot).next().is_some()
@@ -82,6 +125,9 @@ impl SlotActions {
             if slots.is_empty() {
                 self.copies.remove(&group);
             }
+        }
+        if !self.has_copies(slot) {
+            self.forget_flip(slot);
         }
     }
 }

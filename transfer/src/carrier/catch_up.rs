@@ -1,7 +1,5 @@
-//! The end of a pass waits for the replicas of its targets.
-//!
-//! Otherwise clients of held slots would wait for a replica that lags, and a slot could move to a
-//! group whose replica is in its first sync and cannot replace the master.
+//! The end of a pass of an import waits for the replicas that its targets list, also for those in
+//! their first sync. The wait is bounded, because an import deletes nothing at its source.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

@@ -224,7 +224,16 @@ impl Carrier {
         while self.step(Some(slots)).await? {}
         let mut failures = BTreeMap::new();
         for number in numbers {
-            let replicated = self.targets[number].replicate().await;
+            let (target, routes) = (&mut self.targets[number], &self.ledger.routes);
+            let replicated = match &mut self.records {
+                Some((records, witness)) => {
+                    let own = slots.iter().filter(|it| routes.get(**it) == Some(number));
+                    let own: Vec<SlotId> = own.copied().collect();
+                    let mark = target.confirm(witness, &**records).await;
+                    mark.map(|mark| records.completed(&own, &mark))
+                }
+                None => target.replicate().await,
+            };
             failures.extend(replicated.err().map(|failure| (number, failure)));
         }
         Ok(failures)

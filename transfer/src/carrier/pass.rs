@@ -177,7 +177,7 @@ impl Carrier {
         // Clients would wait for a large collection that is still to be read.
         if is_over && self.ledger.stale_len() <= STALE_FEW && !self.ledger.has_interrupted() {
             self.progress.end();
-            if self.waits_for_replicas().await {
+            if self.records.is_none() && self.waits_for_replicas().await {
                 return;
             }
             self.unfollow_failed_targets();

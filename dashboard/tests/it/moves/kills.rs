@@ -134,8 +134,16 @@ impl Product {
     async fn kill(&mut self, victim: Victim, (from, to): (usize, usize)) {
         match victim {
             Victim::None => {}
-            Victim::Source => self.groups[from - 1].remove(0).process.kill(),
-            Victim::Target => self.groups[to - 1].remove(0).process.kill(),
+            Victim::Source | Victim::Target => {
+                let group = if matches!(victim, Victim::Source) {
+                    from
+                } else {
+                    to
+                };
+                let mut master = self.groups[group - 1].remove(0);
+                master.process.kill();
+                self.remove(group, &master).await;
+            }
             Victim::Proxy => self.proxies[0].0.kill(),
             Victim::Dashboard => {
                 self.dashboard.process.kill();
@@ -146,10 +154,21 @@ impl Product {
             }
             Victim::SentinelLeader => {
                 let elected = self.next_leader();
-                self.groups[from - 1].remove(0).process.kill();
+                let mut master = self.groups[from - 1].remove(0);
+                master.process.kill();
                 self.sentinels[elected.recv().unwrap()].process.kill();
+                self.remove(from, &master).await;
             }
         }
+    }
+
+    /// Removes a dead master after the failover: moves to its group would wait for it.
+    async fn remove(&self, group: usize, dead: &Redis) {
+        let path = format!("group/del/X/{group}/{}", dead.addr);
+        until("the dead server is removed", async || {
+            self.dashboard.try_put(&path, "").await.status == 200
+        })
+        .await;
     }
 
     /// Gives the index of each sentinel that wins an election.

@@ -35,7 +35,10 @@ pub fn remove_group(cluster: &Cluster, id: u32) -> Edit {
     }
     let mut actions = cluster.slot_actions().clone();
     // Its servers are somebody else's by now.
-    let forgotten = actions.copies.remove(&id);
+    let forgotten = actions.copies.get(&id).cloned();
+    for slot in forgotten.iter().flatten() {
+        actions.forget_copy(id, *slot);
+    }
     let forgotten = forgotten.map(|_| Change::PutSlotActions(actions));
     Ok([Change::DeleteGroup(id)]
         .into_iter()

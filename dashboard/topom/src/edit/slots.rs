@@ -1,6 +1,6 @@
 //! Slots given to groups without a migration.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::model::{ActionState, Group, SlotMapping};
 
@@ -11,7 +11,18 @@ use crate::{Change, Cluster, Refusal};
 /// Gives slots to groups, keys or not. A slot under migration is refused: its keys would be
 /// stranded on the source.
 pub fn assign_slots(cluster: &Cluster, wanted: &[SlotMapping]) -> Edit {
+    assign_doubted_slots(cluster, wanted, &BTreeSet::new())
+}
+
+/// The same, where the owners of the `doubted` slots may have lost their copies. Assigning such a
+/// slot to its owner permits the sweep of the old keys; assigning it back serves them again.
+pub fn assign_doubted_slots(
+    cluster: &Cluster,
+    wanted: &[SlotMapping],
+    doubted: &BTreeSet<u16>,
+) -> Edit {
     let mut touched: BTreeMap<u32, Group> = BTreeMap::new();
+    let (mut actions, mut slots) = (cluster.slot_actions().clone(), Vec::new());
     for slot in wanted {
         let held = cluster.slot(slot.id)?;
         let group = cluster.group(slot.group_id)?;
@@ -19,11 +30,22 @@ pub fn assign_slots(cluster: &Cluster, wanted: &[SlotMapping]) -> Edit {
             return Err(Refusal::GroupEmpty(group.id));
         }
         without_action(slot)?;
-        idle(held)?;
-        if held.group_id != group.id && has_copies(cluster, group.id, slot.id) {
-            let (slot, group) = (slot.id, group.id);
-            return Err(Refusal::SlotOutdated { slot, group });
+        let is_doubted = doubted.contains(&slot.id) && actions.mark(slot.id).is_some();
+        if is_doubted && held.group_id == group.id {
+            actions.forget_flip(slot.id);
+            continue;
         }
+        if is_doubted && has_copies(cluster, group.id, slot.id) {
+            actions.forget_flip(slot.id);
+            actions.forget_copy(group.id, slot.id);
+        } else {
+            idle(held)?;
+            if held.group_id != group.id && has_copies(cluster, group.id, slot.id) {
+                let (slot, group) = (slot.id, group.id);
+                return Err(Refusal::SlotOutdated { slot, group });
+            }
+        }
+        slots.push(assigned(slot.id, slot.group_id));
         touched.insert(
             group.id,
             Group {
@@ -33,8 +55,9 @@ pub fn assign_slots(cluster: &Cluster, wanted: &[SlotMapping]) -> Edit {
         );
     }
     let groups = touched.into_values().map(Change::PutGroup);
-    let slots = wanted.iter().map(|slot| assigned(slot.id, slot.group_id));
-    Ok(groups.chain(slots).collect())
+    // The marks go last: without them, keys that no group serves yet would be deleted.
+    let settled = (actions != *cluster.slot_actions()).then_some(Change::PutSlotActions(actions));
+    Ok(groups.chain(slots).chain(settled).collect())
 }
 
 /// Takes slots from their groups, keys or not.

@@ -11,6 +11,8 @@
 //!
 //! [`SlotActions::copies`]: codis_core::records::SlotActions::copies
 
+use std::collections::BTreeMap;
+
 use codis_core::model::{ActionState, SlotMapping};
 
 use super::gates::Gates;
@@ -23,12 +25,27 @@ use crate::Cluster;
 pub enum Copy {
     /// The target may have old keys.
     Stale,
-    /// The target has no keys.
+    /// The target has no outdated keys: none at all, or a copy that its replicas may lack.
     Empty,
     /// The target has all keys, and receives their changes.
     Followed,
     /// The target has the last change. The slot is not followed, so a release makes the copy stale.
     Complete,
+}
+
+/// After a failed completion, no slot is held for that target until its replicas keep up again.
+pub fn wait_for_replicas(moves: &mut BTreeMap<u16, Move>, failed: u16) {
+    let failed = moves
+        .get(&failed)
+        .filter(|it| it.state == State::Completing);
+    let Some(target) = failed.map(|it| it.masters[1].clone()) else {
+        return;
+    };
+    for one in moves.values_mut() {
+        if one.copy == Copy::Followed && one.masters[1] == target {
+            one.copy = Copy::Empty;
+        }
+    }
 }
 
 impl Move {

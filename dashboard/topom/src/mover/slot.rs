@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use codis_core::copy::Mark;
 use codis_core::model::{ActionState, SlotMapping};
 use codis_core::time::Time;
 
@@ -55,6 +56,8 @@ pub struct Move {
     pub stranded: Option<u32>,
     /// The state of the copy, if the slot moves as a whole copy.
     pub copy: Copy,
+    /// The mark of the complete copy, which the flip stores.
+    pub mark: Option<Mark>,
     /// The masters of owner and target that the copy belongs to.
     pub masters: [String; 2],
     /// The group whose outdated keys are being deleted, and the one where they are deleted.
@@ -77,6 +80,7 @@ impl Default for Move {
             quiet: false,
             stranded: None,
             copy: Copy::Stale,
+            mark: None,
             masters: [String::new(), String::new()],
             sweeping: None,
             swept: None,
@@ -105,6 +109,12 @@ impl Move {
             return self.store(record, Act::Release);
         }
         self.releasing = false;
+        // The old keys may be the last copy, so a slot moves again only after their sweep.
+        let is_unswept = || cluster.slot_actions().mark(record.id).is_some();
+        if record.action.state == ActionState::Pending && is_unswept() {
+            self.copy = Copy::Stale;
+            return self.clean(cluster, record);
+        }
         if record.action.state == ActionState::Nothing {
             self.copy = Copy::Stale;
         } else {
@@ -186,7 +196,8 @@ impl Move {
     pub fn store(&mut self, record: &SlotMapping, act: Act) -> Next {
         self.state = State::Storing(act);
         let seen = record.clone();
-        Next::Do(Effect::Store(Step { seen, act }))
+        let mark = self.mark.clone().filter(|_| act == Act::Flip);
+        Next::Do(Effect::Store(Step { seen, act, mark }))
     }
 
     pub fn push(&mut self, record: &SlotMapping) -> Next {

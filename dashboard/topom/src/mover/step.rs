@@ -1,5 +1,6 @@
 //! What the mover stores, checked against the records each time.
 
+use codis_core::copy::Mark;
 use codis_core::model::{ActionState, SlotAction, SlotMapping};
 use codis_core::records::SlotActions;
 
@@ -14,6 +15,8 @@ pub struct Step {
     pub seen: SlotMapping,
     /// What becomes of it.
     pub act: Act,
+    /// For a flip, the mark of the copy.
+    pub mark: Option<Mark>,
 }
 
 /// What a step does.
@@ -146,6 +149,9 @@ impl Step {
         let copies = self.copies(cluster, |it| {
             it.forget_copy(target, slot);
             it.note_copy(self.seen.group_id, slot);
+            if let Some(mark) = self.mark.as_ref().filter(|_| self.seen.group_id != 0) {
+                it.note_flip(slot, mark);
+            }
         });
         // The keys of the new owner must never count as outdated.
         vec![copies, self.to(ActionState::Finished)]

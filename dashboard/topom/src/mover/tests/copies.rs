@@ -114,9 +114,15 @@ fn a_copy_that_is_late_to_be_complete_is_tried_again() {
     world.queue(SLOT, 2);
     let mut mover = world.mover();
     copied(&mut world, &mut mover);
-    for failures in 1..3 {
+    for round in 0..3 {
         let again = mover.poll_timeout().unwrap_or(Time::ZERO);
         mover.handle_cluster(again, &world.cluster);
+        if round > 0 {
+            // The replicas catch up before the next hold, and the copy is kept.
+            assert!(matches!(mover.poll_effect(), Some(Effect::Copy(_))));
+            assert_eq!(mover.poll_effect(), None);
+            mover.handle_done(again, &world.cluster, SLOT, Outcome::Done);
+        }
         assert_eq!(world.store_next(&mut mover, again), Some(Act::Hold));
         assert!(matches!(mover.poll_effect(), Some(Effect::Push { .. })));
         mover.handle_done(again, &world.cluster, SLOT, Outcome::Done);
@@ -124,7 +130,7 @@ fn a_copy_that_is_late_to_be_complete_is_tried_again() {
         let late = Outcome::Failed("a replica is late".to_owned());
         mover.handle_done(again, &world.cluster, SLOT, late);
         assert_eq!(world.store_next(&mut mover, again), Some(Act::Release));
-        assert_eq!(mover.progress()[0].failures, failures);
+        assert_eq!(mover.progress()[0].failures, 1);
     }
 }
 

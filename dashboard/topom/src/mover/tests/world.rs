@@ -235,7 +235,8 @@ impl World {
         match effect {
             Effect::Store(step) if self.is_stock && step.act == Act::Prepare => {
                 let (seen, act) = (step.seen.clone(), Act::Copy);
-                self.carry_out(&Effect::Store(Step { seen, act }))
+                let mark = None;
+                self.carry_out(&Effect::Store(Step { seen, act, mark }))
             }
             Effect::Store(step) => match step.edit(&self.cluster) {
                 Ok(changes) => {

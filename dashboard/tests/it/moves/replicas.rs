@@ -1,0 +1,161 @@
+//! A flip and a sweep wait for the target's servers on record. The tests run the status's advice.
+
+use std::process::Command;
+
+use codis_bed::plain::{Server, Text as _};
+use codis_bed::process::Signal;
+use codis_bed::product::{Bed, neighbour, until};
+
+use super::{Kind, SLOTS, Stage, keys_of};
+
+const MOVE: &str = "slots/action/create-range/X/0/11";
+const KEYS: i64 = 24;
+
+fn size(server: &Server) -> i64 {
+    server.run(&["DBSIZE"]).as_int().unwrap()
+}
+
+/// Group 1 has keys. The replica of group 2 is on record under another name than its master lists.
+async fn stage() -> (Stage, Server) {
+    let bed = Bed::new();
+    let dashboard = bed.dashboard().await;
+    let stage = Stage::of(bed, dashboard, &[Kind::Stock, Kind::Stock]).await;
+    for key in keys_of(SLOTS, 2) {
+        stage.sites[0].data.run(&["SET", &key, "value"]);
+    }
+    let replica = Server::start(&["--replica-announce-ip", "127.0.0.9"]);
+    replica.follow(&stage.sites[1].data);
+    let path = format!("group/add/X/2/{}", replica.addr());
+    stage.dashboard.put(&path).await;
+    (stage, replica)
+}
+
+impl Stage {
+    /// Waits until the error of the first slot has all these words, and returns it.
+    async fn until_error(&self, words: &[&str]) -> String {
+        let mut error = String::new();
+        until(&format!("an error with {words:?}"), async || {
+            let shown = self.slot_action().await;
+            let first = shown.slots.into_iter().find(|slot| slot.id == 0);
+            error = first.map(|slot| slot.error).unwrap_or_default();
+            shown.progress.status.starts_with("[ERROR]")
+                && words.iter().all(|word| error.contains(word))
+        })
+        .await;
+        error
+    }
+
+    /// Runs the command with this word among those that a text advises.
+    fn run_advice(&self, text: &str, word: &str) {
+        let mut commands = text.split('`').skip(1).step_by(2);
+        let mut words = commands.find(|it| it.contains(word)).unwrap().split(' ');
+        let mut command = Command::new(neighbour(words.next().unwrap()));
+        command.arg(format!("--dashboard=127.0.0.1:{}", self.dashboard.port));
+        let done = command.args(words).output().unwrap();
+        assert!(done.status.success(), "{done:?}");
+    }
+
+    /// Moves the slots to group 2, and stops before their sweep.
+    async fn flip(&self) {
+        let source = &self.sites[0].data;
+        source.run(&["ACL", "SETUSER", "default", "-unlink"]);
+        self.dashboard.put(&format!("{MOVE}/2")).await;
+        self.moved_to(2).await;
+    }
+
+    fn allow_sweep(&self) {
+        let source = &self.sites[0].data;
+        source.run(&["ACL", "SETUSER", "default", "+unlink"]);
+    }
+
+    async fn until_swept(&self) {
+        let source = &self.sites[0].data;
+        until("the source is swept", async || size(source) == 0).await;
+    }
+
+    /// Replaces the master of group 2 by an empty process at its address.
+    fn restart_target_empty(&mut self) -> Server {
+        let port = self.sites[1].data.port;
+        self.sites[1].data.kill();
+        Server::start_at(port, &[])
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stranger_does_not_stand_in_for_a_detached_replica() {
+    let (stage, replica) = stage().await;
+    let stranger = Server::start(&[]);
+    stranger.follow(&stage.sites[1].data);
+    replica.run(&["REPLICAOF", "127.0.0.1", "1"]);
+    stage.dashboard.put(&format!("{MOVE}/2")).await;
+    let error = stage.until_error(&[&replica.addr(), "not in sync"]).await;
+    assert!(stage.slots().await.iter().all(|slot| slot.group_id == 1));
+    let forms = stage.dashboard.get("/topom/slots").await;
+    assert!(SLOTS.map(usize::from).all(|id| forms[id]["locked"] != true));
+    stage.run_advice(&error, "--sync-action");
+    stage.moved_to(2).await;
+    assert_eq!(size(&replica), KEYS);
+    stage.until_swept().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_continues_when_its_dead_replica_is_removed() {
+    let (stage, replica) = stage().await;
+    replica.signal(Signal::KILL);
+    stage.dashboard.put(&format!("{MOVE}/2")).await;
+    let error = stage.until_error(&[&replica.addr(), "not answer"]).await;
+    stage.run_advice(&error, "--group-del");
+    stage.moved_to(2).await;
+    stage.until_swept().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sweep_waits_for_a_replica_and_continues_after_a_promotion() {
+    let (stage, replica) = stage().await;
+    stage.flip().await;
+    replica.signal(Signal::STOP);
+    stage.until_error(&["old keys", &replica.addr()]).await;
+    stage.allow_sweep();
+    assert_eq!(size(&stage.sites[0].data), KEYS);
+    replica.signal(Signal::CONT);
+    let promote = format!("group/promote/X/2/{}", replica.addr());
+    until("the replica is promoted", async || {
+        stage.dashboard.try_put(&promote, "").await.status == 200
+    })
+    .await;
+    stage.sites[1].data.follow(&replica);
+    stage.until_swept().await;
+}
+
+/// Neither a new dashboard nor a move back deletes the last copy.
+#[tokio::test(flavor = "multi_thread")]
+async fn old_keys_are_served_again_after_the_target_restarts_empty() {
+    let (mut stage, _replica) = stage().await;
+    stage.flip().await;
+    stage.dashboard.process.kill();
+    let _empty = stage.restart_target_empty();
+    stage.allow_sweep();
+    let port = stage.dashboard.port;
+    stage.dashboard = stage.bed.dashboard_offline("127.0.0.1", port, &[]);
+    stage.dashboard.online().await;
+    stage.dashboard.put(&format!("{MOVE}/1")).await;
+    let error = stage.until_error(&["restarted", "--beg=0 --end=11"]).await;
+    stage.run_advice(&error, "--gid=1");
+    stage.moved_to(1).await;
+    let mut client = codis_bed::plain::Client::connect(&stage.proxies[0].2);
+    for key in keys_of(SLOTS, 2) {
+        assert_eq!(client.run(&["GET", &key]).text(), "value");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_keys_are_deleted_when_the_operator_accepts_the_new_owner() {
+    let (mut stage, _replica) = stage().await;
+    stage.flip().await;
+    let _empty = stage.restart_target_empty();
+    let error = stage.until_error(&["restarted", "--beg=0 --end=11"]).await;
+    stage.allow_sweep();
+    assert_eq!(size(&stage.sites[0].data), KEYS);
+    stage.run_advice(&error, "--gid=2");
+    stage.until_swept().await;
+}

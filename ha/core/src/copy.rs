@@ -1,0 +1,158 @@
+//! Decides whether a group has the copy of a slot: the rule that ends a copy and permits a sweep.
+//!
+//! `WAIT` counts replicas and does not name them. So each server on record is asked for its own
+//! position, which is compared with a [`Mark`]: the position of the master after the last copied
+//! write. A server that does not answer does not have the copy.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// A position in the replication stream of a master.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Mark {
+    /// The run id of the master.
+    pub run_id: String,
+    /// The replication id.
+    pub stream: String,
+    /// The replication offset.
+    pub offset: u64,
+}
+
+/// What a server reports in `INFO`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Report {
+    /// Its current position. A replica has the replication id of its master.
+    pub at: Mark,
+    /// The stream that it had before a promotion or a restart, and the last offset in it.
+    pub previous: Option<(String, u64)>,
+    /// It is a master.
+    pub is_master: bool,
+    /// It is a replica that has finished its sync and is connected.
+    pub is_linked: bool,
+}
+
+/// Why a group is not known to have a copy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Lack {
+    /// The master does not answer, or is a replica.
+    Master,
+    /// The master's stream does not continue the mark: it restarted, or a stale replica took over.
+    History,
+    /// The replica with this address lacks the copy.
+    Replica(String, Lag),
+}
+
+/// Why a replica lacks a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lag {
+    /// It does not answer.
+    Silent,
+    /// It does not follow the master, or its sync is in progress.
+    Detached,
+    /// It has not reached the mark.
+    Behind,
+}
+
+impl fmt::Display for Lag {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Silent => "does not answer",
+            Self::Detached => "is not in sync with its master",
+            Self::Behind => "is behind its master",
+        })
+    }
+}
+
+/// Checks that a master and all its replicas on record have the writes up to `mark`. `None` stands
+/// for a server that did not answer.
+///
+/// # Errors
+/// The first server that may lack them.
+pub fn confirm(
+    mark: &Mark,
+    master: Option<&Report>,
+    replicas: &[(String, Option<Report>)],
+) -> Result<(), Lack> {
+    let master = master.filter(|it| it.is_master).ok_or(Lack::Master)?;
+    let descends = match &master.previous {
+        _ if master.at.stream == mark.stream => master.at.offset >= mark.offset,
+        Some((stream, end)) => *stream == mark.stream && *end >= mark.offset,
+        // A master changes its replication id when it creates or frees its backlog.
+        None => master.at.run_id == mark.run_id,
+    };
+    if !descends {
+        return Err(Lack::History);
+    }
+    for (addr, report) in replicas {
+        let lag = match report {
+            None => Lag::Silent,
+            Some(it) if !it.is_linked || it.at.stream != master.at.stream => Lag::Detached,
+            Some(it) if it.at.offset < mark.offset => Lag::Behind,
+            Some(_) => continue,
+        };
+        return Err(Lack::Replica(addr.clone(), lag));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn master(run_id: &str, stream: &str, offset: u64) -> Report {
+        let (run_id, stream) = (run_id.to_owned(), stream.to_owned());
+        Report {
+            at: Mark {
+                run_id,
+                stream,
+                offset,
+            },
+            is_master: true,
+            ..Report::default()
+        }
+    }
+
+    #[test]
+    fn a_master_has_the_copy_if_its_stream_continues_the_mark() {
+        let mark = master("a", "s", 100).at;
+        let promoted = |run_id, stream: &str, end| Report {
+            previous: Some((stream.to_owned(), end)),
+            ..master(run_id, "t", 500)
+        };
+        for (report, expected) in [
+            (master("a", "s", 100), Ok(())),
+            (master("a", "t", 100), Ok(())),
+            (promoted("b", "s", 100), Ok(())),
+            (promoted("b", "s", 99), Err(Lack::History)),
+            (promoted("a", "other", 400), Err(Lack::History)),
+            (master("restarted", "t", 500), Err(Lack::History)),
+            (Report::default(), Err(Lack::Master)),
+        ] {
+            assert_eq!(confirm(&mark, Some(&report), &[]), expected, "{report:?}");
+        }
+        assert_eq!(confirm(&mark, None, &[]), Err(Lack::Master));
+    }
+
+    #[test]
+    fn each_replica_must_follow_this_master_up_to_the_mark() {
+        let own = master("a", "s", 100);
+        let replica = |stream, offset, is_linked| Report {
+            is_master: false,
+            is_linked,
+            ..master("b", stream, offset)
+        };
+        for (report, lag) in [
+            (Some(replica("s", 100, true)), None),
+            (Some(replica("s", 99, true)), Some(Lag::Behind)),
+            (Some(replica("s", 100, false)), Some(Lag::Detached)),
+            (Some(replica("other", 900, true)), Some(Lag::Detached)),
+            (None, Some(Lag::Silent)),
+        ] {
+            let good = ("good:1".to_owned(), Some(replica("s", 100, true)));
+            let lack = confirm(&own.at, Some(&own), &[good, ("r:1".to_owned(), report)]).err();
+            assert_eq!(lack, lag.map(|it| Lack::Replica("r:1".to_owned(), it)));
+        }
+    }
+}

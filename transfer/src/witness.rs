@@ -1,0 +1,163 @@
+//! Asks the servers that the records list for a group whether they have a copy.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::time::{Duration, Instant};
+
+use codis_core::addr::Addr;
+use codis_core::copy::{Lack, Lag, Mark, Report, confirm};
+use codis_core::slot::SlotId;
+use codis_runtime::peer::{Error, Login};
+
+use crate::link::{Link, broken, field};
+use crate::request::Failure;
+
+/// How long replicas may take to reach a mark. Clients of held slots wait that long.
+const REPLICAS_MAX: Duration = Duration::from_millis(500);
+/// Polls without a pause: a replica in sync needs less time than the shortest timer.
+const EAGER_POLLS: u32 = 4;
+const POLL: Duration = Duration::from_millis(1);
+
+/// The records of a product, for a carrier that moves its slots.
+pub trait Records: Debug + Send + Sync {
+    /// Returns the replicas on record of a master.
+    fn replicas(&self, master: &str) -> Vec<String>;
+    /// Receives the mark of slots before their completion is answered.
+    fn completed(&self, slots: &[SlotId], mark: &Mark);
+    /// Describes why the group of a master lacks a copy, and what to do.
+    fn explain(&self, master: &str, lack: &Lack) -> String;
+}
+
+/// Connections to the servers that are asked, each with its run id. Cancel-safe.
+#[derive(Debug)]
+pub struct Witness {
+    login: Login,
+    links: BTreeMap<String, (Link, String)>,
+}
+
+impl Witness {
+    /// Connects on demand, with this login.
+    pub const fn new(login: Login) -> Self {
+        let links = BTreeMap::new();
+        Self { login, links }
+    }
+
+    /// Checks that a group has the writes up to `mark`, or without one all writes so far. Waits
+    /// half a second for replicas that are behind.
+    ///
+    /// # Errors
+    /// A server may lack them.
+    pub async fn confirm(
+        &mut self,
+        mark: Option<&Mark>,
+        master: &str,
+        replicas: &[String],
+    ) -> Result<(), Lack> {
+        let report = self.ask(master).await.ok_or(Lack::Master)?;
+        let mark = mark.unwrap_or(&report.at);
+        self.wait(mark, (master, &report), replicas).await
+    }
+
+    /// Returns the mark of the copies at a target, once its replicas on record have reached it.
+    pub(crate) async fn complete(
+        &mut self,
+        (master, report): (&str, Report),
+        records: &dyn Records,
+    ) -> Result<Mark, Failure> {
+        let replicas = records.replicas(master);
+        match self.wait(&report.at, (master, &report), &replicas).await {
+            Ok(()) => Ok(report.at),
+            Err(lack @ Lack::Replica(..)) => Err(Failure::Late(records.explain(master, &lack))),
+            Err(lack) => Err(Failure::Lost(records.explain(master, &lack))),
+        }
+    }
+
+    async fn wait(
+        &mut self,
+        mark: &Mark,
+        master: (&str, &Report),
+        replicas: &[String],
+    ) -> Result<(), Lack> {
+        let (began, mut polls) = (Instant::now(), 0);
+        loop {
+            let mut reports = Vec::new();
+            for addr in replicas {
+                reports.push((addr.clone(), self.ask_replica(addr, master).await));
+            }
+            match confirm(mark, Some(master.1), &reports) {
+                Err(Lack::Replica(_, Lag::Behind)) if began.elapsed() < REPLICAS_MAX => polls += 1,
+                verdict => return verdict,
+            }
+            if polls > EAGER_POLLS {
+                tokio::time::sleep(POLL * (polls - EAGER_POLLS)).await;
+            }
+        }
+    }
+
+    async fn ask_replica(&mut self, addr: &str, master: (&str, &Report)) -> Option<Report> {
+        let (info, run_id) = self.info(addr).await?;
+        let mut report = parse(&info, &run_id)?;
+        // Before Redis 4 a replica shows only the address of its master.
+        if report.is_linked && field(&info, "master_replid").is_none() {
+            let port = field(&info, "master_port")?.parse().ok()?;
+            let followed = Addr::new(field(&info, "master_host")?, port).to_string();
+            report.at.stream = if followed == master.0 {
+                master.1.at.stream.clone()
+            } else {
+                self.ask(&followed).await?.at.stream
+            };
+        }
+        Some(report)
+    }
+
+    async fn ask(&mut self, addr: &str) -> Option<Report> {
+        let (info, run_id) = self.info(addr).await?;
+        parse(&info, &run_id)
+    }
+
+    /// Returns `INFO replication` and the run id of a server.
+    async fn info(&mut self, addr: &str) -> Option<(String, String)> {
+        let asked = async {
+            // The server may have closed an idle connection.
+            if let Some((mut link, run_id)) = self.links.remove(addr)
+                && let Ok(info) = link.info("replication").await
+            {
+                return Some((link, run_id, info));
+            }
+            let mut link = Link::open(addr, &self.login).await.ok()?;
+            let info = link.info("default").await.ok()?;
+            Some((link, field(&info, "run_id")?.to_owned(), info))
+        };
+        let (link, run_id, info) = tokio::time::timeout(REPLICAS_MAX, asked).await.ok()??;
+        self.links.insert(addr.to_owned(), (link, run_id.clone()));
+        Some((info, run_id))
+    }
+}
+
+/// Reads the position of the server with this run id.
+pub async fn report(link: &mut Link, run_id: &str) -> Result<Report, Error> {
+    let info = link.info("replication").await?;
+    parse(&info, run_id).ok_or_else(|| broken(link.addr(), &"no replication offset"))
+}
+
+fn parse(info: &str, run_id: &str) -> Option<Report> {
+    let number = |name| field(info, name)?.parse::<u64>().ok();
+    let is_master = field(info, "role")? == "master";
+    let offset = if is_master {
+        number("master_repl_offset")?
+    } else {
+        number("slave_repl_offset").unwrap_or(0)
+    };
+    // This is the first offset that the previous stream lacks, or -1 without such a stream.
+    let end = number("second_repl_offset").map(|next| next.saturating_sub(1));
+    Some(Report {
+        at: Mark {
+            run_id: run_id.to_owned(),
+            stream: field(info, "master_replid").unwrap_or(run_id).to_owned(),
+            offset,
+        },
+        previous: field(info, "master_replid2").map(str::to_owned).zip(end),
+        is_master,
+        is_linked: field(info, "master_link_status") == Some("up"),
+    })
+}
