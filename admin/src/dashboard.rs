@@ -5,6 +5,7 @@ mod addresses;
 mod failovers;
 mod groups;
 mod import;
+mod problems;
 mod proxies;
 mod rebalance;
 mod sentinels;

@@ -20,7 +20,7 @@ inhibit_rules:
     equal: [product]
   # Why clients get errors.
   - source_matchers: ['alertname=~"CodisMasterDown|CodisNoProxy|CodisSlotsOffline"']
-    target_matchers: ['alertname="CodisRequestsFail"']
+    target_matchers: ['alertname=~"CodisRequestsFail|CodisWritesFail"']
     equal: [product]
   # Why no group could fail over, and why this one could not.
   - source_matchers: ['alertname="CodisNoQuorum"']

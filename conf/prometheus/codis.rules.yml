@@ -62,6 +62,39 @@ groups:
             the sentinels: `systemctl status codis-sentinel`. Remove those that cannot be started with
             `codis-admin --sentinel-del --addr=SENTINEL --force`: then the others are enough.
 
+      - alert: CodisWritesFail
+        # The other reasons have alerts of their own.
+        expr: max by (product, group, reason) (codis_dashboard_problem{kind="writes-fail", reason!~"master-down|no-lease|slots-offline"}) == 1
+        for: 1m
+        keep_firing_for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: 'Writes to group {{ $labels.group }} of {{ $labels.product }} fail: {{ $labels.reason }}.'
+          description: >-
+            `codis-admin --group-status` prints the cause and the next step below its table, and
+            `codis-admin --proxy-status` marks the affected proxies.
+
+      - alert: CodisProxyNotReady
+        # Needs no dashboard. A proxy that starts or stops is not ready for seconds.
+        expr: codis_proxy_ready == 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: 'The proxy on {{ $labels.node }} cannot serve all requests to {{ $labels.product }}.'
+          description: >-
+            Clients that still use it get errors. `curl {{ $labels.node }}:11080/ready` has the reason.
+
+      - alert: CodisDataLost
+        # The dashboard reports a loss for 15 m.
+        expr: |
+          max by (product, group) (codis_dashboard_group_lost_bytes)
+          and max by (product, group) (codis_dashboard_problem{kind="data-lost"})
+        labels: {severity: page}
+        annotations:
+          summary: 'A failover of group {{ $labels.group }} of {{ $labels.product }} lost acknowledged writes, at least {{ $value | humanize1024 }}B.'
+          description: >-
+            The new master was behind the old one. `codis-admin --failovers` has the time and the size.
+
       - alert: CodisWritesNotReplicated
         # Only where proxy_write_ack is set.
         expr: sum by (product) (rate(codis_proxy_write_ack_failures_total[2m])) > 0
@@ -211,6 +244,29 @@ groups:
           description: >-
             After a failover it gets the new master only from the dashboard, and later.
             `curl {{ $labels.node }}:11080/ready` has the reason.
+
+      - alert: CodisOneCopy
+        # Also when the link only drops packets, which the replica does not notice for a minute.
+        expr: max by (product, group, reason) (codis_dashboard_problem{kind="data-at-risk"}) == 1
+        for: 5m
+        keep_firing_for: 2m
+        labels: {severity: warn}
+        annotations:
+          summary: 'One more fault would lose data of group {{ $labels.group }} of {{ $labels.product }}: {{ $labels.reason }}.'
+          description: >-
+            `codis-admin --group-status` prints the cause below its table.
+
+      - alert: CodisProxyNotFenced
+        # A rolling upgrade takes less than an hour.
+        expr: count by (product) (codis_dashboard_problem{kind="not-fenced"}) > 0
+        for: 1h
+        keep_firing_for: 2m
+        labels: {severity: warn}
+        annotations:
+          summary: 'The slot fence does not cover {{ $value }} proxies of {{ $labels.product }}.'
+          description: >-
+            A slot move waits while one of them is unreachable. Upgrade the proxies that
+            `codis-admin --proxy-status` names.
 
       - alert: CodisReplicaNotLinked
         # The first copy of a large server takes minutes.

@@ -75,8 +75,10 @@ impl Collector for ClusterMetrics {
             &left,
         )?;
         let cluster = context.state.cluster();
-        let servers = context.polls.figures();
-        let blocked = stats::blocked(&context, &servers);
+        let stats = stats::with_servers(&context, context.polls.figures());
+        let (servers, blocked) = (stats.group.stats, stats.group.blocked);
+        members::problems(out, &stats.problems)?;
+        members::losses(out, &cluster, &context.polls.losses())?;
         plain(out, &context, &cluster, blocked.len())?;
         let help = "Slots by state of their migration";
         by_state(out, "slots", help, &SLOT_STATES, slots(&cluster))?;

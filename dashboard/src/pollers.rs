@@ -4,11 +4,14 @@
 
 mod commands;
 mod followed;
+mod losses;
 mod sentinels;
 mod servers;
 
 use std::sync::Arc;
 use std::time::Duration;
+
+use tokio::task::JoinSet;
 
 pub use followed::Followed;
 pub use sentinels::monitored;
@@ -22,6 +25,8 @@ pub const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 /// Runs a poller for each server and sentinel on record.
 pub async fn watch(context: Arc<Context>) {
+    let mut losses = JoinSet::new();
+    losses.spawn(losses::poll(context.clone()));
     let (mut servers, mut sentinels) = (Keyed::default(), Keyed::default());
     let mut views = context.state.subscribe();
     loop {

@@ -21,6 +21,7 @@ use self::movers::Movers;
 use self::names::Names;
 use codis_runtime::peer::{Fields, Info};
 use codis_topom::Cluster;
+use codis_topom::problems::LostWrites;
 
 /// For so long after it read the figures a codis-ha is taken to run; it reads them every five
 /// seconds unless it is told otherwise.
@@ -43,6 +44,7 @@ pub struct Polls {
     supervised: Mutex<Option<Instant>>,
     /// Told whenever a sentinel was asked, by its address.
     asked: Mutex<BTreeMap<String, Arc<Notify>>>,
+    losses: Mutex<Vec<LostWrites>>,
 }
 
 impl Polls {
@@ -103,6 +105,16 @@ impl Polls {
     /// Whether a codis-ha watches the product.
     pub fn has_supervisor(&self) -> bool {
         held(&self.supervised).is_some_and(|at| at.elapsed() < SUPERVISED_FOR)
+    }
+
+    /// Recent failovers that lost writes.
+    pub fn losses(&self) -> Vec<LostWrites> {
+        held(&self.losses).clone()
+    }
+
+    /// Replaces them.
+    pub fn set_losses(&self, losses: Vec<LostWrites>) {
+        *held(&self.losses) = losses;
     }
 
     /// By proxy token.

@@ -9,6 +9,7 @@ use codis_core::api::{
 use codis_core::model::SlotMapping;
 use codis_runtime::build;
 use codis_topom::blocked::{self, ObservedProduct};
+use codis_topom::problems::{self, Product};
 
 use crate::context::Context;
 use crate::mover;
@@ -26,13 +27,18 @@ pub fn overview(context: &Context) -> Overview {
 
 /// `GET /topom/stats`, from the newest snapshot and the last answers.
 pub fn stats(context: &Context) -> Stats {
+    with_servers(context, context.polls.servers())
+}
+
+/// The same with these answers of the servers.
+pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -> Stats {
     let cluster = context.state.cluster();
     let mut proxies: Vec<_> = cluster.proxies().cloned().collect();
     proxies.sort_by_key(|proxy| proxy.id);
     let masters = context.state.shown().sentinels.masters.clone();
-    let (servers, sentinels) = (context.polls.servers(), context.polls.sentinels());
+    let sentinels = context.polls.sentinels();
     let blocked = blocked_by(context, &servers, &sentinels);
-    Stats {
+    let mut stats = Stats {
         closed: false,
         problems: Vec::new(),
         slots: cluster.slots().to_vec(),
@@ -54,17 +60,16 @@ pub fn stats(context: &Context) -> Stats {
                 .map(|(group, master)| (group.to_string(), master))
                 .collect::<BTreeMap<_, _>>(),
         },
-    }
+    };
+    let product = Product {
+        write_ack: context.settings.proxy_write_ack,
+        losses: &context.polls.losses(),
+    };
+    stats.problems = problems::judge(&stats, &product);
+    stats
 }
 
 /// The groups whose master could not be replaced now, with the reasons.
-pub fn blocked(
-    context: &Context,
-    servers: &BTreeMap<String, ServerStats>,
-) -> BTreeMap<String, Vec<Blocked>> {
-    blocked_by(context, servers, &context.polls.sentinels())
-}
-
 fn blocked_by(
     context: &Context,
     servers: &BTreeMap<String, ServerStats>,

@@ -63,8 +63,37 @@ export function problems(stats, product, before) {
   slotProblems(stats, add);
   proxyProblems(proxies(stats), before, add);
   sentinelProblems(stats, watch, add);
+  judgedProblems(stats.problems ?? [], [...found], add);
   const order = ["bad", "warn", "busy"];
   return found.sort((a, b) => order.indexOf(a.level) - order.indexOf(b.level));
+}
+
+/** Level, heading and effect of each kind of problem that the dashboard reports. */
+const KINDS = {
+  "writes-fail": ["bad", "writes are failing", "Clients get errors."],
+  "data-lost": ["bad", "data was lost", "Writes that clients saw acknowledged are gone."],
+  "data-at-risk": ["warn", "one more fault would lose data", "Clients are served."],
+  "not-fenced": ["warn", "not covered by the slot fence", "Clients are served."],
+};
+/** The findings of this page that already describe a reason of the dashboard, in more detail. */
+const SAME = {
+  "master-down": ["master-down"], "master-unreachable": ["master-down"], "master-is-replica": ["master-follows"],
+  "no-server": ["group-empty"], "slots-offline": ["slots-offline"], maxmemory: ["memory-full"],
+  misconf: ["save-fails"], "save-fails": ["save-fails"],
+  "single-copy": ["no-replica", "replica-down", "replica-strays", "replica-copies"],
+};
+
+/** The problems that the dashboard has judged. @param {any[]} judged @param {Problem[]} found @param {Add} add */
+function judgedProblems(judged, found, add) {
+  for (const { kind, reason, group, proxy, text } of judged) {
+    const [level, heading, effect] = KINDS[kind] ?? ["warn", kind, "See the status."];
+    const link = group ? `groups/${group}` : proxy ? "proxies" : "slots";
+    const repeats = (one) => one.link === link && SAME[reason]?.includes(one.code) && (level !== "bad" || one.level === "bad");
+    if (found.some(repeats)) continue;
+    const who = [group && `group-${group}`, proxy && `proxy ${proxy}`].filter(Boolean).join(", ") || "slots";
+    add({ level, code: `${kind}-${reason}`, link, object: proxy || text, text: `${who}: ${heading}`, effect,
+      next: sentence(text), admin: proxy ? "--proxy-status" : "--group-status" });
+  }
 }
 
 /** What the sentinels can do together. */
@@ -296,6 +325,8 @@ function deafness(name, proxy, add) {
 
 /** A proxy that the sentinels do not permit to write. @param {Add} add */
 function stoppedWrites(name, proxy, add) {
+  // A proxy that reports its readiness also reports its problems, and the dashboard lists them.
+  if ("ready" in proxy.figures) return;
   const leases = Object.entries(proxy.figures.sentinels?.leases ?? {});
   const lost = leases.filter(([, state]) => state === "lost").map(([group]) => `group-${group}`);
   if (lost.length === 0) return;

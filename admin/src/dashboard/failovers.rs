@@ -65,12 +65,16 @@ fn result(failover: &Failover) -> String {
         "operator" | "coordinated" => "on request",
         other => other,
     };
-    match (failover.took_ms, failover.first_write_ms) {
+    let result = match (failover.took_ms, failover.first_write_ms) {
         (Some(ms), None) => format!("{cause}; replaced after {ms} ms"),
         (Some(ms), Some(write)) => {
             format!("{cause}; replaced after {ms} ms, first write after {write} ms")
         }
         (None, _) => format!("{cause}; not replaced: {}", failover.outcome),
+    };
+    match &failover.loss {
+        Some(loss) => format!("{result}; data lost: {loss}"),
+        None => result,
     }
 }
 

@@ -1,6 +1,7 @@
 //! `--proxy-status` and `--group-status`: one line each, with a mark in front.
 //!
-//! `[?]` not polled yet, `[E]` error, `[T]` timeout, `[X]` not following as it should, `[ ]` fine.
+//! `[?]` not polled yet, `[E]` error, `[T]` timeout, `[X]` not following as it should, `[!]` writes
+//! fail, `[ ]` fine.
 //! Of one that does not answer, the line ends with how long that has been so; the original has
 //! nothing there, and nothing else in the line moves for it.
 //!
@@ -8,10 +9,10 @@
 
 use std::collections::BTreeMap;
 
-use codis_core::api::{Blocked, GroupSection, ProxySection, ServerStats};
+use codis_core::api::{Blocked, GroupSection, Problem, ProxySection, ServerStats};
 use serde::Serialize;
 
-use super::Dashboard;
+use super::{Dashboard, problems};
 use crate::output::{Answer, aligned};
 
 /// A line of `--proxy-status`.
@@ -25,6 +26,9 @@ struct ProxyLine {
     /// How long it has not answered; only while it does not.
     #[serde(skip_serializing_if = "Option::is_none")]
     age_ms: Option<u64>,
+    /// The problems of this proxy, and those that affect all proxies.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    problems: Vec<Problem>,
 }
 
 /// A line of `--group-status`.
@@ -46,22 +50,38 @@ struct ServerLine {
     /// server that it is about, the others with the master.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     blocked: Vec<Blocked>,
+    /// The problems of the group; only in the line of its master.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    problems: Vec<Problem>,
 }
-
-/// So many groups are named that have the same trouble.
-const GROUPS_NAMED_MAX: usize = 8;
 
 /// `--proxy-status`.
 pub async fn proxies(dashboard: &Dashboard) -> anyhow::Result<Answer> {
-    let lines = proxy_lines(&dashboard.stats().await?.proxy);
-    Answer::lines(proxy_table(&lines), &lines)
+    let stats = dashboard.stats().await?;
+    let all = stats.problems.iter();
+    let shown = all.filter(|it| it.kind == Problem::WRITES_FAIL || !it.proxy.is_empty());
+    let mut lines = proxy_lines(&stats.proxy);
+    for line in &mut lines {
+        let affects = |it: &&Problem| it.proxy.is_empty() || it.proxy == line.admin_addr;
+        line.problems = shown.clone().filter(affects).cloned().collect();
+        problems::mark(&mut line.mark, &line.problems);
+    }
+    Answer::lines_and_notes(proxy_table(&lines), problems::notes(shown), &lines)
 }
 
 /// `--group-status`.
 pub async fn groups(dashboard: &Dashboard) -> anyhow::Result<Answer> {
-    let section = dashboard.stats().await?.group;
-    let lines = server_lines(&section);
-    Answer::lines_and_notes(server_table(&lines), blocked_text(&section), &lines)
+    let stats = dashboard.stats().await?;
+    let all = stats.problems.iter();
+    let shown = all.filter(|it| it.kind != Problem::NOT_FENCED);
+    let mut lines = server_lines(&stats.group);
+    for line in lines.iter_mut().filter(|line| line.index == 0) {
+        let of_group = shown.clone().filter(|it| it.group == line.group);
+        line.problems = of_group.cloned().collect();
+        problems::mark(&mut line.mark, &line.problems);
+    }
+    let notes = problems::notes(shown) + &blocked_text(&stats.group);
+    Answer::lines_and_notes(server_table(&lines), notes, &lines)
 }
 
 /// Numbers are filled up with zeros, addresses with blanks, as in the original.
@@ -116,12 +136,7 @@ fn blocked_text(section: &GroupSection) -> String {
         text.push_str("\nNo replica would take over if the master died now:\n");
     }
     for (trouble, groups) in troubles {
-        let named = groups.iter().take(GROUPS_NAMED_MAX);
-        let mut names: Vec<String> = named.map(|group| format!("group-{group}")).collect();
-        match groups.len().saturating_sub(GROUPS_NAMED_MAX) {
-            0 => {}
-            more => names.push(format!("{more} more")),
-        }
+        let names = problems::group_names(&groups);
         text.push_str(&format!("  {}: {trouble}\n", names.join(", ")));
     }
     text
@@ -162,6 +177,7 @@ fn proxy_lines(section: &ProxySection) -> Vec<ProxyLine> {
                 .stats
                 .get(&proxy.token)
                 .and_then(|report| report.age_ms),
+            problems: Vec::new(),
         })
         .collect()
 }
@@ -199,6 +215,7 @@ fn server_lines(section: &GroupSection) -> Vec<ServerLine> {
                 age_ms: polled.and_then(|polled| polled.age_ms),
                 last_follows: last.map(link_of),
                 blocked: blocked.cloned().collect(),
+                problems: Vec::new(),
             });
         }
     }
@@ -302,6 +319,7 @@ mod tests {
             age_ms: None,
             last_follows: None,
             blocked: Vec::new(),
+            problems: Vec::new(),
         };
         let one = "127.0.0.1:20102";
         let up = format!("{one}:up");
@@ -330,6 +348,7 @@ mod tests {
             admin_addr: "127.0.0.1:20811".to_owned(),
             proxy_addr: "127.0.0.1:20911".to_owned(),
             age_ms: None,
+            problems: Vec::new(),
         };
         let row = "[ ] proxy-1 [T] 596b48bfa881fcf4cd737eec94144be2 [A] 127.0.0.1:20811 \
                    [P] 127.0.0.1:20911";

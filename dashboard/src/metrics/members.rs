@@ -1,10 +1,11 @@
 //! Figures of each group, server and proxy, so that an alert names what it is about.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use codis_core::api::{Blocked, ServerStats};
+use codis_core::api::{Blocked, Problem, ServerStats};
 use codis_core::model::Group;
 use codis_topom::Cluster;
+use codis_topom::problems::LostWrites;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
@@ -153,6 +154,36 @@ pub fn blocked(
             let labels = [("group", group.as_str()), ("reason", reason)];
             gauge(1).encode(family.encode_family(&labels)?)?;
         }
+    }
+    Ok(())
+}
+
+/// Why writes fail, and where data is at risk or was lost.
+pub fn problems(out: &mut DescriptorEncoder<'_>, problems: &[Problem]) -> Encoded {
+    let help = "1 for each reason why writes fail, or data is at risk or was lost";
+    let mut family = out.encode_descriptor("problem", help, None, MetricType::Gauge)?;
+    let labels = |problem: &Problem| {
+        [
+            ("kind", problem.kind.clone()),
+            ("reason", problem.reason.clone()),
+            ("group", problem.group.to_string()),
+            ("proxy", problem.proxy.clone()),
+        ]
+    };
+    for labels in problems.iter().map(labels).collect::<BTreeSet<_>>() {
+        gauge(1).encode(family.encode_family(&labels)?)?;
+    }
+    Ok(())
+}
+
+/// The size of recent losses.
+pub fn losses(out: &mut DescriptorEncoder<'_>, cluster: &Cluster, all: &[LostWrites]) -> Encoded {
+    let help = "Bytes of writes that failovers of the last 15 minutes lost at least";
+    let mut family = out.encode_descriptor("group_lost_bytes", help, None, MetricType::Gauge)?;
+    for group in cluster.groups() {
+        let losses = all.iter().filter(|loss| loss.group == group.id);
+        let bytes = losses.map(|loss| loss.bytes).sum();
+        gauge(bytes).encode(family.encode_family(&[("group", group.id)])?)?;
     }
     Ok(())
 }

@@ -184,3 +184,15 @@ test("what is bad comes before what is not", () => {
   }).map((problem) => problem.level);
   assert.deepEqual(levels, ["bad", "warn", "busy"]);
 });
+
+test("the problems that the dashboard has judged are shown", () => {
+  const stats = healthy();
+  stats.problems = [
+    { kind: "data-at-risk", reason: "single-copy", group: 1, proxy: "", text: "no replica is in sync" },
+    { kind: "writes-fail", reason: "old-table", group: 1, proxy: "p1:2", text: "the table is too old" },
+  ];
+  assert.deepEqual(problems(stats, "demo").map(({ level, text, next }) => [level, text, next]), [
+    ["bad", "group-1, proxy p1:2: writes are failing", "the table is too old."],
+    ["warn", "group-1: one more fault would lose data", "no replica is in sync."],
+  ]);
+});

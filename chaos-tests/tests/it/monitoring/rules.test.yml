@@ -246,3 +246,25 @@ tests:
       - expr: 'ALERTS{alertstate="firing"}'
         eval_time: 19m
         exp_samples: [{labels: 'ALERTS{alertname="CodisMoveStuck", alertstate="firing", severity="warn", product="stuck"}', value: 1}]
+
+  - name: problems that last, but not those of a failover
+    interval: 15s
+    input_series:
+      - {series: 'codis_dashboard_problem{product="p", kind="writes-fail", reason="maxmemory", group="1"}', values: '1x280'}
+      - {series: 'codis_dashboard_problem{product="p", kind="writes-fail", reason="noreplicas", group="2"}', values: '_x255 1 1 stale'}
+      - {series: 'codis_dashboard_problem{product="p", kind="data-at-risk", reason="single-copy", group="1"}', values: '1x280'}
+      - {series: 'codis_dashboard_problem{product="p", kind="not-fenced", reason="old-proxy", group="0", proxy="a"}', values: '1x280'}
+      - {series: 'codis_dashboard_problem{product="p", kind="data-lost", reason="failover", group="2"}', values: '1x280'}
+      - {series: 'codis_dashboard_group_lost_bytes{product="p", group="1"}', values: '0x280'}
+      - {series: 'codis_dashboard_group_lost_bytes{product="p", group="2"}', values: '4096x280'}
+      - {series: 'codis_proxy_ready{product="p", node="n4"}', values: '0x280'}
+      - {series: 'codis_proxy_ready{product="p", node="n5"}', values: '1x255 0 0 1x20'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 65m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="CodisWritesFail", alertstate="firing", severity="page", product="p", group="1", reason="maxmemory"}', value: 1}
+          - {labels: 'ALERTS{alertname="CodisProxyNotReady", alertstate="firing", severity="page", product="p", node="n4"}', value: 1}
+          - {labels: 'ALERTS{alertname="CodisDataLost", alertstate="firing", severity="page", product="p", group="2"}', value: 1}
+          - {labels: 'ALERTS{alertname="CodisOneCopy", alertstate="firing", severity="warn", product="p", group="1", reason="single-copy"}', value: 1}
+          - {labels: 'ALERTS{alertname="CodisProxyNotFenced", alertstate="firing", severity="warn", product="p"}', value: 1}

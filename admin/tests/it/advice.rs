@@ -1,0 +1,142 @@
+//! The status says why writes fail, and the commands in its messages and in alerts repair that.
+
+use std::process::{Command, Output};
+
+use codis_bed::product::{Bed, Dashboard, figure, neighbour, redis_call, until};
+
+use super::tool::{admin_with, stderr, stdout};
+
+const RULES: &str = include_str!("../../../conf/prometheus/codis.rules.yml");
+
+/// Waits until `--group-status` mentions `text`, and returns its notes.
+async fn notes_with(board: &Dashboard, text: &str) -> String {
+    let mut notes = String::new();
+    until(text, async || {
+        notes = stderr(&admin_with(&board.addr, &["--group-status"]));
+        notes.contains(text)
+    })
+    .await;
+    notes
+}
+
+async fn until_gone(board: &Dashboard, text: &str) {
+    until(&format!("{text} is gone"), async || {
+        !stderr(&admin_with(&board.addr, &["--group-status"])).contains(text)
+    })
+    .await;
+}
+
+/// Returns the commands in `text` that start with `start` and end at a bracket or a backtick.
+fn commands<'a>(text: &'a str, start: &str) -> Vec<&'a str> {
+    let tails = text.match_indices(start).map(|(at, _)| &text[at..]);
+    let found: Vec<_> = tails.filter_map(|it| it.split([')', '`']).next()).collect();
+    assert!(!found.is_empty(), "no {start} in {text}");
+    found
+}
+
+/// Runs a command, which must succeed, after filling in its placeholders.
+fn run(board: &Dashboard, command: &str, values: &[(&str, &str)]) -> Output {
+    let fill = |text: String, (name, value): &(&str, &str)| text.replace(name, value);
+    let command = values.iter().fold(command.to_owned(), fill);
+    let words: Vec<&str> = command.split_whitespace().collect();
+    let output = match words[0] {
+        "codis-admin" => admin_with(&board.addr, &words[1..]),
+        program => Command::new(program).args(&words[1..]).output().unwrap(),
+    };
+    assert!(!stdout(&output).starts_with("ERR"), "{command}: {output:?}");
+    output
+}
+
+/// Runs each `codis-admin` and `redis-cli` command of an alert.
+fn follow_alert(board: &Dashboard, name: &str, values: &[(&str, &str)]) {
+    let mut alerts = RULES.split("- alert: ");
+    let alert = alerts.find(|it| it.lines().next() == Some(name)).unwrap();
+    let (_, description) = alert.split_once("description:").unwrap();
+    let quoted = description.split('`').skip(1).step_by(2);
+    let is_ours = |it: &&str| it.starts_with("codis-admin") || it.starts_with("redis-cli");
+    let ran = quoted.filter(is_ours).map(|it| run(board, it, values));
+    assert!(ran.count() > 0, "{name} has no command");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn advice_about_servers_and_slots_works() {
+    let bed = Bed::new();
+    let board = bed.dashboard().await;
+    let (servers, spare) = ([bed.redis().await], bed.redis().await);
+    let master = &servers[0];
+    board.fill_group(1, &servers).await;
+    board.assign(0..=999, 1).await;
+    notes_with(&board, "24 slots have no group").await;
+    let range = [("FIRST", "1000"), ("LAST", "1009"), ("GROUP", "1")];
+    follow_alert(&board, "CodisSlotsOffline", &range);
+    let notes = notes_with(&board, "14 slots have no group").await;
+    run(&board, commands(&notes, "codis-admin --rebalance")[0], &[]);
+    until_gone(&board, "Writes are failing").await;
+
+    notes_with(&board, "One more fault would lose data").await;
+    let values = [("{{ $labels.group }}", "1"), ("SERVER", &spare.addr)];
+    follow_alert(&board, "CodisOneCopy", &[]);
+    follow_alert(&board, "CodisNoReplica", &values);
+    until_gone(&board, "One more fault").await;
+    spare.call(&["REPLICAOF", "NO", "ONE"]).await.unwrap();
+    let notes = notes_with(&board, "is a master: make it a replica").await;
+    run(&board, commands(&notes, "codis-admin --sync")[0], &[]);
+    until_gone(&board, "is a master").await;
+    until_gone(&board, "One more fault").await;
+    spare.call(&["REPLICAOF", "127.0.0.1", "0"]).await.unwrap();
+    notes_with(&board, "One more fault").await;
+    let values = [("{{ $labels.server }}", spare.addr.as_str())];
+    follow_alert(&board, "CodisReplicaNotLinked", &values);
+    until_gone(&board, "One more fault").await;
+
+    let limit = ["CONFIG", "SET", "maxmemory", "1"];
+    master.call(&limit).await.unwrap();
+    let notes = notes_with(&board, "is at maxmemory").await;
+    assert!(stdout(&run(&board, "codis-admin --group-status", &[])).starts_with("[!]"));
+    let labels = r#"{kind="writes-fail",reason="maxmemory",group="1",proxy=""}"#;
+    let series = format!("codis_dashboard_problem{labels}");
+    assert_eq!(figure(&board.addr, &series).await, Some(1.0));
+    follow_alert(&board, "CodisWritesFail", &[]);
+    run(
+        &board,
+        commands(&notes, "redis-cli")[0],
+        &[("BYTES", "1gb")],
+    );
+    master.call(&["SET", "k", "v"]).await.unwrap();
+    until_gone(&board, "Writes are failing").await;
+    master.call(&limit).await.unwrap();
+    let values = [("{{ $labels.server }}", &*master.addr), ("BYTES", "1gb")];
+    follow_alert(&board, "CodisMemoryNearFull", &values);
+    master.call(&["SET", "k", "v"]).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removing_lost_sentinels_as_advised_restores_writes() {
+    let bed = Bed::new();
+    let board = bed.dashboard().await;
+    let servers = bed.replicated(1).await;
+    board.fill_group(1, &servers).await;
+    board.assign(0..=1023, 1).await;
+    let mut sentinels = bed.sentinels(&neighbour("codis-sentinel"), &board, 1).await;
+    let (_proxy, admin, data) = bed.proxy().await;
+    board.put(&format!("proxy/create/X/{admin}")).await;
+    until("the proxy has a lease", async || {
+        figure(&admin, "codis_proxy_group_lease{group=\"1\"}").await == Some(1.0)
+    })
+    .await;
+    sentinels[1..].iter_mut().for_each(|it| it.process.kill());
+    let notes = notes_with(&board, "no lease: 1 of 3 sentinels answer").await;
+    let status = run(&board, "codis-admin --proxy-status", &[]);
+    assert!(stdout(&status).starts_with("[!]"), "{status:?}");
+    assert!(stderr(&status).contains("Writes are failing"), "{status:?}");
+    assert_eq!(figure(&admin, "codis_proxy_ready").await, Some(0.0));
+    let line = notes.lines().find(|it| it.contains("no lease")).unwrap();
+    for command in commands(line, "codis-admin") {
+        run(&board, command, &[]);
+    }
+    until("writes succeed", async || {
+        redis_call(&data, &["SET", "k", "v"]).await.is_ok()
+    })
+    .await;
+    until_gone(&board, "Writes are failing").await;
+}
