@@ -4,6 +4,7 @@
 
 mod bench;
 mod cluster;
+mod combined;
 mod monitoring;
 mod released;
 mod status;

@@ -82,7 +82,7 @@ impl Partition {
     }
 
     /// Only what the first side sends to `port`.
-    pub const fn to_port(mut self, port: u16) -> Self {
+    pub const fn only_port(mut self, port: u16) -> Self {
         self.filter.port = Some(port);
         self.is_one_way = true;
         self

@@ -6,7 +6,7 @@ use codis_cluster::hosts::Block::{Drop, Reject};
 use codis_cluster::layout::{Host, Member, PROXY_ADMIN_PORT, Role, SENTINEL_PORT};
 
 use super::Condition::{
-    FirstProxyUnready, Replaced, SlotsIdle, StatusReportsFailingWrites, WritesResume,
+    FirstProxyUnready, Replaced, SlotsIdle, StatusReportsFailingWrites, StatusWarns, WritesResume,
 };
 use super::Step::{Await, Expect, ForbidLoss, Heal, Inject, Pause};
 use super::fault::{Fault, Limit, Partition, host, master, members, others};
@@ -67,7 +67,7 @@ fn moves() -> Vec<Script> {
             "a slot moves while a firewall rejects a proxy's admin port",
             1,
             &[
-                cut(admin_port.to_port(PROXY_ADMIN_PORT)),
+                cut(admin_port.only_port(PROXY_ADMIN_PORT)),
                 Inject(Fault::Move(1, 2)),
                 Expect(SlotsIdle, secs(20)),
                 Pause(secs(3)),
@@ -76,7 +76,7 @@ fn moves() -> Vec<Script> {
         script(
             "move-to-unreplicated-master",
             "a slot moves to a master that has lost the link to its replica; that master dies",
-            1,
+            0,
             &[
                 cut(Partition::replication(2, Reject)),
                 Pause(secs(2)),
@@ -93,7 +93,7 @@ fn moves() -> Vec<Script> {
             0,
             &[
                 Inject(Fault::Stop(on(6, Role::Sentinel))),
-                cut(sentinel_ports.to_port(SENTINEL_PORT)),
+                cut(sentinel_ports.only_port(SENTINEL_PORT)),
                 cut(Partition::between(&[host(1)], &[2, 4, 5].map(host), Drop)),
                 Expect(Replaced(1), secs(30)),
                 ForbidLoss,
@@ -125,6 +125,7 @@ fn last_copy() -> Vec<Script> {
                 ForbidLoss,
                 cut(Partition::replication(1, Drop)),
                 Pause(secs(10)),
+                Expect(StatusWarns, secs(30)),
                 Inject(Fault::Kill(master(1))),
                 Await(WritesResume, secs(10)),
             ],
@@ -135,7 +136,7 @@ fn last_copy() -> Vec<Script> {
             1,
             &[
                 Inject(Fault::PreferredReplica(2)),
-                cut(preferred_link.to_port(master(2).addr.port())),
+                cut(preferred_link.only_port(master(2).addr.port())),
                 Pause(secs(1)),
                 Inject(Fault::Stop(master(2))),
                 Expect(Replaced(2), secs(30)),
@@ -233,7 +234,7 @@ fn status() -> Vec<Script> {
             "a proxy reaches no majority of the sentinels: /ready and the status must say so",
             0,
             &[
-                cut(from_proxy(&[host(5), host(6)]).to_port(SENTINEL_PORT)),
+                cut(from_proxy(&[host(5), host(6)]).only_port(SENTINEL_PORT)),
                 unready.clone(),
                 reported.clone(),
             ],

@@ -104,7 +104,7 @@ impl Draw {
         partition.is_one_way = self.rng.percent(30);
         if self.rng.percent(20) {
             let ports = vec![SENTINEL_PORT, PROXY_ADMIN_PORT];
-            partition = partition.to_port(self.one_of(ports));
+            partition = partition.only_port(self.one_of(ports));
         }
         partition
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use codis_cluster::Cluster;
-use codis_cluster::layout::Group;
+use codis_cluster::layout::{Group, Host};
 use codis_core::addr::Addr;
 use codis_core::topology::Topology;
 use codis_harness::programs::Programs;
@@ -132,6 +132,7 @@ impl<'a> Stage<'a> {
             Condition::SlotsIdle => ("P4", "the slot move did not end"),
             Condition::Replaced(_) => ("P4", "the master was not replaced"),
             Condition::StatusReportsFailingWrites => ("P5", "the status did not say writes fail"),
+            Condition::StatusWarns => ("P5", "the status did not warn"),
             Condition::FirstProxyUnready => ("P5", "/ready did not fail"),
         };
         let text = format!("{promise}: {what} within {} s", limit.as_secs());
@@ -164,6 +165,7 @@ impl<'a> Stage<'a> {
                     self.pause(POLL * 2).await?;
                     self.operator.status().await.reports_failing_writes()
                 }
+                Condition::StatusWarns => !self.operator.status().await.is_clean(),
                 Condition::FirstProxyUnready => match self.cluster.layout().proxies().next() {
                     Some(proxy) => !self.cluster.control().proxy_is_ready(&proxy.admin).await,
                     None => false,
@@ -254,7 +256,7 @@ impl<'a> Stage<'a> {
     }
 
     /// Records that the disk of a host may lack what was written between `from` and now.
-    fn damage(&mut self, host: codis_cluster::layout::Host, from: Option<Instant>) {
+    fn damage(&mut self, host: Host, from: Option<Instant>) {
         let until = Instant::now();
         self.facts.damages.push(Damage { host, from, until });
     }

@@ -1,8 +1,8 @@
 //! Judges a run by the promises of its mode. Pure: facts, history and final lists in.
 //!
 //! Every lost write needs an excuse. In both modes the faults may have destroyed each copy, or the
-//! operator may have accepted the loss. With `proxy_write_ack = 0` a lost master also takes its last
-//! moments with it; a longer loss must be reported, and the old master's files must be kept.
+//! operator may have accepted the loss. With `proxy_write_ack = 0` a lost master also takes its
+//! last moments with it; a longer loss must be reported, and the old master's files must be kept.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -108,6 +108,8 @@ pub struct Facts {
     pub set_aside: BTreeSet<u32>,
     /// Groups in which the script promoted with `--force`.
     pub forced: BTreeSet<u32>,
+    /// The status does not know these.
+    pub removed_proxies: Vec<Addr>,
     pub has_followed_advice: bool,
     pub failovers: usize,
     pub failovers_max: Option<usize>,
@@ -130,6 +132,7 @@ impl Facts {
             reported: BTreeSet::new(),
             set_aside: BTreeSet::new(),
             forced: BTreeSet::new(),
+            removed_proxies: Vec::new(),
             has_followed_advice: false,
             failovers: 0,
             failovers_max: None,
@@ -195,7 +198,7 @@ impl Facts {
         if !any(&self.disturbed) {
             return Err("P3: writes were lost although no master was");
         }
-        if gap.last_sent.saturating_duration_since(gap.first) <= TAIL {
+        if is_tail(gap) {
             return Ok(Outcome::TailLost);
         }
         if !any(&self.reported) {
@@ -227,7 +230,7 @@ impl Facts {
                 })
             };
             for (lane, _) in writers.iter().filter(|(_, ops)| !acks(ops, from, until)) {
-                let what = if sample.is_clean {
+                let what = if sample.is_clean && !self.removed_proxies.contains(&lane.proxy) {
                     "the status was clean"
                 } else if sample.ready.contains(&lane.proxy) && is_served(lane) {
                     "/ready answered 200"
@@ -242,6 +245,11 @@ impl Facts {
         }
         None
     }
+}
+
+/// Whether `gap` is short enough to be the last moments of a master.
+pub fn is_tail(gap: &Gap) -> bool {
+    gap.last_sent.saturating_duration_since(gap.first) <= TAIL
 }
 
 /// `lists` lacks the keys that could not be read; that is already among the broken promises.
@@ -298,3 +306,6 @@ pub fn judge(
         timeline: facts.timeline,
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -53,6 +53,7 @@ impl Stage<'_> {
                 self.promote(*group, "--force").await;
             }
             Fault::ForceRemoveProxy(proxy) => {
+                self.facts.removed_proxies.push(proxy.addr.clone());
                 self.command(format!("--remove-proxy --addr={} --force", proxy.admin));
             }
             Fault::ForceRemoveSentinel(sentinel) => {

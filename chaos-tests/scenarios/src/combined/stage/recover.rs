@@ -1,13 +1,16 @@
 //! Ends all faults, waits for the recovery, and collects what the verdict needs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::time::{Duration, Instant};
 
+use codis_cluster::control::Control;
 use codis_cluster::layout::Role;
+use codis_core::api::Problem;
 use codis_harness::query;
 
 use super::{Condition, Fault, POLL, Script, Stage};
+use crate::checker;
 use crate::combined::verdict::{self, Verdict};
 use crate::workload::{LaneKind, read_list};
 
@@ -16,6 +19,7 @@ const RECOVERY_MAX: Duration = Duration::from_secs(60);
 /// How long the product gets before the drill looks for advice in the status.
 const ADVICE_AFTER: Duration = Duration::from_secs(30);
 const READ_MAX: Duration = Duration::from_secs(15);
+const REPORT_MAX: Duration = Duration::from_secs(10);
 
 impl Stage<'_> {
     pub async fn finish(mut self, script: &Script) -> anyhow::Result<Verdict> {
@@ -39,6 +43,9 @@ impl Stage<'_> {
                 Ok(list) => drop(lists.insert(key.clone(), list)),
                 Err(error) => self.facts.broken.push(format!("P4: {error}")),
             }
+        }
+        if !checker::gaps(&history, &lists).iter().all(verdict::is_tail) {
+            self.facts.reported = reported_losses(self.cluster.control()).await;
         }
         let verdict = verdict::judge(script, self.facts, &history, &lists);
         Ok(Verdict {
@@ -95,7 +102,7 @@ impl Stage<'_> {
         None
     }
 
-    /// Notes which masters were lost, which losses are reported, and which files were set aside.
+    /// Notes which masters were lost, and which files were set aside.
     async fn inspect(&mut self) {
         let records = self.topology().await;
         for (group, run) in &self.first_runs {
@@ -105,13 +112,6 @@ impl Stage<'_> {
             }
         }
         let failovers = self.operator.run("--failovers").await.table;
-        for group in &self.cluster.layout().groups {
-            let name = format!(" group-{} ", group.id);
-            let mut lines = failovers.lines().filter(|line| line.contains(&name));
-            if lines.any(|line| line.contains("lost")) {
-                self.facts.reported.insert(group.id);
-            }
-        }
         self.facts.note(format!("failovers:\n{failovers}"));
         let planner = self.cluster.planner();
         for member in &self.cluster.layout().members {
@@ -131,5 +131,19 @@ impl Stage<'_> {
                 self.facts.set_aside.insert(group);
             }
         }
+    }
+}
+
+/// The groups of which the dashboard reports a loss, as soon as there is one.
+async fn reported_losses(control: &Control) -> BTreeSet<u32> {
+    let deadline = Instant::now() + REPORT_MAX;
+    loop {
+        let problems = control.stats().await.unwrap_or_default().problems;
+        let losses = problems.iter().filter(|it| it.kind == Problem::DATA_LOST);
+        let groups: BTreeSet<_> = losses.map(|it| it.group).collect();
+        if !groups.is_empty() || Instant::now() >= deadline {
+            return groups;
+        }
+        tokio::time::sleep(POLL).await;
     }
 }
