@@ -5,8 +5,12 @@ PROGRAMS = -p codis-sentinel -p codis-proxy -p codis-dashboard -p codis-fe -p co
 
 PREFIX ?= /usr/local
 SEEDS ?= $(shell seq 20)
+# What `make test-long` runs; each part is a target too.
+PARTS ?= sim-long upgrade crashes kills drills drill-hosts
+# The last release.
+RELEASED = 8342883
 
-.PHONY: help setup build packages install up drill drill-hosts bench bench-quick bench-dashboard bench-slots quorums sim check test crashes kills fmt
+.PHONY: help setup build packages install up drill drill-hosts bench bench-quick bench-dashboard bench-slots quorums sim check test test-long sim-long upgrade drills crashes kills fmt
 
 help:
 	@echo 'make up     start the six-host cluster on 127.0.10.20 - 127.0.10.25; Ctrl-C stops it'
@@ -20,6 +24,10 @@ help:
 	@echo 'make sim    simulate failovers and slot migrations under random faults'
 	@echo 'make check  quick checks while you edit: format, lints, unit tests, tests of the pure crates'
 	@echo 'make test   run all checks that a change must pass'
+	@echo 'make test-long  run the tests that take hours, some as root; PARTS="$(PARTS)"'
+	@echo 'make sim-long  simulate 20,000 seeds'
+	@echo 'make upgrade  test a rolling upgrade from the last release under load'
+	@echo 'make drills  run each combination of faults five times, and 200 random ones; needs root'
 	@echo 'make crashes  kill a dashboard at each store write while sentinels are added, removed and promote a replica'
 	@echo 'make kills  move all slots there and back under checked clients, and kill each kind of process, 20 times'
 	@echo 'make fmt    format the code'
@@ -88,6 +96,23 @@ check:
 
 test: setup
 	@scripts/test
+
+# One part at a time, because their timing depends on idle processors. A failure stops no other part.
+test-long:
+	@failed=; for part in $(PARTS); do $(MAKE) $$part || failed="$$failed $$part"; done; \
+		[ -z "$$failed" ] || { echo "test-long: failed:$$failed" >&2; exit 1; }
+
+sim-long:
+	@scripts/setup run
+	@cargo run --release -p codis-sim --bin sim -- run --seeds 20000
+
+upgrade: build setup
+	@old=$$(scripts/build-release $(RELEASED)) && CODIS_RELEASED_BIN="$$old" \
+		CODIS_TEST_BIN='$(CURDIR)/target/release' scripts/test-run --ignored released::upgrade::
+
+drills: build setup
+	@$(DRILL) run combinations --times 5 --jobs 8
+	@$(DRILL) run pairs --seed 1-200 --jobs 8
 
 crashes: setup
 	@scripts/test-run --ignored codis-dashboard::crash::

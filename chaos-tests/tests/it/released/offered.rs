@@ -12,7 +12,7 @@ use codis_cluster::layout::Layout;
 use codis_core::addr::Addr;
 use codis_harness::query;
 
-use super::{listed, recorded};
+use super::{RELEASES, listed, recorded};
 
 const PROGRAMS: [&str; 7] = [
     "admin",
@@ -58,8 +58,11 @@ fn missing(before: &BTreeSet<String>, now: &BTreeSet<String>) -> Vec<String> {
 
 #[test]
 fn every_flag_is_there() {
-    for name in PROGRAMS {
-        let before = recorded(&format!("help/{name}.txt"), Path::new(""));
+    let all = RELEASES
+        .iter()
+        .flat_map(|it| PROGRAMS.map(|name| (*it, name)));
+    for (release, name) in all.chain([("2", "server-start")]) {
+        let before = recorded(release, &format!("help/{name}.txt"), Path::new(""));
         let gone = missing(&flags(&before), &flags(&printed(name, "--help")));
         assert_eq!(gone, Vec::<String>::new(), "flags of codis-{name}");
     }
@@ -67,8 +70,11 @@ fn every_flag_is_there() {
 
 #[test]
 fn every_setting_is_there() {
-    for name in ["dashboard", "proxy"] {
-        let before = recorded(&format!("default/{name}.toml"), Path::new(""));
+    for (release, name) in RELEASES
+        .iter()
+        .flat_map(|it| [(it, "dashboard"), (it, "proxy")])
+    {
+        let before = recorded(release, &format!("default/{name}.toml"), Path::new(""));
         let gone = missing(&keys(&before), &keys(&printed(name, "--default-config")));
         assert_eq!(gone, Vec::<String>::new(), "settings of codis-{name}");
     }

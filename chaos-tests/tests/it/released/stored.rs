@@ -13,13 +13,13 @@ use codis_core::addr::Addr;
 use codis_harness::query;
 use serde_json::{Value, json};
 
-use super::recorded;
+use super::{RELEASES, recorded};
 
 const PRODUCT: &str = "released";
 
 /// Paths and texts, as a coordinator had them.
-fn records(store: &str, folder: &Path) -> BTreeMap<String, String> {
-    let text = recorded(&format!("records-{store}.json"), folder);
+fn records(release: &str, store: &str, folder: &Path) -> BTreeMap<String, String> {
+    let text = recorded(release, &format!("records-{store}.json"), folder);
     serde_json::from_str(&text).unwrap()
 }
 
@@ -66,9 +66,9 @@ fn in_sync(groups: &mut Value) {
 }
 
 /// Starts a dashboard on the records and compares what it shows and keeps.
-async fn opens(store: &str, addr: &str, folder: &Path) {
+async fn opens(release: &str, store: &str, addr: &str, folder: &Path) {
     let (_dashboard, admin) = dashboard(store, addr, folder).await;
-    let text = recorded(&format!("shown-{store}.json"), folder);
+    let text = recorded(release, &format!("shown-{store}.json"), folder);
     let mut expected: Value = serde_json::from_str(&text).unwrap();
     in_sync(&mut expected["groups"]);
     assert_eq!(shown(&admin).await, expected, "{store}");
@@ -88,18 +88,20 @@ async fn opens(store: &str, addr: &str, folder: &Path) {
 
 #[tokio::test]
 async fn records_in_a_directory_and_the_audit_log_open() {
-    let dir = tempfile::tempdir().unwrap();
-    let root = dir.path().join("records");
-    for (path, text) in records("filesystem", dir.path()) {
-        let file = root.join(path.trim_start_matches('/'));
-        std::fs::create_dir_all(file.parent().unwrap()).unwrap();
-        std::fs::write(file, text).unwrap();
+    for release in RELEASES {
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path().join("records");
+        for (path, text) in records(release, "filesystem", dir.path()) {
+            let file = root.join(path.trim_start_matches('/'));
+            std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+            std::fs::write(file, text).unwrap();
+        }
+        let audited = recorded(release, "audit.log", dir.path());
+        std::fs::write(dir.path().join("audit.log"), &audited).unwrap();
+        opens(release, "filesystem", root.to_str().unwrap(), dir.path()).await;
+        let now = std::fs::read_to_string(dir.path().join("audit.log")).unwrap();
+        assert!(now.starts_with(&audited), "the log goes on where it was");
     }
-    let audited = recorded("audit.log", dir.path());
-    std::fs::write(dir.path().join("audit.log"), &audited).unwrap();
-    opens("filesystem", root.to_str().unwrap(), dir.path()).await;
-    let now = std::fs::read_to_string(dir.path().join("audit.log")).unwrap();
-    assert!(now.starts_with(&audited), "the log goes on where it was");
 }
 
 #[tokio::test]
@@ -113,39 +115,44 @@ async fn records_in_zookeeper_open() {
 }
 
 async fn records_in_a_server_open(kind: Kind, name: &str) {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Store::start(kind);
-    let store = codis_coordinator::open(name, &server.addr(), "")
-        .await
-        .unwrap();
-    for (path, text) in records(name, dir.path()) {
-        store.update(&path, text.as_bytes()).await.unwrap();
+    for release in RELEASES {
+        let dir = tempfile::tempdir().unwrap();
+        let server = Store::start(kind);
+        let store = codis_coordinator::open(name, &server.addr(), "")
+            .await
+            .unwrap();
+        for (path, text) in records(release, name, dir.path()) {
+            store.update(&path, text.as_bytes()).await.unwrap();
+        }
+        opens(release, name, &server.addr(), dir.path()).await;
     }
-    opens(name, &server.addr(), dir.path()).await;
 }
 
 #[tokio::test]
 async fn files_of_sentinels_open() {
-    let files = [
-        "sentinel.conf",
-        "state/sentinel-state.conf",
-        "state/sentinel-history.jsonl",
-    ];
-    sentinel_opens("sentinel-1", &files, &["--state-dir", "state"]).await;
-    sentinel_opens(
-        "sentinel-2",
-        &["sentinel.conf", "sentinel.conf.history"],
-        &[],
-    )
-    .await;
+    for release in RELEASES {
+        let files = [
+            "sentinel.conf",
+            "state/sentinel-state.conf",
+            "state/sentinel-history.jsonl",
+        ];
+        sentinel_opens(release, "sentinel-1", &files, &["--state-dir", "state"]).await;
+        sentinel_opens(
+            release,
+            "sentinel-2",
+            &["sentinel.conf", "sentinel.conf.history"],
+            &[],
+        )
+        .await;
+    }
 }
 
-async fn sentinel_opens(name: &str, files: &[&str], flags: &[&str]) {
+async fn sentinel_opens(release: &str, name: &str, files: &[&str], flags: &[&str]) {
     let dir = tempfile::tempdir().unwrap();
     let folder = dir.path().join(name);
     std::fs::create_dir_all(folder.join("state")).unwrap();
     for file in files {
-        let text = recorded(&format!("{name}/{file}"), dir.path());
+        let text = recorded(release, &format!("{name}/{file}"), dir.path());
         std::fs::write(folder.join(file), text).unwrap();
     }
     let addr = Addr::new("127.0.0.1", free_port());
@@ -181,60 +188,86 @@ async fn sentinel_opens(name: &str, files: &[&str], flags: &[&str]) {
 
 #[tokio::test]
 async fn routes_of_a_proxy_open() {
-    let dir = tempfile::tempdir().unwrap();
-    let [admin, port] = [free_port(), free_port()].map(|port| format!("127.0.0.1:{port}"));
-    let settings = format!(
-        "product_name = \"{PRODUCT}\"\nadmin_addr = \"{admin}\"\nproxy_addr = \"{port}\"\n\
+    for release in RELEASES {
+        let dir = tempfile::tempdir().unwrap();
+        let [admin, port] = [free_port(), free_port()].map(|port| format!("127.0.0.1:{port}"));
+        let settings = format!(
+            "product_name = \"{PRODUCT}\"\nadmin_addr = \"{admin}\"\nproxy_addr = \"{port}\"\n\
          ha_cache = \"proxy.routes\"\nha_cache_alone = true\n"
-    );
-    std::fs::write(dir.path().join("proxy.toml"), settings).unwrap();
-    std::fs::write(
-        dir.path().join("proxy.routes"),
-        recorded("proxy.routes", dir.path()),
-    )
-    .unwrap();
-    let mut command = Command::new(neighbour("codis-proxy"));
-    command.args(["-c", "proxy.toml"]).current_dir(dir.path());
-    let _proxy = Process::start(command, &dir.path().join("output"));
-    let mut slots = Value::Null;
-    wait::until("it serves by its routes", async || {
-        let Ok(answer) = http::call(&admin, "GET", "/proxy/slots", "").await else {
-            return false;
-        };
-        slots = serde_json::from_str(&answer.body).unwrap();
-        slots[0]["backend_addr"].is_string()
-    })
-    .await;
-    for (slot, master) in [(0, "127.0.77.2:6379"), (15, "127.0.77.4:6379")] {
-        assert_eq!(slots[slot]["backend_addr"], master, "{}", slots[slot]);
+        );
+        std::fs::write(dir.path().join("proxy.toml"), settings).unwrap();
+        std::fs::write(
+            dir.path().join("proxy.routes"),
+            recorded(release, "proxy.routes", dir.path()),
+        )
+        .unwrap();
+        let mut command = Command::new(neighbour("codis-proxy"));
+        command.args(["-c", "proxy.toml"]).current_dir(dir.path());
+        let _proxy = Process::start(command, &dir.path().join("output"));
+        let mut slots = Value::Null;
+        wait::until("it serves by its routes", async || {
+            let Ok(answer) = http::call(&admin, "GET", "/proxy/slots", "").await else {
+                return false;
+            };
+            slots = serde_json::from_str(&answer.body).unwrap();
+            slots[0]["backend_addr"].is_string()
+        })
+        .await;
+        for (slot, master) in [(0, "127.0.77.2:6379"), (15, "127.0.77.4:6379")] {
+            assert_eq!(slots[slot]["backend_addr"], master, "{}", slots[slot]);
+        }
     }
 }
 
 #[tokio::test]
 async fn a_dump_can_be_restored() {
+    for release in RELEASES {
+        let dir = tempfile::tempdir().unwrap();
+        let dump = dir.path().join("dump.json");
+        std::fs::write(&dump, recorded(release, "dump.json", dir.path())).unwrap();
+        let root = dir.path().join("records");
+        std::fs::create_dir(&root).unwrap();
+        let admin = |flags: &[&str]| {
+            let mut command = Command::new(neighbour("codis-admin"));
+            command.arg(format!("--filesystem={}", root.display()));
+            let done = command
+                .arg(format!("--product={PRODUCT}"))
+                .args(flags)
+                .output()
+                .unwrap();
+            let errors = String::from_utf8_lossy(&done.stderr);
+            assert!(done.status.success(), "{flags:?}: {errors}");
+            done.stdout
+        };
+        admin(&[&format!("--config-restore={}", dump.display()), "--confirm"]);
+        let [mut again, mut before]: [Value; 2] =
+            [admin(&["--config-dump"]), std::fs::read(&dump).unwrap()]
+                .map(|text| serde_json::from_slice(&text).unwrap());
+        // A restored product has a term above all that its proxies may have seen.
+        let terms = [&mut again, &mut before].map(|dump| dump["ha"]["leader"]["term"].take());
+        assert!(terms[0].as_u64() > terms[1].as_u64(), "{terms:?}");
+        assert_eq!(again, before);
+    }
+}
+
+#[tokio::test]
+async fn the_state_of_a_server_opens() {
     let dir = tempfile::tempdir().unwrap();
-    let dump = dir.path().join("dump.json");
-    std::fs::write(&dump, recorded("dump.json", dir.path())).unwrap();
-    let root = dir.path().join("records");
-    std::fs::create_dir(&root).unwrap();
-    let admin = |flags: &[&str]| {
-        let mut command = Command::new(neighbour("codis-admin"));
-        command.arg(format!("--filesystem={}", root.display()));
-        let done = command
-            .arg(format!("--product={PRODUCT}"))
-            .args(flags)
-            .output()
-            .unwrap();
-        let errors = String::from_utf8_lossy(&done.stderr);
-        assert!(done.status.success(), "{flags:?}: {errors}");
-        done.stdout
-    };
-    admin(&[&format!("--config-restore={}", dump.display()), "--confirm"]);
-    let [mut again, mut before]: [Value; 2] =
-        [admin(&["--config-dump"]), std::fs::read(&dump).unwrap()]
-            .map(|text| serde_json::from_slice(&text).unwrap());
-    // A restored product has a term above all that its proxies may have seen.
-    let terms = [&mut again, &mut before].map(|dump| dump["ha"]["leader"]["term"].take());
-    assert!(terms[0].as_u64() > terms[1].as_u64(), "{terms:?}");
-    assert_eq!(again, before);
+    let folder = dir.path().join("server");
+    std::fs::create_dir_all(folder.join("state")).unwrap();
+    for file in ["server.conf", "state/redis.conf"] {
+        let text = recorded("2", &format!("server/{file}"), dir.path());
+        std::fs::write(folder.join(file), text).unwrap();
+    }
+    let port = free_port().to_string();
+    let mut command = Command::new(neighbour("codis-server-start"));
+    command.arg(folder.join("server.conf"));
+    command.arg("--state-dir").arg(folder.join("state"));
+    command.args(["--port", &port, "--bind", "127.0.0.1"]);
+    let _server = Process::start(command, &folder.join("output"));
+    let addr = format!("127.0.0.1:{port}");
+    let info = async |field| codis_bed::redis::info(&addr, field).await;
+    wait::until("it answers", async || info("role").await.is_some()).await;
+    assert_eq!(info("master_host").await.as_deref(), Some("127.0.77.2"));
+    assert_eq!(info("slave_priority").await.as_deref(), Some("7"));
 }

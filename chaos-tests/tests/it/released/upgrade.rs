@@ -1,0 +1,285 @@
+//! A rolling upgrade from the last release, in the order of `docs/install.md`, under checked
+//! clients. `CODIS_RELEASED_BIN` is the directory with the release's programs.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use codis_bed::process::{Process, free_port, neighbour};
+use codis_bed::product::{Bed, Redis, until};
+use codis_bed::{http, redis as bed_redis};
+use codis_core::api::Stats;
+
+const COUNTERS: u64 = 64;
+
+/// A client that increments counters, and checks that no acknowledged increment is lost.
+#[derive(Default)]
+struct Load {
+    answers: AtomicU64,
+    errors: AtomicU64,
+    stop: AtomicBool,
+}
+
+impl Load {
+    async fn run(self: Arc<Self>, proxy: String) -> Vec<String> {
+        let (mut bounds, mut wrong) = (BTreeMap::new(), Vec::new());
+        for number in (0..COUNTERS).cycle() {
+            if self.stop.load(Ordering::Relaxed) {
+                break;
+            }
+            let key = format!("{proxy}:{number}");
+            let (acknowledged, sent) = bounds.entry(number).or_insert((0, 0));
+            *sent += 1;
+            if let Ok(redis::Value::Int(value)) = bed_redis::call(&proxy, &["INCR", &key]).await {
+                if value <= *acknowledged || value > *sent {
+                    wrong.push(format!("{key}: {value} after {acknowledged}, {sent} sent"));
+                }
+                *acknowledged = value;
+                self.answers.fetch_add(1, Ordering::Relaxed);
+            } else {
+                self.errors.fetch_add(1, Ordering::Relaxed);
+            }
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        wrong
+    }
+}
+
+/// Two groups of three servers, three sentinels, a dashboard and two proxies.
+struct Product {
+    /// By name: the process, and its address for clients.
+    daemons: BTreeMap<String, (Option<Process>, String)>,
+    servers: Vec<Redis>,
+    loads: Vec<Arc<Load>>,
+    bed: Bed,
+}
+
+impl Product {
+    async fn start(programs: &Path) -> Self {
+        let mut product = Self {
+            daemons: BTreeMap::new(),
+            servers: Vec::new(),
+            loads: Vec::new(),
+            bed: Bed::new(),
+        };
+        let port = free_port();
+        let settings = format!(
+            "coordinator_name = \"filesystem\"\ncoordinator_addr = \"{}\"\nproduct_name = \"up\"\n\
+             admin_addr = \"127.0.0.1:{port}\"\nproxy_write_ack = 1\n",
+            product.bed.path("records").display()
+        );
+        product.add("dashboard-1", port, &settings, programs).await;
+        for (group, first) in [(1, 0), (2, 512)] {
+            product
+                .admin(&format!("--create-group --gid={group}"))
+                .await;
+            for server in product.bed.replicated(2).await {
+                let add = format!("--group-add --gid={group} --addr={}", server.addr);
+                product.admin(&add).await;
+                product.servers.push(server);
+            }
+            let range = format!("--beg={first} --end={} --gid={group}", first + 511);
+            product
+                .admin(&format!("--slots-assign {range} --confirm"))
+                .await;
+        }
+        for name in ["sentinel-1", "sentinel-2", "sentinel-3"] {
+            let port = free_port();
+            let settings = format!("port {port}\nbind 127.0.0.1\nprotected-mode no\n");
+            product.add(name, port, &settings, programs).await;
+            product
+                .admin(&format!("--sentinel-add --addr=127.0.0.1:{port}"))
+                .await;
+        }
+        for name in ["proxy-1", "proxy-2"] {
+            let (port, admin) = (free_port(), free_port());
+            let settings = format!(
+                "product_name = \"up\"\nproxy_addr = \"127.0.0.1:{port}\"\n\
+                 admin_addr = \"127.0.0.1:{admin}\"\nha_cache = \"{name}.routes\"\n\
+                 proxy_write_ack_timeout = \"20s\"\n"
+            );
+            product.add(name, port, &settings, programs).await;
+        }
+        product
+    }
+
+    async fn add(&mut self, name: &str, port: u16, settings: &str, programs: &Path) {
+        std::fs::write(self.bed.path(name), settings).unwrap();
+        let addr = format!("127.0.0.1:{port}");
+        self.daemons.insert(name.to_owned(), (None, addr));
+        self.restart(name, programs).await;
+    }
+
+    /// Stops a daemon as its unit does, and starts it from `programs` on the same files.
+    async fn restart(&mut self, name: &str, programs: &Path) {
+        let (kind, _) = name.split_once('-').unwrap();
+        let mut command = Command::new(programs.join(format!("codis-{kind}")));
+        if kind == "proxy" {
+            command.arg(format!("--dashboard={}", self.daemons["dashboard-1"].1));
+        }
+        command.args((kind != "sentinel").then_some("-c"));
+        command
+            .arg(self.bed.path(name))
+            .current_dir(self.bed.path(""));
+        let (process, addr) = self.daemons.get_mut(name).unwrap();
+        if let Some(old) = process {
+            assert!(old.stop().success(), "{name} ends");
+        }
+        *process = Some(Process::start(
+            command,
+            &self.bed.path(&format!("{name}.log")),
+        ));
+        until(&format!("{name} serves"), async || match kind {
+            "dashboard" => {
+                let ready = http::call(addr, "GET", "/ready", "").await;
+                ready.is_ok_and(|it| it.status == 200)
+            }
+            _ => bed_redis::call(addr, &["PING"]).await.is_ok(),
+        })
+        .await;
+    }
+
+    /// Repeats a command until it succeeds.
+    async fn admin(&self, flags: &str) {
+        until(flags, async || {
+            let mut command = Command::new(neighbour("codis-admin"));
+            command.arg(format!("--dashboard={}", self.daemons["dashboard-1"].1));
+            let done = command.args(flags.split(' ')).output().unwrap();
+            eprint!("{}", String::from_utf8_lossy(&done.stderr));
+            done.status.success()
+        })
+        .await;
+    }
+
+    async fn stats(&self) -> Stats {
+        let answer = http::call(&self.daemons["dashboard-1"].1, "GET", "/topom/stats", "").await;
+        Stats::decode(answer.unwrap().body.as_bytes()).unwrap()
+    }
+
+    async fn server(&self, group: usize, place: usize) -> String {
+        self.stats().await.group.models[group - 1].servers[place]
+            .addr
+            .clone()
+    }
+
+    /// Waits until replicas and sentinels are in sync, and each counter was written again.
+    async fn settle(&self) {
+        for (group, place) in [(1, 1), (1, 2), (2, 1), (2, 2)] {
+            until("a replica is in sync", async || {
+                let addr = self.server(group, place).await;
+                bed_redis::info(&addr, "master_link_status")
+                    .await
+                    .as_deref()
+                    == Some("up")
+            })
+            .await;
+        }
+        for (name, (_, addr)) in self
+            .daemons
+            .iter()
+            .filter(|it| it.0.starts_with("sentinel"))
+        {
+            for master in ["master0", "master1"] {
+                until(&format!("{name} knows all others"), async || {
+                    let seen = bed_redis::info(addr, master).await.unwrap_or_default();
+                    seen.contains("status=ok") && seen.contains("slaves=2,sentinels=3")
+                })
+                .await;
+            }
+        }
+        for load in &self.loads {
+            let goal = load.answers.load(Ordering::Relaxed) + 2 * COUNTERS;
+            let writes = async || load.answers.load(Ordering::Relaxed) >= goal;
+            until("each proxy accepts writes", writes).await;
+        }
+    }
+
+    fn errors(&self) -> u64 {
+        self.loads
+            .iter()
+            .map(|it| it.errors.load(Ordering::Relaxed))
+            .sum()
+    }
+
+    async fn move_slots(&self, group: u32) {
+        let before = self.errors();
+        let range = format!("--beg=0 --end=255 --gid={group}");
+        self.admin(&format!("--slot-action --create-range {range}"))
+            .await;
+        until("the slots have moved", async || {
+            let slots = self.stats().await.slots;
+            slots[..256].iter().all(|slot| slot.group_id == group)
+        })
+        .await;
+        self.settle().await;
+        assert_eq!(self.errors(), before, "errors during a move");
+    }
+
+    async fn fail_over(&mut self, group: usize) {
+        let old = self.server(group, 0).await;
+        let at = self.servers.iter().position(|it| it.addr == old).unwrap();
+        self.servers[at].process.kill();
+        until("a failover", async || self.server(group, 0).await != old).await;
+        self.bed.redis_again(&mut self.servers[at]).await;
+        self.settle().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long PARTS=upgrade"]
+async fn a_rolling_upgrade_loses_no_write() {
+    let old = PathBuf::from(std::env::var_os("CODIS_RELEASED_BIN").expect("CODIS_RELEASED_BIN"));
+    let new = neighbour("codis-proxy").with_file_name("");
+    let mut product = Product::start(&old).await;
+    product.settle().await;
+    let mut clients = Vec::new();
+    for name in ["proxy-1", "proxy-2"] {
+        let load = Arc::<Load>::default();
+        clients.push(tokio::spawn(
+            load.clone().run(product.daemons[name].1.clone()),
+        ));
+        product.loads.push(load);
+    }
+    product.settle().await;
+    for name in [
+        "sentinel-1",
+        "sentinel-2",
+        "sentinel-3",
+        "dashboard-1",
+        "proxy-1",
+        "proxy-2",
+    ] {
+        println!("upgrading {name}");
+        let before = product.errors();
+        product.restart(name, &new).await;
+        product.settle().await;
+        // Without a socket unit, the clients of a proxy are refused while it restarts.
+        assert!(
+            name.starts_with("proxy") || product.errors() == before,
+            "errors: {name}"
+        );
+        match name {
+            "sentinel-1" => product.fail_over(1).await,
+            "sentinel-2" => product.move_slots(2).await,
+            "sentinel-3" => {
+                let replica = product.server(2, 1).await;
+                product
+                    .admin(&format!("--promote-server --gid=2 --addr={replica}"))
+                    .await;
+                product.settle().await;
+            }
+            "dashboard-1" | "proxy-2" => product.move_slots(1).await,
+            _ => {
+                product.move_slots(2).await;
+                product.fail_over(2).await;
+            }
+        }
+    }
+    for (load, client) in product.loads.iter().zip(clients) {
+        load.stop.store(true, Ordering::Relaxed);
+        assert_eq!(client.await.unwrap(), Vec::<String>::new());
+    }
+}
