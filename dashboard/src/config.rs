@@ -94,6 +94,8 @@ pub struct Settings {
     pub sentinel_down_after: TimeSpan,
     /// Refused connections that make a master count as dead before that.
     pub sentinel_refused_after: RefusedAfter,
+    /// How long a master that is down has to return before a replica with less data is promoted.
+    pub sentinel_master_wait: TimeSpan,
     /// How long a proxy may write after it has asked the sentinels for leave.
     pub ha_lease: HaLease,
     /// Replicas that must have a write before a proxy confirms it.
@@ -151,6 +153,7 @@ impl Default for Settings {
             sentinel_parallel_syncs: 1,
             sentinel_down_after: TimeSpan::from_secs(30),
             sentinel_refused_after: RefusedAfter::default(),
+            sentinel_master_wait: TimeSpan::from_secs(20),
             ha_lease: HaLease::default(),
             proxy_write_ack: 0,
             sentinel_failover_timeout: TimeSpan::from_secs(300),
@@ -268,6 +271,11 @@ impl Settings {
             "sentinel_refused_after",
             &mut self.sentinel_refused_after,
             RefusedAfter::Off..=RefusedAfter::MAX,
+        );
+        d.span(
+            "sentinel_master_wait",
+            &mut self.sentinel_master_wait,
+            TimeSpan::from_millis(100)..=WAIT_USUAL_MAX,
         );
         d.span("ha_lease", &mut self.ha_lease, HaLease::Off..);
         d.span(

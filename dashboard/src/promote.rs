@@ -30,8 +30,8 @@ const SETTLE_MIN: Duration = Duration::from_millis(100);
 /// How often it is looked whether priorities are to be given back.
 const GIVE_BACK_EVERY: Duration = Duration::from_secs(5);
 
-/// Makes `candidate` the master of `group`. The work goes on when the caller goes away. Without
-/// sentinels it depends on `silent` whether a master that does not answer may be replaced.
+/// Makes `candidate` the master of `group`. The work goes on when the caller goes away. It depends
+/// on `silent` whether a master that does not answer may be replaced at the price of data.
 pub async fn promote(
     context: &Arc<Context>,
     audit: Audit,
@@ -47,7 +47,7 @@ pub async fn promote(
     let begun = Instant::now();
     let work = lease.spawn(async move {
         let outcome = if through_sentinels {
-            through(&context, &audit, group, &candidate).await
+            through(&context, &audit, group, &candidate, silent).await
         } else {
             alone(&context, &audit, (group, candidate), silent).await
         };
@@ -74,8 +74,9 @@ async fn through(
     audit: &Audit,
     group: u32,
     candidate: &str,
+    silent: Silent,
 ) -> Result<(), Failure> {
-    let outcome = handover::run(context, audit, group, candidate).await;
+    let outcome = handover::run(context, audit, (group, candidate), silent).await;
     match &outcome {
         Ok(()) => {
             context.counters.promotions.inc();

@@ -1,18 +1,19 @@
 //! Asks all sentinels at once, once a second, until the role of the server is decided.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
-use codis_core::topology::Topology;
 use codis_runtime::peer::{Error, Fields, Login, Peer};
 use codis_runtime::sentinels::connect;
 use sd_notify::NotifyState;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::decide::{Before, Decision, Group, Role, decide};
+use crate::admit::{Facts, Probed, admit, to_probe};
+use crate::decide::{Before, Decision, FAILING_OVER, Group, Role, is_majority};
 use crate::endpoint::Endpoint;
 
 /// How long a sentinel may take to answer.
@@ -24,8 +25,6 @@ const OTHERS_MAX: Duration = Duration::from_millis(100);
 const ROUND: Duration = Duration::from_secs(1);
 /// How long systemd waits for the next sign of life: a few rounds.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(15);
-/// The flag of a group whose master is being replaced.
-const FAILING_OVER: &str = "failover_in_progress";
 
 /// Whom to ask, and for how long.
 #[derive(Clone, Debug)]
@@ -41,46 +40,111 @@ pub struct Question {
 /// The role in which the server starts, and the group that it is in.
 pub type Settled = (Role, Option<String>);
 
+/// What is known of the server that starts.
+#[derive(Clone, Debug)]
+pub struct Starting<'a> {
+    /// Its address.
+    pub endpoint: &'a Endpoint,
+    /// What it was before.
+    pub before: &'a Before,
+    /// It will load data from its disk.
+    pub has_data: bool,
+    /// The file by which an operator allows it to open as master without data.
+    pub permit: &'a Path,
+    /// Its login at the other servers.
+    pub login: &'a Login,
+}
+
 /// Asks until the role is decided, or the time is over.
-pub async fn settle(question: &Question, server: &Endpoint, before: &Before) -> Settled {
-    let count = question.sentinels.len();
-    let begun = Instant::now();
+pub async fn settle(question: &Question, server: &Starting<'_>) -> Settled {
+    let (before, begun) = (server.before, Instant::now());
     sign_of_life("asks the sentinels who is master");
     loop {
         let round = Instant::now();
         let (answers, failures) = ask_all(question).await;
         let groups = || answers.iter().flatten();
         let listed = groups().flat_map(|group| group.replicas.iter().chain([&group.master]));
-        let own = server.own(listed).await;
-        let missing = match decide(count, &answers, &own, before) {
+        let facts = Facts {
+            sentinels: question.sentinels.len(),
+            answers: &answers,
+            own: &server.endpoint.own(listed).await,
+            before,
+            has_data: server.has_data || server.permit.exists(),
+            servers: &BTreeMap::new(),
+            waited: begun.elapsed(),
+            wait: question.wait,
+        };
+        let servers = &probe_all(to_probe(&facts), server.login).await;
+        let failures = match failures.is_empty() {
+            true => String::new(),
+            false => format!(" ({})", failures.join("; ")),
+        };
+        let missing = match admit(&Facts { servers, ..facts }) {
             Decision::Start {
                 role,
                 group,
                 reason,
             } => {
-                tracing::info!("starts as {role}: {reason}");
+                if group.is_some() || is_majority(facts.sentinels, &answers) {
+                    tracing::info!("starts as {role}: {reason}");
+                } else {
+                    tracing::warn!(
+                        "starts as {role}, {reason}{failures}. If another server was promoted \
+                         meanwhile, the sentinels reconfigure this one later"
+                    );
+                }
                 return (role, group.or_else(|| before.master_of.clone()));
             }
-            Decision::AskAgain(missing) => missing,
-        };
-        let missing = match failures.is_empty() {
-            true => missing,
-            false => format!("{missing} ({})", failures.join("; ")),
+            Decision::AskAgain(missing) => missing + &failures,
         };
         let left = question.wait.saturating_sub(begun.elapsed());
-        let last = &before.role;
-        if left.is_zero() {
-            tracing::warn!(
-                "starts as {last}, its last role, without the sentinels: {missing}. If another \
-                 server was promoted meanwhile, the sentinels reconfigure this one later"
-            );
-            return (before.role.clone(), before.master_of.clone());
-        }
-        let seconds = left.as_secs_f64().ceil();
-        tracing::info!("{missing}; asks again for {seconds} s, then starts as {last}");
-        sign_of_life(&missing);
-        sleep_until((round + ROUND).min(begun + question.wait)).await;
+        let (last, seconds) = (&before.role, left.as_secs_f64().ceil());
+        let status = if facts.has_data {
+            format!("{missing}; asks again for {seconds} s, then starts as {last}")
+        } else {
+            format!(
+                "{missing}. This server has no data, and as master it would empty its replicas. \
+                 If no server of its group has data, run: touch {}",
+                server.permit.display()
+            )
+        };
+        tracing::info!("{status}");
+        sign_of_life(&status);
+        let next = round + ROUND;
+        sleep_until(if left.is_zero() {
+            next
+        } else {
+            next.min(begun + question.wait)
+        })
+        .await;
     }
+}
+
+/// Asks several servers at once; those that do not answer are left out.
+async fn probe_all(addrs: BTreeSet<&Addr>, login: &Login) -> BTreeMap<Addr, Probed> {
+    let mut asked = JoinSet::new();
+    for addr in addrs {
+        let (addr, login) = (addr.clone(), login.clone());
+        asked.spawn(async move { probe(&addr, &login).await.map(|probed| (addr, probed)) });
+    }
+    asked.join_all().await.into_iter().flatten().collect()
+}
+
+/// What another server reports, if it answers in time.
+pub async fn probe(addr: &Addr, login: &Login) -> Option<Probed> {
+    let peer = Peer::connect_as(&addr.to_string(), login, ANSWER_MAX).await;
+    let text = peer.ok()?.info_text().await.ok()?;
+    let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
+    field("# Keyspace")?;
+    let databases = text.lines().filter(|line| line.starts_with("db"));
+    let counts = databases.filter_map(|line| line.split_once(":keys=")?.1.split(',').next());
+    Some(Probed {
+        keys: counts
+            .map(|it| it.parse::<u64>().ok())
+            .sum::<Option<u64>>()?,
+        loading: field("loading:")? != "0",
+        uptime: Duration::from_secs(field("uptime_in_seconds:")?.parse().ok()?),
+    })
 }
 
 /// Shows `status` in `systemctl status`, and puts off the end of the start.
@@ -116,7 +180,7 @@ async fn ask_all(question: &Question) -> (Vec<Vec<Group>>, Vec<String>) {
             }
             (Err(error), _) => failures.push(error.to_string()),
         }
-        if answers.len() == question.sentinels.len() / 2 + 1 {
+        if is_majority(question.sentinels.len(), &answers) {
             deadline = deadline.min(Instant::now() + OTHERS_MAX);
         }
     }
@@ -129,7 +193,7 @@ async fn ask_all(question: &Question) -> (Vec<Vec<Group>>, Vec<String>) {
 async fn list(sentinel: &str, login: &Login) -> Result<Vec<Group>, Error> {
     let mut peer = connect(sentinel, login, ANSWER_MAX).await?;
     match peer.topology("*").await {
-        Ok(records) => Ok(records.into_iter().map(of_record).collect()),
+        Ok(records) => Ok(records.into_iter().map(Group::from).collect()),
         Err(error) if error.is_refusal() => list_stock(&mut peer).await,
         Err(error) => Err(error),
     }
@@ -145,16 +209,6 @@ async fn list_stock(peer: &mut Peer) -> Result<Vec<Group>, Error> {
     Ok(groups)
 }
 
-fn of_record(record: Topology) -> Group {
-    Group {
-        failing_over: record.flags.iter().any(|flag| flag == FAILING_OVER),
-        name: record.name,
-        master: record.master,
-        epoch: Some(record.epoch),
-        replicas: record.replicas.into_iter().map(|one| one.addr).collect(),
-    }
-}
-
 /// A group of `SENTINEL MASTERS` and `SENTINEL REPLICAS`.
 fn of_fields(name: &str, master: &Fields, replicas: &[Fields]) -> Option<Group> {
     let addr = |fields: &Fields| {
@@ -164,6 +218,10 @@ fn of_fields(name: &str, master: &Fields, replicas: &[Fields]) -> Option<Group> 
     let mut flags = master.get("flags")?.split(',');
     let failing_over = flags.any(|flag| flag == FAILING_OVER);
     let epoch = Epoch(master.get("config-epoch")?.parse().ok()?);
+    let has_seen_master = master.get("runid").is_some_and(|id| !id.is_empty());
+    let others = master.get("num-other-sentinels");
+    let others = others.and_then(|count| count.parse::<usize>().ok());
+    let knows_others = has_seen_master || !replicas.is_empty();
     Some(Group {
         name: name.to_owned(),
         master: addr(master)?,
@@ -171,5 +229,7 @@ fn of_fields(name: &str, master: &Fields, replicas: &[Fields]) -> Option<Group> 
         epoch: (!failing_over).then_some(epoch),
         replicas: replicas.iter().filter_map(addr).collect(),
         failing_over,
+        voters: others.filter(|_| knows_others).map(|others| others + 1),
+        has_seen_master,
     })
 }

@@ -10,6 +10,10 @@ use std::fmt;
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
+use codis_core::topology::Topology;
+
+/// The flag of a group whose master is being replaced.
+pub(crate) const FAILING_OVER: &str = "failover_in_progress";
 
 /// What a server is in its group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,6 +47,24 @@ pub struct Group {
     pub replicas: Vec<Addr>,
     /// A failover is in progress.
     pub failing_over: bool,
+    /// How many sentinels monitor the group, if this one knows.
+    pub voters: Option<usize>,
+    /// The sentinel has reached the master since its own start.
+    pub has_seen_master: bool,
+}
+
+impl From<Topology> for Group {
+    fn from(record: Topology) -> Self {
+        Self {
+            failing_over: record.flags.iter().any(|flag| flag == FAILING_OVER),
+            name: record.name,
+            master: record.master,
+            epoch: Some(record.epoch),
+            replicas: record.replicas.into_iter().map(|one| one.addr).collect(),
+            voters: record.voters,
+            has_seen_master: !record.run_id.is_empty(),
+        }
+    }
 }
 
 /// What the server was before this start.
@@ -78,6 +100,15 @@ struct Newest<'a> {
     epoch: Epoch,
 }
 
+/// Whether the answers are those of a majority. The list of `sentinels` may still name some that
+/// were removed, so a smaller number counts if the sentinels that answer all report it.
+pub fn is_majority(sentinels: usize, answers: &[Vec<Group>]) -> bool {
+    let counted = |groups: &Vec<Group>| groups.iter().filter_map(|group| group.voters).max();
+    let counts: Vec<usize> = answers.iter().filter_map(counted).collect();
+    let voters = counts.iter().max();
+    answers.len() > sentinels / 2 || voters.is_some_and(|voters| counts.len() > voters / 2)
+}
+
 /// Decides from the `answers` of so many `sentinels`; `own` are the addresses of this server.
 pub fn decide(
     sentinels: usize,
@@ -87,7 +118,7 @@ pub fn decide(
 ) -> Decision {
     let needed = sentinels / 2 + 1;
     let answered = answers.len();
-    if answered < needed {
+    if !is_majority(sentinels, answers) {
         let counts = format!("{answered} of {sentinels} sentinels answered, {needed} must");
         return Decision::AskAgain(counts);
     }

@@ -8,8 +8,10 @@
 
 #![forbid(unsafe_code)]
 
+pub mod admit;
 pub mod args;
 pub mod ask;
+pub mod data;
 pub mod decide;
 pub mod endpoint;
 pub mod operator;

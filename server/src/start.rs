@@ -17,8 +17,11 @@ use codis_runtime::{build, telemetry};
 use rustix::fs::Mode;
 use rustix::process::umask;
 
+use crate::admit::sets_aside;
 use crate::args::{Arguments, HELP, Invocation, parse};
-use crate::ask::{Question, settle};
+use crate::ask::{Question, Starting, probe, settle};
+use crate::data::DataFiles;
+use crate::decide::Role;
 use crate::operator::Operator;
 use crate::state::State;
 
@@ -30,6 +33,9 @@ const PROGRAM: &str = "CODIS_SERVER_PROGRAM";
 /// Set by systemd for a unit with a `StateDirectory`, and for one that notifies.
 const STATE_DIRECTORY: &str = "STATE_DIRECTORY";
 const NOTIFY_SOCKET: &str = "NOTIFY_SOCKET";
+
+/// The file in the state directory that allows one start as master without data.
+const START_EMPTY: &str = "start-empty";
 
 const WAIT_DEFAULT: Duration = Duration::from_secs(30);
 const WAIT_SECONDS_MAX: u64 = 3600;
@@ -66,7 +72,9 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let server = operator.endpoint()?;
     let program = program()?;
     let question = question()?;
-    let state = State::open(&state_dir(arguments.state_dir.as_deref(), &operator)?)?;
+    let dir = state_dir(arguments.state_dir.as_deref(), &operator)?;
+    let state = State::open(&dir)?;
+    let permit = dir.join(START_EMPTY);
     let before = state.before(&operator)?;
     let (role, group) = match question {
         Some(question) => {
@@ -75,9 +83,19 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
                 .enable_all()
                 .build()
                 .context("start the async runtime")?;
-            let settled = runtime.block_on(settle(&question, &server, &before));
+            let files = DataFiles::find(&operator, &dir)?;
+            let starting = Starting {
+                endpoint: &server,
+                before: &before,
+                has_data: files.has_data(),
+                permit: &permit,
+                login: &state.login(&operator),
+            };
+            let settled = runtime.block_on(settle(&question, &starting));
+            let kept = runtime.block_on(keep_files(&files, &starting, &settled.0));
             // A name lookup may go on; the server ends it.
             runtime.shutdown_background();
+            kept?;
             settled
         }
         None => {
@@ -88,6 +106,9 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
             (before.role, before.master_of)
         }
     };
+    if permit.exists() {
+        std::fs::remove_file(&permit).with_context(|| format!("remove {}", permit.display()))?;
+    }
     let is_notified = env::var_os(NOTIFY_SOCKET).is_some();
     state.write(&state.render(&operator, &role, group.as_deref(), is_notified))?;
     log.flush();
@@ -96,6 +117,26 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let mut command = Command::new(&program);
     let error = command.arg(state.file()).env_remove(SENTINEL_AUTH).exec();
     Err(anyhow!("run {}: {error}", program.display()))
+}
+
+/// Sets the files aside if a master that may lack some of their data is about to replace them.
+async fn keep_files(files: &DataFiles, server: &Starting<'_>, role: &Role) -> anyhow::Result<()> {
+    let (Role::ReplicaOf(master), true) = (role, server.has_data) else {
+        return Ok(());
+    };
+    let probed = match server.before.role == *role {
+        true => probe(master, server.login).await,
+        false => None,
+    };
+    if sets_aside(server.before, role, probed.as_ref(), files.age()) {
+        let set = files.set_aside().context(
+            "set the data files aside before the master replaces them: free some disk space, or \
+             move them away yourself",
+        )?;
+        let set = set.display();
+        tracing::warn!("{master} may lack some of this server's data: its files are kept in {set}");
+    }
+    Ok(())
 }
 
 /// A variable of the environment; an empty one is none.

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use codis_core::lex::{quote, split_text};
 use codis_runtime::config::read_text;
+use codis_runtime::peer::Login;
 
 use crate::decide::{Before, Role};
 use crate::operator::Operator;
@@ -153,6 +154,18 @@ impl State {
         last.filter(|value| !value.is_empty())
             .or(kept.default)
             .map(str::to_owned)
+    }
+
+    /// The login with which this server would follow a master.
+    pub fn login(&self, operator: &Operator) -> Login {
+        let [_, auth] = &KEPT;
+        let password = self.value(auth, auth.of_operator(operator).as_deref());
+        let own = || operator.value(&["requirepass"]).map(str::to_owned);
+        let user = operator.value(&["masteruser", "primaryuser"]);
+        Login {
+            user: user.unwrap_or_default().to_owned(),
+            password: password.or_else(own).unwrap_or_default(),
+        }
     }
 
     /// The text of the `redis.conf` for a start in `role`, in `group` if one is known.

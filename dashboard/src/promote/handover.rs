@@ -58,12 +58,12 @@ impl<E: Into<Failure>> From<E> for Failed {
 pub async fn run(
     context: &Context,
     audit: &Audit,
-    group: u32,
-    candidate: &str,
+    (group, candidate): (u32, &str),
+    silent: Silent,
 ) -> Result<(), Failure> {
     let deadline = Instant::now() + OLD_MAX;
     let outcome = loop {
-        let why = match promote(context, audit, group, candidate).await {
+        let why = match promote(context, audit, (group, candidate), silent).await {
             Ok(()) => break Ok(()),
             Err(Failed::Otherwise(failure)) => break Err(failure),
             Err(Failed::Refused(why)) => why,
@@ -89,8 +89,8 @@ async fn fits(context: &Context, group: u32, candidate: &str) -> bool {
 async fn promote(
     context: &Context,
     audit: &Audit,
-    group: u32,
-    candidate: &str,
+    (group, candidate): (u32, &str),
+    silent: Silent,
 ) -> Result<(), Failed> {
     let origin = Instant::now();
     let now = || Time::from_origin(origin.elapsed());
@@ -115,7 +115,7 @@ async fn promote(
             match effect {
                 Effect::Order { sentinel, manner } => {
                     let monitor = (sentinel.as_str(), name.as_str());
-                    let answer = order(context, audit, monitor, candidate, manner).await;
+                    let answer = order(context, audit, monitor, candidate, (manner, silent)).await;
                     handover.handle_answer(now(), &sentinel, manner, answer);
                 }
                 Effect::Choose { sentinels } => {
@@ -221,9 +221,9 @@ async fn order(
     audit: &Audit,
     monitor: (&str, &str),
     to: &str,
-    manner: Manner,
+    how: (Manner, Silent),
 ) -> Answer {
-    match try_order(context, audit, monitor, to, manner).await {
+    match try_order(context, audit, monitor, to, how).await {
         Ok(()) => Answer::Taken,
         Err(text) if text.starts_with("NOGOODPRIMARY") => Answer::Unable,
         // The words of Redis 7 and of 3.2.
@@ -237,7 +237,7 @@ async fn try_order(
     audit: &Audit,
     (sentinel, name): (&str, &str),
     to: &str,
-    manner: Manner,
+    (manner, silent): (Manner, Silent),
 ) -> Result<(), String> {
     let target: Addr = to.parse().map_err(|error| format!("{error}"))?;
     let polled = context.polls.sentinel(sentinel);
@@ -255,13 +255,25 @@ async fn try_order(
             (ip, target.port().to_string())
         }
     };
-    let mut command = redis::cmd("SENTINEL");
-    command.arg("FAILOVER").arg(name);
-    if manner == Manner::Coordinated {
-        command.arg("COORDINATED");
+    let send = |before: Option<&'static str>, after: Option<&'static str>| {
+        let mut command = redis::cmd("SENTINEL");
+        command.arg("FAILOVER").arg(name).arg(before);
+        command.arg("TO").arg(&ip).arg(&port).arg(after);
+        async move {
+            let peer = (sentinel, &context.settings.sentinel_login());
+            let ordered = orders::send::<redis::Value>(context, audit, peer, ANSWER_MAX, &command);
+            ordered.await.map(drop).map_err(|error| error.to_string())
+        }
+    };
+    let coordinated = (manner == Manner::Coordinated).then_some("COORDINATED");
+    match send(coordinated, None).await {
+        Err(refusal) if silent == Silent::IsDead && refusal.contains(NO_CANDIDATE) => {
+            match send(None, Some("FORCE")).await {
+                // An older sentinel does not know FORCE; its first answer has the reason.
+                Err(error) if error.contains("Unknown failover option") => Err(refusal),
+                forced => forced,
+            }
+        }
+        outcome => outcome,
     }
-    command.arg("TO").arg(ip).arg(port);
-    let peer = (sentinel, &context.settings.sentinel_login());
-    let ordered = orders::send::<redis::Value>(context, audit, peer, ANSWER_MAX, &command);
-    ordered.await.map(drop).map_err(|error| error.to_string())
 }

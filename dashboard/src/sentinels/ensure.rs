@@ -156,6 +156,8 @@ fn options(settings: &Settings) -> Options {
         down_after: settings.sentinel_down_after.duration(),
         refused_after: settings.sentinel_refused_after.duration(),
         lease: settings.ha_lease.duration(),
+        master_wait: settings.sentinel_master_wait.duration(),
+        write_ack: settings.proxy_write_ack.into(),
         failover_timeout: settings.sentinel_failover_timeout.duration(),
         auth_pass: settings.product_auth.clone(),
         notification_script: settings.sentinel_notification_script.clone(),

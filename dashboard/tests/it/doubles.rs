@@ -182,6 +182,7 @@ impl SentinelDouble {
             sentinel: "double".to_owned(),
             refused: Vec::new(),
             blocked: Vec::new(),
+            voters: None,
         };
         self.said
             .send_replace(Some(serde_json::to_string(&record).unwrap()));

@@ -66,10 +66,7 @@ pub fn judge(stats: &Stats, product: &Product<'_>) -> Vec<Problem> {
         }
     }
     problems.extend(product.losses.iter().map(|loss| {
-        let text = format!(
-            "the failover from server-[{}] lost acknowledged writes: {}",
-            loss.from, loss.size
-        );
+        let text = format!("the failover from {} lost {}", loss.from, loss.size);
         Problem::new(Problem::DATA_LOST, "failover", loss.group, text)
     }));
     problems

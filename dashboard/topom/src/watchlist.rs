@@ -31,6 +31,9 @@ pub const MOVED_MAX: Duration = Duration::from_secs(6);
 /// The options of codis-sentinel for refused connections, and for leases of proxies.
 const REFUSED_AFTER: &str = "refused-after-milliseconds";
 const LEASE: &str = "lease-milliseconds";
+/// Its options for promotions that would lose data.
+pub(crate) const MASTER_WAIT: &str = "master-wait-milliseconds";
+const WRITE_ACK: &str = "write-ack-replicas";
 
 /// The fields of a monitored master, as the sentinel shows them.
 pub type Fields = BTreeMap<String, String>;
@@ -109,6 +112,10 @@ pub struct Options {
     pub refused_after: Duration,
     /// How long a proxy may write by one lease; zero is off.
     pub lease: Duration,
+    /// How long a master has to return before a replica with less data is promoted; zero is off.
+    pub master_wait: Duration,
+    /// How many replicas have each acknowledged write.
+    pub write_ack: u32,
     /// How long a failover may take.
     pub failover_timeout: Duration,
     /// The password of the servers; empty for none.
@@ -132,6 +139,8 @@ impl Options {
         let own = [
             (REFUSED_AFTER, self.refused_after.as_millis()),
             (LEASE, self.lease.as_millis()),
+            (MASTER_WAIT, self.master_wait.as_millis()),
+            (WRITE_ACK, u128::from(self.write_ack)),
         ];
         let listed = own.into_iter().filter(|it| fields.contains_key(it.0));
         let all = all.into_iter().chain(listed);
@@ -147,6 +156,8 @@ impl fmt::Debug for Options {
             .field("down_after", &self.down_after)
             .field("refused_after", &self.refused_after)
             .field("lease", &self.lease)
+            .field("master_wait", &self.master_wait)
+            .field("write_ack", &self.write_ack)
             .field("failover_timeout", &self.failover_timeout)
             .finish_non_exhaustive()
     }

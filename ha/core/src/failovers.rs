@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::addr::Addr;
 use crate::epoch::Epoch;
-use crate::history::{Candidate, Record, Role, Stage};
+use crate::history::{Candidate, Loss, Record, Role, Stage};
 
 /// One failover.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +42,9 @@ pub struct Failover {
     pub stages: Vec<Stage>,
     /// The replicas when one of them was chosen, best first.
     pub candidates: Vec<Candidate>,
+    /// What the new master lacked. Absent if no loss is known or suspected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loss: Option<Loss>,
 }
 
 /// Joins the records of several sentinels, each list with the address of its sentinel. The newest
@@ -104,6 +107,7 @@ fn one(records: &[&Record], addrs: &BTreeMap<&str, &str>) -> Option<Failover> {
         voters,
         stages: record.stages.clone(),
         candidates: record.candidates.clone(),
+        loss: record.loss,
     })
 }
 
@@ -142,6 +146,7 @@ mod tests {
             from: "10.0.10.20:6379".parse().unwrap(),
             to: Some("10.0.10.21:6380".parse().unwrap()),
             outcome: "end".to_owned(),
+            loss: None,
         }
     }
 

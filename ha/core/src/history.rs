@@ -1,6 +1,8 @@
 //! The record of a failover as one sentinel saw it: what `SENTINEL HISTORY` tells, and what is kept
 //! in its file, one JSON object a line.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 use crate::addr::Addr;
@@ -43,6 +45,32 @@ pub struct Record {
     /// How it ended: `end`, `end-for-timeout`, `promoted`, `not-elected`, `no-good-slave`, ...;
     /// `in-progress` before that.
     pub outcome: String,
+    /// What the promoted replica lacked. Only the leader records it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loss: Option<Loss>,
+}
+
+/// What a promoted replica lacked of its master's data. Both sizes are lower bounds. Without
+/// either, the replica could not be compared with its master and may lack the last writes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Loss {
+    /// Bytes of the replication stream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bytes: Option<u64>,
+    /// How many keys it had fewer than the master.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys: Option<u64>,
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.bytes, self.keys) {
+            (Some(bytes), Some(keys)) => write!(f, "at least {bytes} bytes and {keys} keys"),
+            (Some(bytes), None) => write!(f, "at least {bytes} bytes"),
+            (None, Some(keys)) => write!(f, "at least {keys} keys"),
+            (None, None) => f.write_str("possibly the last writes"),
+        }
+    }
 }
 
 /// What a sentinel did in a failover.

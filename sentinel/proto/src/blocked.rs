@@ -109,7 +109,7 @@ impl Master {
     }
 
     fn told(&self, server: String, unfit: Unfit) -> Blocked {
-        let Unfit { word, mut text } = unfit;
+        let Unfit { word, mut text, .. } = unfit;
         if let Some(advice) = unfit::advice(word) {
             let user = self.settings.auth_user.as_deref().unwrap_or("default");
             let advice = advice

@@ -12,15 +12,16 @@ use crate::in_step::Behind;
 use crate::info::{Info, Role};
 use crate::instance::Replica;
 use crate::link::Link;
+use crate::loss::Standing;
 use crate::master::Master;
 use crate::unfit::{self, Unfit};
 
 /// Its link to the master was lost no longer before the master's S_DOWN, in down-afters.
 const LINK_DOWN_AFTERS: u32 = 10;
 
-/// Candidates in order, best first: one that follows rather than one that says it is a master, the
-/// lower priority number, the higher offset, the smaller run id.
-pub(crate) type Rank = (bool, u32, Reverse<u64>, bool, String);
+/// Candidates in order, best first: one that follows rather than one that says it is a master, more
+/// data where a loss is at stake, the lower priority number, the higher offset, the smaller run id.
+pub(crate) type Rank = (bool, Standing, u32, Reverse<u64>, bool, String);
 
 impl Master {
     /// Whether every replica that can be reached has told its state since `since`.
@@ -62,7 +63,10 @@ impl Master {
 
     /// Why a replica may not be promoted now: the first reason.
     pub(crate) fn refusal(&self, core: &Core, replica: &Replica) -> Option<Unfit> {
-        self.refusals(core, replica).into_iter().next()
+        let is_forced = self.forced_to.as_ref() == Some(&replica.server.node.addr);
+        let accepts_loss = is_forced && self.server.node.s_down.is_some();
+        let mut reasons = self.refusals(core, replica).into_iter();
+        reasons.find(|reason| !(reason.is_lossy && accepts_loss))
     }
 
     /// All the reasons why a replica may not be promoted now.
@@ -121,15 +125,26 @@ impl Master {
             reasons.push(Unfit::new(unfit::OTHER, text));
         }
         let former = self.former.contains(&replica.server.node.addr);
-        // An operator may have sent it SLAVEOF NO ONE since the master went down.
-        let raised = replica.server.raised.zip(s_down);
-        let raised = raised.is_some_and(|(raised, down)| raised >= down);
         let follows = self.follows(&replica.server.node.addr);
-        if info.role == Role::Master && former && !follows && !raised {
+        if info.role == Role::Master && former && !follows && !self.is_raised(replica) {
             let text = "it was master in an earlier epoch and still reports that role";
-            reasons.push(Unfit::new(unfit::OTHER, text));
+            reasons.push(Unfit::lossy(unfit::OTHER, text));
         }
-        reasons.extend(self.refusal_by_link(core, replica, info));
+        reasons.extend(if self.guards_data() {
+            self.refusal_by_loss(core, replica)
+        } else if self.measures_lag() && self.lost_data().is_some() {
+            // Any data that the master lacks is better than none.
+            None
+        } else {
+            let by_link = self.refusal_by_link(core, replica, info);
+            by_link.or_else(|| self.refusal_by_lag(replica))
+        });
+    }
+
+    /// Whether an operator has sent it `SLAVEOF NO ONE` since the master went down.
+    pub(crate) fn is_raised(&self, replica: &Replica) -> bool {
+        let times = replica.server.raised.zip(self.server.node.s_down);
+        times.is_some_and(|(raised, down)| raised >= down)
     }
 
     /// Whether a replica has been without the master's data for too long.
@@ -147,13 +162,13 @@ impl Master {
             }
             Behind::For(_) | Behind::Ever => return None,
         };
-        Some(Unfit::new(unfit::NOT_IN_STEP, text))
+        Some(Unfit::lossy(unfit::NOT_IN_STEP, text))
     }
 }
 
 impl Master {
     /// Whether the master says that it follows `addr`: then that one has all that the master has.
-    fn follows(&self, addr: &Addr) -> bool {
+    pub(crate) fn follows(&self, addr: &Addr) -> bool {
         let info = self.server.info.as_ref().map(|(_, info)| info);
         info.is_some_and(|info| info.role == Role::Replica && info.master.as_ref() == Some(addr))
     }
@@ -165,7 +180,8 @@ impl Master {
             (info.role == Role::Master, info.priority)
         });
         let offset = Reverse(self.offset_of(replica));
-        (master, priority, offset, run_id.is_empty(), run_id)
+        let data = self.rank_by_data(replica);
+        (master, data, priority, offset, run_id.is_empty(), run_id)
     }
 
     /// For how long the master may have been taking no writes because it is a replica itself: no

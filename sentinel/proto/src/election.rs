@@ -79,6 +79,9 @@ impl Master {
         if self.o_down.is_none() {
             return self.confirm_if_due(core);
         }
+        if let Some(again) = self.await_master(core) {
+            return Some(again);
+        }
         if self.passive_until > core.now {
             return Some(self.passive_until);
         }
@@ -139,6 +142,7 @@ impl Master {
             confirms,
             coordinated: false,
             target,
+            loss: None,
             started: core.now,
             since: core.now,
             stage: Stage::WaitStart { ends },

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
+use codis_core::history::Loss;
 use codis_core::time::Time;
 
 use crate::catch_up::Progress;
@@ -66,6 +67,8 @@ pub(crate) struct Failover {
     pub(crate) coordinated: bool,
     /// The replica that the operator named.
     pub(crate) target: Option<Addr>,
+    /// What the chosen replica lacks.
+    pub(crate) loss: Option<Loss>,
     pub(crate) started: Time,
     /// When the present stage began.
     pub(crate) since: Time,
@@ -162,6 +165,7 @@ impl Master {
     fn step(&mut self, core: &mut Core) -> Next {
         match self.course.clone() {
             Course::Idle => {
+                self.forced_to = None;
                 let at = self.consider(core);
                 if self.course == Course::Idle {
                     return Next::At(at);
@@ -229,6 +233,11 @@ impl Master {
                 (self.lost, self.passive_until) = (0, core.now);
                 self.tell_of(core, "+elected-leader", &Who::Master);
                 self.tell_of(core, "+failover-state-select-slave", &Who::Master);
+                if self.compares_acks() {
+                    for addr in self.replicas.keys().cloned().collect::<Vec<_>>() {
+                        self.ask_info_now(core, &Who::Replica(addr));
+                    }
+                }
                 let fresh_by = core.now + FRESH_INFO_MAX;
                 self.enter(core, Stage::SelectSlave { fresh_by })
             }
@@ -247,7 +256,7 @@ impl Master {
     }
 
     fn select(&mut self, core: &mut Core, failover: &Failover, fresh_by: Time) -> Next {
-        let since = self.server.node.s_down.unwrap_or(failover.started);
+        let since = self.offsets_final_since().unwrap_or(failover.started);
         if core.stall.is_tilt() {
             return Next::At(None);
         }
@@ -280,6 +289,10 @@ impl Master {
                     return Next::Again;
                 }
             }
+        }
+        let loss = self.replicas.get(&to).and_then(|it| self.loss(core, it));
+        if let Course::Failover(failover) = &mut self.course {
+            failover.loss = loss;
         }
         let chosen = Who::Replica(to.clone());
         self.tell_of(core, "+selected-slave", &chosen);
@@ -409,6 +422,10 @@ impl Master {
         let coordinated = failover.coordinated;
         self.config_epoch = failover.epoch;
         self.tell_of(core, "+promoted-slave", &who);
+        if let Some(loss) = failover.loss {
+            let payload = format!("{} #{to} lacks {loss}", self.inst(&Who::Master));
+            self.tell(core, "+failover-loss", payload);
+        }
         self.tell_of(core, "+failover-state-reconf-slaves", &Who::Master);
         self.run_reconfig_script(core, true, &old, to);
         failover.stage = Stage::ReconfSlaves;

@@ -113,6 +113,7 @@ impl Master {
                 open.record.to = master.failover().and_then(Failover::chosen).cloned();
             }),
             "+promoted-slave" => self.note(core, "promoted", |open, master, core| {
+                open.record.loss = master.failover().and_then(|failover| failover.loss);
                 open.record.to = master.failover().and_then(Failover::chosen).cloned();
                 open.add_votes(master.votes_heard(core, open));
             }),
@@ -200,6 +201,7 @@ impl Master {
                 from: self.server.node.shown.clone(),
                 to: None,
                 outcome: IN_PROGRESS.to_owned(),
+                loss: None,
             },
         };
         for (name, at) in [("s_down", node.s_down), ("o_down", self.o_down)] {

@@ -1,5 +1,7 @@
 //! The lines of INFO that a sentinel reads.
 
+use std::time::Duration;
+
 use codis_core::addr::Addr;
 
 /// What one INFO said.
@@ -14,6 +16,10 @@ pub struct Info {
     /// Those of them that have confirmed no offset since they connected. A replica does so up to a
     /// second after its own INFO shows the link as up.
     pub unconfirmed: Vec<Addr>,
+    /// The offsets that the others have confirmed.
+    pub confirmed: Vec<(Addr, u64)>,
+    /// `uptime_in_seconds`.
+    pub uptime: Option<Duration>,
     /// `master_host` and `master_port`.
     pub master: Option<Addr>,
     /// `master_link_status:up`.
@@ -118,6 +124,7 @@ impl Info {
             };
             match key {
                 "run_id" => value.clone_into(&mut info.run_id),
+                "uptime_in_seconds" => info.uptime = value.parse().ok().map(Duration::from_secs),
                 "role" if value == "slave" => info.role = Role::Replica,
                 "master_host" => host = Some(value),
                 "master_port" => port = value.parse().ok(),
@@ -145,6 +152,9 @@ impl Info {
                         } else if value.contains(",offset=0,") {
                             without_offset.push(replica.clone());
                         }
+                        let offset = confirmed_offset(value);
+                        info.confirmed
+                            .extend(offset.map(|it| (replica.clone(), it)));
                         info.replicas.push(replica);
                     }
                 }
@@ -164,6 +174,13 @@ impl Info {
         };
         info
     }
+}
+
+/// The offset in a `slaveN:` line, once the replica has confirmed one.
+fn confirmed_offset(value: &str) -> Option<u64> {
+    let offset = value.split(',').find_map(|it| it.strip_prefix("offset="))?;
+    let offset = offset.parse().ok()?;
+    (offset > 0 && value.contains(",state=online")).then_some(offset)
 }
 
 fn link_down_ms(value: &str) -> i64 {

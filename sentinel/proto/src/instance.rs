@@ -11,6 +11,7 @@ use crate::core::Core;
 use crate::ids::{CommandId, LinkId, SentinelId};
 use crate::info::{Data, Info, Role};
 use crate::input::Opinion;
+use crate::lag::Lag;
 use crate::orders::Orders;
 
 /// What all instances have.
@@ -168,6 +169,7 @@ pub(crate) struct Replica {
     /// What it last said of its data before it took up another history, and when its link to the
     /// master was up last then.
     pub(crate) data_before: Option<(Time, Data)>,
+    pub(crate) lag: Lag,
 }
 
 impl Replica {
@@ -182,6 +184,7 @@ impl Replica {
             failed_until: None,
             failed_with: None,
             data_before: None,
+            lag: Lag::default(),
         }
     }
 

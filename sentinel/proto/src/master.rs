@@ -15,6 +15,7 @@ use crate::failover::Course;
 use crate::ids::{PersistId, SentinelId};
 use crate::info::Role;
 use crate::instance::{Node, Peer, Replica, Server};
+use crate::lag::Samples;
 use crate::leases::Leases;
 use crate::restart::{Presence, Restart};
 use crate::schedule::{Key, MasterId, User, Who, sooner};
@@ -58,9 +59,12 @@ pub(crate) struct Master {
     pub(crate) asked_by_peer: Option<Time>,
     pub(crate) course: Course,
     pub(crate) presence: Presence,
+    pub(crate) samples: Samples,
     pub(crate) writes: Writes,
     /// A restart of the master whose data is in question.
     pub(crate) restart: Option<Restart>,
+    /// The replica whose promotion an operator is forcing, until that attempt ends.
+    pub(crate) forced_to: Option<Addr>,
     /// No candidacy before this moment.
     pub(crate) passive_until: Time,
     /// Elections lost, and failovers without a candidate, in a row.
@@ -120,7 +124,9 @@ impl Master {
             asked_by_peer: None,
             course: Course::Idle,
             presence: Presence::default(),
+            samples: Samples::default(),
             restart: None,
+            forced_to: None,
             writes: Writes::default(),
             passive_until: core.now,
             lost: 0,

@@ -99,6 +99,9 @@ impl Machine {
             if before.write_check != master.settings.write_check {
                 master.forget_writes(&mut self.core, false);
             }
+            if before.master_wait != master.settings.master_wait {
+                master.touch_servers(&mut self.core);
+            }
             for change in changes {
                 let payload = format!("{} {change}", master.inst(&Who::Master));
                 master.tell(&mut self.core, "+set", payload);
@@ -201,6 +204,28 @@ impl Machine {
     /// The same, but the master hands over by itself, and no write is lost (module `handover`).
     pub fn hand_over(&mut self, now: Time, name: &str, to: Option<Addr>) -> Result<(), OrderError> {
         self.order_failover(now, name, to, true)
+    }
+
+    /// Starts a failover to `to` even if that replica lacks data, or is not known yet. This differs
+    /// from [`Self::failover`] only while the master is down.
+    pub fn force_failover(&mut self, now: Time, name: &str, to: &Addr) -> Result<(), OrderError> {
+        self.enter(now);
+        let id = *self.names.get(name).ok_or(OrderError::NoSuchMaster)?;
+        if let Some(master) = self.masters.get_mut(&id)
+            && master.server.node.s_down.is_some()
+            && master.failover().is_none()
+        {
+            master.add_replica(&mut self.core, to);
+            master.forced_to = Some(master.known(&self.core, to));
+        }
+        let ordered = self.order_failover(now, name, Some(to.clone()), false);
+        if let Some(master) = self.masters.get_mut(&id)
+            && master.failover().is_none()
+        {
+            master.forced_to = None;
+        }
+        self.settle();
+        ordered
     }
 
     fn order_failover(

@@ -42,6 +42,8 @@ pub struct PersistedMaster {
     pub leader_epoch: Epoch,
     /// Known replicas, in order of their address.
     pub replicas: Vec<Addr>,
+    /// The replicas that have been in sync, each with the bytes that it lacks: 0 if it still is.
+    pub replica_lags: BTreeMap<Addr, u64>,
     /// Known sentinels.
     pub sentinels: Vec<(SentinelId, Addr)>,
     /// Sentinels that were forgotten, the oldest first.
@@ -71,6 +73,7 @@ impl Machine {
             config_epoch: master.config_epoch,
             leader_epoch: master.vote.epoch,
             replicas: self.told_replicas(master),
+            replica_lags: master.stored_lags(&self.core),
             sentinels: master
                 .peers
                 .iter()
@@ -121,6 +124,7 @@ impl Machine {
             for addr in &stored.replicas {
                 master.add_replica(&mut self.core, addr);
             }
+            master.restore_lags(&self.core, &stored.replica_lags);
             for (peer, addr) in &stored.sentinels {
                 let elsewhere = self
                     .core

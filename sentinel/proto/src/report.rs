@@ -11,6 +11,7 @@ use crate::effect::Command;
 use crate::failover::Stage;
 use crate::info::{Info, Role};
 use crate::instance::{Reconf, Replica};
+use crate::lag::SAMPLE_PERIOD;
 use crate::link::Purpose;
 use crate::master::Master;
 use crate::schedule::{Key, Who};
@@ -47,7 +48,12 @@ impl Master {
                 .map_or(idle, |replica| self.replica_period(core, replica)),
             Who::Peer(_) => return Duration::MAX,
         };
-        period.min(idle)
+        let longest = if self.measures_lag() {
+            SAMPLE_PERIOD
+        } else {
+            idle
+        };
+        period.min(idle).min(longest)
     }
 
     fn replica_period(&self, core: &Core, replica: &Replica) -> Duration {
@@ -155,6 +161,7 @@ impl Master {
                 core.touch(Key::Master(self.id));
             }
         }
+        self.note_lag(core, who, &info);
         self.note_role(core, who, role);
         if core.stall.is_tilt() {
             return;
@@ -186,6 +193,8 @@ impl Master {
                 self.note_restart(core);
                 self.forget_refusals();
             }
+        } else if *who == Who::Master {
+            self.note_first_run(core, info);
         }
         core.touch(Key::Master(self.id));
     }

@@ -28,6 +28,8 @@ const ACCEPTED_AFTER: Duration = Duration::from_secs(5);
 /// How long a replica's link may have been down before the master was last seen alive: links of
 /// replicas are told in whole seconds.
 const LINK_DOWN_SLACK: Duration = Duration::from_secs(2);
+/// A master that has run no longer than this when it is first seen started together with us.
+const JUST_STARTED: Duration = Duration::from_secs(2);
 /// Histories of the runs before that are kept of a master that restarts again and again.
 const HISTORIES_MAX: usize = 8;
 
@@ -46,6 +48,8 @@ pub(crate) struct Presence {
 pub(crate) struct Restart {
     /// The histories of the runs before.
     histories: Vec<String>,
+    /// The keys without expiry that the run before last reported.
+    keys_before: Option<u64>,
     /// When the new run was first seen. Only what replicas say from then on is final: the run
     /// before can send them nothing any more.
     seen: Time,
@@ -131,6 +135,8 @@ impl Master {
             .as_ref()
             .map(|(_, info)| &info.data.history);
         let history = before.filter(|it| !it.is_empty()).cloned();
+        let data = self.server.info.as_ref().map(|(_, info)| &info.data);
+        let keys_before = data.and_then(|it| Some(it.keys?.saturating_sub(it.expires)));
         let open = self.restart.take();
         // A run that was never judged says nothing of what the replicas had before it.
         let unjudged = |it: &&Restart| it.ready.is_none() || it.verdict.is_some();
@@ -144,12 +150,45 @@ impl Master {
         histories.drain(..histories.len().saturating_sub(HISTORIES_MAX));
         self.restart = Some(Restart {
             histories,
+            keys_before,
             seen: core.now,
             alive,
             ready: None,
             verdict,
             told,
         });
+    }
+
+    /// The first INFO of the master since we started. If it has just started too, as after a power
+    /// cut, it is compared with the replicas that were stored as in sync.
+    pub(crate) fn note_first_run(&mut self, core: &Core, info: &Info) {
+        let is_new = info.loading || info.uptime.is_some_and(|span| span <= JUST_STARTED);
+        let has_witness = self.replicas.values().any(|it| it.lag.is_in_sync());
+        if self.measures_lag() && self.era == 0 && is_new && has_witness {
+            self.restart = Some(Restart {
+                histories: Vec::new(),
+                keys_before: None,
+                seen: core.now,
+                alive: core.now,
+                ready: None,
+                verdict: None,
+                told: false,
+            });
+        }
+    }
+
+    /// What a replica has that the restarted master lacks. A replica that restarted too has a new
+    /// history; its stored lag then shows that its data is this group's.
+    fn surplus(&self, restart: &Restart, master: &Data, replica: &Replica) -> Option<String> {
+        let info = replica.info()?;
+        let is_known = self.measures_lag() && replica.lag.was_in_sync;
+        let has_restarted = is_known && info.master_link_down_ms < 0;
+        let histories: &[String] = if has_restarted {
+            &[]
+        } else {
+            &restart.histories
+        };
+        missing(master, &info.data, histories)
     }
 
     /// Keeps what a replica said of its data last before it took up another history.
@@ -215,15 +254,19 @@ impl Master {
         }
         let (restart, mut open) = (restart.clone(), Vec::new());
         let (master, mut lacks, mut gone) = (info.data.clone(), None, None);
+        let is_emptied = master.keys == Some(0) && restart.keys_before != Some(0);
         for (addr, replica) in &self.replicas {
             let told = replica.server.info.as_ref();
             let fresh = told.filter(|(at, _)| *at >= restart.seen);
             let usable = self.is_usable(core, replica);
+            // Even a replica that is behind is better than a master that lost everything.
+            let is_witness = self.measures_lag()
+                && (replica.lag.is_in_sync() || (is_emptied && replica.lag.was_in_sync));
             match fresh {
                 None if usable => open.push(addr.clone()),
                 None => {}
-                Some((at, info)) if restart.was_in_step(linked_at(*at, info)) => {
-                    let found = missing(&master, &info.data, &restart.histories);
+                Some((at, info)) if is_witness || restart.was_in_step(linked_at(*at, info)) => {
+                    let found = self.surplus(&restart, &master, replica);
                     let text = found.map(|what| format!("{addr} {what}"));
                     if usable && !info.loading {
                         lacks = lacks.or(text);
@@ -236,6 +279,12 @@ impl Master {
             let before = had_more(&master, replica, &restart);
             let synced = |what| format!("{addr} {what}, and has since synced with it");
             gone = gone.or(before.map(synced));
+        }
+        if let Some(keys) = restart
+            .keys_before
+            .filter(|_| is_emptied && self.measures_lag())
+        {
+            gone = gone.or_else(|| Some(format!("it had {keys} keys and restarted with none")));
         }
         for addr in &open {
             let info = |replica: &Replica| replica.server.info_command;
@@ -318,8 +367,7 @@ impl Master {
         self.lost_data()?;
         let restart = self.restart.as_ref()?;
         let (master, info) = (&self.server.info.as_ref()?.1, replica.info()?);
-        let more = |info: &Info| missing(&master.data, &info.data, &restart.histories);
-        let has_more = |it: &Replica| it.info().and_then(more).is_some();
+        let has_more = |it: &Replica| self.surplus(restart, &master.data, it).is_some();
         let mut others = self.replicas.values();
         let silent = self.silence_over(core, &self.server.node) <= core.now;
         if silent && !others.any(|it| has_more(it) && self.is_usable(core, it)) {
@@ -330,7 +378,7 @@ impl Master {
         } else {
             "it has no more data than the restarted master"
         };
-        more(info).is_none().then(|| Unfit::new(unfit::OTHER, text))
+        (!has_more(replica)).then(|| Unfit::new(unfit::OTHER, text))
     }
 
     /// How much of the replication stream a replica has. One that waits for a full sync from the

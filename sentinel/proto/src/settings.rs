@@ -37,6 +37,12 @@ pub struct MasterSettings {
     /// `lease-milliseconds`: how long a proxy may write to the master after it has asked for it;
     /// zero is off.
     pub lease: Duration,
+    /// `master-wait-milliseconds`: how long a master that is down has to return before a replica
+    /// that may lack some of its data is promoted; zero keeps the rules of Redis Sentinel.
+    pub master_wait: Duration,
+    /// `write-ack-replicas`: how many replicas have each acknowledged write. It counts only with
+    /// `master_wait`.
+    pub write_ack: u32,
     /// `master-lost-data-failover`: a master that restarted with less data than its replicas is
     /// failed over, and not only reported.
     pub lost_data_failover: bool,
@@ -107,6 +113,8 @@ impl Default for MasterSettings {
             forget_after: Duration::ZERO,
             refused_after: Duration::ZERO,
             lease: Duration::ZERO,
+            master_wait: Duration::ZERO,
+            write_ack: 0,
             lost_data_failover: true,
             write_check: WriteCheck::No,
         }

@@ -40,6 +40,8 @@ impl Master {
             sentinel: core.settings.myid.to_string(),
             refused: self.refused.clone(),
             blocked: self.obstacles.told.clone(),
+            voters: (!self.server.run_id.is_empty() || !self.replicas.is_empty())
+                .then(|| self.voters()),
         }
     }
 

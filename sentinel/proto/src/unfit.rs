@@ -8,10 +8,16 @@ pub(crate) struct Unfit {
     /// One of [`crate::blocked`]'s words.
     pub(crate) word: &'static str,
     pub(crate) text: String,
+    /// It could be promoted, at the price of data: a forced promotion ignores this reason.
+    pub(crate) is_lossy: bool,
 }
 
 /// Its link to the master is down for too long, or was never up.
 pub(crate) const NOT_IN_STEP: &str = "no-replica-in-step";
+/// It may lack data, and the master still has time to return.
+pub(crate) const WAITING: &str = "waiting-for-master";
+/// It may lack data that only an operator may give up.
+pub(crate) const NEEDS_FORCE: &str = "needs-force";
 /// Its `replica-priority` is 0.
 pub(crate) const PRIORITY_ZERO: &str = "priority-zero";
 /// It is not reached.
@@ -25,8 +31,18 @@ pub(crate) const OTHER: &str = "replica-unfit";
 
 impl Unfit {
     pub(crate) fn new(word: &'static str, text: impl Into<String>) -> Self {
-        let text = text.into();
-        Self { word, text }
+        Self {
+            word,
+            text: text.into(),
+            is_lossy: false,
+        }
+    }
+
+    pub(crate) fn lossy(word: &'static str, text: impl Into<String>) -> Self {
+        Self {
+            is_lossy: true,
+            ..Self::new(word, text)
+        }
     }
 }
 

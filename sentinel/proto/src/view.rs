@@ -77,6 +77,10 @@ pub struct MasterView {
     pub refused_after: Duration,
     /// How long leases last; zero is off.
     pub lease: Duration,
+    /// Its master-wait; zero is off.
+    pub master_wait: Duration,
+    /// Its write-ack-replicas.
+    pub write_ack: u32,
     /// Its notification-script.
     pub notification_script: Option<String>,
     /// Its client-reconfig-script.

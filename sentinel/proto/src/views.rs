@@ -56,6 +56,8 @@ impl Machine {
             parallel_syncs: settings.parallel_syncs,
             refused_after: settings.refused_after,
             lease: settings.lease,
+            master_wait: settings.master_wait,
+            write_ack: settings.write_ack,
             notification_script: settings.notification_script.clone(),
             client_reconfig_script: settings.client_reconfig_script.clone(),
             blocked: master.obstacles.told.clone(),

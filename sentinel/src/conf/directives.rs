@@ -3,6 +3,7 @@
 //! They are not applied as they are read: a file may set the timeouts of a master before the line
 //! that monitors it. [`Group`] gives the order in which the queued lines are applied.
 
+use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
@@ -128,6 +129,7 @@ fn monitor(config: &mut Config, args: &[&str]) -> Result<(), String> {
         replicas: Vec::new(),
         sentinels: Vec::new(),
         forgotten: Vec::new(),
+        replica_lags: BTreeMap::new(),
     };
     config.masters.insert((*name).to_owned(), master);
     Ok(())
@@ -162,6 +164,12 @@ fn apply_detail(config: &mut Config, keyword: &str, args: &[&str]) -> Result<(),
             }
             master.replicas.push(addr);
         }
+        ("replica-lag", [host, port, bytes]) => {
+            let addr = address(host, port, &globals)?;
+            master
+                .replica_lags
+                .insert(addr, number(bytes, 0, u64::MAX)?);
+        }
         ("known-sentinel", [_, _]) => {}
         ("known-sentinel", [host, port, id]) => {
             let addr = address(host, port, &globals)?;
@@ -195,6 +203,8 @@ fn apply_setting(
         ("forget-after", [ms]) => settings.forget_after = millis(ms, 0)?,
         ("refused-after-milliseconds", [ms]) => settings.refused_after = millis(ms, 0)?,
         ("lease-milliseconds", [ms]) => settings.lease = lease(ms)?,
+        ("master-wait-milliseconds", [ms]) => settings.master_wait = millis(ms, 0)?,
+        ("write-ack-replicas", [n]) => settings.write_ack = number(n, 0, i32::MAX as u32)?,
         ("master-lost-data-failover", [yes]) => settings.lost_data_failover = yes_no(yes)?,
         ("master-write-check", [word]) => {
             settings.write_check =

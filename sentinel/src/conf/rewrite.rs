@@ -23,12 +23,15 @@ const EXTENSIONS: &[&str] = &[
     "forgotten-sentinel",
     "lease-milliseconds",
     "master-lost-data-failover",
+    "master-wait-milliseconds",
     "master-write-check",
     "metrics-bind",
     "metrics-port",
     "refused-after-milliseconds",
     "rejoining",
+    "replica-lag",
     "script-stdin-json",
+    "write-ack-replicas",
 ];
 
 /// Which form the file has.
@@ -279,6 +282,7 @@ fn master_lines(out: &mut Vec<Line>, name: &str, master: &PersistedMaster) {
         config_epoch,
         leader_epoch,
         replicas,
+        replica_lags,
         sentinels,
         forgotten,
         ..
@@ -291,6 +295,10 @@ fn master_lines(out: &mut Vec<Line>, name: &str, master: &PersistedMaster) {
     let port = |addr: &Addr| addr.port().to_string();
     for addr in replicas {
         out.push(Line::new(["known-replica", name, addr.host(), &port(addr)]));
+    }
+    for (addr, bytes) in replica_lags {
+        let (port, bytes) = (port(addr), bytes.to_string());
+        out.push(Line::new(["replica-lag", name, addr.host(), &port, &bytes]).extension());
     }
     for (id, addr) in sentinels {
         let (host, port) = (addr.host(), port(addr));
@@ -354,12 +362,16 @@ fn setting_lines(out: &mut Vec<Line>, name: &str, settings: &MasterSettings) {
 
 fn extension_lines(out: &mut Vec<Line>, name: &str, settings: &MasterSettings) {
     let default = MasterSettings::default();
-    let texts: [Named<MasterSettings, String>; 6] = [
+    let texts: [Named<MasterSettings, String>; 8] = [
         ("forget-after", |s| s.forget_after.as_millis().to_string()),
         ("refused-after-milliseconds", |s| {
             s.refused_after.as_millis().to_string()
         }),
         ("lease-milliseconds", |s| s.lease.as_millis().to_string()),
+        ("master-wait-milliseconds", |s| {
+            s.master_wait.as_millis().to_string()
+        }),
+        ("write-ack-replicas", |s| s.write_ack.to_string()),
         ("master-lost-data-failover", |s| {
             yes_no(s.lost_data_failover).to_owned()
         }),

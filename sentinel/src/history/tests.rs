@@ -21,6 +21,7 @@ fn record(name: &str, epoch: u64, outcome: &str) -> Record {
         from: Addr::new("127.0.0.1", 1),
         to: (outcome == "end").then(|| Addr::new("127.0.0.1", 2)),
         outcome: outcome.into(),
+        loss: None,
     }
 }
 

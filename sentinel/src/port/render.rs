@@ -63,6 +63,8 @@ pub fn master(view: &MasterView) -> Value {
         parallel_syncs,
         refused_after,
         lease,
+        master_wait,
+        write_ack,
         notification_script,
         client_reconfig_script,
         blocked,
@@ -87,6 +89,8 @@ pub fn master(view: &MasterView) -> Value {
     // that the options can be set.
     map.millis("refused-after-milliseconds", *refused_after);
     map.millis("lease-milliseconds", *lease);
+    map.millis("master-wait-milliseconds", *master_wait);
+    map.number("write-ack-replicas", write_ack);
     if !blocked.is_empty() {
         let each = blocked.iter().map(|it| match it.server.as_str() {
             "" => it.reason.clone(),
@@ -237,6 +241,8 @@ mod tests {
             parallel_syncs: 1,
             refused_after: Duration::ZERO,
             lease: Duration::ZERO,
+            master_wait: Duration::ZERO,
+            write_ack: 0,
             notification_script: None,
             client_reconfig_script: None,
             blocked: Vec::new(),
@@ -248,6 +254,6 @@ mod tests {
         // The value at 33 of the flat array.
         assert_eq!(at(16), (Some("num-other-sentinels"), Some("4")));
         assert_eq!(at(20), (Some("refused-after-milliseconds"), Some("0")));
-        assert_eq!(fields.len(), 22);
+        assert_eq!(fields.len(), 24);
     }
 }

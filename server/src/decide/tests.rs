@@ -15,6 +15,8 @@ fn group(name: &str, epoch: u64, master: u16, replicas: &[u16]) -> Group {
         epoch: Some(Epoch(epoch)),
         replicas: replicas.iter().copied().map(addr).collect(),
         failing_over: false,
+        voters: None,
+        has_seen_master: true,
     }
 }
 
@@ -54,6 +56,19 @@ fn the_highest_epoch_of_a_majority_counts() {
         "replica of 10.0.0.1:2"
     );
     assert_eq!(told(3, &[old.clone(), old], &before), "master");
+}
+
+#[test]
+fn sentinels_that_were_removed_are_not_waited_for() {
+    let counting = |voters| {
+        let group = group("g", 4, 1, &[2]);
+        [vec![Group { voters, ..group }]]
+    };
+    let before = was(Role::Master);
+    assert_eq!(told(3, &counting(Some(1)), &before), "master");
+    for voters in [None, Some(2), Some(3)] {
+        assert!(told(3, &counting(voters), &before).starts_with("? 1 of 3"));
+    }
 }
 
 /// A sentinel that leads a failover may list the old master, and others do not know the new one.

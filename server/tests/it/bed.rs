@@ -151,6 +151,11 @@ impl Sentinel {
         self.process = Some(Process::start(command, &self.dir.path().join("log")));
     }
 
+    /// Its file, which holds its state.
+    pub fn config(&self) -> String {
+        std::fs::read_to_string(self.dir.path().join("sentinel.conf")).unwrap()
+    }
+
     pub fn kill(&mut self) {
         self.process.take().unwrap().kill();
     }

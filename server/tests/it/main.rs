@@ -4,6 +4,7 @@
 
 mod bed;
 mod failovers;
+mod last_copy;
 mod settings;
 mod systemd;
 mod usage;

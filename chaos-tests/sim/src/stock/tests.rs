@@ -21,6 +21,7 @@ fn master_addr() -> Addr {
 fn stock() -> Stock {
     let persisted = PersistedMaster {
         forgotten: Vec::new(),
+        replica_lags: BTreeMap::new(),
         addr: master_addr(),
         quorum: 2,
         settings: MasterSettings {

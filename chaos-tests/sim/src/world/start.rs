@@ -211,6 +211,7 @@ fn snapshots(plan: &Plan, nodes: &[Member], rng: &mut Rng) -> Vec<Snapshot> {
             leader_epoch: Epoch::ZERO,
             replicas: Vec::new(),
             forgotten: Vec::new(),
+            replica_lags: BTreeMap::new(),
             sentinels: if plan.acquainted {
                 sentinels
             } else {

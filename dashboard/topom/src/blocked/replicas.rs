@@ -1,10 +1,16 @@
 //! Whether any replica could take over.
+//!
+//! Sentinels that measure lag decide that, with the function that chooses in a failover; this
+//! module then only adds what an operator can do. It judges by itself for redis-sentinel and
+//! codis-ha, which publish no verdict.
 
-use codis_core::api::{Blocked, ServerStats};
+use codis_core::addr::Addr;
+use codis_core::api::{Blocked, MasterFields, ServerStats};
 use codis_core::link;
 use codis_core::model::Group;
 
 use super::{ObservedProduct, blocked};
+use crate::watchlist::MASTER_WAIT;
 
 /// Nothing when one could, or when some were not looked at yet; else what is wrong with each.
 pub(super) fn judge(seen: &ObservedProduct<'_>, group: &Group) -> Vec<Blocked> {
@@ -21,12 +27,89 @@ pub(super) fn judge(seen: &ObservedProduct<'_>, group: &Group) -> Vec<Blocked> {
     }
     let mut reasons = Vec::new();
     for replica in replicas {
-        match unfit(seen, &replica.addr, &master.addr) {
+        let own = unfit(seen, &replica.addr, &master.addr);
+        let refusal = match verdict(seen, group, &replica.addr) {
+            Verdict::Missing => own,
+            Verdict::Fit => None,
+            Verdict::Refused(word) => Some(explain(seen, group, &replica.addr, word, own)),
+        };
+        match refusal {
             Some((reason, text)) => reasons.push(blocked(reason, &replica.addr, text)),
             None => return Vec::new(),
         }
     }
     reasons
+}
+
+/// What the sentinels say of a replica.
+enum Verdict<'a> {
+    /// No majority of them measures its lag.
+    Missing,
+    Fit,
+    /// The first reason, as a word.
+    Refused(&'a str),
+}
+
+fn verdict<'a>(seen: &ObservedProduct<'a>, group: &Group, addr: &str) -> Verdict<'a> {
+    let (name, sentinels) = (seen.monitor(group), &seen.cluster.sentinel().servers);
+    let is_replica = |fields: &&MasterFields| {
+        let port = fields.get("port").and_then(|port| port.parse().ok());
+        let listed = fields.get("ip").zip(port);
+        listed.is_some_and(|(ip, port)| seen.on_record(&Addr::new(ip, port).to_string()) == addr)
+    };
+    let of_sentinel = |sentinel: &String| {
+        let monitored = seen.sentinels.get(sentinel)?.sentinel.get(&name)?;
+        let wait = monitored.master.get(MASTER_WAIT)?;
+        let fields = monitored.slaves.iter().find(is_replica)?;
+        let words = fields.get("promotion-refused");
+        (wait != "0").then(|| words.and_then(|words| words.split(',').next()))
+    };
+    let verdicts: Vec<Option<&str>> = sentinels.iter().filter_map(of_sentinel).collect();
+    let refusals: Vec<&str> = verdicts.iter().flatten().copied().collect();
+    match refusals.first() {
+        _ if verdicts.len() <= sentinels.len() / 2 => Verdict::Missing,
+        Some(word) if 2 * refusals.len() >= verdicts.len() => Verdict::Refused(word),
+        Some(_) | None => Verdict::Fit,
+    }
+}
+
+/// The reason and the text for a replica that the sentinels refuse. `own` is what its INFO shows.
+fn explain<'a>(
+    seen: &ObservedProduct<'_>,
+    group: &Group,
+    addr: &str,
+    word: &'a str,
+    own: Option<(&'a str, String)>,
+) -> (&'a str, String) {
+    let mut told = seen.told.get(&group.id).into_iter().flatten();
+    let told = told.find(|it| it.reason == word && seen.on_record(&it.server) == addr);
+    let why = |general: &str| told.map_or(general, |it| it.text.as_str()).to_owned();
+    let force = format!(
+        "codis-admin --promote-server --gid={} --addr={addr} --force",
+        group.id
+    );
+    let text = match (word, own) {
+        ("needs-force", _) => format!(
+            "the master is down and server-[{addr}] is not promoted: {}. Start the missing \
+             servers, or accept the loss: {force}",
+            why("it may lack data")
+        ),
+        ("waiting-for-master", _) => format!(
+            "the master is down and server-[{addr}] is promoted after sentinel_master_wait: {}. \
+             Start the master, or accept the loss now: {force}",
+            why("it may lack data")
+        ),
+        (_, Some(own)) => return own,
+        ("no-replica-in-step", None) => format!(
+            "server-[{addr}] is not in sync: {}",
+            why("it is behind its master (check the network between them)")
+        ),
+        (_, None) => format!(
+            "the sentinels would not promote server-[{addr}]: {}",
+            why(word)
+        ),
+    };
+    (word, text)
 }
 
 /// What keeps a replica from being promoted.

@@ -311,3 +311,24 @@ fn without_sentinels_somebody_else_must_watch() {
     scene.has_supervisor = true;
     assert_eq!(scene.reasons(), []);
 }
+
+/// A link whose packets are dropped still shows as up; only the sentinels know the lag.
+#[test]
+fn the_verdict_of_sentinels_that_measure_lag_counts() {
+    let mut scene = Scene::new();
+    for word in ["no-replica-in-step", "waiting-for-master", "needs-force"] {
+        for stats in scene.sentinels.values_mut() {
+            let monitored = stats.sentinel.get_mut("demo-1").unwrap();
+            let wait = fields(&[("master-wait-milliseconds", "20000")]);
+            monitored.master.extend(wait);
+            let refused = |ip| fields(&[("ip", ip), ("port", "1"), ("promotion-refused", word)]);
+            monitored.slaves = ["10.0.0.2", "10.0.0.3"].map(refused).into();
+        }
+        assert_eq!(scene.reasons(), of_both(word));
+    }
+    scene.set(&REPLICAS, "master_link_status", "down");
+    for stats in scene.sentinels.values_mut() {
+        stats.sentinel.get_mut("demo-1").unwrap().slaves[0].remove("promotion-refused");
+    }
+    assert_eq!(scene.reasons(), []);
+}

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use codis_core::epoch::Epoch;
-use codis_core::history::{Candidate, Record, Role, Stage, Vote};
+use codis_core::history::{Candidate, Loss, Record, Role, Stage, Vote};
 use redis::{FromRedisValue, Value};
 
 /// The members of a map, which is a flat array in RESP2.
@@ -51,6 +51,10 @@ pub(super) fn record(value: &Value) -> Option<Record> {
         from: members.get::<String>("from")?.parse().ok()?,
         to: members.text("to").and_then(|addr| addr.parse().ok()),
         outcome: members.get("outcome")?,
+        loss: members.text("loss").map(|_| Loss {
+            bytes: members.get("lost-bytes"),
+            keys: members.get("lost-keys"),
+        }),
     })
 }
 

@@ -12,6 +12,7 @@ mod history;
 mod in_step;
 mod leases;
 mod links;
+mod loss;
 mod names;
 mod refused;
 mod rejoin;

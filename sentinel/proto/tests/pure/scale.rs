@@ -36,6 +36,7 @@ fn machine() -> Machine {
             leader_epoch: Default::default(),
             replicas: vec![addr("r")],
             forgotten: Vec::new(),
+            replica_lags: BTreeMap::new(),
             sentinels: (1..3).map(|n| (sentinel_id(n), sentinel(n))).collect(),
         };
         snapshot.masters.insert(format!("demo-{n}"), master);

@@ -154,6 +154,7 @@ impl World {
                     replicas: Vec::new(),
                     sentinels: Vec::new(),
                     forgotten: Vec::new(),
+                    replica_lags: BTreeMap::new(),
                 },
             );
             world.boot(n, snapshot, seed);

@@ -53,6 +53,7 @@ fn render(record: &Record) -> Value {
         from,
         to,
         outcome,
+        loss,
     } = record;
     let addr = |addr: &Option<Addr>| addr.as_ref().map(Addr::to_string).unwrap_or_default();
     let mut map = Map::default();
@@ -72,6 +73,14 @@ fn render(record: &Record) -> Value {
     map.value("votes", Value::array(votes.iter().map(vote)));
     let candidates = candidates.iter().map(candidate);
     map.value("candidates", Value::array(candidates));
+    if let Some(loss) = loss {
+        map.text("loss", loss.to_string());
+        for (name, size) in [("lost-bytes", loss.bytes), ("lost-keys", loss.keys)] {
+            if let Some(size) = size {
+                map.number(name, size);
+            }
+        }
+    }
     map.into()
 }
 

@@ -57,8 +57,8 @@ pub(super) fn reset(context: &mut Context<'_>, pattern: &str) -> Outcome {
     integer(names.len()).into()
 }
 
-/// `FAILOVER name [COORDINATED] [TO ip port]`: the master hands over by itself, and the replica is
-/// chosen by the operator.
+/// `FAILOVER name [COORDINATED] [TO ip port [FORCE]]`: the master hands over by itself, the replica
+/// is chosen by the operator, and it may lack data.
 pub(super) fn failover(context: &mut Context<'_>, words: &[String]) -> Outcome {
     let Some((name, options)) = words.split_first() else {
         return failover_arity();
@@ -66,12 +66,14 @@ pub(super) fn failover(context: &mut Context<'_>, words: &[String]) -> Outcome {
     if !context.machine.master_names().contains(name) {
         return Outcome::error(OrderError::NoSuchMaster.to_string());
     }
-    let (mut coordinated, mut to) = (false, None);
+    let (mut coordinated, mut to, mut force) = (false, None, false);
     let mut rest = options;
     while let [option, following @ ..] = rest {
         rest = following;
         if option.eq_ignore_ascii_case("coordinated") && !coordinated {
             coordinated = true;
+        } else if option.eq_ignore_ascii_case("force") && to.is_some() && !force {
+            force = true;
         } else if option.eq_ignore_ascii_case("to") && to.is_none() {
             let [host, port, following @ ..] = following else {
                 return failover_arity();
@@ -85,10 +87,13 @@ pub(super) fn failover(context: &mut Context<'_>, words: &[String]) -> Outcome {
             return Outcome::error("ERR Unknown failover option specified");
         }
     }
-    let ordered = if coordinated {
-        context.machine.hand_over(context.now, name, to.clone())
-    } else {
-        context.machine.failover(context.now, name, to.clone())
+    let ordered = match &to {
+        _ if coordinated && force => {
+            return Outcome::error("ERR FORCE cannot be combined with COORDINATED");
+        }
+        _ if coordinated => context.machine.hand_over(context.now, name, to.clone()),
+        Some(to) if force => context.machine.force_failover(context.now, name, to),
+        _ => context.machine.failover(context.now, name, to.clone()),
     };
     match ordered {
         Ok(()) => Value::ok().into(),

@@ -65,9 +65,10 @@ CONFIG SET <option> <value>
     Change a setting of the whole sentinel.
 DEBUG [<name> <ms> ...]
     Show the time constants, or replace some until the next start.
-FAILOVER <name> [COORDINATED] [TO <ip> <port>]
+FAILOVER <name> [COORDINATED] [TO <ip> <port> [FORCE]]
     Start a failover although the master is up, to the given replica if there is one.
     With COORDINATED the master hands over by itself, so that no write is lost.
+    With FORCE a replica that lacks data replaces a master that is down.
 FLUSHCONFIG
     Write the state to disk.
 GET-MASTER-ADDR-BY-NAME <name>

@@ -99,6 +99,10 @@ impl Draft {
         let text = || (!value.is_empty()).then(|| value.to_owned());
         // The ranges are those of the config file, which must be readable afterwards.
         let positive = || number(value, 1, i64::MAX as u64).map_err(|_| bad());
+        let span = || {
+            let millis = number(value, 0, i64::MAX as u64);
+            millis.map(Duration::from_millis).map_err(|_| bad())
+        };
         let small = || number(value, 1, i32::MAX as u32).map_err(|_| bad());
         let settings = &mut self.settings;
         match lower {
@@ -107,18 +111,15 @@ impl Draft {
             "parallel-syncs" => settings.parallel_syncs = small()?,
             "quorum" => self.quorum = small()?,
             "master-reboot-down-after-period" | PRIMARY_REBOOT => {
-                let millis = number(value, 0, i64::MAX as u64).map_err(|_| bad())?;
-                settings.reboot_down_after = Duration::from_millis(millis);
+                settings.reboot_down_after = span()?
             }
-            "forget-after" => {
-                let millis = number(value, 0, i64::MAX as u64).map_err(|_| bad())?;
-                settings.forget_after = Duration::from_millis(millis);
-            }
-            "refused-after-milliseconds" => {
-                let millis = number(value, 0, i64::MAX as u64).map_err(|_| bad())?;
-                settings.refused_after = Duration::from_millis(millis);
-            }
+            "forget-after" => settings.forget_after = span()?,
+            "refused-after-milliseconds" => settings.refused_after = span()?,
             "lease-milliseconds" => settings.lease = lease(value).map_err(|_| bad())?,
+            "master-wait-milliseconds" => settings.master_wait = span()?,
+            "write-ack-replicas" => {
+                settings.write_ack = number(value, 0, i32::MAX as u32).map_err(|_| bad())?;
+            }
             "master-lost-data-failover" => {
                 settings.lost_data_failover = yes_no(value).map_err(|_| bad())?;
             }

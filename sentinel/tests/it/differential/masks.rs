@@ -25,8 +25,10 @@ const TIMES: &[&str] = &[
 const OWN_FIELDS: &[&str] = &[
     "failover-blocked",
     "lease-milliseconds",
+    "master-wait-milliseconds",
     "promotion-refused",
     "refused-after-milliseconds",
+    "write-ack-replicas",
 ];
 
 /// Rule "client line": the fields of CLIENT LIST that are compared.

@@ -1,0 +1,220 @@
+//! Promotions that would lose data: which of them wait for the master, which need an operator, and
+//! how large the loss is (`docs/design/0018-the-last-copy.md`).
+//!
+//! These rules apply only with `master-wait-milliseconds`. A replica that has reached the master's
+//! last known offset passes them at once, so an ordinary failover is not delayed.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use codis_core::history::Loss;
+use codis_core::time::Time;
+
+use crate::core::Core;
+use crate::failover::Stage;
+use crate::instance::Replica;
+use crate::lag::SAMPLE_PERIOD;
+use crate::master::Master;
+use crate::schedule::Who;
+use crate::unfit::{self, Unfit};
+
+/// The master's last report is no evidence if it precedes O_DOWN by more than down-after and this:
+/// the master may have taken writes while this sentinel could not reach it.
+const SAMPLE_SLACK: Duration = Duration::from_secs(3);
+
+/// How much of the master's data a replica has. The one with the most data sorts first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Standing {
+    /// Bytes that it is known to lack.
+    missing: u64,
+    /// It has no offset in the master's stream.
+    has_restarted: bool,
+    /// Its offset, or its keys if it has none.
+    size: Reverse<u64>,
+}
+
+impl Master {
+    /// Whether the master is down and these rules choose its successor. A master that restarted
+    /// with less data is replaced without them: its replicas are about to copy it.
+    pub(crate) fn guards_data(&self) -> bool {
+        self.measures_lag() && self.server.node.s_down.is_some() && self.lost_data().is_none()
+    }
+
+    fn standing(&self, replica: &Replica) -> Standing {
+        let offset = self.stream_offset(replica);
+        let missing = match (offset, &self.samples.last) {
+            (Some(offset), Some((_, master))) => master.offset.saturating_sub(offset),
+            _ => replica.lag.bytes,
+        };
+        Standing {
+            missing,
+            has_restarted: offset.is_none(),
+            size: Reverse(offset.or_else(|| keys(replica)).unwrap_or(0)),
+        }
+    }
+
+    /// The part of a replica's rank that precedes its priority.
+    pub(crate) fn rank_by_data(&self, replica: &Replica) -> Standing {
+        if self.measures_lag() && self.lost_data().is_some() {
+            return Standing {
+                size: Reverse(self.offset_of(replica)),
+                ..Standing::default()
+            };
+        }
+        let standing = self.standing(replica);
+        let is_whole = standing.missing == 0 && !standing.has_restarted;
+        if !self.guards_data() || (is_whole && self.settings.write_ack == 0) {
+            return Standing {
+                size: Reverse(u64::MAX),
+                ..Standing::default()
+            };
+        }
+        standing
+    }
+
+    /// What the promotion of a replica would lose. None if it has all that the master reported.
+    pub(crate) fn loss(&self, core: &Core, replica: &Replica) -> Option<Loss> {
+        if !self.guards_data() || self.follows(&replica.server.node.addr) {
+            return None;
+        }
+        let standing = self.standing(replica);
+        let sample = self.samples.last.as_ref();
+        let age_max = self.settings.down_after.saturating_add(SAMPLE_SLACK);
+        let down = self.o_down.unwrap_or(core.now);
+        let is_recent = sample.is_some_and(|(at, _)| down.since(*at) <= age_max);
+        if is_recent && standing.missing == 0 && !standing.has_restarted {
+            return None;
+        }
+        let had = sample.and_then(|(_, master)| master.keys);
+        let fewer = had.zip(keys(replica));
+        let fewer = fewer.map(|(had, has)| had.saturating_sub(has));
+        Some(Loss {
+            bytes: Some(standing.missing).filter(|bytes| *bytes > 0),
+            keys: fewer.filter(|keys| *keys > 0),
+        })
+    }
+
+    /// Why a replica may not replace a master that is up.
+    pub(crate) fn refusal_by_lag(&self, replica: &Replica) -> Option<Unfit> {
+        let bytes = replica.lag.bytes;
+        (self.measures_lag() && bytes > 0).then(|| {
+            let text = format!("it is at least {bytes} bytes behind the master");
+            Unfit::lossy(unfit::NOT_IN_STEP, text)
+        })
+    }
+
+    /// Why a replica may not replace a master that is down.
+    pub(crate) fn refusal_by_loss(&self, core: &Core, replica: &Replica) -> Option<Unfit> {
+        if self.is_raised(replica) || self.follows(&replica.server.node.addr) {
+            return None;
+        }
+        let needs_force = |why: &str| {
+            let text = format!("{why}; only a forced promotion accepts the loss");
+            Some(Unfit::lossy(unfit::NEEDS_FORCE, text))
+        };
+        if let Some(why) = self.doubt_about_acks(replica) {
+            return needs_force(&why);
+        }
+        let loss = self.loss(core, replica)?;
+        if self.others_have_data(replica) {
+            if keys(replica) == Some(0) {
+                return needs_force("it is empty, and other servers may have data");
+            }
+            if !replica.lag.was_in_sync && self.stream_offset(replica).is_none() {
+                return needs_force("it was never seen in sync with the master");
+            }
+        }
+        let (wait, since) = (self.settings.master_wait, self.samples.awaited_since);
+        since.is_none_or(|since| core.age(since) < wait).then(|| {
+            let wait = wait.as_millis();
+            let text = format!("it lacks {loss}, so the master has {wait} ms to return");
+            Unfit::lossy(unfit::WAITING, text)
+        })
+    }
+
+    /// Why a replica may lack an acknowledged write. Each is on `write_ack` replicas, so it has
+    /// them all if fewer others are ahead of it, unless it has lost data itself.
+    fn doubt_about_acks(&self, replica: &Replica) -> Option<String> {
+        let acks = self.settings.write_ack as usize;
+        let (own, info) = (self.standing(replica), replica.info()?);
+        if acks == 0 {
+            return None;
+        }
+        let had = replica.server.in_step.as_ref();
+        if own.has_restarted && had.is_some_and(|(_, had)| !had.is_kept_by(&info.data)) {
+            return Some("it has restarted with less data than it had acknowledged".to_owned());
+        }
+        let since = self.offsets_final_since()?;
+        let may_be_ahead = |other: &&Replica| {
+            let report = other.server.info.as_ref();
+            let is_final = report.is_some_and(|(at, info)| *at >= since && !info.loading);
+            if !is_final || other.server.node.s_down.is_some() {
+                return other.lag.was_in_sync && other.lag.bytes <= own.missing;
+            }
+            let theirs = self.standing(other);
+            match (theirs.has_restarted, own.has_restarted) {
+                (false, false) => theirs.size < own.size,
+                (true, _) => other.lag.was_in_sync && theirs < own,
+                (false, true) => theirs < own,
+            }
+        };
+        let others = self.replicas.values();
+        let others = others.filter(|it| it.server.node.addr != replica.server.node.addr);
+        let ahead: Vec<String> = others
+            .filter(may_be_ahead)
+            .map(|it| it.server.node.shown.to_string())
+            .collect();
+        (ahead.len() >= acks).then(|| {
+            let ahead = ahead.join(", ");
+            format!("it may lack acknowledged writes that {ahead} received")
+        })
+    }
+
+    /// Whether the offsets of several replicas decide which has the acknowledged writes.
+    pub(crate) fn compares_acks(&self) -> bool {
+        self.guards_data() && self.settings.write_ack > 0 && self.replicas.len() > 1
+    }
+
+    /// From when the offsets of replicas are final. A master that only the sentinels have lost
+    /// acknowledges writes until the leases end, which is when the leader has its votes.
+    pub(crate) fn offsets_final_since(&self) -> Option<Time> {
+        let failover = self.failover().filter(|_| self.compares_acks());
+        let selects = failover.filter(|it| matches!(it.stage, Stage::SelectSlave { .. }));
+        selects.map(|it| it.since).or(self.server.node.s_down)
+    }
+
+    /// Keeps this sentinel from standing for election while every replica that could be promoted
+    /// would lose data. Returns when to check again.
+    pub(crate) fn await_master(&mut self, core: &mut Core) -> Option<Time> {
+        let down = self.server.node.s_down.filter(|_| self.guards_data())?;
+        let (mut is_held, mut waiting) = (false, None);
+        for (addr, replica) in &self.replicas {
+            match self.refusals(core, replica).as_slice() {
+                [] => return None,
+                [only] if only.word == unfit::NEEDS_FORCE => is_held = true,
+                [only] if only.word == unfit::WAITING => {
+                    is_held = true;
+                    let is_final = replica.server.info.as_ref().is_some_and(|it| it.0 >= down);
+                    if is_final {
+                        waiting = Some(format!("{}: {}", core.hosts.shown(addr), only.text));
+                    }
+                }
+                _ => {}
+            }
+        }
+        if let (Some(text), None) = (waiting, self.samples.awaited_since) {
+            self.samples.awaited_since = Some(core.now);
+            let payload = format!("{} #{text}", self.inst(&Who::Master));
+            self.tell(core, "+failover-wait", payload);
+        }
+        let again = core.now + SAMPLE_PERIOD;
+        let ends = self.samples.awaited_since;
+        let ends = ends.map(|since| since + self.settings.master_wait);
+        let ends = ends.filter(|ends| *ends > core.now);
+        is_held.then(|| ends.map_or(again, |ends| ends.min(again)))
+    }
+}
+
+fn keys(replica: &Replica) -> Option<u64> {
+    replica.info()?.data.keys
+}

@@ -1,0 +1,126 @@
+//! Promotions that would lose data, with `master-wait-milliseconds`.
+
+use crate::world::{NAME, World, ms, server};
+
+fn guarded(servers: u8, write_ack: u32) -> World {
+    let mut world = World::with(3, servers, 1, |settings| {
+        (settings.master_wait, settings.write_ack) = (ms(10_000), write_ack);
+    });
+    world.settle();
+    world
+}
+
+/// The master takes writes that reach only the replicas `reached`. All links still report up.
+fn write(world: &mut World, reached: &[u8]) {
+    world.servers.get_mut(&server(1)).unwrap().has_offsets = false;
+    for n in reached.iter().chain(&[1]) {
+        world.servers.get_mut(&server(*n)).unwrap().offset += 500;
+    }
+    world.run(ms(5000));
+}
+
+/// All hosts lose power. The sentinels return, and server 2 with its append-only file.
+fn power_cut(world: &mut World, keys: u64) {
+    (0..3).for_each(|n| world.crash(n));
+    (1..=2).for_each(|n| world.kill(n));
+    world.run(ms(100));
+    world.revive(2);
+    let back = world.servers.get_mut(&server(2)).unwrap();
+    (back.master, back.link_down_ms, back.offset) = (Some(server(1)), -1000, 0);
+    (back.data.history, back.data.keys) = ("new".into(), keys);
+    (0..3).for_each(|n| world.restart(n, 2));
+}
+
+fn force(world: &mut World, n: u8) {
+    let (now, machine) = (world.now, &mut world.sentinels[0].machine);
+    assert!(machine.failover(now, NAME, Some(server(n))).is_err());
+    machine.force_failover(now, NAME, &server(n)).unwrap();
+    world.until(ms(5000), "a switch", |world| world.all_say(&server(n)));
+}
+
+#[test]
+fn a_replica_in_sync_is_promoted_at_once_without_a_loss() {
+    for write_ack in [0, 1] {
+        let mut world = guarded(3, write_ack);
+        write(&mut world, &[2, 3]);
+        world.kill(1);
+        world.until(ms(1200), "a switch", |world| world.all_say(&server(2)));
+        assert_eq!(world.count("+failover-loss"), 0);
+    }
+}
+
+#[test]
+fn a_master_that_returns_in_time_is_not_replaced_by_a_stale_replica() {
+    let mut world = guarded(2, 0);
+    write(&mut world, &[]);
+    world.restart_server(ms(8000), ms(1000), |_| {});
+    world.run(ms(20_000));
+    assert_eq!(world.count("+try-failover"), 0, "{}", world.log());
+    assert_eq!(world.count("+failover-wait"), 3);
+}
+
+#[test]
+fn a_stale_replica_is_promoted_after_the_wait_and_the_loss_is_recorded() {
+    let mut world = guarded(2, 0);
+    write(&mut world, &[]);
+    world.kill(1);
+    world.run(ms(10_000));
+    assert_eq!(world.count("+switch-master"), 0);
+    world.run(ms(2000));
+    assert!(world.all_say(&server(2)), "{}", world.log());
+    let loss = world.failovers.iter().find_map(|it| it.2.loss).unwrap();
+    assert_eq!((loss.bytes, world.count("+failover-loss")), (Some(500), 1));
+}
+
+#[test]
+fn priority_does_not_outrank_acknowledged_writes() {
+    let mut world = guarded(3, 1);
+    world.servers.get_mut(&server(2)).unwrap().priority = 1;
+    world.kill(1);
+    world.servers.get_mut(&server(3)).unwrap().offset += 1;
+    world.until(ms(1500), "a switch", |world| world.all_say(&server(3)));
+}
+
+#[test]
+fn losing_acknowledged_writes_needs_force() {
+    let mut world = guarded(3, 1);
+    write(&mut world, &[3]);
+    world.kill(1);
+    world.kill(3);
+    world.run(ms(30_000));
+    assert_eq!(world.count("+try-failover"), 0, "{}", world.log());
+    assert!(world.log().contains("needs-force"), "{}", world.log());
+    force(&mut world, 2);
+    assert_eq!(world.count("+failover-loss"), 1);
+}
+
+#[test]
+fn after_a_power_cut_the_replica_that_was_in_sync_is_promoted() {
+    for write_ack in [0, 1] {
+        let mut world = guarded(2, write_ack);
+        power_cut(&mut world, 100);
+        world.until(ms(15_000), "a switch", |world| world.all_say(&server(2)));
+    }
+}
+
+#[test]
+fn an_empty_replica_needs_force() {
+    let mut world = guarded(2, 0);
+    power_cut(&mut world, 0);
+    world.run(ms(30_000));
+    assert_eq!(world.count("+switch-master"), 0);
+    force(&mut world, 2);
+}
+
+#[test]
+fn a_master_that_returns_from_a_power_cut_with_fewer_keys_is_replaced() {
+    for (keys, master) in [(100, 1), (60, 2)] {
+        let mut world = guarded(2, 0);
+        power_cut(&mut world, 100);
+        world.revive(1);
+        let back = world.servers.get_mut(&server(1)).unwrap();
+        (back.data.keys, back.trouble) = (keys, "uptime_in_seconds:0\r\n".into());
+        world.run(ms(3000));
+        assert!(world.all_say(&server(master)), "{}", world.log());
+    }
+}

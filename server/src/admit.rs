@@ -1,0 +1,234 @@
+//! Whether a server may open now in the role that [`decide`] finds for it. Pure.
+//!
+//! Replicas replace their data with that of their master. So a server without data opens as master
+//! only when every other server of its group is known to be empty; no timeout changes that. While
+//! it waits, the sentinels see a dead master and promote a replica.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use codis_core::addr::Addr;
+use codis_core::epoch::Epoch;
+
+use crate::decide::{Before, Decision, Group, Role, decide};
+
+/// How long a master waits for its replicas after a power cut.
+const REPLICAS_MAX: Duration = Duration::from_secs(10);
+
+/// What another server reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Probed {
+    /// The keys of all its databases.
+    pub keys: u64,
+    /// It is loading its data, so `keys` is not final.
+    pub loading: bool,
+    /// How long its process has run.
+    pub uptime: Duration,
+}
+
+/// All that a start depends on.
+#[derive(Clone, Copy, Debug)]
+pub struct Facts<'a> {
+    /// How many sentinels are configured.
+    pub sentinels: usize,
+    /// The lists of those that answered.
+    pub answers: &'a [Vec<Group>],
+    /// The addresses of this server.
+    pub own: &'a BTreeSet<Addr>,
+    /// What it was before.
+    pub before: &'a Before,
+    /// It will load data from its disk, or an operator has allowed it to open without.
+    pub has_data: bool,
+    /// The other servers that answered; see [`to_probe`].
+    pub servers: &'a BTreeMap<Addr, Probed>,
+    /// The time since the first question.
+    pub waited: Duration,
+    /// How long a server with data waits for the sentinels.
+    pub wait: Duration,
+}
+
+/// Decides whether the server starts now, and in which role.
+pub fn admit(facts: &Facts<'_>) -> Decision {
+    let decision = decide(facts.sentinels, facts.answers, facts.own, facts.before);
+    let last = &facts.before.role;
+    match &decision {
+        Decision::AskAgain(missing)
+            if facts.waited >= facts.wait && (facts.has_data || *last != Role::Master) =>
+        {
+            Decision::Start {
+                role: last.clone(),
+                group: None,
+                reason: format!("its last role, without the sentinels: {missing}"),
+            }
+        }
+        Decision::Start {
+            role: Role::Master,
+            group: Some(name),
+            ..
+        } => obstacle(facts, name).map_or(decision, Decision::AskAgain),
+        Decision::Start { .. } | Decision::AskAgain(_) => decision,
+    }
+}
+
+/// The servers whose reports [`admit`] needs. Empty for an ordinary restart with data.
+pub fn to_probe<'a>(facts: &Facts<'a>) -> BTreeSet<&'a Addr> {
+    match decide(facts.sentinels, facts.answers, facts.own, facts.before) {
+        Decision::Start {
+            role: Role::Master,
+            group: Some(name),
+            ..
+        } if !facts.has_data || is_cold(facts, &name) => others(facts, &name),
+        Decision::Start { .. } | Decision::AskAgain(_) => BTreeSet::new(),
+    }
+}
+
+/// Why the master of the group `name` may not open yet.
+fn obstacle(facts: &Facts<'_>, name: &str) -> Option<String> {
+    let others = others(facts, name);
+    let loaded = |addr: &Addr| facts.servers.get(addr).filter(|server| !server.loading);
+    if facts.has_data {
+        // The sentinels can compare it only with replicas that have not copied it yet.
+        let waits = is_cold(facts, name) && facts.waited < REPLICAS_MAX.min(facts.wait);
+        let late = others.iter().find(|addr| waits && loaded(addr).is_none())?;
+        return Some(format!("{late} is not ready, and may have more data"));
+    }
+    let had_election = listed(facts, name).any(|group| group.epoch > Some(Epoch::ZERO));
+    if others.is_empty() && had_election && is_cold(facts, name) {
+        return Some(format!("no sentinel knows the other servers of {name}"));
+    }
+    others.iter().find_map(|addr| match loaded(addr) {
+        None => Some(format!("{addr} is not ready, and may have the data")),
+        Some(Probed { keys: 0, .. }) => None,
+        Some(Probed { keys, .. }) => Some(format!(
+            "{addr} has {keys} keys and is not promoted yet (see codis-admin --group-status)"
+        )),
+    })
+}
+
+fn listed<'a>(facts: &Facts<'a>, name: &str) -> impl Iterator<Item = &'a Group> {
+    let groups = facts.answers.iter().flatten();
+    groups.filter(move |group| group.name == name)
+}
+
+/// The other servers of a group, by all answers.
+fn others<'a>(facts: &Facts<'a>, name: &str) -> BTreeSet<&'a Addr> {
+    let all = listed(facts, name).flat_map(|group| group.replicas.iter().chain([&group.master]));
+    all.filter(|addr| !facts.own.contains(addr)).collect()
+}
+
+/// Whether all sentinels started after the master had ended, as after a power cut.
+fn is_cold(facts: &Facts<'_>, name: &str) -> bool {
+    !listed(facts, name).any(|group| group.has_seen_master)
+}
+
+/// Whether the files of a server with data are set aside, because its master may lack some of it.
+/// `data_age` is the time since they were last written.
+pub fn sets_aside(
+    before: &Before,
+    role: &Role,
+    master: Option<&Probed>,
+    data_age: Duration,
+) -> bool {
+    let is_same_run = master.is_some_and(|master| master.uptime > data_age);
+    *role != Role::Master && !(before.role == *role && is_same_run)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LONG: Duration = Duration::from_secs(3600);
+
+    fn addr(port: u16) -> Addr {
+        Addr::new("10.0.0.1", port)
+    }
+
+    fn was(role: Role) -> Before {
+        Before {
+            role,
+            is_saved: true,
+            master_of: None,
+        }
+    }
+
+    fn probed(keys: u64, loading: bool) -> Probed {
+        let uptime = Duration::from_secs(5);
+        Probed {
+            keys,
+            loading,
+            uptime,
+        }
+    }
+
+    /// A restarted sentinel that lists server 1 as master.
+    fn cold(epoch: u64, replicas: &[u16]) -> [Vec<Group>; 1] {
+        [vec![Group {
+            name: "g".to_owned(),
+            master: addr(1),
+            epoch: Some(Epoch(epoch)),
+            replicas: replicas.iter().copied().map(addr).collect(),
+            failing_over: false,
+            voters: None,
+            has_seen_master: false,
+        }]]
+    }
+
+    fn opens(
+        answers: &[Vec<Group>],
+        has_data: bool,
+        other: Option<Probed>,
+        waited: Duration,
+    ) -> bool {
+        let facts = Facts {
+            sentinels: 1,
+            answers,
+            own: &BTreeSet::from([addr(1)]),
+            before: &was(Role::Master),
+            has_data,
+            servers: &other.map(|it| (addr(2), it)).into_iter().collect(),
+            waited,
+            wait: Duration::from_secs(30),
+        };
+        matches!(admit(&facts), Decision::Start { .. })
+    }
+
+    #[test]
+    fn an_empty_master_opens_only_when_no_other_server_can_have_data() {
+        let group = cold(0, &[2]);
+        assert!(!opens(&[], false, None, LONG), "no sentinel answers");
+        assert!(!opens(&group, false, None, LONG));
+        assert!(!opens(&group, false, Some(probed(1, false)), LONG));
+        assert!(!opens(&group, false, Some(probed(0, true)), LONG));
+        assert!(!opens(&cold(3, &[]), false, None, LONG), "replicas unknown");
+        let now = Duration::ZERO;
+        assert!(opens(&group, false, Some(probed(0, false)), now));
+        assert!(opens(&[vec![]], false, None, now), "a new group");
+        assert!(opens(&cold(0, &[]), false, None, now), "a new monitor");
+    }
+
+    #[test]
+    fn a_master_with_data_waits_for_a_bounded_time() {
+        let (mut group, now) = (cold(0, &[2]), Duration::ZERO);
+        assert!(!opens(&[], true, None, now) && opens(&[], true, None, LONG));
+        assert!(!opens(&group, true, None, now) && opens(&group, true, None, REPLICAS_MAX));
+        assert!(opens(&group, true, Some(probed(9, false)), now));
+        group[0][0].has_seen_master = true;
+        assert!(opens(&group, true, None, now), "an ordinary restart");
+    }
+
+    #[test]
+    fn files_are_set_aside_unless_the_same_master_has_run_since_their_last_write() {
+        let (replica, master) = (Role::ReplicaOf(addr(2)), probed(1, false));
+        let (same, short) = (was(replica.clone()), Duration::from_secs(1));
+        assert!(!sets_aside(&same, &replica, Some(&master), short));
+        assert!(sets_aside(&same, &replica, Some(&master), LONG));
+        assert!(sets_aside(&same, &replica, None, short));
+        assert!(sets_aside(
+            &was(Role::Master),
+            &replica,
+            Some(&master),
+            short
+        ));
+        assert!(!sets_aside(&same, &Role::Master, None, short));
+    }
+}

@@ -1,0 +1,143 @@
+//! The data files of a server: whether they hold anything, and setting them aside.
+
+use std::fs::{self, File};
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::Context as _;
+
+use crate::operator::Operator;
+
+/// The directory, beside the data, with one numbered directory for each set of files.
+const ASIDE: &str = "set-aside";
+/// How many sets are kept.
+const SETS_MAX: usize = 2;
+/// More than a snapshot without keys takes.
+const EMPTY_MAX: u64 = 1024;
+
+/// The files that a server loads at its start.
+#[derive(Debug)]
+pub struct DataFiles {
+    dir: PathBuf,
+    /// Relative to `dir`.
+    files: Vec<PathBuf>,
+}
+
+impl DataFiles {
+    /// Finds them. With `appendonly yes` a server ignores its snapshot.
+    ///
+    /// # Errors
+    /// The directory of the append-only files cannot be read.
+    pub fn find(operator: &Operator, state_dir: &Path) -> anyhow::Result<Self> {
+        let dir = operator.dir().map(|(dir, _)| dir);
+        let dir = dir.filter(|dir| dir.is_absolute()).unwrap_or(state_dir);
+        let value = |name, default| operator.value(&[name]).unwrap_or(default);
+        let mut files = Vec::new();
+        if value("appendonly", "no").eq_ignore_ascii_case("yes") {
+            let name = value("appendfilename", "appendonly.aof");
+            let parts = Path::new(value("appenddirname", "appendonlydir"));
+            files.push(PathBuf::from(name));
+            let found = names_in(&dir.join(parts));
+            let found = found.with_context(|| format!("read {}", dir.join(parts).display()))?;
+            let own = found.iter().filter(|part| part.starts_with(name));
+            files.extend(own.map(|part| parts.join(part)));
+        } else {
+            files.push(value("dbfilename", "dump.rdb").into());
+        }
+        files.retain(|file| dir.join(file).is_file());
+        let dir = dir.to_owned();
+        Ok(Self { dir, files })
+    }
+
+    /// Whether the server will load any keys or commands.
+    pub fn has_data(&self) -> bool {
+        let is_manifest = |file: &&PathBuf| file.extension().is_some_and(|it| it == "manifest");
+        let mut files = self.files.iter().filter(|file| !is_manifest(file));
+        files.any(|file| {
+            let mut start = Vec::new();
+            let file = File::open(self.dir.join(file));
+            let read = file.and_then(|file| file.take(EMPTY_MAX).read_to_end(&mut start));
+            // The server itself refuses to start with a file that cannot be read.
+            read.is_err() || !(start.is_empty() || is_empty_snapshot(&start) == Some(true))
+        })
+    }
+
+    /// The time since the last write to any of them.
+    pub fn age(&self) -> Duration {
+        let modified = |file| fs::metadata(self.dir.join(file)).ok()?.modified().ok();
+        let last = self.files.iter().filter_map(modified).max();
+        last.and_then(|at| at.elapsed().ok())
+            .unwrap_or(Duration::MAX)
+    }
+
+    /// Links the files into a new set and removes the oldest sets. Returns its directory. The
+    /// server replaces its files by renaming, so the links keep the present content.
+    ///
+    /// # Errors
+    /// The file system refuses.
+    pub fn set_aside(&self) -> io::Result<PathBuf> {
+        let root = self.dir.join(ASIDE);
+        let names = names_in(&root)?;
+        let mut sets: Vec<u32> = names.iter().filter_map(|it| it.parse().ok()).collect();
+        sets.sort_unstable();
+        let path = |set: u32| root.join(set.to_string());
+        // A server that restarts again and again must not push the older set out.
+        if let Some(last) = sets.last().map(|last| path(*last))
+            && self.is_linked_in(&last)
+        {
+            return Ok(last);
+        }
+        let set = path(sets.last().map_or(1, |last| last.saturating_add(1)));
+        for file in &self.files {
+            let link = set.join(file);
+            fs::create_dir_all(link.parent().unwrap_or(&set))?;
+            fs::hard_link(self.dir.join(file), link)?;
+        }
+        for old in sets.iter().rev().skip(SETS_MAX - 1) {
+            fs::remove_dir_all(path(*old))?;
+        }
+        Ok(set)
+    }
+
+    fn is_linked_in(&self, set: &Path) -> bool {
+        use std::os::unix::fs::MetadataExt as _;
+        let inode = |path: PathBuf| fs::metadata(path).ok().map(|it| it.ino());
+        let mut files = self.files.iter();
+        files.all(|file| inode(set.join(file)) == inode(self.dir.join(file)))
+    }
+}
+
+/// The names in a directory; none if it does not exist.
+fn names_in(dir: &Path) -> io::Result<Vec<String>> {
+    let entries = match fs::read_dir(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let name = |entry: fs::DirEntry| entry.file_name().to_string_lossy().into_owned();
+    entries.map(|entry| entry.map(name)).collect()
+}
+
+/// Whether an RDB file has only its header, auxiliary fields, the end mark and a checksum.
+fn is_empty_snapshot(file: &[u8]) -> Option<bool> {
+    const HEADER: usize = 9;
+    const CHECKSUM: usize = 8;
+    const AUX: u8 = 0xfa;
+    const END: u8 = 0xff;
+    let mut rest = file.get(HEADER..)?;
+    while let [AUX, fields @ ..] = rest {
+        rest = skip_string(skip_string(fields)?)?;
+    }
+    Some(rest.first() == Some(&END) && rest.len() <= 1 + CHECKSUM)
+}
+
+/// Skips a short RDB string: a plain one, an integer, or a compressed one.
+fn skip_string(bytes: &[u8]) -> Option<&[u8]> {
+    match bytes {
+        [length @ 0..0x40, rest @ ..] | [0xc3, length @ 0..0x40, 0..0x40, rest @ ..] => {
+            rest.get(usize::from(*length)..)
+        }
+        [kind @ 0xc0..=0xc2, rest @ ..] => rest.get(1 << (kind & 3)..),
+        _ => None,
+    }
+}

@@ -1,0 +1,82 @@
+//! Starts that could destroy the last copy of the data.
+
+use std::fs;
+
+use codis_bed::redis::call;
+use codis_bed::wait::until;
+use redis::Value;
+
+use super::bed::{GROUP, Group, Kind, Sentinel, Server};
+
+/// A group with one key on both disks, whose sentinels have stored that the replica is in sync.
+async fn saved_group() -> Group {
+    let group = Group::start(Kind::Ours).await;
+    group.servers[0].call("SET k v").await;
+    for server in &group.servers {
+        let has_key = async || server.call("DBSIZE").await == Value::Int(1);
+        until("the key has arrived", has_key).await;
+        server.call("SAVE").await;
+    }
+    for sentinel in &group.sentinels {
+        let set = ["SENTINEL", "SET", GROUP, "master-wait-milliseconds", "500"];
+        call(&sentinel.addr(), &set).await.unwrap();
+        let is_stored = async || sentinel.config().contains("replica-lag");
+        until("the lag is stored", is_stored).await;
+    }
+    group
+}
+
+#[tokio::test]
+async fn a_master_that_lost_its_disk_in_a_power_cut_returns_as_a_replica() {
+    let mut group = saved_group().await;
+    group.sentinels.iter_mut().for_each(Sentinel::kill);
+    group.servers.iter_mut().for_each(Server::kill);
+    let [master, replica] = &mut group.servers;
+    fs::remove_dir_all(master.dir.path().join("state")).unwrap();
+    master.set("CODIS_SENTINEL_WAIT", "0");
+    master.launch();
+    until("it waits", async || master.log().contains("has no data")).await;
+    group.sentinels.iter_mut().for_each(Sentinel::run);
+    replica.launch();
+    assert_eq!(master.first_role().await, "slave", "{}", master.log());
+    until("it is in sync", async || master.is_in_sync().await).await;
+    assert_eq!(master.call("DBSIZE").await, Value::Int(1));
+}
+
+#[tokio::test]
+async fn the_files_of_a_replaced_master_are_set_aside() {
+    let mut group = saved_group().await;
+    let state = group.servers[0].dir.path().join("state");
+    let saved = fs::read(state.join("dump.rdb")).unwrap();
+    group.fail_over().await;
+    group.servers[1].call("SET other v").await;
+    let old = &mut group.servers[0];
+    for _ in 0..2 {
+        assert_eq!(old.start().await, "slave");
+        until("it is in sync", async || old.is_in_sync().await).await;
+        old.call("SAVE").await;
+        old.kill();
+    }
+    assert_eq!(fs::read(state.join("set-aside/1/dump.rdb")).unwrap(), saved);
+}
+
+/// The files that a server writes without any key are no data.
+#[tokio::test]
+async fn the_command_in_the_log_opens_an_empty_master_once() {
+    for settings in ["appendonly yes\n", ""] {
+        let mut server = Server::new(settings);
+        server.start().await;
+        server.call("SAVE").await;
+        server.kill();
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        server.set("CODIS_SENTINELS", silent.local_addr().unwrap());
+        server.set("CODIS_SENTINEL_WAIT", "0");
+        server.launch();
+        let permit = server.dir.path().join("state/start-empty");
+        let advice = format!("run: touch {}", permit.display());
+        until("it advises", async || server.log().contains(&advice)).await;
+        fs::write(&permit, "").unwrap();
+        assert_eq!(server.first_role().await, "master");
+        assert!(!permit.exists());
+    }
+}
