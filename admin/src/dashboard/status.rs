@@ -62,9 +62,11 @@ pub async fn proxies(dashboard: &Dashboard) -> anyhow::Result<Answer> {
     let shown = all.filter(|it| it.kind == Problem::WRITES_FAIL || !it.proxy.is_empty());
     let mut lines = proxy_lines(&stats.proxy);
     for line in &mut lines {
-        let affects = |it: &&Problem| it.proxy.is_empty() || it.proxy == line.admin_addr;
-        line.problems = shown.clone().filter(affects).cloned().collect();
+        let own = shown.clone().filter(|it| it.proxy == line.admin_addr);
+        line.problems = own.cloned().collect();
         problems::mark(&mut line.mark, &line.problems);
+        let common = shown.clone().filter(|it| it.proxy.is_empty());
+        line.problems.extend(common.cloned());
     }
     Answer::lines_and_notes(proxy_table(&lines), problems::notes(shown), &lines)
 }

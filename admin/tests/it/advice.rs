@@ -2,6 +2,7 @@
 
 use std::process::{Command, Output};
 
+use codis_bed::process::Signal;
 use codis_bed::product::{Bed, Dashboard, figure, neighbour, redis_call, until};
 
 use super::tool::{admin_with, stderr, stdout};
@@ -108,6 +109,20 @@ async fn advice_about_servers_and_slots_works() {
     let values = [("{{ $labels.server }}", &*master.addr), ("BYTES", "1gb")];
     follow_alert(&board, "CodisMemoryNearFull", &values);
     master.call(&["SET", "k", "v"]).await.unwrap();
+
+    let policy = ["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"];
+    master.call(&policy).await.unwrap();
+    master.call(&limit).await.unwrap();
+    follow_alert(&board, "CodisEvictsKeys", &values);
+    assert_eq!(master.info("maxmemory").await.unwrap(), "1073741824");
+
+    let never = ["CONFIG", "SET", "replica-priority", "0"];
+    spare.call(&never).await.unwrap();
+    let notes = notes_with(&board, "replica-priority 0").await;
+    follow_alert(&board, "CodisCannotFailOver", &[]);
+    let words: Vec<&str> = commands(&notes, "CONFIG SET")[0].split(' ').collect();
+    spare.call(&words).await.unwrap();
+    until_gone(&board, "replica-priority 0").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -130,6 +145,9 @@ async fn removing_lost_sentinels_as_advised_restores_writes() {
     assert!(stdout(&status).starts_with("[!]"), "{status:?}");
     assert!(stderr(&status).contains("Writes are failing"), "{status:?}");
     assert_eq!(figure(&admin, "codis_proxy_ready").await, Some(0.0));
+    let port = sentinels[0].addr.rsplit(':').next().unwrap();
+    let values = [("26379", port), ("{{ $labels.product }}", "demo")];
+    follow_alert(&board, "CodisNoQuorum", &values);
     let line = notes.lines().find(|it| it.contains("no lease")).unwrap();
     for command in commands(line, "codis-admin") {
         run(&board, command, &[]);
@@ -139,4 +157,43 @@ async fn removing_lost_sentinels_as_advised_restores_writes() {
     })
     .await;
     until_gone(&board, "Writes are failing").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_loss_of_a_failover_is_reported_with_its_size() {
+    let bed = Bed::with_settings("sentinel_master_wait = \"200ms\"\n");
+    let board = bed.dashboard().await;
+    let mut servers = bed.replicated(1).await;
+    servers[0].call(&["SET", "old", "v"]).await.unwrap();
+    until("the replica has data", async || {
+        servers[1].info("db0").await.is_some()
+    })
+    .await;
+    board.fill_group(1, &servers).await;
+    board.assign(0..=1023, 1).await;
+    let sentinels = bed.sentinels(&neighbour("codis-sentinel"), &board, 1).await;
+    servers[1].process.signal(Signal::STOP);
+    let cut = ["CLIENT", "KILL", "TYPE", "replica"];
+    servers[0].call(&cut).await.unwrap();
+    let value = "x".repeat(100_000);
+    servers[0].call(&["SET", "k", &value]).await.unwrap();
+    notes_with(&board, "One more fault would lose data").await;
+    until("the sentinels have seen the write", async || {
+        let seen = board.stats().await.sentinels.stats.into_values();
+        let mut groups = seen.flat_map(|it| it.sentinel.into_values());
+        groups.all(|it| it.slaves[0]["flags"].contains("s_down"))
+    })
+    .await;
+    servers[0].process.kill();
+    servers[1].process.signal(Signal::CONT);
+    let notes = notes_with(&board, "Data was lost").await;
+    assert!(notes.contains("lost at least"), "{notes}");
+    let bytes = figure(&board.addr, "codis_dashboard_group_lost_bytes{group=\"1\"}").await;
+    assert!(bytes >= Some(100_000.0), "{bytes:?}");
+    let failovers = stdout(&run(&board, "codis-admin --failovers", &[]));
+    assert!(failovers.contains("data lost: at least"), "{failovers}");
+    follow_alert(&board, "CodisDataLost", &[]);
+    let port = sentinels[0].addr.rsplit(':').next().unwrap();
+    let values = [("26379", port), ("{{ $labels.master_name }}", "demo-1")];
+    follow_alert(&board, "CodisFailover", &values);
 }
