@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -15,6 +16,8 @@ const ASIDE: &str = "set-aside";
 const SETS_MAX: usize = 2;
 /// More than a snapshot without keys takes.
 const EMPTY_MAX: u64 = 1024;
+/// The bytes of the checksum that ends a snapshot.
+const CHECKSUM: usize = 8;
 
 /// The files that a server loads at its start.
 #[derive(Debug)]
@@ -22,6 +25,8 @@ pub struct DataFiles {
     dir: PathBuf,
     /// Relative to `dir`.
     files: Vec<PathBuf>,
+    /// They are append-only files, not a snapshot.
+    is_appended: bool,
 }
 
 impl DataFiles {
@@ -34,7 +39,8 @@ impl DataFiles {
         let dir = dir.filter(|dir| dir.is_absolute()).unwrap_or(state_dir);
         let value = |name, default| operator.value(&[name]).unwrap_or(default);
         let mut files = Vec::new();
-        if value("appendonly", "no").eq_ignore_ascii_case("yes") {
+        let is_appended = value("appendonly", "no").eq_ignore_ascii_case("yes");
+        if is_appended {
             let name = value("appendfilename", "appendonly.aof");
             let parts = Path::new(value("appenddirname", "appendonlydir"));
             files.push(PathBuf::from(name));
@@ -47,7 +53,11 @@ impl DataFiles {
         }
         files.retain(|file| dir.join(file).is_file());
         let dir = dir.to_owned();
-        Ok(Self { dir, files })
+        Ok(Self {
+            dir,
+            files,
+            is_appended,
+        })
     }
 
     /// Whether the server will load any keys or commands.
@@ -61,6 +71,38 @@ impl DataFiles {
             // The server itself refuses to start with a file that cannot be read.
             read.is_err() || !(start.is_empty() || is_empty_snapshot(&start) == Some(true))
         })
+    }
+
+    /// Removes NUL bytes from the end of the file that was last appended to. A power cut leaves
+    /// them where the file's size reached the disk before its content, and a server refuses such a
+    /// file. No command ends in NUL, and the server itself drops an incomplete one.
+    ///
+    /// # Errors
+    /// The file cannot be read or truncated.
+    pub fn trim_unwritten(&self) -> anyhow::Result<()> {
+        let numbered = self.files.iter().filter_map(|file| {
+            let name = file.to_str()?;
+            let Some(stem) = name.strip_suffix(".incr.aof") else {
+                // The single file of Redis 6.2 may end with the checksum of a snapshot.
+                return (self.is_appended && file.parent() == Some(Path::new(""))).then_some((
+                    0,
+                    CHECKSUM as u64,
+                    file,
+                ));
+            };
+            Some((stem.rsplit('.').next()?.parse::<u64>().ok()?, 0, file))
+        });
+        let Some((_, tolerated, file)) = numbered.max() else {
+            return Ok(());
+        };
+        let path = self.dir.join(file);
+        let trimmed = trim_nuls(&path, tolerated);
+        let count = trimmed.with_context(|| format!("check the end of {}", path.display()))?;
+        if count > 0 {
+            let path = path.display();
+            tracing::warn!("{path}: its last {count} bytes never reached the disk and are removed");
+        }
+        Ok(())
     }
 
     /// The time since the last write to any of them.
@@ -101,11 +143,33 @@ impl DataFiles {
     }
 
     fn is_linked_in(&self, set: &Path) -> bool {
-        use std::os::unix::fs::MetadataExt as _;
         let inode = |path: PathBuf| fs::metadata(path).ok().map(|it| it.ino());
         let mut files = self.files.iter();
         files.all(|file| inode(set.join(file)) == inode(self.dir.join(file)))
     }
+}
+
+/// Truncates a file before its trailing NUL bytes if there are more than `tolerated`. Returns how
+/// many were removed.
+fn trim_nuls(path: &Path, tolerated: u64) -> io::Result<u64> {
+    let file = File::open(path)?;
+    let length = file.metadata()?.len();
+    let (mut end, mut buffer) = (length, [0; 4096]);
+    while end > 0 {
+        let size = usize::try_from(end).map_or(buffer.len(), |end| end.min(buffer.len()));
+        let (start, block) = (end - size as u64, &mut buffer[..size]);
+        file.read_exact_at(block, start)?;
+        let last = block.iter().rposition(|byte| *byte != 0);
+        end = last.map_or(start, |last| start + last as u64 + 1);
+        if last.is_some() {
+            break;
+        }
+    }
+    if length - end <= tolerated {
+        return Ok(0);
+    }
+    File::options().write(true).open(path)?.set_len(end)?;
+    Ok(length - end)
 }
 
 /// The names in a directory; none if it does not exist.
@@ -121,7 +185,6 @@ fn names_in(dir: &Path) -> io::Result<Vec<String>> {
 /// Whether an RDB file has only its header, auxiliary fields, the end mark and a checksum.
 fn is_empty_snapshot(file: &[u8]) -> Option<bool> {
     const HEADER: usize = 9;
-    const CHECKSUM: usize = 8;
     const AUX: u8 = 0xfa;
     const END: u8 = 0xff;
     let mut rest = file.get(HEADER..)?;

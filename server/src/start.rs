@@ -75,6 +75,8 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let dir = state_dir(arguments.state_dir.as_deref(), &operator)?;
     let state = State::open(&dir)?;
     let permit = dir.join(START_EMPTY);
+    let files = DataFiles::find(&operator, &dir)?;
+    files.trim_unwritten()?;
     let before = state.before(&operator)?;
     let (role, group) = match question {
         Some(question) => {
@@ -83,7 +85,6 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
                 .enable_all()
                 .build()
                 .context("start the async runtime")?;
-            let files = DataFiles::find(&operator, &dir)?;
             let starting = Starting {
                 endpoint: &server,
                 before: &before,

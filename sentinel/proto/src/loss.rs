@@ -53,6 +53,16 @@ impl Master {
         }
     }
 
+    /// The master's run has ended: records what each replica lacks of its last report, which the
+    /// next run's reports replace.
+    pub(crate) fn settle_lags(&mut self) {
+        let replicas = self.replicas.values();
+        let missing: Vec<u64> = replicas.map(|it| self.standing(it).missing).collect();
+        for (replica, missing) in self.replicas.values_mut().zip(missing) {
+            replica.lag.bytes = missing;
+        }
+    }
+
     /// The part of a replica's rank that precedes its priority.
     pub(crate) fn rank_by_data(&self, replica: &Replica) -> Standing {
         if self.measures_lag() && self.lost_data().is_some() {
@@ -74,6 +84,10 @@ impl Master {
 
     /// What the promotion of a replica would lose. None if it has all that the master reported.
     pub(crate) fn loss(&self, core: &Core, replica: &Replica) -> Option<Loss> {
+        if self.measures_lag() && self.lost_data().is_some() {
+            let bytes = Some(replica.lag.bytes).filter(|bytes| *bytes > 0);
+            return bytes.map(|_| Loss { bytes, keys: None });
+        }
         if !self.guards_data() || self.follows(&replica.server.node.addr) {
             return None;
         }

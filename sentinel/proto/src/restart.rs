@@ -20,7 +20,7 @@ use crate::unfit::{self, Unfit};
 
 mod compare;
 
-use compare::{follows_present_run, missing};
+use compare::{continues, follows_present_run, missing};
 
 /// A master that has been ready for this long without a verdict is accepted: by then its replicas
 /// have its data, and it may have taken writes that they do not have.
@@ -129,6 +129,7 @@ impl Master {
         if !self.server.info.as_ref().is_some_and(was_heard) {
             return;
         }
+        self.settle_lags();
         let before = self
             .server
             .info
@@ -259,13 +260,21 @@ impl Master {
             let told = replica.server.info.as_ref();
             let fresh = told.filter(|(at, _)| *at >= restart.seen);
             let usable = self.is_usable(core, replica);
-            // Even a replica that is behind is better than a master that lost everything.
-            let is_witness = self.measures_lag()
-                && (replica.lag.is_in_sync() || (is_emptied && replica.lag.was_in_sync));
+            let is_witness = |at: Time, info: &Info| {
+                let was_linked = restart.was_in_step(linked_at(at, info));
+                match replica.lag.bytes {
+                    _ if !self.measures_lag() => was_linked,
+                    0 => was_linked || replica.lag.was_in_sync,
+                    // Its extra keys may be ones that the master has deleted since. It counts
+                    // only against an emptied master, or where offsets decide.
+                    _ if is_emptied => replica.lag.was_in_sync,
+                    _ => continues(&master, &info.data),
+                }
+            };
             match fresh {
                 None if usable => open.push(addr.clone()),
                 None => {}
-                Some((at, info)) if is_witness || restart.was_in_step(linked_at(*at, info)) => {
+                Some((at, info)) if is_witness(*at, info) => {
                     let found = self.surplus(&restart, &master, replica);
                     let text = found.map(|what| format!("{addr} {what}"));
                     if usable && !info.loading {

@@ -194,6 +194,7 @@ fn both(
         master.config_epoch = Epoch::ZERO;
         master.leader_epoch = master.leader_epoch.max(current_epoch);
         master.replicas.clear();
+        master.replica_lags.clear();
     }
     master
 }

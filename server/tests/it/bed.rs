@@ -93,6 +93,13 @@ impl Server {
         call(&self.addr(), &words).await.unwrap()
     }
 
+    /// Writes a snapshot, which is refused while one is being sent to a replica.
+    pub async fn save(&self) {
+        let addr = self.addr();
+        let is_saved = async || call(&addr, &["SAVE"]).await.is_ok();
+        until("a snapshot is saved", is_saved).await;
+    }
+
     /// The value of a setting.
     pub async fn setting(&self, name: &str) -> String {
         let pair = self.call(&format!("CONFIG GET {name}")).await;

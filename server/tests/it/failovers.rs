@@ -95,7 +95,7 @@ async fn a_power_cut_of_all_hosts_keeps_the_roles() {
     until("the old master is in sync", async || old.is_in_sync().await).await;
     expect_no_failover(&group).await;
     group.servers[1].call("SET k v").await;
-    group.servers[1].call("SAVE").await;
+    group.servers[1].save().await;
     group.sentinels.iter_mut().for_each(Sentinel::kill);
     group.servers.iter_mut().for_each(Server::kill);
     // Without sentinels at first: the last role counts.
@@ -140,7 +140,7 @@ async fn sentinels_with_a_password_are_asked_with_it() {
         server.log()
     );
     server.call("SET k v").await;
-    server.call("SAVE").await;
+    server.save().await;
     server.kill();
     server.set("CODIS_SENTINEL_AUTH_FILE", "");
     server.set("CODIS_SENTINEL_WAIT", "0");

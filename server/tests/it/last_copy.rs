@@ -15,7 +15,7 @@ async fn saved_group() -> Group {
     for server in &group.servers {
         let has_key = async || server.call("DBSIZE").await == Value::Int(1);
         until("the key has arrived", has_key).await;
-        server.call("SAVE").await;
+        server.save().await;
     }
     for sentinel in &group.sentinels {
         let set = ["SENTINEL", "SET", GROUP, "master-wait-milliseconds", "500"];
@@ -54,7 +54,7 @@ async fn the_files_of_a_replaced_master_are_set_aside() {
     for _ in 0..2 {
         assert_eq!(old.start().await, "slave");
         until("it is in sync", async || old.is_in_sync().await).await;
-        old.call("SAVE").await;
+        old.save().await;
         old.kill();
     }
     assert_eq!(fs::read(state.join("set-aside/1/dump.rdb")).unwrap(), saved);
@@ -66,7 +66,7 @@ async fn the_command_in_the_log_opens_an_empty_master_once() {
     for settings in ["appendonly yes\n", ""] {
         let mut server = Server::new(settings);
         server.start().await;
-        server.call("SAVE").await;
+        server.save().await;
         server.kill();
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         server.set("CODIS_SENTINELS", silent.local_addr().unwrap());
@@ -79,4 +79,24 @@ async fn the_command_in_the_log_opens_an_empty_master_once() {
         assert_eq!(server.first_role().await, "master");
         assert!(!permit.exists());
     }
+}
+
+#[tokio::test]
+async fn an_append_only_file_with_an_unwritten_end_is_loaded() {
+    let mut server = Server::new("appendonly yes\n");
+    server.start().await;
+    server.call("SET k v").await;
+    server.kill();
+    let name = "state/appendonlydir/appendonly.aof.1.incr.aof";
+    let path = server.dir.path().join(name);
+    let mut bytes = fs::read(&path).unwrap();
+    bytes.extend(b"*3\r\n$3\r\nSE".iter().chain(&[0; 5000]));
+    fs::write(&path, bytes).unwrap();
+    server.start().await;
+    let addr = server.addr();
+    until("the key is loaded", async || {
+        call(&addr, &["DBSIZE"]).await.ok() == Some(Value::Int(1))
+    })
+    .await;
+    assert!(server.log().contains("last 5000 bytes"), "{}", server.log());
 }

@@ -36,7 +36,7 @@ pub(super) fn follows_present_run(master: &Data, replica: &Data) -> bool {
 }
 
 /// Whether the replica's data continues what the master restarted from.
-fn continues(master: &Data, replica: &Data) -> bool {
+pub(super) fn continues(master: &Data, replica: &Data) -> bool {
     let base = &master.history_before;
     let same = replica.history == *base;
     let later = replica.history_before == *base && replica.offset_before >= master.offset_before;

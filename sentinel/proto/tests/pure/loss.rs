@@ -124,3 +124,17 @@ fn a_master_that_returns_from_a_power_cut_with_fewer_keys_is_replaced() {
         assert!(world.all_say(&server(master)), "{}", world.log());
     }
 }
+
+/// The master has fewer keys because it deleted some; only an emptied one is replaced.
+#[test]
+fn the_extra_keys_of_a_stale_replica_do_not_depose_a_restarted_master() {
+    for (keys, master, losses) in [(60, 1, 0), (0, 2, 1)] {
+        let mut world = guarded(2, 0);
+        world.servers.get_mut(&server(1)).unwrap().data.keys = 60;
+        write(&mut world, &[]);
+        world.restart_server(ms(1500), ms(1000), |back| back.data.keys = keys);
+        world.run(ms(3000));
+        assert!(world.all_say(&server(master)), "{}", world.log());
+        assert_eq!(world.count("+failover-loss"), losses);
+    }
+}
