@@ -124,9 +124,13 @@ impl<'a> Stage<'a> {
     }
 
     async fn expect(&mut self, condition: Condition, limit: Duration) -> anyhow::Result<()> {
-        if self.reach(condition, limit).await? {
-            return Ok(());
+        if !self.reach(condition, limit).await? {
+            self.record_miss(condition, limit).await;
         }
+        Ok(())
+    }
+
+    async fn record_miss(&mut self, condition: Condition, limit: Duration) {
         let (promise, what) = match condition {
             Condition::WritesResume => ("P4", "writes did not resume"),
             Condition::SlotsIdle => ("P4", "the slot move did not end"),
@@ -140,7 +144,6 @@ impl<'a> Stage<'a> {
         let Printed { table, notes, .. } = status;
         self.facts.note(format!("{text}; status:\n{table}{notes}"));
         self.facts.broken.push(text);
-        Ok(())
     }
 
     /// Returns whether `condition` came true within `limit`.

@@ -9,7 +9,7 @@ use codis_cluster::layout::Role;
 use codis_core::api::Problem;
 use codis_harness::query;
 
-use super::{Condition, Fault, POLL, Script, Stage};
+use super::{Condition, Fault, POLL, RESTART_AFTER, Script, Stage};
 use crate::checker;
 use crate::combined::verdict::{self, Verdict};
 use crate::workload::{LaneKind, read_list};
@@ -37,9 +37,18 @@ impl Stage<'_> {
                 continue;
             };
             // Through the other proxy: one with old routes would confirm its own lost writes.
-            let mut proxies = self.cluster.layout().proxies().map(|it| &it.addr);
+            let mut proxies = history.lanes.iter().map(|(other, _)| &other.proxy);
             let other = proxies.find(|addr| **addr != lane.proxy);
-            match read_list(other.unwrap_or(&lane.proxy), key, deadline) {
+            let other = other.unwrap_or(&lane.proxy);
+            let list = loop {
+                // A removed proxy may get its order to stop only now.
+                self.cluster.supervise(RESTART_AFTER)?;
+                let list = read_list(other, key, Instant::now() + POLL);
+                if list.is_ok() || Instant::now() >= deadline {
+                    break list;
+                }
+            };
+            match list {
                 Ok(list) => drop(lists.insert(key.clone(), list)),
                 Err(error) => self.facts.broken.push(format!("P4: {error}")),
             }
@@ -62,7 +71,10 @@ impl Stage<'_> {
                 self.command(advice.to_owned());
             }
             let left = RECOVERY_MAX - ADVICE_AFTER;
-            self.expect(Condition::WritesResume, left).await?;
+            if !self.reach(Condition::WritesResume, left).await? {
+                self.record_miss(Condition::WritesResume, RECOVERY_MAX)
+                    .await;
+            }
         }
         if !self.facts.broken.is_empty() {
             return Ok(());
