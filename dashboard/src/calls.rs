@@ -1,5 +1,6 @@
 //! The calls of the dashboard's machine: each is a task of its own, and its answer an input.
 
+mod fence;
 mod migrate;
 mod proxies;
 
@@ -28,6 +29,7 @@ pub struct Caller {
     context: Arc<Context>,
     proxies: proxies::Kept,
     sources: migrate::Connections,
+    sentinels: fence::Connections,
     copies: Arc<Copies>,
     inspected: Inspected,
 }
@@ -38,6 +40,7 @@ impl Caller {
         Self {
             proxies: proxies::Kept::default(),
             sources: migrate::Connections::new(&context.settings),
+            sentinels: fence::Connections::default(),
             copies: Arc::new(Copies::new(context.clone())),
             inspected: Inspected::default(),
             context,
@@ -67,6 +70,15 @@ impl Caller {
             }
             Call::Copy(copy) => Answer::Slot(self.copies.copy(id, &copy).await),
             Call::Complete(copy) => Answer::Slot(self.copies.complete(id, &copy).await),
+            Call::Fence {
+                sentinel,
+                group,
+                epoch,
+                floor,
+            } => {
+                let order = (group, epoch, floor);
+                Answer::Fence(self.sentinels.fence(context, &sentinel, order).await)
+            }
             Call::Migrate(command) => Answer::Slot(self.migrate(&command).await),
             Call::Quiesce { slot, source } => Answer::Slot(self.quiesce(slot, &source).await),
             Call::Knock { server } => Answer::Server(servers::knock(&server).await),

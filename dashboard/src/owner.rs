@@ -317,6 +317,7 @@ impl Owner {
 
 fn machine_settings(settings: &Settings) -> dashboard::Settings {
     dashboard::Settings {
+        lease: settings.ha_lease.duration(),
         product: settings.product_name.clone(),
         slots: SLOTS as u16,
         forward_method: settings.migration_method.forward_method(),

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use codis_core::api::{ProxyStats, Slot};
 use codis_core::model::{Proxy, Sentinel};
 use codis_core::records::{TERM_HEADER, Term};
+use codis_core::table::{LAYOUT_HEADER, Layout};
 use codis_core::xauth;
 use codis_runtime::http::{Client, ClientError, Connection};
 
@@ -124,13 +125,31 @@ impl ProxyApi {
     /// Gives it slots. The number says which of two fills is the newer one, should this one be late
     /// on its way; originals do not look at it.
     pub async fn fill(&self, proxy: &Proxy, fill: u64, slots: &[&Slot]) -> Result<(), ClientError> {
+        self.fill_with(&self.client, proxy, fill, slots).await
+    }
+
+    /// Sends slots like [`ProxyApi::fill`], with the layout that they belong to.
+    pub async fn fill_at(
+        &self,
+        proxy: &Proxy,
+        (fill, layout): (u64, &Layout),
+        slots: &[&Slot],
+    ) -> Result<(), ClientError> {
+        let client = self.client.with_header(LAYOUT_HEADER, &layout.to_string());
+        self.fill_with(&client, proxy, fill, slots).await
+    }
+
+    async fn fill_with(
+        &self,
+        client: &Client,
+        proxy: &Proxy,
+        fill: u64,
+        slots: &[&Slot],
+    ) -> Result<(), ClientError> {
         let (xauth, run) = (self.xauth(&proxy.token), self.run);
         let path = format!("/api/proxy/fillslots/{xauth}?run={run}&fill={fill}");
-        self.change(
-            self.client
-                .put_json::<_, String>(&proxy.admin_addr, &path, slots),
-        )
-        .await
+        self.change(client.put_json::<_, String>(&proxy.admin_addr, &path, slots))
+            .await
     }
 
     /// Says that it holds the routes of now, although it stood still so often.

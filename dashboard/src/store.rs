@@ -97,6 +97,10 @@ impl Store {
                 .read(&paths::ha_proxy_leaving(product), "ha proxy-leaving")
                 .await?
                 .unwrap_or_default(),
+            fence: self
+                .read(&paths::ha_fence(product), "ha fence")
+                .await?
+                .unwrap_or_default(),
             topologies: self
                 .read_all::<GroupTopology>(&ha, "ha", paths::is_ha_group)
                 .await?,
@@ -211,6 +215,7 @@ impl Store {
             Change::PutSentinel(_) => paths::sentinel(product),
             Change::PutLeaving(_) => paths::ha_sentinel_leaving(product),
             Change::PutLeavingProxies(_) => paths::ha_proxy_leaving(product),
+            Change::PutFence(_) => paths::ha_fence(product),
             Change::PutTopology(topology) => paths::ha_group(product, topology.group_id),
             Change::PutSlotActions(_) => paths::ha_slot_action(product),
             Change::Lock { .. } | Change::Hold { .. } => return None,
@@ -265,6 +270,7 @@ pub fn value(change: &Change) -> Option<Vec<u8>> {
         Change::PutSentinel(sentinel) => Some(json::encode(sentinel)),
         Change::PutLeaving(leaving) => Some(json::encode(leaving)),
         Change::PutLeavingProxies(leaving) => Some(json::encode(leaving)),
+        Change::PutFence(fence) => Some(json::encode(fence)),
         Change::PutTopology(topology) => Some(json::encode(topology)),
         Change::PutSlotActions(actions) => Some(json::encode(actions)),
         Change::DeleteGroup(_)

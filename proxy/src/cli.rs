@@ -14,7 +14,7 @@ use codis_runtime::shutdown::Shutdown;
 use sd_notify::NotifyState;
 
 use crate::control::cache;
-use crate::control::online::{Dashboard, bring_online};
+use crate::control::online::{Dashboard, bring_online, refresh_when_stale};
 use crate::control::snapshot::Snapshot;
 use crate::run::{self, Inherited, Proxy, handover};
 use crate::settings::Settings;
@@ -182,10 +182,13 @@ async fn serve(
     }
     let outcome = tokio::select! {
         () = shutdown.requested() => Ok(()),
-        outcome = come_online(&proxy, &settings, dashboard, &slots) => outcome,
+        outcome = come_online(&proxy, &settings, dashboard.clone(), &slots) => outcome,
     };
     if outcome.is_ok() {
-        shutdown.requested().await;
+        tokio::select! {
+            () = shutdown.requested() => {}
+            never = refresh_when_stale(&proxy.control, dashboard.as_ref()) => match never {},
+        }
     } else {
         shutdown.request("not online");
     }

@@ -8,6 +8,7 @@
 
 pub mod admin;
 pub mod cache;
+mod fill;
 pub mod fill_order;
 pub mod fill_queue;
 pub mod info;
@@ -27,7 +28,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use codis_core::api::{ProxyOverview, ProxySentinels, Slot};
+use codis_core::api::{ProxyOverview, ProxySentinels};
 use codis_core::mastership::Mastership;
 use codis_core::model;
 use codis_core::records::Term;
@@ -40,9 +41,8 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::data::slots::fence;
 use crate::data::worker::{Port, Shared};
-use crate::route::{Hold, Problem, RouteState};
+use crate::route::{Problem, RouteState};
 use crate::settings::Settings;
-use fill_order::FillNumber;
 use metrics::{FLAG_ALL, Metrics};
 
 /// How long workers may take to change over to a table. They never wait for anything, so this
@@ -103,6 +103,8 @@ pub struct Control {
     term: AtomicU64,
     stale_calls: AtomicU64,
     closed: AtomicBool,
+    /// `ha_cache` says that the product uses leases.
+    is_fence_cached: AtomicBool,
     since: std::time::Instant,
     /// Wakes whoever keeps the routes in a file.
     pub(crate) changed: Notify,
@@ -140,6 +142,7 @@ impl Control {
             term: AtomicU64::new(0),
             stale_calls: AtomicU64::new(0),
             closed: AtomicBool::new(false),
+            is_fence_cached: AtomicBool::new(false),
             since: std::time::Instant::now(),
             changed: Notify::new(),
             confirmed: watch::Sender::default(),
@@ -251,83 +254,13 @@ impl Control {
     fn publish(&self, routes: &mut RouteState) -> u64 {
         let table = routes.table(self.shared.origin.elapsed().as_micros() as u64);
         let version = table.version;
-        self.shared.table.store(Arc::new(table));
+        // First the leases: no worker may find a new group without its lease.
+        self.leases.set_table(routes.fence().revisions());
         self.leases.apply(routes.leases());
+        self.shared.table.store(Arc::new(table));
         self.shared.wake_workers();
         self.changed.notify_one();
         version
-    }
-
-    /// Fills slots as a dashboard says. Once begun it goes to its end, even if the caller leaves.
-    ///
-    /// # Errors
-    /// A slot cannot be applied (then none is), or the workers stand still.
-    pub async fn fill(
-        self: &Arc<Self>,
-        slots: Vec<Slot>,
-        number: Option<FillNumber>,
-    ) -> Result<(), Error> {
-        self.check_open()?;
-        RouteState::check(&slots)?;
-        let control = self.clone();
-        let filled = tokio::spawn(async move { control.fill_to_the_end(&slots, number).await });
-        filled
-            .await
-            .unwrap_or_else(|error| Err(Error::Interrupted(error.to_string())))
-    }
-
-    async fn fill_to_the_end(
-        &self,
-        slots: &[Slot],
-        number: Option<FillNumber>,
-    ) -> Result<(), Error> {
-        let all = slots.iter().map(|slot| slot.id).collect();
-        let _permit = self.fill_queue.take(all).await.ok_or(Error::Crowded)?;
-        if number.is_some_and(|number| !self.fill_order.take(number, slots)) {
-            return Err(Error::Overtaken);
-        }
-        let (moving, version) = {
-            let mut routes = self.route_state();
-            let moving = routes.barrier(slots);
-            routes.hold(&moving, Hold::Held);
-            let version = if moving.is_empty() {
-                0
-            } else {
-                self.publish(&mut routes)
-            };
-            (moving, version)
-        };
-        if !moving.is_empty()
-            && let Err(error) = self.drain(&moving, version).await
-        {
-            // The fill is refused, so the slots go on as they were.
-            let mut routes = self.route_state();
-            routes.release(&moving);
-            self.publish(&mut routes);
-            return Err(error);
-        }
-        let version = {
-            let mut routes = self.route_state();
-            routes.fill(slots);
-            self.publish(&mut routes)
-        };
-        tracing::debug!(
-            slots = slots.len(),
-            moving = moving.len(),
-            version,
-            "slots filled"
-        );
-        if self
-            .wait(
-                |port| port.applied.load(Ordering::Acquire) >= version,
-                APPLY_MAX,
-            )
-            .await
-        {
-            Ok(())
-        } else {
-            Err(Error::Workers(APPLY_MAX))
-        }
     }
 
     /// Takes a dashboard's word that the routes were current after so many stalls.
@@ -347,33 +280,6 @@ impl Control {
             tracing::info!(replicas, now, "product changed proxy_write_ack");
             self.shared.wake_workers();
             self.changed.notify_one();
-        }
-    }
-
-    /// Waits until nothing of `slots` is in flight. A hung backend does not keep them: after half
-    /// of the hold, so that parked requests still have the other half, the rest is cut off.
-    async fn drain(&self, slots: &[u16], version: u64) -> Result<(), Error> {
-        let limit = self.settings().ha_hold.duration() / 2;
-        let set = slots.iter().copied().collect();
-        let is_drained = |port: &Port| port.drained.is_drained(version, &set);
-        if self.wait(is_drained, limit).await {
-            return Ok(());
-        }
-        tracing::warn!(
-            slots = slots.len(),
-            ?limit,
-            "requests in flight did not end in time: aborted, so that their slots can change"
-        );
-        let version = {
-            let mut routes = self.route_state();
-            routes.hold(slots, Hold::Cut);
-            self.publish(&mut routes)
-        };
-        let is_cut = |port: &Port| port.drained.is_drained(version, &set);
-        if self.wait(is_cut, APPLY_MAX).await {
-            Ok(())
-        } else {
-            Err(Error::Workers(APPLY_MAX))
         }
     }
 
@@ -464,6 +370,11 @@ impl Control {
         stats.backend.primary_only = self.settings().backend_primary_only;
         stats.stall_fence = self.settings().ha_hold.duration() >= fence::HOLD_MIN;
         stats.stalls = self.shared.fence.stalls();
+        stats.table_revision = Some(self.route_state().fence().announced());
+        // A restart from an older cache file would end the fence.
+        let is_cached = self.is_fence_cached.load(Ordering::Relaxed);
+        stats.fenced =
+            self.leases.is_fenced() && (is_cached || self.settings().ha_cache.is_empty());
         stats.ready = Some(self.readiness().is_ok());
         stats.problems = self.problems();
         stats

@@ -139,6 +139,8 @@ pub struct Settings {
     pub ha_cache: String,
     /// Serve by that file although no sentinels confirm its masters.
     pub ha_cache_alone: bool,
+    /// Reads need a lease too.
+    pub ha_read_lease: bool,
     /// Reports: where the overview is posted to.
     #[serde(serialize_with = "without_login")]
     pub metrics_report_server: String,
@@ -233,6 +235,7 @@ impl Default for Settings {
             slot_wait_max_bytes: ByteSize::from_mib(64),
             ha_cache: String::new(),
             ha_cache_alone: false,
+            ha_read_lease: false,
             metrics_report_server: String::new(),
             metrics_report_period: seconds(1),
             metrics_report_influxdb_server: String::new(),

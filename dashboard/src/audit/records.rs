@@ -157,6 +157,10 @@ fn one(cluster: &Cluster, change: &Change) -> Changed {
             let record = "ha proxy-leaving".to_owned();
             told(record, 0, before, value(Some(leaving)))
         }
+        Change::PutFence(fence) => {
+            let before = value(Some(cluster.fence()));
+            told("ha fence".to_owned(), 0, before, value(Some(fence)))
+        }
         Change::PutTopology(topology) => told(
             format!("ha group-[{}]", topology.group_id),
             topology.epoch.0,

@@ -60,9 +60,13 @@ pub async fn call(
             digest => digest.map(ProxyAnswer::Digest),
         },
         ProxyCall::Slots => api.slots(proxy).await.map(ProxyAnswer::Slots),
-        ProxyCall::Fill { number, slots } => {
+        ProxyCall::Fill {
+            number,
+            slots,
+            layout,
+        } => {
             let slots: Vec<&Slot> = slots.iter().map(|slot| &**slot).collect();
-            let filled = api.fill(proxy, number, &slots).await;
+            let filled = api.fill_at(proxy, (number, &layout), &slots).await;
             if filled.is_ok() {
                 context.counters.fills.inc();
             }
@@ -88,6 +92,8 @@ async fn stats(context: &Context, kept: &Kept, proxy: &Proxy) -> Result<ProxyAns
                 is_idle: !stats.online && !stats.closed,
                 stall_fence: stats.stall_fence,
                 stalls: stats.stalls,
+                table: stats.table_revision,
+                is_fenced: stats.fenced,
             };
             context.polls.handle_proxy(&proxy.token, Ok(stats));
             Ok(ProxyAnswer::Stats(figures))

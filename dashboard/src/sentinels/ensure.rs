@@ -7,7 +7,8 @@ use codis_core::addr::Addr;
 use codis_core::paths;
 use codis_core::time::Time;
 use codis_topom::Cluster;
-use codis_topom::watchlist::{self, Options, Order, Plan, Wanted, Watchlist};
+use codis_topom::dashboard::Input;
+use codis_topom::watchlist::{self, Leasing, Options, Order, Plan, Wanted, Watchlist};
 use redis::{Cmd, Value};
 
 use super::{address_for, epoch};
@@ -64,29 +65,50 @@ impl SentinelSync {
         (cluster, at_once): (&Cluster, bool),
     ) -> Result<(), Error> {
         let settings = &context.settings;
-        let mut wanted = wanted(settings, cluster).await?;
+        let mut wanted = wanted(context, cluster).await?;
         by_other_names(context, cluster, &mut wanted);
         let mut peer = connect(&self.addr, settings).await?;
         let info = peer.info().await?;
         let run_id = info.get("run_id").map_or("", String::as_str);
         self.list.handle_connected(run_id);
-        let seen = watchlist::of_product(&settings.product_name, peer.masters().await?);
-        let plan = self
-            .list
-            .compare(now, &wanted, &options(settings), &seen, at_once);
-        for order in &plan.orders {
-            if self.list.is_moot(order) {
-                continue;
+        let mut seen = watchlist::of_product(&settings.product_name, peer.masters().await?);
+        // Only a monitor that exists shows which options it has, so a new one needs a second pass.
+        // Writes to its group wait for that.
+        for _ in 0..2 {
+            let plan = self
+                .list
+                .compare(now, &wanted, &options(settings), &seen, at_once);
+            for order in &plan.orders {
+                if self.list.is_moot(order) {
+                    continue;
+                }
+                let taken = give(context, audit, &mut peer, order).await?;
+                self.list.handle_told(order, taken);
             }
-            let taken = give(context, audit, &mut peer, order).await?;
-            self.list.handle_told(order, taken);
+            if let Some(order) = self.list.raise(&wanted, &seen) {
+                let taken = give(context, audit, &mut peer, &order).await?;
+                self.list.handle_told(&order, taken);
+            }
+            self.list.handle_plan(now, &plan);
+            seen = watchlist::of_product(&settings.product_name, peer.masters().await?);
+            let is_monitor = |order: &Order| matches!(order, Order::Monitor { .. });
+            if !plan.orders.iter().any(is_monitor) {
+                break;
+            }
         }
-        if let Some(order) = self.list.raise(&wanted, &seen) {
-            let taken = give(context, audit, &mut peer, &order).await?;
-            self.list.handle_told(&order, taken);
-        }
-        self.list.handle_plan(now, &plan);
+        self.report_leasing(context, &seen).await;
         Ok(())
+    }
+
+    /// Reports to the dashboard's machine whether the sentinel can fence slot tables.
+    pub async fn report_leasing(&self, context: &Context, seen: &BTreeMap<String, Fields>) {
+        let (leasing, floor) = Leasing::of(seen);
+        let input = Input::Leasing {
+            sentinel: self.addr.clone(),
+            leasing,
+            floor,
+        };
+        context.state.happened(input).await;
     }
 }
 
@@ -108,7 +130,8 @@ pub async fn forget(context: &Context, audit: &Audit, addr: &str) -> Result<(), 
 }
 
 /// The groups as each sentinel should watch them.
-pub async fn wanted(settings: &Settings, cluster: &Cluster) -> Result<Vec<Wanted>, Error> {
+pub async fn wanted(context: &Context, cluster: &Cluster) -> Result<Vec<Wanted>, Error> {
+    let (settings, table) = (&context.settings, context.state.view().layout.revision);
     let refused = |error: &dyn std::fmt::Display| Error::Refused(error.to_string());
     let mut wanted = Vec::new();
     for group in cluster.groups().filter(|group| !group.servers.is_empty()) {
@@ -124,6 +147,7 @@ pub async fn wanted(settings: &Settings, cluster: &Cluster) -> Result<Vec<Wanted
             port: master.port(),
             also: BTreeSet::new(),
             epoch: cluster.epoch(group.id),
+            table,
         });
     }
     Ok(wanted)

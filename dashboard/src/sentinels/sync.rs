@@ -128,6 +128,7 @@ impl SyncTask {
                 .collect();
             let plan = self.sync.compare(now, &wanted, &context.settings, &seen);
             if plan.orders.is_empty() {
+                self.sync.report_leasing(context, &seen).await;
                 return Ok(());
             }
         }
@@ -153,7 +154,7 @@ impl SyncTask {
         {
             return Ok(held.wanted.clone());
         }
-        let wanted = ensure::wanted(&context.settings, &view.cluster).await?;
+        let wanted = ensure::wanted(context, &view.cluster).await?;
         self.wanted = Some(Resolved {
             revision: view.revision,
             until: now + RESOLVE_EVERY,

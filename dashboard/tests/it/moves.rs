@@ -6,6 +6,7 @@ mod copies;
 mod crash;
 mod dark;
 mod failover;
+mod fence;
 mod hung;
 mod kills;
 mod leaders;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::epoch::Epoch;
 use codis_core::model::{ActionState, Group, Proxy, Sentinel, SlotMapping};
-use codis_core::records::{GroupTopology, LeavingProxies, LeavingSentinels, SlotActions};
+use codis_core::records::{Fence, GroupTopology, LeavingProxies, LeavingSentinels, SlotActions};
 use codis_core::slot::SLOTS;
 
 use crate::{Change, Refusal};
@@ -24,6 +24,8 @@ pub struct Records {
     pub leaving: LeavingSentinels,
     /// Those that are being removed.
     pub leaving_proxies: LeavingProxies,
+    /// The slot fence.
+    pub fence: Fence,
     /// The adopted topologies.
     pub topologies: Vec<GroupTopology>,
     /// How slot actions are carried out.
@@ -39,6 +41,7 @@ pub struct Cluster {
     sentinel: Sentinel,
     leaving: LeavingSentinels,
     leaving_proxies: LeavingProxies,
+    fence: Fence,
     topologies: BTreeMap<u32, GroupTopology>,
     slot_actions: SlotActions,
     locked: BTreeSet<u32>,
@@ -77,6 +80,7 @@ impl Cluster {
             sentinel: records.sentinel,
             leaving: records.leaving,
             leaving_proxies: records.leaving_proxies,
+            fence: records.fence,
             topologies: records
                 .topologies
                 .into_iter()
@@ -122,6 +126,7 @@ impl Cluster {
             Change::PutSentinel(sentinel) => self.sentinel = sentinel.clone(),
             Change::PutLeaving(leaving) => self.leaving = leaving.clone(),
             Change::PutLeavingProxies(leaving) => self.leaving_proxies = leaving.clone(),
+            Change::PutFence(fence) => self.fence = fence.clone(),
             Change::PutTopology(topology) => {
                 assert!(
                     topology.epoch >= self.epoch(topology.group_id),
@@ -252,6 +257,11 @@ impl Cluster {
     /// The proxies that are being removed.
     pub const fn leaving_proxies(&self) -> &LeavingProxies {
         &self.leaving_proxies
+    }
+
+    /// The slot fence.
+    pub const fn fence(&self) -> &Fence {
+        &self.fence
     }
 
     /// Whether sentinels decide who is master.

@@ -11,6 +11,7 @@ use codis_core::addr::Addr;
 use codis_core::api::Slot;
 use codis_core::epoch::Epoch;
 use codis_core::model::{ActionState, Group, GroupServer, Proxy, SlotMapping};
+use codis_core::table::Route;
 
 use crate::Cluster;
 
@@ -131,6 +132,29 @@ pub fn one(cluster: &Cluster, slot: &SlotMapping, method: u8, viewer: Option<&Vi
     }
 }
 
+/// Returns the groups that may receive the requests of a slot, as [`one`] has them. The lock of a
+/// promotion is left out, because it changes no owner.
+pub fn route(cluster: &Cluster, slot: &SlotMapping) -> Route {
+    let (owner, target) = (slot.group_id, slot.action.target_id);
+    let (group, source) = match slot.action.state {
+        ActionState::Preparing | ActionState::Migrating | ActionState::Finished
+            if cluster.is_held(slot.id) =>
+        {
+            return Route::CLOSED;
+        }
+        ActionState::Prepared => return Route::CLOSED,
+        ActionState::Migrating => (target, owner),
+        ActionState::Finished => (target, 0),
+        ActionState::Nothing
+        | ActionState::Pending
+        | ActionState::Preparing
+        | ActionState::Syncing
+        | ActionState::Synced
+        | ActionState::SyncedFailed => (owner, 0),
+    };
+    Route { group, source }
+}
+
 /// `base` at the master of `group`.
 fn at(cluster: &Cluster, group: u32, base: Slot) -> Slot {
     Slot {
@@ -152,7 +176,7 @@ fn moving(cluster: &Cluster, owner: u32, target: u32, base: Slot) -> Slot {
 }
 
 /// The epoch at which the current master of `group` was adopted.
-fn vouched_epoch(cluster: &Cluster, group: u32) -> Epoch {
+pub(crate) fn vouched_epoch(cluster: &Cluster, group: u32) -> Epoch {
     if cluster.master(group).is_empty() || cluster.drifted(group) {
         Epoch::ZERO
     } else {

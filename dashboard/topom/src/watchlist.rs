@@ -13,6 +13,9 @@
 //! 0, and a master that it elects at an epoch that is held already is followed by nobody. So its
 //! epoch is raised to the highest stored one ([`Order::Epoch`]; docs/design/0009 says how).
 
+mod leasing;
+mod options;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
@@ -21,7 +24,11 @@ use std::time::Duration;
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
 use codis_core::paths;
+use codis_core::table::Revision;
 use codis_core::time::Time;
+
+pub use leasing::Leasing;
+pub use options::Options;
 
 /// How long a sentinel may name another master, at an epoch that is not above the stored one,
 /// before its monitor is replaced. Its peers put a sentinel that was away right within two seconds,
@@ -51,6 +58,8 @@ pub struct Wanted {
     pub also: BTreeSet<String>,
     /// The stored epoch of the group.
     pub epoch: Epoch,
+    /// The revision of the slot table: the floor for a monitor that has none.
+    pub table: Revision,
 }
 
 impl Wanted {
@@ -97,70 +106,6 @@ impl Wanted {
 fn number(addr: &str) -> Option<Addr> {
     let addr: Addr = addr.parse().ok()?;
     addr.host().parse::<IpAddr>().is_ok().then_some(addr)
-}
-
-/// The settings of every monitor.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct Options {
-    /// Sentinels that must agree that a master is down.
-    pub quorum: u32,
-    /// Replicas pointed at a new master at the same time.
-    pub parallel_syncs: u32,
-    /// Silence that makes a server count as down.
-    pub down_after: Duration,
-    /// Refused connections that make a master count as dead before that; zero is off.
-    pub refused_after: Duration,
-    /// How long a proxy may write by one lease; zero is off.
-    pub lease: Duration,
-    /// How long a master has to return before a replica with less data is promoted; zero is off.
-    pub master_wait: Duration,
-    /// How many replicas have each acknowledged write.
-    pub write_ack: u32,
-    /// How long a failover may take.
-    pub failover_timeout: Duration,
-    /// The password of the servers; empty for none.
-    pub auth_pass: String,
-    /// Run on events; empty for none.
-    pub notification_script: String,
-    /// Run on a change of master; empty for none.
-    pub client_reconfig_script: String,
-}
-
-impl Options {
-    /// The numbers among them, for a sentinel that shows `fields`: one that does not list an
-    /// option would refuse it.
-    fn settings(&self, fields: &Fields) -> impl Iterator<Item = (&'static str, String)> {
-        let all = [
-            ("quorum", u128::from(self.quorum)),
-            ("parallel-syncs", u128::from(self.parallel_syncs)),
-            ("down-after-milliseconds", self.down_after.as_millis()),
-            ("failover-timeout", self.failover_timeout.as_millis()),
-        ];
-        let own = [
-            (REFUSED_AFTER, self.refused_after.as_millis()),
-            (LEASE, self.lease.as_millis()),
-            (MASTER_WAIT, self.master_wait.as_millis()),
-            (WRITE_ACK, u128::from(self.write_ack)),
-        ];
-        let listed = own.into_iter().filter(|it| fields.contains_key(it.0));
-        let all = all.into_iter().chain(listed);
-        all.map(|(option, value)| (option, value.to_string()))
-    }
-}
-
-impl fmt::Debug for Options {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Options")
-            .field("quorum", &self.quorum)
-            .field("parallel_syncs", &self.parallel_syncs)
-            .field("down_after", &self.down_after)
-            .field("refused_after", &self.refused_after)
-            .field("lease", &self.lease)
-            .field("master_wait", &self.master_wait)
-            .field("write_ack", &self.write_ack)
-            .field("failover_timeout", &self.failover_timeout)
-            .finish_non_exhaustive()
-    }
 }
 
 /// One thing to tell a sentinel. Orders about one monitor follow each other and are carried out in
@@ -426,8 +371,12 @@ impl Watchlist {
                 password: options.auth_pass.clone(),
             });
         }
-        let differs: Vec<_> = options
-            .settings(fields)
+        // One command sets the floor and the lease, so no lease is granted without the floor.
+        let lacks_floor = fields.contains_key(leasing::FLOOR) && leasing::floor(fields).is_none();
+        let floor = lacks_floor.then(|| (leasing::FLOOR, wanted.table.to_string()));
+        let differs: Vec<_> = floor
+            .into_iter()
+            .chain(options.settings(fields))
             .filter(|(option, value)| field(option) != value)
             .collect();
         if !differs.is_empty() {

@@ -3,7 +3,9 @@
 //! A sentinel grants a lease for a group at the epoch of its master, and none while it has an open
 //! vote for another one. A proxy writes while more than half of the product's sentinels have
 //! granted it one that lasts; so it stops before a new master opens, whatever the network does
-//! (`docs/design/0015-leases.md`).
+//! (`docs/design/0015-leases.md`). If the slot table says that the product uses leases, a request
+//! also names the table's revision, and no answer of a sentinel makes a lease unnecessary
+//! (`docs/design/0017-slot-fence.md`).
 //!
 //! [`Leases`] is the side of the proxy. It has no clock and no connection: the shell passes on what
 //! sentinels answer, and asks what to claim and until when it may write.
@@ -12,17 +14,23 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::epoch::Epoch;
+use crate::table::{Revision, Revisions};
 use crate::time::Time;
 
 /// For so long after a lease was given back none is asked for at the same epoch: the election that
 /// it was given back for is most often over by then.
 const QUIET_AFTER_STOP: Duration = Duration::from_millis(50);
+/// How long a proxy that wrote without leases may continue after the product has switched them on.
+/// Without this time its writes in flight would fail.
+const FIRST_LEASE_MAX: Duration = Duration::from_secs(1);
 
 /// What a proxy claims for a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Claim {
     /// It writes at this epoch, and asks for a lease.
     Applied(Epoch),
+    /// The same, with the revision of its slot table.
+    Table(Epoch, Revision),
     /// It has stopped to write below this epoch, and gives its leases back.
     Fenced(Epoch),
     /// A client has written for the first time at this epoch. For the records only.
@@ -48,6 +56,8 @@ pub enum Verdict {
     Granted,
     /// It does not.
     Refused,
+    /// It does not, because the slot table of the proxy is too old.
+    Stale,
 }
 
 impl Verdict {
@@ -57,12 +67,53 @@ impl Verdict {
             Self::Off => "off",
             Self::Granted => "granted",
             Self::Refused => "refused",
+            Self::Stale => "stale",
         }
     }
 
     /// The verdict of a word.
     pub fn parse(word: &str) -> Option<Self> {
-        let all = [Self::Off, Self::Granted, Self::Refused];
+        let all = [Self::Off, Self::Granted, Self::Refused, Self::Stale];
+        all.into_iter().find(|verdict| verdict.as_str() == word)
+    }
+}
+
+/// The answer of a sentinel to `SENTINEL FENCE`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FenceVerdict {
+    /// The floor is on disk, and no lease for a lower revision lasts.
+    Done,
+    /// It waits for its disk or for a lease; the caller retries.
+    Pending,
+    /// The master has another epoch, or an election is in progress.
+    Epoch,
+    /// It cannot write its state.
+    Disk,
+    /// It grants no leases for this group, or is rejoining.
+    Off,
+}
+
+impl FenceVerdict {
+    /// The word on the wire.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Done => "done",
+            Self::Pending => "pending",
+            Self::Epoch => "epoch",
+            Self::Disk => "disk",
+            Self::Off => "off",
+        }
+    }
+
+    /// The verdict of a word.
+    pub fn parse(word: &str) -> Option<Self> {
+        let all = [
+            Self::Done,
+            Self::Pending,
+            Self::Epoch,
+            Self::Disk,
+            Self::Off,
+        ];
         all.into_iter().find(|verdict| verdict.as_str() == word)
     }
 }
@@ -106,6 +157,8 @@ struct Heard {
     is_on: Option<bool>,
     /// The last lease: its epoch and its end.
     lease: Option<(Epoch, Time)>,
+    /// The revision that it has refused as too old.
+    stale: Option<Revision>,
     /// Below this epoch it has its leases back.
     returned: Epoch,
     /// It has heard of the first write at this epoch.
@@ -128,6 +181,8 @@ struct Group {
     is_next: bool,
     /// When a connection to the master of `epoch` was last lost.
     lost: Time,
+    /// A lease that was obtained under an earlier rule or list of sentinels: its epoch and end.
+    carried: Option<(Epoch, Time)>,
 }
 
 /// The leases of a proxy.
@@ -135,15 +190,66 @@ struct Group {
 pub struct Leases {
     sentinels: BTreeMap<String, BTreeMap<u32, Heard>>,
     groups: BTreeMap<u32, Group>,
+    /// The revisions of the slot table, if it says that the product uses leases.
+    table: Option<Revisions>,
+    /// When the last lease ends that names no revision.
+    unfenced_until: Time,
 }
 
 impl Leases {
     /// Needs the leases of these sentinels from now on, and of no others.
     pub fn follow(&mut self, sentinels: &[String]) {
+        if self.table.is_some() {
+            self.carry_over(Time::ZERO);
+        }
         self.sentinels.retain(|name, _| sentinels.contains(name));
         for sentinel in sentinels {
             self.sentinels.entry(sentinel.clone()).or_default();
         }
+    }
+
+    /// Takes the revisions of the slot table; `None` if the table does not say that the product
+    /// uses leases. Returns true if the claims have changed.
+    pub fn set_table(&mut self, now: Time, table: Option<&Revisions>) -> bool {
+        if self.table.as_ref() == table {
+            return false;
+        }
+        if self.table.is_none() {
+            self.unfenced_until = self.carry_over(now + FIRST_LEASE_MAX);
+            let answers = self.sentinels.values_mut().flat_map(BTreeMap::values_mut);
+            answers.for_each(|heard| heard.lease = None);
+        }
+        self.table = table.cloned();
+        true
+    }
+
+    /// Keeps the present leases until they end, and lets groups without leases write until
+    /// `free_until`. Returns the latest end.
+    fn carry_over(&mut self, free_until: Time) -> Time {
+        let end = |group: &u32| match self.leave(*group) {
+            Leave::Free => free_until,
+            Leave::Until(until) => until,
+        };
+        let ends: Vec<Time> = self.groups.keys().map(end).collect();
+        for (held, until) in self.groups.values_mut().zip(&ends) {
+            held.carried = Some((held.epoch, *until));
+        }
+        ends.into_iter().max().unwrap_or_default()
+    }
+
+    /// Returns true if every write needs a lease that names the revision of the slot table.
+    pub fn is_fenced(&self, now: Time) -> bool {
+        self.table.is_some() && self.unfenced_until <= now
+    }
+
+    /// Returns true if a sentinel has refused the present revision for a group. Once the lease has
+    /// ended as well, the group may have lost slots, so reads must stop too.
+    pub fn is_outdated(&self, group: u32) -> bool {
+        let Some(table) = &self.table else {
+            return false;
+        };
+        let mut answers = self.sentinels.values().filter_map(|it| it.get(&group));
+        answers.any(|heard| heard.stale == Some(table.of(group)))
     }
 
     /// Requests of a group go to the master of this epoch from now on. Gives whether that is news.
@@ -197,6 +303,7 @@ impl Leases {
     pub fn stop(&mut self, now: Time, group: u32, epoch: Epoch) {
         if let Some(held) = self.groups.get_mut(&group) {
             held.stopped = (held.stopped.0.max(epoch), now);
+            held.carried = None;
         }
         for heard in self.sentinels.values_mut() {
             heard.entry(group).or_default().lease = None;
@@ -215,6 +322,8 @@ impl Leases {
             let is_quiet = heard.returned < epoch || now < at + QUIET_AFTER_STOP;
             let claim = if epoch > held.epoch && is_quiet {
                 Claim::Fenced(epoch)
+            } else if let Some(table) = &self.table {
+                Claim::Table(held.epoch, table.of(*group))
             } else {
                 Claim::Applied(held.epoch)
             };
@@ -244,7 +353,12 @@ impl Leases {
         match claim {
             Claim::Wrote(epoch) => return heard.wrote = epoch,
             Claim::Lost(_) => return heard.lost = heard.lost.max(sent),
-            Claim::Applied(_) | Claim::Fenced(_) => {}
+            // It was sent before the table required a revision.
+            Claim::Applied(_) if self.table.is_some() => return,
+            Claim::Table(_, revision) if answer.verdict == Verdict::Stale => {
+                heard.stale = Some(revision);
+            }
+            Claim::Applied(_) | Claim::Table(..) | Claim::Fenced(_) => {}
         }
         heard.is_on = Some(answer.verdict != Verdict::Off);
         if answer.verdict == Verdict::Off {
@@ -254,12 +368,14 @@ impl Leases {
         match claim {
             Claim::Fenced(epoch) => heard.returned = heard.returned.max(epoch),
             // One that was asked for before the stop is given back, and counts no more.
-            Claim::Applied(epoch) if answer.verdict == Verdict::Granted => {
+            Claim::Applied(epoch) | Claim::Table(epoch, _)
+                if answer.verdict == Verdict::Granted =>
+            {
                 if sent > held.stopped.1 || held.stopped.0 == Epoch::ZERO {
                     heard.lease = Some((epoch, sent + answer.lasts));
                 }
             }
-            Claim::Applied(_) | Claim::Wrote(_) | Claim::Lost(_) => {}
+            Claim::Applied(_) | Claim::Table(..) | Claim::Wrote(_) | Claim::Lost(_) => {}
         }
     }
 
@@ -270,17 +386,18 @@ impl Leases {
             all.filter(move |heard| heard.is_on == Some(is_on))
         };
         let majority = self.sentinels.len() / 2 + 1;
-        if heard(false).next().is_some() || heard(true).count() < majority {
+        // A dashboard without the slot fence does not say whether the product uses leases.
+        let are_off = heard(false).next().is_some() || heard(true).count() < majority;
+        if self.table.is_none() && are_off {
             return Leave::Free;
         }
-        let epoch = self.groups.get(&group).map(|held| held.epoch);
-        let mut ends: Vec<Time> = heard(true)
-            .filter_map(|heard| heard.lease)
-            .filter(|(at, _)| Some(*at) == epoch)
-            .map(|(_, until)| until)
-            .collect();
+        let held = self.groups.get(&group).copied().unwrap_or_default();
+        let end = |(epoch, until): (Epoch, Time)| (epoch == held.epoch).then_some(until);
+        let granted = heard(true).chain(heard(false)).filter_map(|it| it.lease);
+        let mut ends: Vec<Time> = granted.filter_map(end).collect();
         ends.sort_unstable_by(|a, b| b.cmp(a));
-        Leave::Until(ends.get(majority - 1).copied().unwrap_or_default())
+        let until = ends.get(majority - 1).copied();
+        Leave::Until(until.max(held.carried.and_then(end)).unwrap_or_default())
     }
 
     /// Whether a sentinel has refused or not yet answered what is wanted of it for some group.
@@ -291,132 +408,12 @@ impl Leases {
         self.groups.iter().any(|(group, held)| {
             all.get(group).is_none_or(|heard| {
                 let lasts = |(epoch, until)| epoch == held.epoch && until > now;
-                heard.is_on != Some(false) && !heard.lease.is_some_and(lasts)
+                let is_needed = self.table.is_some() || heard.is_on != Some(false);
+                is_needed && !heard.lease.is_some_and(lasts)
             })
         })
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const LASTS: Duration = Duration::from_millis(500);
-
-    fn at(millis: u64) -> Time {
-        Time::from_millis(millis)
-    }
-
-    fn answer(verdict: Verdict, fence: u64) -> Answer {
-        Answer {
-            verdict,
-            lasts: LASTS,
-            config_epoch: Epoch(5),
-            fence_epoch: Epoch(fence),
-        }
-    }
-
-    fn leases() -> Leases {
-        let mut leases = Leases::default();
-        leases.follow(&["a", "b", "c"].map(str::to_owned));
-        leases.apply(1, Epoch(5));
-        leases
-    }
-
-    fn renew(leases: &mut Leases, sentinel: &str, sent: u64, fence: u64) {
-        for claim in leases.claims(at(sent), sentinel) {
-            let granted = claim.1 == Claim::Applied(Epoch(5)) && fence <= 5;
-            let verdict = if granted {
-                Verdict::Granted
-            } else {
-                Verdict::Refused
-            };
-            leases.answered(sentinel, at(sent), claim, answer(verdict, fence));
-        }
-    }
-
-    #[test]
-    fn the_lease_of_a_majority_counts_from_the_request() {
-        let mut leases = leases();
-        assert_eq!(leases.leave(1), Leave::Free, "nobody has answered yet");
-        renew(&mut leases, "a", 10, 5);
-        assert_eq!(leases.leave(1), Leave::Free);
-        renew(&mut leases, "b", 30, 5);
-        assert_eq!(leases.leave(1), Leave::Until(at(510)));
-        renew(&mut leases, "c", 40, 5);
-        assert_eq!(leases.leave(1), Leave::Until(at(530)));
-        assert!(!leases.lacks(at(100), "a") && leases.lacks(at(600), "a"));
-    }
-
-    #[test]
-    fn one_sentinel_without_leases_makes_them_needless() {
-        let mut leases = leases();
-        for sentinel in ["a", "b"] {
-            renew(&mut leases, sentinel, 10, 5);
-        }
-        leases.answered("c", at(10), (1, Claim::Applied(Epoch(5))), Answer::OFF);
-        assert_eq!(leases.leave(1), Leave::Free);
-        leases.follow(&["a", "b"].map(str::to_owned));
-        assert_eq!(leases.leave(1), Leave::Until(at(510)));
-    }
-
-    #[test]
-    fn after_a_vote_leases_are_given_back_and_asked_for_anew() {
-        let mut leases = leases();
-        for sentinel in ["a", "b", "c"] {
-            renew(&mut leases, sentinel, 10, 5);
-        }
-        leases.hear_vote(1, Epoch(6));
-        assert_eq!(leases.to_stop().collect::<Vec<_>>(), [(1, Epoch(6))]);
-        leases.stop(at(100), 1, Epoch(6));
-        assert_eq!(leases.to_stop().count(), 0);
-        assert_eq!(leases.leave(1), Leave::Until(Time::ZERO));
-        let late = (1, Claim::Applied(Epoch(5)));
-        leases.answered("a", at(90), late, answer(Verdict::Granted, 5));
-        assert_eq!(leases.leave(1), Leave::Until(Time::ZERO), "sent before");
-        assert_eq!(leases.claims(at(101), "a"), [(1, Claim::Fenced(Epoch(6)))]);
-        renew(&mut leases, "a", 101, 6);
-        assert_eq!(leases.claims(at(160), "a"), [(1, Claim::Applied(Epoch(5)))]);
-        assert_eq!(
-            leases.claims(at(160), "b"),
-            [(1, Claim::Fenced(Epoch(6)))],
-            "it does not have its lease back yet"
-        );
-        assert!(leases.apply(1, Epoch(6)));
-        assert_eq!(leases.claims(at(101), "b"), [(1, Claim::Applied(Epoch(6)))]);
-    }
-
-    #[test]
-    fn the_first_write_to_another_master_is_said_once() {
-        let mut leases = leases();
-        leases.wrote(1);
-        let applied = |epoch| (1, Claim::Applied(Epoch(epoch)));
-        assert_eq!(leases.claims(at(1), "a"), [applied(5)], "the first master");
-        leases.apply(1, Epoch(6));
-        assert_eq!(leases.claims(at(2), "a"), [applied(6)]);
-        leases.wrote(1);
-        let wrote = (1, Claim::Wrote(Epoch(6)));
-        assert_eq!(leases.claims(at(3), "a"), [applied(6), wrote]);
-        leases.answered("a", at(3), wrote, answer(Verdict::Refused, 6));
-        assert_eq!(leases.claims(at(4), "a"), [applied(6)]);
-        assert_eq!(leases.claims(at(4), "b"), [applied(6), wrote]);
-        assert_eq!(leases.leave(1), Leave::Free, "it says nothing of leases");
-    }
-
-    #[test]
-    fn a_lost_connection_is_reported_to_each_sentinel_once() {
-        let mut leases = leases();
-        let (applied, lost) = ((1, Claim::Applied(Epoch(5))), (1, Claim::Lost(Epoch(5))));
-        leases.lost(1, at(10));
-        assert_eq!(leases.claims(at(11), "a"), [lost, applied]);
-        leases.answered("a", at(11), lost, answer(Verdict::Refused, 5));
-        assert_eq!(leases.claims(at(12), "a"), [applied]);
-        assert_eq!(leases.claims(at(12), "b"), [lost, applied]);
-        leases.lost(1, at(13));
-        assert_eq!(leases.claims(at(14), "a"), [lost, applied], "another one");
-        leases.apply(1, Epoch(6));
-        let claims = leases.claims(at(15), "b");
-        assert_eq!(claims, [(1, Claim::Applied(Epoch(6)))], "of the old master");
-        assert_eq!(leases.leave(1), Leave::Free, "it says nothing of leases");
-    }
-}
+mod tests;

@@ -26,6 +26,7 @@ pub mod records;
 pub mod resp;
 pub mod rng;
 pub mod slot;
+pub mod table;
 pub mod time;
 pub mod topology;
 pub mod units;

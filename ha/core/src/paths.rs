@@ -93,6 +93,11 @@ pub fn ha_proxy_leaving(product: &str) -> String {
     format!("{ROOT}/{product}/ha/proxy-leaving")
 }
 
+/// Whether the product uses leases, and which proxies the slot fence covers.
+pub fn ha_fence(product: &str) -> String {
+    format!("{ROOT}/{product}/ha/fence")
+}
+
 /// Whether a record of [`ha_groups`] is an adopted topology.
 pub fn is_ha_group(path: &str) -> bool {
     path.rsplit('/')

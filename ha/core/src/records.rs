@@ -1,7 +1,8 @@
 //! What Codis HA stores beside the records of Codis, under `/codis3/{product}/ha/`: the adopted
 //! topology of each group in `group-%04d`, whose turn it is to lead in `leader`, how slot actions
 //! are carried out in `slot-action`, which sentinels are still to forget the product in
-//! `sentinel-leaving`, and which proxies are being removed in `proxy-leaving`.
+//! `sentinel-leaving`, which proxies are being removed in `proxy-leaving`, and the slot fence in
+//! `fence`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -148,6 +149,16 @@ pub struct LeavingSentinels {
 pub struct LeavingProxies {
     /// Their tokens, each with whether the record goes although the proxy does not answer.
     pub proxies: BTreeMap<String, bool>,
+}
+
+/// The slot fence of the product (`docs/design/0017-slot-fence.md`).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Fence {
+    /// The product uses leases, and all its sentinels can fence slot tables.
+    pub leases: bool,
+    /// Tokens of the proxies that cannot write with an outdated slot table, also after a restart.
+    pub proxies: BTreeSet<String>,
 }
 
 /// The header of a call to a proxy that says under which [`Term`] its dashboard leads.

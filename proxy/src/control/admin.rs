@@ -5,13 +5,14 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, Request, State};
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get, put};
 use codis_core::api::Slot;
 use codis_core::model;
 use codis_core::records::{TERM_HEADER, Term};
+use codis_core::table::LAYOUT_HEADER;
 use codis_runtime::http::{ApiError, Guard, Guarded, JsonBody, Standard, json, ok};
 use codis_runtime::metrics::Metrics;
 use codis_runtime::telemetry::{InvalidLevel, Level};
@@ -211,6 +212,7 @@ async fn log_level(State(control): Api, Path((xauth, level)): Path<(String, Stri
 async fn fill_slots(
     State(control): Api,
     Path(xauth): Path<String>,
+    headers: HeaderMap,
     number: Result<Query<FillNumber>, QueryRejection>,
     body: Result<JsonBody<Vec<Slot>>, ApiError>,
 ) -> Response {
@@ -219,7 +221,9 @@ async fn fill_slots(
         let JsonBody(slots) = body?;
         // An original dashboard sends no number.
         let number = number.ok().map(|Query(number)| number);
-        control.fill(slots, number).await?;
+        let layout = headers.get(LAYOUT_HEADER);
+        let layout = layout.map(|text| text.to_str().unwrap_or_default().parse());
+        control.fill_at(slots, number, layout.transpose()?).await?;
         Ok::<_, ApiError>(ok())
     };
     filled.await.into_response()

@@ -27,6 +27,8 @@ const MAGIC: &str = "codis-proxy routes 1 ";
 const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// The least time between two writes.
 const WRITE_PAUSE: Duration = Duration::from_millis(100);
+/// The pause before a write that failed is retried.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How long a dashboard has to fill the slots before the file is used.
 const DASHBOARD_MAX: Duration = Duration::from_secs(2);
 /// How often a proxy that waits for sentinels says so.
@@ -105,6 +107,7 @@ pub async fn keep(control: Arc<Control>, path: PathBuf, shutdown: Shutdown) {
     while !ending {
         tokio::select! {
             () = control.changed.notified() => {}
+            () = tokio::time::sleep(RETRY_PAUSE), if failing => {}
             () = shutdown.requested() => ending = true,
         }
         // From then on the file belongs to the successor.
@@ -125,6 +128,8 @@ pub async fn keep(control: Arc<Control>, path: PathBuf, shutdown: Shutdown) {
         match stored.unwrap_or_else(|error| Err(io::Error::other(error))) {
             Ok(()) => {
                 written = bytes;
+                let has_leases = snapshot.layout.is_some();
+                control.is_fence_cached.store(has_leases, Ordering::Relaxed);
                 failing = false;
             }
             Err(error) if !failing => {
@@ -159,6 +164,9 @@ pub async fn serve(control: Arc<Control>, snapshot: Snapshot) -> anyhow::Result<
         }
         control.watch(snapshot.sentinels.clone());
         wait_for_masters(&control, &snapshot).await;
+    } else if snapshot.layout.is_some() {
+        // Writes need the leases of these sentinels.
+        control.watch(snapshot.sentinels.clone());
     }
     if control.restore(&snapshot).await.context("use ha_cache")? {
         control.start();

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant, SystemTime};
 use codis_core::epoch::Epoch;
 use codis_core::lease::{Answer, Claim, Leases, Leave};
 use codis_core::paths::{monitor_name, monitored_group};
+use codis_core::table::Revisions;
 use codis_core::time::Time;
 use codis_core::topology::Topology;
 use codis_runtime::peer::{Error, Login};
@@ -68,6 +69,7 @@ fn unix_ms() -> u128 {
 impl State {
     fn show(&self) {
         for (group, lease) in &self.shown {
+            lease.set_outdated(self.leases.is_outdated(*group));
             lease.set(self.leases.leave(*group));
         }
     }
@@ -106,6 +108,25 @@ impl Keeper {
         state.leases.follow(sentinels);
         state.down.clear();
         state.show();
+    }
+
+    /// Takes the revisions of the slot table, if it says that the product uses leases.
+    pub fn set_table(&self, table: Option<&Revisions>) {
+        if self.state().leases.set_table(self.now(), table) {
+            self.claimed.send_modify(|count| *count += 1);
+        }
+    }
+
+    /// Returns true if no write is possible with an outdated slot table.
+    pub fn is_fenced(&self) -> bool {
+        self.state().leases.is_fenced(self.now())
+    }
+
+    /// Returns the groups that have lost their lease because the slot table is outdated.
+    pub fn stale_groups(&self) -> Vec<u32> {
+        let (now, state) = (self.now(), self.state());
+        let is_stale = |id: &u32| state.leases.is_outdated(*id) && !state.may_write(now, *id);
+        state.shown.keys().copied().filter(is_stale).collect()
     }
 
     /// Needs leases for these groups, at these epochs.
@@ -179,18 +200,20 @@ impl Keeper {
         leases.claims(self.now(), sentinel)
     }
 
-    /// Takes the answers to claims. Gives whether the sentinel grants leases, and all that were
-    /// asked for.
+    /// Takes the answers to claims. Returns whether the sentinel has granted all that is needed,
+    /// and whether a group that had no lease has one now.
     fn answered(
         &self,
         sentinel: &str,
         sent: Time,
         claims: &[(u32, Claim)],
         answers: &[Answer],
-    ) -> bool {
+    ) -> (bool, bool) {
         let now = self.now();
         let mut state = self.state();
         let could: Vec<u32> = state.stopped.iter().copied().collect();
+        let groups = state.shown.keys().copied();
+        let lacking: Vec<u32> = groups.filter(|it| !state.may_write(now, *it)).collect();
         for (claim, answer) in claims.iter().zip(answers) {
             let leases = &mut state.leases;
             leases.answered(sentinel, sent, *claim, *answer);
@@ -198,21 +221,23 @@ impl Keeper {
         state.show();
         let lacks = state.leases.lacks(now, sentinel);
         let is_got = could.iter().any(|group| state.may_write(now, *group));
+        let is_regained = lacking.iter().any(|group| state.may_write(now, *group));
         let is_vote = state.leases.to_stop().next().is_some();
         drop(state);
         if is_got || is_vote {
             self.heard.send_modify(|count| *count += 1);
         }
-        !lacks
+        (!lacks, is_regained)
     }
 
-    /// Whether writes to the master of each group may leave: `held`, `lost`, or `off`. Empty if no
-    /// group needs a lease.
+    /// Whether writes to the master of each group may leave: `held`, `lost`, `stale` (lost because
+    /// the slot table is outdated) or `off`. Empty if no group needs a lease.
     pub fn words(&self) -> BTreeMap<String, String> {
         let (now, state) = (self.now(), self.state());
         let word = |group: &u32| match state.leases.leave(*group) {
             Leave::Free => "off",
             Leave::Until(until) if until > now => "held",
+            Leave::Until(_) if state.leases.is_outdated(*group) => "stale",
             Leave::Until(_) => "lost",
         };
         let groups = state.shown.keys();
@@ -355,7 +380,10 @@ impl Control {
                 }
                 answers => answers?,
             };
-            let has_all = self.leases.answered(sentinel, sent, &claims, &answers);
+            let (has_all, is_regained) = self.leases.answered(sentinel, sent, &claims, &answers);
+            if is_regained {
+                self.shared.wake_workers();
+            }
             self.stop_for_votes();
             let lasts = answers.iter().map(|answer| answer.lasts).max();
             let period = lasts.filter(|lasts| !lasts.is_zero()).map(|it| it / 3);

@@ -4,18 +4,22 @@
 //! for as long as it lives. Of several addresses any will do: a dashboard that stands by passes the
 //! call on to the one that leads.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use codis_coordinator::OpenError;
 use codis_core::model::Topom;
 use codis_core::{json, paths, xauth};
 use codis_runtime::http::Client;
 
+use super::Control;
 use crate::settings::Settings;
 
 /// The pause between two tries.
 const PAUSE: Duration = Duration::from_secs(3);
+/// How often the leases are checked for an outdated slot table.
+const STALE_CHECK: Duration = Duration::from_millis(500);
 const TRIES_BY_ADDRESS: u32 = 10;
 const TRIES_BY_COORDINATOR: u32 = 30;
 const CONNECT_MAX: Duration = Duration::from_secs(1);
@@ -76,6 +80,43 @@ pub async fn bring_online(
         tokio::time::sleep(PAUSE).await;
     }
     Ok(())
+}
+
+/// Registers again whenever the sentinels refuse the slot table as outdated: the dashboard then
+/// sends all slots. Runs until it is dropped.
+pub async fn refresh_when_stale(control: &Control, dashboard: Option<&Dashboard>) -> Infallible {
+    let mut before = Vec::new();
+    loop {
+        tokio::time::sleep(STALE_CHECK).await;
+        let groups = control.leases.stale_groups();
+        // A fill that is in flight ends a shorter staleness.
+        if std::mem::replace(&mut before, groups.clone()).is_empty() || groups.is_empty() {
+            continue;
+        }
+        let (settings, addr) = (control.settings(), &control.model.admin_addr);
+        let outcome = match dashboard {
+            Some(dashboard) => {
+                let client = Client::new(CONNECT_MAX, CALL_MAX).with_password(&settings.admin_auth);
+                attempt_once(&client, dashboard, settings, addr).await
+            }
+            None => Err(anyhow!(
+                "it was started without a dashboard or a coordinator"
+            )),
+        };
+        let why = match outcome {
+            Ok(Asked::Online) => continue,
+            Ok(Asked::OtherProduct(other)) => format!("the dashboard belongs to product {other}"),
+            Err(error) => format!("{error:#}"),
+        };
+        tracing::error!(
+            ?groups,
+            why,
+            "the slot table is outdated, so requests for these groups fail, and the proxy cannot \
+             fetch a new one; make sure that the dashboard reaches {addr}, and if the proxy was \
+             removed, run codis-admin --create-proxy --addr={addr}"
+        );
+        tokio::time::sleep(PAUSE).await;
+    }
 }
 
 /// Whether trying again cannot help: the command line is at fault.

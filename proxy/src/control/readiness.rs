@@ -88,7 +88,7 @@ impl Control {
 
     fn findings(&self) -> Vec<Finding> {
         let (now, masters, leases) = (self.uptime(), self.masters(), self.leases.words());
-        let reads_need_lease = false;
+        let reads_need_lease = self.settings().ha_read_lease;
         let mut findings = self.judge().judge(now, &masters, &leases, reads_need_lease);
         let refusals = self.shared.refusals.since(now.before(REFUSAL_SHOWN));
         for (address, refusal) in refusals {

@@ -8,6 +8,7 @@ use codis_core::api::Slot;
 use codis_core::epoch::Epoch;
 use codis_core::mastership::Mastership;
 use codis_core::slot::SlotId;
+use codis_core::table::Layout;
 use serde::{Deserialize, Serialize};
 
 use super::fill_queue::FillPermit;
@@ -27,6 +28,9 @@ pub struct Snapshot {
     /// `proxy_write_ack` of the product.
     #[serde(default)]
     pub write_ack: u16,
+    /// The newest layout, if the product uses leases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub layout: Option<Layout>,
     /// The pair held for each group.
     pub groups: BTreeMap<u32, Master>,
     /// All slots.
@@ -79,13 +83,18 @@ impl Control {
             online: self.is_online(),
             sentinels,
             write_ack: self.shared.product_write_ack.load(Ordering::Relaxed),
+            layout: routes.fence().layout().cloned(),
             groups: routes.groups().iter().map(master).collect(),
             slots: self.shared.table.load().wire(),
         }
     }
 
-    /// Never goes below the epochs of a snapshot from now on.
+    /// Never goes below the epochs and the term of a snapshot from now on.
     pub fn remember(&self, snapshot: &Snapshot) {
+        if let Some(layout) = &snapshot.layout {
+            self.term
+                .fetch_max(layout.revision.term.0, Ordering::AcqRel);
+        }
         let mut routes = self.route_state();
         for (group, master) in &snapshot.groups {
             routes.adopt(&Mastership {
@@ -114,7 +123,7 @@ impl Control {
             }
             self.set_write_ack(snapshot.write_ack);
             let mut routes = self.route_state();
-            routes.fill(&snapshot.slots);
+            routes.restore(&snapshot.slots, snapshot.layout.as_ref());
             self.publish(&mut routes)
         };
         let is_applied = |port: &Port| {

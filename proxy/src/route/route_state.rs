@@ -13,6 +13,7 @@ use codis_core::api;
 use codis_core::epoch::Epoch;
 use codis_core::mastership::Mastership;
 use codis_core::slot::{SLOTS, SlotId};
+use codis_core::table::{Layout, Revision, TableState};
 
 use super::table::{BackendId, Hold, Method, Migration, Route, Table};
 use super::write_lease::WriteLease;
@@ -41,6 +42,7 @@ pub enum Problem {
 pub struct RouteState {
     version: u64,
     slots: Vec<api::Slot>,
+    fence: TableState,
     holds: BTreeMap<u16, Hold>,
     groups: BTreeMap<u32, Mastership>,
     monitored: BTreeSet<u32>,
@@ -64,6 +66,7 @@ impl RouteState {
         Self {
             version: 0,
             slots: slots.collect(),
+            fence: TableState::default(),
             holds: BTreeMap::new(),
             groups: BTreeMap::new(),
             monitored: BTreeSet::new(),
@@ -157,6 +160,33 @@ impl RouteState {
                 self.holds.insert(slot.id, Hold::Held);
             }
         }
+    }
+
+    /// Takes the layout of a fill, before its slots.
+    pub fn announce(&mut self, layout: Option<&Layout>) {
+        self.fence.announce(layout);
+    }
+
+    /// Returns false if a fill of this revision would open a route that a newer layout has closed.
+    pub fn admits(&self, revision: Revision, slots: &[api::Slot]) -> bool {
+        let old = |new: &api::Slot| &self.slots[usize::from(new.id)];
+        slots
+            .iter()
+            .all(|new| self.fence.admits(revision, old(new), new))
+    }
+
+    /// Applies stored slots with their layout. A newer layout from a dashboard stays in force.
+    pub fn restore(&mut self, slots: &[api::Slot], layout: Option<&Layout>) {
+        self.fill(slots);
+        if layout.is_some() {
+            self.fence.announce(layout);
+        }
+        self.fence = TableState::restored(self.fence.layout().cloned(), &self.slots);
+    }
+
+    /// The state of the slot fence, as of the last table.
+    pub const fn fence(&self) -> &TableState {
+        &self.fence
     }
 
     /// The slot as it is applied: the dashboard's, with the masters that the epochs allow.
@@ -277,6 +307,7 @@ impl RouteState {
         self.version += 1;
         self.learn_addresses();
         self.renew_leases(now);
+        self.fence.settle(&self.slots);
         let mut referenced = vec![false; self.addresses.len()].into_boxed_slice();
         let mut refer = |address: &str| {
             let id = self.ids.get(address).copied();
@@ -311,6 +342,10 @@ impl RouteState {
                 replicas = groups
                     .map(|group| group.iter().filter_map(|a| refer(a)).collect())
                     .collect();
+            }
+            for replica in replicas.iter().flatten().filter(|it| !masters[it.index()]) {
+                let lease = self.leases.get(&slot.backend_addr_group_id);
+                leases[replica.index()] = lease.map(|it| it.1.clone());
             }
             let open = migration.map_or(Hold::Open, |_| Hold::Moving);
             let mut stopped = groups_of(slot).into_iter();

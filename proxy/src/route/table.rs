@@ -120,7 +120,7 @@ pub struct Table {
     pub referenced: Box<[bool]>,
     /// By [`BackendId`]: whether it owns slots, or did until they migrated.
     pub masters: Box<[bool]>,
-    /// By [`BackendId`]: the lease of a master.
+    /// By [`BackendId`]: the lease of its group.
     pub leases: Box<[Option<Arc<WriteLease>>]>,
 }
 

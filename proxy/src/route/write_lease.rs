@@ -11,6 +11,8 @@ const FREE: u64 = u64::MAX;
 #[derive(Debug)]
 pub struct WriteLease {
     until: AtomicU64,
+    /// A sentinel has refused the revision of the slot table.
+    is_outdated: AtomicBool,
     /// When the epoch began.
     began: u64,
     /// There was another one before it.
@@ -27,6 +29,7 @@ impl WriteLease {
         let was_free = before.is_none_or(|it| it.until.load(Ordering::Relaxed) == FREE);
         Self {
             until: AtomicU64::new(if was_free { FREE } else { 0 }),
+            is_outdated: AtomicBool::new(false),
             began: now,
             is_next: before.is_some(),
             is_used: AtomicBool::new(false),
@@ -70,6 +73,16 @@ impl WriteLease {
     pub fn lacked(&self, now: u64) -> u64 {
         let end = self.until.load(Ordering::Acquire).max(self.began);
         now.saturating_sub(end)
+    }
+
+    /// Returns true if a sentinel has refused the revision of the slot table.
+    pub fn is_outdated(&self) -> bool {
+        self.is_outdated.load(Ordering::Relaxed)
+    }
+
+    /// Sets what [`WriteLease::is_outdated`] returns.
+    pub fn set_outdated(&self, is_outdated: bool) {
+        self.is_outdated.store(is_outdated, Ordering::Relaxed);
     }
 
     /// Follows what the sentinels say.

@@ -228,6 +228,7 @@ impl Settings {
         d.integer("proxy_write_ack", &mut self.proxy_write_ack, 0..=255);
         d.integer("slowlog_max_len", &mut self.slowlog_max_len, 0..=65_536);
         d.boolean("ha_cache_alone", &mut self.ha_cache_alone);
+        d.boolean("ha_read_lease", &mut self.ha_read_lease);
         d.boolean("jodis_compatible", &mut self.jodis_compatible);
         d.boolean("backend_primary_only", &mut self.backend_primary_only);
         d.boolean(

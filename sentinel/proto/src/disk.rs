@@ -84,6 +84,11 @@ impl Disk {
         self.refused.is_some()
     }
 
+    /// Returns true if the disk has refused this snapshot, and no later one has succeeded.
+    pub(crate) fn has_refused(&self, id: PersistId) -> bool {
+        !self.is_durable(id) && self.refused.is_some_and(|refused| refused >= id)
+    }
+
     /// Holds an answer back until `pending.until` is durable; gives it back when too many wait.
     pub(crate) fn hold(&mut self, pending: PendingVote) -> Option<PendingVote> {
         if self.pending.len() >= PENDING_MAX {

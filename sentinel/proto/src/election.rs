@@ -188,6 +188,7 @@ impl Master {
     /// An attempt ended without us as the leader.
     pub(crate) fn lose(&mut self, core: &mut Core, to_another: bool) {
         self.lost = (self.lost + 1).min(LOST_MAX);
+        self.withdraw_own_vote(core);
         self.abort(core, "-failover-abort-not-elected");
         let pause = if to_another {
             PASSIVE_AFTER_VOTE

@@ -6,13 +6,18 @@
 //! old master any more when a leader has its votes (`docs/design/0015-leases.md`).
 //!
 //! An election that ends without a promotion leaves such votes behind, and no leases for a master
-//! that is there. Then we have it elected itself, at a new epoch.
+//! that is there. Then we have it elected itself, at a new epoch. That needs the disks of a
+//! majority, so a vote that cannot have elected any sentinel blocks no lease: one that the disk
+//! refused and that was never sent, and our own in an attempt that we have given up.
+
+mod fence;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use codis_core::epoch::Epoch;
 use codis_core::lease::{Answer, Claim, Verdict};
+use codis_core::table::{Floor, Revision};
 use codis_core::time::Time;
 
 use crate::core::Core;
@@ -38,6 +43,9 @@ const WAITING_MAX: usize = 1024;
 /// milliseconds. One that voted for itself knows that it has given up; what others are doing is
 /// over by the time of [`PASSIVE_AFTER_VOTE`].
 const CONFIRM_MS: (u64, u64) = (5, 50);
+/// Confirmations in a row that a sentinel attempts although it grants leases itself. Each one
+/// pauses writes; sentinels that are blocked by their votes do not stop trying.
+const CONFIRMATIONS_MAX: u32 = 3;
 
 /// The number of the last request of each holder, and when it came.
 #[derive(Debug, Default)]
@@ -65,6 +73,8 @@ impl Holders {
 #[derive(Clone, Copy, Debug)]
 struct Lease {
     epoch: Epoch,
+    /// The revision of the holder's slot table, if it names one.
+    revision: Option<Revision>,
     until: Time,
 }
 
@@ -82,6 +92,14 @@ pub(crate) struct Leases {
     applied: Epoch,
     /// When the master is elected anew if nobody can get a lease until then.
     confirm_at: Option<Time>,
+    /// Confirmations that were attempted since the last settled epoch.
+    confirmations: u32,
+    /// The highest epoch at which a vote before our last one may have elected a leader.
+    earlier_vote: Epoch,
+    /// The epoch of the last attempt of ours that we gave up without being elected.
+    withdrawn: Epoch,
+    /// The highest floor that a dashboard has waited for, and the snapshot that holds it.
+    fenced: (Revision, PersistId),
 }
 
 impl Leases {
@@ -153,20 +171,39 @@ impl Master {
                 }
                 Verdict::Refused
             }
-            Some(Claim::Applied(_)) if lasts.is_zero() => Verdict::Off,
-            Some(Claim::Applied(epoch)) if self.may_grant(core, holder, epoch) => {
-                let until = core.now + with_drift(lasts);
-                let lease = Lease { epoch, until };
-                self.leases.held.insert(holder.to_owned(), lease);
-                Verdict::Granted
-            }
-            Some(Claim::Applied(_)) => Verdict::Refused,
+            Some(Claim::Applied(epoch)) => self.grant(core, holder, epoch, None),
+            Some(Claim::Table(epoch, revision)) => self.grant(core, holder, epoch, Some(revision)),
         };
         Answer {
             verdict,
             lasts,
             config_epoch: self.config_epoch,
             fence_epoch: self.vote.epoch,
+        }
+    }
+
+    fn grant(
+        &mut self,
+        core: &mut Core,
+        holder: &str,
+        epoch: Epoch,
+        revision: Option<Revision>,
+    ) -> Verdict {
+        let lasts = self.settings.lease;
+        match (revision, self.settings.lease_floor) {
+            _ if lasts.is_zero() => Verdict::Off,
+            (Some(_), Floor::Unknown) => Verdict::Refused,
+            (Some(revision), Floor::At(floor)) if revision < floor => Verdict::Stale,
+            _ if self.may_grant(core, holder, epoch) => {
+                let lease = Lease {
+                    epoch,
+                    revision,
+                    until: core.now + with_drift(lasts),
+                };
+                self.leases.held.insert(holder.to_owned(), lease);
+                Verdict::Granted
+            }
+            _ => Verdict::Refused,
         }
     }
 
@@ -183,10 +220,13 @@ impl Master {
         if is_plausible(epoch, core.current_epoch) {
             self.leases.applied = self.leases.applied.max(epoch);
         }
-        if self.is_unsettled() {
+        if self.vote.epoch <= self.config_epoch {
+            self.leases.confirmations = 0;
+        }
+        if self.needs_confirmation(core) {
             self.plan_confirmation(core);
         }
-        if epoch != self.config_epoch || self.is_unsettled() || self.forgot_votes {
+        if epoch != self.config_epoch || self.is_unsettled(core) || self.forgot_votes {
             return false;
         }
         let leases = &mut self.leases;
@@ -198,9 +238,8 @@ impl Master {
         }
         // With our vote for it on disk, a restart leaves no lease for an earlier one.
         if self.vote.epoch == epoch && core.disk.is_durable(self.vote.durable_with) {
-            return true;
-        }
-        if leases.stored.0 != epoch {
+            leases.stored = (epoch, self.vote.durable_with);
+        } else if leases.stored.0 != epoch {
             leases.stored = (epoch, core.disk.last());
         }
         core.disk.is_durable(leases.stored.1)
@@ -208,8 +247,41 @@ impl Master {
 
     /// Whether there is a higher epoch than that of the master that we know: that of a vote of
     /// ours, or one that a proxy has heard of.
-    fn is_unsettled(&self) -> bool {
-        self.vote.epoch.max(self.leases.applied) > self.config_epoch
+    fn is_unsettled(&self, core: &Core) -> bool {
+        self.binding_vote(core).max(self.leases.applied) > self.config_epoch
+    }
+
+    /// Returns the highest epoch at which a vote of ours may elect, or have elected, a leader.
+    fn binding_vote(&self, core: &Core) -> Epoch {
+        let is_void = self.leases.withdrawn == self.vote.epoch
+            || core.disk.has_refused(self.vote.durable_with);
+        let is_standing = self
+            .failover()
+            .is_some_and(|it| it.epoch == self.vote.epoch);
+        if is_void && !is_standing {
+            self.leases.earlier_vote
+        } else {
+            self.vote.epoch
+        }
+    }
+
+    /// Remembers what our last vote binds us to, before another one replaces it.
+    pub(crate) fn keep_binding_vote(&mut self, core: &Core) {
+        self.leases.earlier_vote = self.binding_vote(core);
+    }
+
+    /// Our attempt has ended without a majority, so our vote for ourselves elects no leader.
+    pub(crate) fn withdraw_own_vote(&mut self, core: &Core) {
+        let is_own = self.vote.leader.as_ref().is_some_and(|id| core.is_me(id));
+        if is_own && self.failover().is_some_and(Failover::awaits_votes) {
+            self.leases.withdrawn = self.vote.epoch;
+        }
+    }
+
+    /// Returns true if an open vote blocks our leases, or may block those of our voters.
+    fn needs_confirmation(&self, core: &Core) -> bool {
+        let may_help = self.leases.confirmations < CONFIRMATIONS_MAX;
+        self.is_unsettled(core) || (self.vote.epoch > self.config_epoch && may_help)
     }
 
     /// Nobody gets a lease. If that is so for long enough, the master is elected anew.
@@ -234,11 +306,12 @@ impl Master {
     pub(crate) fn forget_leases(&mut self, now: Time) {
         self.leases.forgotten_until = now + with_drift(self.settings.lease);
         self.leases.stored.0 = self.config_epoch;
+        self.forget_floor();
     }
 
     /// Until when somebody may write below the epoch of our vote, by our leave.
     pub(crate) fn leased_until(&self, core: &Core) -> Option<Time> {
-        self.leases.last_below(core.now, self.vote.epoch)
+        self.leases.last_below(core.now, self.binding_vote(core))
     }
 
     /// Answers a candidate: with our vote only once no lease stands against it.
@@ -279,13 +352,14 @@ impl Master {
     pub(crate) fn confirm_if_due(&mut self, core: &mut Core) -> Option<Time> {
         let at = self.leases.confirm_at?;
         let is_there = core.link_is_up(self.server.node.link) && self.server.info.is_some();
-        if !self.is_unsettled() || !is_there {
+        if !self.needs_confirmation(core) || !is_there {
             // The next proxy that is refused begins anew.
             self.leases.confirm_at = None;
             return None;
         }
         if at <= core.now {
             core.rise(self.leases.applied);
+            self.leases.confirmations = self.leases.confirmations.saturating_add(1);
             self.stand_to_confirm(core);
         }
         Some(at).filter(|at| *at > core.now)

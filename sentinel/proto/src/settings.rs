@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use codis_core::table::Floor;
+
 use crate::ids::SentinelId;
 
 /// The settings of one monitored master: the directives of `sentinel.conf` that carry its name.
@@ -37,6 +39,8 @@ pub struct MasterSettings {
     /// `lease-milliseconds`: how long a proxy may write to the master after it has asked for it;
     /// zero is off.
     pub lease: Duration,
+    /// `lease-floor`: the lowest revision of the slot table that may get a lease.
+    pub lease_floor: Floor,
     /// `master-wait-milliseconds`: how long a master that is down has to return before a replica
     /// that may lack some of its data is promoted; zero keeps the rules of Redis Sentinel.
     pub master_wait: Duration,
@@ -113,6 +117,7 @@ impl Default for MasterSettings {
             forget_after: Duration::ZERO,
             refused_after: Duration::ZERO,
             lease: Duration::ZERO,
+            lease_floor: Floor::NONE,
             master_wait: Duration::ZERO,
             write_ack: 0,
             lost_data_failover: true,

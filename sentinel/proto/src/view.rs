@@ -6,6 +6,7 @@ use std::time::Duration;
 use codis_core::addr::Addr;
 use codis_core::api::Blocked;
 use codis_core::epoch::Epoch;
+use codis_core::table::Floor;
 
 use crate::ids::SentinelId;
 
@@ -77,6 +78,8 @@ pub struct MasterView {
     pub refused_after: Duration,
     /// How long leases last; zero is off.
     pub lease: Duration,
+    /// The lowest revision of the slot table that may get a lease.
+    pub lease_floor: Floor,
     /// Its master-wait; zero is off.
     pub master_wait: Duration,
     /// Its write-ack-replicas.

@@ -56,6 +56,7 @@ impl Machine {
             parallel_syncs: settings.parallel_syncs,
             refused_after: settings.refused_after,
             lease: settings.lease,
+            lease_floor: settings.lease_floor,
             master_wait: settings.master_wait,
             write_ack: settings.write_ack,
             notification_script: settings.notification_script.clone(),

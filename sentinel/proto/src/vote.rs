@@ -129,6 +129,7 @@ impl Master {
             "no vote above the current epoch"
         );
         let payload = format!("{leader} {epoch}");
+        self.keep_binding_vote(core);
         self.vote = Vote {
             leader: Some(leader),
             epoch,

@@ -203,6 +203,10 @@ fn apply_setting(
         ("forget-after", [ms]) => settings.forget_after = millis(ms, 0)?,
         ("refused-after-milliseconds", [ms]) => settings.refused_after = millis(ms, 0)?,
         ("lease-milliseconds", [ms]) => settings.lease = lease(ms)?,
+        ("lease-floor", [floor]) => {
+            let expected = |_| format!("`{floor}`: must be a revision such as 3.12, or 'unknown'");
+            settings.lease_floor = floor.parse().map_err(expected)?;
+        }
         ("master-wait-milliseconds", [ms]) => settings.master_wait = millis(ms, 0)?,
         ("write-ack-replicas", [n]) => settings.write_ack = number(n, 0, i32::MAX as u32)?,
         ("master-lost-data-failover", [yes]) => settings.lost_data_failover = yes_no(yes)?,

@@ -21,6 +21,7 @@ const EXTENSIONS: &[&str] = &[
     "epoch-floor",
     "forget-after",
     "forgotten-sentinel",
+    "lease-floor",
     "lease-milliseconds",
     "master-lost-data-failover",
     "master-wait-milliseconds",
@@ -149,7 +150,11 @@ impl Line {
 pub fn hidden_words(line: &str) -> Option<Vec<String>> {
     let words = split_text(line.strip_prefix(HIDDEN)?)?;
     let known = EXTENSIONS.contains(&words.first()?.as_str());
-    (known && matches!(words.len(), 2 | 3)).then_some(words)
+    let is_whole = match words.first()?.as_str() {
+        "replica-lag" => words.len() == 5,
+        _ => matches!(words.len(), 2 | 3),
+    };
+    (known && is_whole).then_some(words)
 }
 
 /// A directive and how to read its value from a struct.
@@ -362,12 +367,13 @@ fn setting_lines(out: &mut Vec<Line>, name: &str, settings: &MasterSettings) {
 
 fn extension_lines(out: &mut Vec<Line>, name: &str, settings: &MasterSettings) {
     let default = MasterSettings::default();
-    let texts: [Named<MasterSettings, String>; 8] = [
+    let texts: [Named<MasterSettings, String>; 9] = [
         ("forget-after", |s| s.forget_after.as_millis().to_string()),
         ("refused-after-milliseconds", |s| {
             s.refused_after.as_millis().to_string()
         }),
         ("lease-milliseconds", |s| s.lease.as_millis().to_string()),
+        ("lease-floor", |s| s.lease_floor.to_string()),
         ("master-wait-milliseconds", |s| {
             s.master_wait.as_millis().to_string()
         }),

@@ -63,6 +63,7 @@ pub fn master(view: &MasterView) -> Value {
         parallel_syncs,
         refused_after,
         lease,
+        lease_floor,
         master_wait,
         write_ack,
         notification_script,
@@ -89,6 +90,7 @@ pub fn master(view: &MasterView) -> Value {
     // that the options can be set.
     map.millis("refused-after-milliseconds", *refused_after);
     map.millis("lease-milliseconds", *lease);
+    map.number("lease-floor", lease_floor);
     map.millis("master-wait-milliseconds", *master_wait);
     map.number("write-ack-replicas", write_ack);
     if !blocked.is_empty() {
@@ -241,6 +243,7 @@ mod tests {
             parallel_syncs: 1,
             refused_after: Duration::ZERO,
             lease: Duration::ZERO,
+            lease_floor: codis_core::table::Floor::NONE,
             master_wait: Duration::ZERO,
             write_ack: 0,
             notification_script: None,

@@ -111,10 +111,7 @@ impl Batch {
     /// It is stored: gives the records to publish, the entry for the audit log, and the
     /// answers.
     pub fn stored(self, now: Time) -> (View, Recorded, Vec<Ended>) {
-        let view = View {
-            revision: self.before.revision + 1,
-            cluster: self.cluster,
-        };
+        let view = self.before.next(self.cluster);
         let mut recorded = Recorded {
             before: self.before.cluster,
             changes: self.changes.into(),
@@ -182,6 +179,7 @@ fn is_known(cluster: &Cluster, change: &Change) -> bool {
         | Change::PutSentinel(_)
         | Change::PutLeaving(_)
         | Change::PutLeavingProxies(_)
+        | Change::PutFence(_)
         | Change::PutTopology(_)
         | Change::PutSlotActions(_)
         | Change::Hold { .. }

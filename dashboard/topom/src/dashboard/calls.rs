@@ -23,6 +23,15 @@ pub enum Purpose {
         /// Which sign of it.
         sign: Sign,
     },
+    /// A layout without slots. The proxy's next statistics show whether it has arrived.
+    Layout,
+    /// The fence of a group at one sentinel.
+    Fence {
+        /// The number of the fence.
+        fence: u64,
+        /// The sentinel.
+        sentinel: String,
+    },
     /// A proxy that is being started.
     Start(u64),
     /// A proxy that is being removed.

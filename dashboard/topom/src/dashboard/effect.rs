@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::api::Slot;
+use codis_core::epoch::Epoch;
 use codis_core::model::{Proxy, Sentinel, SlotMapping};
+use codis_core::table::{Layout, Revision};
 
 use super::input::{Audit, Reply, StoreFailure, Ticket};
 use crate::{Change, Cluster, leader, mover};
@@ -101,6 +103,17 @@ pub enum Call {
     /// Complete the copy of a slot that nobody writes to, and follow it no longer:
     /// [`Answer::Slot`](super::Answer::Slot).
     Complete(mover::SlotCopy),
+    /// Send `SENTINEL FENCE`: [`Answer::Fence`](super::Answer::Fence).
+    Fence {
+        /// The sentinel.
+        sentinel: String,
+        /// The group.
+        group: u32,
+        /// The epoch that its master must have.
+        epoch: Epoch,
+        /// The lowest revision of the slot table that may get a lease from now on.
+        floor: Revision,
+    },
     /// Move some keys: [`Answer::Slot`](super::Answer::Slot).
     Migrate(mover::Command),
     /// Make sure that no migrate command given before is alive at the source:
@@ -166,8 +179,10 @@ pub enum ProxyCall {
     Fill {
         /// Says which of two fills is the newer one.
         number: u64,
-        /// The newest form of each.
+        /// The newest form of each; none if only the layout is sent.
         slots: Vec<Arc<Slot>>,
+        /// The routes of all slots at the revision of these forms.
+        layout: Arc<Layout>,
     },
     /// It holds the routes of now, although its workers stood still so often.
     LiftFence {

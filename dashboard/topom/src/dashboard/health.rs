@@ -287,9 +287,11 @@ impl Patient {
             is_idle,
             stall_fence,
             stalls,
+            ..
         } = figures;
         self.is_idle = is_idle;
         let to_lift = pulse.handle_stats(stall_fence, stalls);
+        cx.proxies.handle_figures(token, &figures);
         if was_quiet {
             cx.proxies.nudge(cx.now, token);
         }

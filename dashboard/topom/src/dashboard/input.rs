@@ -9,8 +9,10 @@ use std::time::Duration;
 use codis_core::api::Slot;
 use codis_core::audit::Origin;
 use codis_core::belief::Listed;
+use codis_core::lease::FenceVerdict;
 use codis_core::model::Proxy;
 use codis_core::records::Term;
+use codis_core::table::{Layout, Revision};
 use codis_core::time::Time;
 use codis_core::topology::Topology;
 
@@ -18,9 +20,9 @@ use crate::adopt::Seen;
 use crate::edit::Edit;
 use crate::inquiry::{ServerState, Silent};
 use crate::leader::LockOutcome;
-use crate::mover;
 use crate::pulse::{CallResult, Liveness};
-use crate::{Cluster, Records, Refusal};
+use crate::watchlist::Leasing;
+use crate::{Cluster, Records, Refusal, form, mover};
 
 /// A decision: a function of the records that says what to change, or which rule forbids it.
 pub type Decide = Box<dyn FnOnce(&Cluster) -> Edit + Send>;
@@ -83,6 +85,15 @@ pub enum Input {
         revision: u64,
         /// How that ended.
         status: SyncStatus,
+    },
+    /// The monitors of a sentinel were read.
+    Leasing {
+        /// The sentinel, as it is on record.
+        sentinel: String,
+        /// Whether it can fence slot tables.
+        leasing: Leasing,
+        /// The highest floor of its monitors.
+        floor: Revision,
     },
     /// The addresses that host names stand for.
     Resolved(BTreeMap<String, IpAddr>),
@@ -221,6 +232,46 @@ pub struct View {
     pub revision: u64,
     /// The records.
     pub cluster: Arc<Cluster>,
+    /// The routes of the slots, with the revision at which they last changed.
+    pub layout: Arc<Layout>,
+}
+
+impl View {
+    /// Returns the first snapshot of a term.
+    pub fn first(term: Term, cluster: Arc<Cluster>) -> Self {
+        let layout = Layout {
+            revision: Revision { term, count: 0 },
+            ..Layout::default()
+        };
+        let before = Self {
+            revision: 0,
+            cluster: cluster.clone(),
+            layout: Arc::new(layout),
+        };
+        before.next(cluster)
+    }
+
+    /// Returns the snapshot that follows this one.
+    #[must_use]
+    pub fn next(&self, cluster: Arc<Cluster>) -> Self {
+        let (revision, leases) = (self.revision + 1, cluster.fence().leases);
+        let routes = cluster.slots().iter().map(|it| form::route(&cluster, it));
+        let routes: Vec<_> = routes.collect();
+        let mut layout = self.layout.clone();
+        if layout.leases != leases || layout.routes != routes {
+            let (term, count) = (layout.revision.term, revision);
+            layout = Arc::new(Layout {
+                revision: Revision { term, count },
+                leases,
+                routes,
+            });
+        }
+        Self {
+            revision,
+            cluster,
+            layout,
+        }
+    }
 }
 
 /// Why a change was not made.
@@ -286,6 +337,8 @@ pub enum Answer {
     Done(Result<(), String>),
     /// How a slot can move.
     Way(Way),
+    /// What a sentinel answered to a fence, or why it did not.
+    Fence(Result<FenceVerdict, String>),
     /// No answer in time.
     Nothing,
 }
@@ -315,7 +368,7 @@ pub enum ProxyAnswer {
 }
 
 /// What the figures of a proxy say to a dashboard.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProxyFigures {
     /// It runs and takes no clients: it was just started.
     pub is_idle: bool,
@@ -323,6 +376,10 @@ pub struct ProxyFigures {
     pub stall_fence: bool,
     /// How often its workers stood still.
     pub stalls: u64,
+    /// The revision of its newest layout; `None` for a proxy that does not support layouts.
+    pub table: Option<Revision>,
+    /// It cannot write with an outdated slot table, also after a restart.
+    pub is_fenced: bool,
 }
 
 /// Why a call to a proxy failed.
@@ -347,6 +404,7 @@ impl Answer {
             | Self::Role(_)
             | Self::Done(_)
             | Self::Way(_)
+            | Self::Fence(_)
             | Self::Nothing => Err(ProxyFailure {
                 result: CallResult::Timeout,
                 text: "no answer in time".to_owned(),
@@ -366,6 +424,7 @@ impl Answer {
             | Self::Server(_)
             | Self::Role(_)
             | Self::Way(_)
+            | Self::Fence(_)
             | Self::Nothing => Err("no answer in time".to_owned()),
         }
     }

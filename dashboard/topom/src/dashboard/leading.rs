@@ -6,6 +6,8 @@ use codis_core::time::Time;
 use super::Settings;
 use super::calls::{Calls, Purpose};
 use super::context::Context;
+use super::coverage::Coverage;
+use super::fences::Fences;
 use super::health::Health;
 use super::input::{Answer, Audit, Push, Reply, Request, Said, Ticket};
 use super::marks::Marks;
@@ -30,6 +32,8 @@ pub struct Leading {
     pub sentinels: Sentinels,
     pub slots: Slots,
     pub promotions: Promotions,
+    pub coverage: Coverage,
+    fences: Fences,
     health: Health,
     starts: Starts,
     syncs: Syncs,
@@ -50,7 +54,7 @@ impl Leading {
         calls: Calls,
     ) -> Self {
         let records = Owner::new(term, records, settings.commit_max);
-        let cluster = records.cluster().clone();
+        let (cluster, layout) = (records.cluster().clone(), records.view().layout.clone());
         Self {
             cx: Context {
                 now,
@@ -62,6 +66,8 @@ impl Leading {
             sentinels: Sentinels::new(now, &settings.product, &cluster),
             slots: Slots::new(settings.limits, settings.migrate_max),
             promotions: Promotions::default(),
+            coverage: Coverage::new(!settings.lease.is_zero()),
+            fences: Fences::new(settings.lease, layout),
             health: Health::new(settings.proxy_silent_max),
             starts: Starts::default(),
             syncs: Syncs::new(settings.sync_parallel),
@@ -103,7 +109,9 @@ impl Leading {
         let cx = &mut self.cx;
         cx.proxies.update(now, cx.records.view());
         self.sentinels.run(cx);
-        cx.proxies.call(now, &mut cx.calls);
+        self.coverage.run(cx);
+        cx.proxies
+            .call(now, &cx.records.view().layout, &mut cx.calls);
         for over in cx.proxies.take_over(now, cx.records.cluster()) {
             has_moved = true;
             self.waited(over);
@@ -120,6 +128,9 @@ impl Leading {
         }
         for token in self.starts.take_ended() {
             self.health.handle_started(now, &token);
+        }
+        for (slot, result) in self.fences.run(cx) {
+            self.slots.handle_fenced(slot, result);
         }
         has_moved |= self.slots.run(cx);
         has_moved |= self.promotions.run(cx);
@@ -140,6 +151,8 @@ impl Leading {
             records,
             self.cx.proxies.poll_timeout(),
             self.sentinels.poll_timeout(),
+            self.coverage.poll_timeout(),
+            self.fences.poll_timeout(),
             self.health.poll_timeout(),
             self.slots.poll_timeout(),
             self.promotions.poll_timeout(),
@@ -226,6 +239,8 @@ impl Leading {
                 self.marks.handle_progress(now);
             }
             Purpose::Health { token, sign } => self.health.handle(cx, token, sign, answer),
+            Purpose::Layout => {}
+            Purpose::Fence { fence, sentinel } => self.fences.handle(now, fence, sentinel, answer),
             Purpose::Start(id) => self.starts.handle(cx, id, answer),
             Purpose::Removal(token) => self.removals.handle(cx, &token, answer),
             Purpose::Watcher(token, servers) => self.watchers.handle(now, &token, servers, answer),
@@ -257,6 +272,7 @@ impl Leading {
             Caller::Adoption(group) => self.sentinels.handle_adopted(cx, group, outcome),
             Caller::Overruling(group) => self.sentinels.handle_overruled(cx, group, outcome),
             Caller::Drift(group) => self.sentinels.handle_drift(cx, group, &outcome),
+            Caller::Fence => self.coverage.handle_stored(cx.now, outcome),
             Caller::Nobody(what) => {
                 if let Err(error) = outcome {
                     tracing::warn!(%error, "{what}");
@@ -270,7 +286,11 @@ impl Leading {
         let cx = &mut self.cx;
         match over.who.clone() {
             Waiter::Ticket(ticket) => cx.calls.reply(ticket, Reply::Pushed(over.behind)),
-            Waiter::Slot(slot) => self.slots.handle_pushed(slot, &over),
+            Waiter::Slot(slot) => {
+                if !(over.blocking().is_empty() && self.fences.begin(cx, slot)) {
+                    self.slots.handle_pushed(slot, &over);
+                }
+            }
             Waiter::Promotion(group) => self.promotions.handle_pushed(cx.now, group, &over),
             Waiter::Fence { token, stalls } => {
                 let is_held = over.behind.is_empty();

@@ -25,7 +25,9 @@
 mod batch;
 mod calls;
 mod context;
+mod coverage;
 mod effect;
+mod fences;
 mod health;
 mod input;
 mod leading;
@@ -83,6 +85,8 @@ pub struct Settings {
     pub proxy_silent_max: Duration,
     /// Changes that go into one commit.
     pub commit_max: usize,
+    /// How long leases of proxies last; zero is off.
+    pub lease: Duration,
 }
 
 /// One dashboard.
@@ -156,6 +160,14 @@ impl Dashboard {
                 revision,
                 status,
             } => self.in_term(|it| it.watchers.handle_sync_status(sentinel, revision, status)),
+            Input::Leasing { floor, .. } if self.term().is_some_and(|it| it < floor.term) => {
+                // The store was emptied or restored, if no other dashboard leads.
+                let why = format!("a sentinel has the slot table {floor}");
+                self.leader.handle_refused(&why, Some(floor.term));
+            }
+            Input::Leasing {
+                sentinel, leasing, ..
+            } => self.in_term(|it| it.coverage.handle_sentinel(sentinel, leasing)),
             Input::Resolved(names) => self.in_term(|it| {
                 let view = it.cx.records.view().clone();
                 it.cx.proxies.handle_names(names, &view);

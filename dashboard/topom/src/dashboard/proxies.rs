@@ -8,13 +8,14 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use codis_core::api::slots_digest;
+use codis_core::api::{Slot, slots_digest};
 use codis_core::model::Proxy;
+use codis_core::table::{Layout, Revision};
 use codis_core::time::Time;
 
 use super::calls::{Calls, Purpose, RowCall};
 use super::effect::{Call, ProxyCall};
-use super::input::{Answer, ProxyAnswer, View};
+use super::input::{Answer, ProxyAnswer, ProxyFigures, View};
 use crate::form::{self, Viewer};
 use crate::forms::{Forms, Wanted};
 use crate::pulse::{CallResult, Liveness, Pulse};
@@ -47,6 +48,12 @@ struct Known {
     /// It may have the route for digests.
     digests: bool,
     pulse: Pulse,
+    /// The newest layout that it has or was sent; `None` unless it is known to support layouts.
+    table: Option<Revision>,
+    /// Whether it last reported that the slot fence covers it.
+    is_fenced: Option<bool>,
+    /// A slot has stopped waiting for it, and it has accepted no fill since.
+    is_late: bool,
 }
 
 /// All proxies on record.
@@ -64,6 +71,8 @@ pub struct Proxies {
     waits: Vec<Wait>,
     /// Something has changed that a waiter may wait for.
     changed: bool,
+    /// The product has used leases in this term.
+    had_leases: bool,
 }
 
 impl Proxies {
@@ -80,6 +89,7 @@ impl Proxies {
             is_open: false,
             waits: Vec::new(),
             changed: false,
+            had_leases: false,
         }
     }
 
@@ -124,6 +134,9 @@ impl Proxies {
             seen: Status::default(),
             digests: true,
             pulse: Pulse::default(),
+            table: None,
+            is_fenced: None,
+            is_late: false,
         }
     }
 
@@ -169,6 +182,19 @@ impl Proxies {
         }
     }
 
+    /// Takes what the statistics of a proxy say about the slot fence.
+    pub fn handle_figures(&mut self, token: &str, figures: &ProxyFigures) {
+        if let Some(known) = self.known.get_mut(token) {
+            (known.table, known.is_fenced) = (figures.table, Some(figures.is_fenced));
+            known.is_late = false;
+        }
+    }
+
+    /// Returns whether a proxy reports that the slot fence covers it; `None` before it answers.
+    pub fn reports_fence(&self, token: &str) -> Option<bool> {
+        self.known.get(token)?.is_fenced
+    }
+
     /// Has one proxy, or all, sent slots again, whatever was seen there; all slots without a list.
     pub fn refill(&mut self, now: Time, only: Option<&str>, slots: Option<&[u16]>) {
         for (token, known) in &mut self.known {
@@ -197,7 +223,8 @@ impl Proxies {
     }
 
     /// Makes the calls that are due.
-    pub fn call(&mut self, now: Time, calls: &mut Calls) {
+    pub fn call(&mut self, now: Time, layout: &Arc<Layout>, calls: &mut Calls) {
+        self.had_leases |= layout.leases;
         for (token, known) in &mut self.known {
             while let Some(effect) = known.row.poll_effect(now) {
                 let (id, expected, call) = match effect {
@@ -207,8 +234,7 @@ impl Proxies {
                     },
                     Effect::Fill { id, slots } => {
                         self.fills += 1;
-                        let number = self.fills;
-                        (id, None, ProxyCall::Fill { number, slots })
+                        (id, None, known.fill(self.fills, slots, layout))
                     }
                 };
                 let purpose = Purpose::Row(RowCall {
@@ -219,6 +245,13 @@ impl Proxies {
                 });
                 let proxy = known.proxy.clone();
                 calls.call(purpose, CALL_MAX, Call::Proxy { proxy, call });
+            }
+            // A proxy that lacks no slot still needs the revision for its leases. The first layout
+            // without leases is sent too.
+            let is_needed = layout.leases || self.had_leases || known.is_fenced == Some(true);
+            if is_needed && !known.is_late && known.table.is_some_and(|it| it < layout.revision) {
+                let (proxy, call) = (known.proxy.clone(), known.fill(0, Vec::new(), layout));
+                calls.call(Purpose::Layout, CALL_MAX, Call::Proxy { proxy, call });
             }
         }
     }
@@ -246,6 +279,7 @@ impl Proxies {
             }
             Ok(ProxyAnswer::Done | ProxyAnswer::Stats(_)) => {
                 known.pulse.handle(CallResult::Answer);
+                known.is_late = false;
                 known.row.handle_filled(now, of.id);
             }
             // It lacks the route.
@@ -276,8 +310,19 @@ impl Proxies {
     /// When to call [`Proxies::call`] and [`Proxies::next_over`] at the latest.
     pub fn poll_timeout(&self) -> Option<Time> {
         let rows = self.known.values().map(|known| known.row.poll_timeout());
-        let waits = self.waits.iter().map(|wait| Some(wait.until));
+        let waits = self.waits.iter().map(|wait| Some(wait.due()));
         rows.chain(waits).flatten().min()
+    }
+}
+
+impl Known {
+    fn fill(&mut self, number: u64, slots: Vec<Arc<Slot>>, layout: &Arc<Layout>) -> ProxyCall {
+        self.table = self.table.map(|_| layout.revision);
+        ProxyCall::Fill {
+            number,
+            slots,
+            layout: layout.clone(),
+        }
     }
 }
 

@@ -48,6 +48,8 @@ pub enum Caller {
     Overruling(u32),
     /// A group whose record names another master than its topology.
     Drift(u32),
+    /// The slot fence.
+    Fence,
     /// Nobody: it is tried again when it is due.
     Nobody(&'static str),
 }
@@ -101,10 +103,7 @@ impl Owner {
         let Term(seed) = term;
         let cluster = Arc::new(Cluster::load(records));
         Self {
-            view: View {
-                revision: 1,
-                cluster,
-            },
+            view: View::first(term, cluster),
             commit_max,
             queue: VecDeque::new(),
             work: Work::Idle,
@@ -268,10 +267,7 @@ impl Owner {
         self.reload.reset();
         self.reload_at = None;
         if cluster != *self.view.cluster {
-            self.view = View {
-                revision: self.view.revision + 1,
-                cluster: Arc::new(cluster),
-            };
+            self.view = self.view.next(Arc::new(cluster));
         }
         let revision = self.view.revision;
         tracing::info!(revision, "records reloaded");

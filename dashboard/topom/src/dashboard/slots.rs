@@ -231,10 +231,19 @@ impl Slots {
             } else {
                 Outcome::Failed(format!(
                     "proxy-[{}] resync slots failed: it may serve clients, but does not accept the \
-                     slot; repair it, or remove it with --remove-proxy --force",
+                     slot, and the slot fence does not cover it; repair it, or stop its process \
+                     and then remove it with --remove-proxy --force",
                     blocking.join("], proxy-[")
                 ))
             },
+        );
+    }
+
+    /// The sentinels have fenced a held slot, or have not.
+    pub fn handle_fenced(&mut self, slot: u16, result: Result<(), String>) {
+        self.end(
+            slot,
+            result.map_or_else(Outcome::Failed, |()| Outcome::Done),
         );
     }
 
@@ -250,6 +259,7 @@ impl Slots {
             | Answer::Role(_)
             | Answer::Done(_)
             | Answer::Way(_)
+            | Answer::Fence(_)
             | Answer::Nothing => Outcome::Failed("no answer in time".to_owned()),
         };
         self.end(slot, outcome);

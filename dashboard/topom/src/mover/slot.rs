@@ -16,6 +16,10 @@ pub const RETRY_MIN: Duration = Duration::from_millis(500);
 /// The longest pause.
 pub const RETRY_MAX: Duration = Duration::from_secs(10);
 
+/// How long the old owner keeps the keys of a slot that was copied. With `appendfsync everysec`
+/// the new owner has them on its disks by then.
+const SWEEP_AFTER: Duration = Duration::from_secs(2);
+
 /// The effect that a slot waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum State {
@@ -221,6 +225,12 @@ impl Move {
                 *self = Self {
                     failures,
                     ..Self::default()
+                };
+            }
+            State::Storing(Act::Clear) if self.copy == Copy::Complete => {
+                self.confirmed = false;
+                self.state = State::Waiting {
+                    until: now + SWEEP_AFTER,
                 };
             }
             State::Storing(_) => self.confirmed = false,

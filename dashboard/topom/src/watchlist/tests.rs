@@ -4,6 +4,7 @@ use super::*;
 
 fn wanted(group: u32, epoch: u64) -> Wanted {
     Wanted {
+        table: Revision::ZERO,
         name: format!("demo-{group}"),
         ip: "10.0.0.1".to_owned(),
         port: 6379,

@@ -46,6 +46,7 @@ impl Driver {
             sync_parallel: 1,
             proxy_silent_max: SILENT_MAX,
             commit_max: 32,
+            lease: std::time::Duration::from_millis(500),
         };
         let mut driver = Self {
             machine: Dashboard::new(Time::ZERO, settings),

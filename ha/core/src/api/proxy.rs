@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::epoch::Epoch;
 use crate::model;
+use crate::table::Revision;
 
 fn is_zero<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
@@ -73,6 +74,9 @@ pub struct ProxyStats {
     /// Ours: how often one of its workers was stopped.
     #[serde(skip_serializing_if = "is_zero")]
     pub stalls: u64,
+    /// Ours: the newest revision of the slot table that it has received.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub table_revision: Option<Revision>,
     /// Extension: the slot fence covers this proxy.
     #[serde(skip_serializing_if = "is_zero")]
     pub fenced: bool,

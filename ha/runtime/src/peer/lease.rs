@@ -1,9 +1,10 @@
-//! The answer to `SENTINEL LEASE`.
+//! `SENTINEL LEASE` and `SENTINEL FENCE`.
 
 use std::time::Duration;
 
 use codis_core::epoch::Epoch;
-use codis_core::lease::{Answer, Claim, Verdict};
+use codis_core::lease::{Answer, Claim, FenceVerdict, Verdict};
+use codis_core::table::Revision;
 
 use super::{Error, Peer};
 
@@ -26,6 +27,11 @@ impl Peer {
         for (name, claim) in claims {
             let (kind, epoch) = match claim {
                 Claim::Applied(epoch) => ("APPLIED", epoch),
+                Claim::Table(epoch, revision) => {
+                    let value = format!("{epoch}/{revision}");
+                    command.arg("TABLE").arg(name).arg(value);
+                    continue;
+                }
                 Claim::Fenced(epoch) => ("FENCED", epoch),
                 Claim::Wrote(epoch) => ("WROTE", epoch),
                 Claim::Lost(epoch) => ("LOST", epoch),
@@ -38,6 +44,26 @@ impl Peer {
         answers.ok_or_else(|| Error::Broken {
             addr: self.addr.clone(),
             reason: "a reply to SENTINEL LEASE that makes no sense".to_owned(),
+        })
+    }
+
+    /// `SENTINEL FENCE`: ends the leases for slot tables below `floor`, if the master of `name` is
+    /// still that of `epoch`.
+    ///
+    /// # Errors
+    /// See [`Error`]; a sentinel without the slot fence refuses.
+    pub async fn fence(
+        &mut self,
+        name: &str,
+        epoch: Epoch,
+        floor: Revision,
+    ) -> Result<FenceVerdict, Error> {
+        let mut command = redis::cmd("SENTINEL");
+        command.arg("FENCE").arg(name).arg(epoch.0);
+        let word: String = self.call(command.arg(floor.to_string())).await?;
+        FenceVerdict::parse(&word).ok_or_else(|| Error::Broken {
+            addr: self.addr.clone(),
+            reason: "an invalid reply to SENTINEL FENCE".to_owned(),
         })
     }
 }

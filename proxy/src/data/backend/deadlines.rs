@@ -30,7 +30,7 @@ impl Conn {
         self.show(worker);
         if self.is_up() {
             self.sweep_link(worker);
-            self.sweep_unleased(worker.local.now(), worker.lease_wait(self.backend));
+            self.sweep_unleased(worker);
         } else {
             self.sweep_queue(worker);
         }

@@ -4,13 +4,12 @@ use std::io;
 use std::rc::Rc;
 
 use bytes::{Buf, BytesMut};
-use codis_core::command::Access;
 use codis_core::resp::{Limits, ReplyScanner};
 
 use super::conn::{Conn, LinkState};
 use super::loss::Flight;
 use super::retry;
-use super::unleased;
+use super::unleased::{self, Permit};
 use crate::data::client::buffer;
 use crate::data::client::io::Next;
 use crate::data::client::outgoing::{Outgoing, SHARE_BYTES_MIN};
@@ -168,11 +167,11 @@ impl Link {
         if self.worker.local.worker_fence.is_up() {
             return;
         }
-        let is_leased = self.worker.may_write(self.conn.backend);
+        let permit = self.worker.permit(self.conn.backend);
         let mut state = self.conn.state.borrow_mut();
         let state = &mut *state;
         while !state.stalled && self.out.len() < gathered_max && state.flight.len() < max {
-            let Some(request) = state.take_next(is_leased) else {
+            let Some(request) = state.take_next(permit) else {
                 break;
             };
             let len = request.raw.len();
@@ -263,7 +262,7 @@ impl Link {
     fn replies(&mut self) -> io::Result<()> {
         let mut at = 0;
         let mut replies = 0;
-        let (is_leased, mut awaits_write) = self.worker.write_state(self.conn.backend);
+        let (permit, mut awaits_write) = self.worker.write_state(self.conn.backend);
         loop {
             let scanned = self.scanner.scan(&self.buf[at..]);
             let Some(len) = scanned.map_err(io::Error::other)? else {
@@ -289,8 +288,8 @@ impl Link {
                 self.worker.note_write(self.conn.backend);
                 awaits_write = false;
             }
-            if !is_leased
-                && let Some(request) = flight.request.take_if(|it| it.access == Access::Write)
+            if permit != Permit::All
+                && let Some(request) = flight.request.take_if(|it| permit.forbids_reply(it))
             {
                 unleased::answer_too_late(&self.worker, request, &self.buf[at..at + len]);
             }

@@ -1,7 +1,8 @@
 //! What waits for the lease of a master, while reads go on.
 //!
 //! A write without a lease is put aside when its turn comes, and with it what its session sent
-//! after it: clients rely on the order of their requests.
+//! after it: clients rely on the order of their requests. Reads are put aside too if the slot table
+//! is outdated, or with `ha_read_lease`.
 
 use std::collections::{HashSet, VecDeque};
 use std::rc::Rc;
@@ -17,6 +18,34 @@ use crate::route::{BackendId, WriteLease};
 /// Why a write had no lease, for its client.
 pub(crate) const REASON: &str =
     "no lease: more than half of the sentinels cannot be reached, or elect another master";
+
+/// The same for a request that the slot fence has stopped.
+const REASON_OUTDATED: &str =
+    "no lease: the slot table of this proxy is outdated, and no dashboard has updated it";
+
+/// Which requests of clients may leave for a backend.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Permit {
+    All,
+    Reads,
+    Nothing,
+}
+
+impl Permit {
+    fn forbids(self, request: &Request) -> bool {
+        match self {
+            Self::All => false,
+            Self::Reads => needs_lease(request),
+            Self::Nothing => !is_own(request),
+        }
+    }
+
+    /// Returns true if a reply that arrives now must not reach the client.
+    #[inline]
+    pub(crate) fn forbids_reply(self, request: &Request) -> bool {
+        request.access == Access::Write || (self == Self::Nothing && !is_own(request))
+    }
+}
 
 /// Requests that were put aside, oldest first.
 #[derive(Debug, Default)]
@@ -39,9 +68,9 @@ impl Aside {
         self.requests.iter()
     }
 
-    fn concerns(&self, request: &Request) -> bool {
+    fn concerns(&self, request: &Request, permit: Permit) -> bool {
         let session = request.session().map(|session| session.id);
-        needs_lease(request) || session.is_some_and(|id| self.sessions.contains(&id))
+        permit.forbids(request) || session.is_some_and(|id| self.sessions.contains(&id))
     }
 
     fn push(&mut self, request: Request) {
@@ -52,31 +81,34 @@ impl Aside {
 
 /// Whether a request of a client may change data.
 pub(crate) fn needs_lease(request: &Request) -> bool {
-    let is_own = matches!(
+    request.access == Access::Write && !is_own(request)
+}
+
+fn is_own(request: &Request) -> bool {
+    matches!(
         request.origin,
         Origin::Probe | Origin::Script(_) | Origin::WriteAck(..)
-    );
-    request.access == Access::Write && !is_own
+    )
 }
 
 impl State {
     /// The next request that may leave.
     #[inline]
-    pub(crate) fn take_next(&mut self, is_leased: bool) -> Option<Request> {
-        if is_leased && self.aside.is_empty() {
+    pub(crate) fn take_next(&mut self, permit: Permit) -> Option<Request> {
+        if permit == Permit::All && self.aside.is_empty() {
             return self.dequeue();
         }
-        self.take_around(is_leased)
+        self.take_around(permit)
     }
 
     #[cold]
-    fn take_around(&mut self, is_leased: bool) -> Option<Request> {
-        if is_leased {
+    fn take_around(&mut self, permit: Permit) -> Option<Request> {
+        if permit == Permit::All {
             self.take_back();
             return self.dequeue();
         }
         while let Some(request) = self.dequeue() {
-            if !self.aside.concerns(&request) {
+            if !self.aside.concerns(&request, permit) {
                 return Some(request);
             }
             // It fills the queue as before.
@@ -96,20 +128,21 @@ impl State {
 }
 
 impl Conn {
-    /// Fails writes that have waited for their lease for longer than `limit` microseconds, and
-    /// lets go what waited behind them.
-    pub(crate) fn sweep_unleased(&self, now: u64, limit: u64) {
+    /// Fails requests that have waited too long for their lease, and releases those behind them.
+    pub(crate) fn sweep_unleased(&self, worker: &Worker) {
         let mut state = self.state.borrow_mut();
         if state.aside.is_empty() {
             return;
         }
+        let (now, limit) = (worker.local.now(), worker.lease_wait(self.backend));
+        let (permit, reason) = (worker.permit(self.backend), worker.reason(self.backend));
         let late = state.take_queue(|request| {
-            needs_lease(request) && now.saturating_sub(request.since) > limit
+            permit.forbids(request) && now.saturating_sub(request.since) > limit
         });
         state.go_on();
         drop(state);
         for request in late {
-            let reply = Reply::Shared(reply::backend_failure(REASON));
+            let reply = Reply::Shared(reply::backend_failure(reason));
             request.finish(reply, Outcome::Failed);
         }
     }
@@ -124,14 +157,42 @@ impl Worker {
         lease.is_none_or(|lease| lease.lasts(self.local.now()))
     }
 
-    /// Whether writes may leave for a backend, and whether no client has written to it as a master
+    /// Which requests may leave for a backend.
+    #[inline]
+    pub(crate) fn permit(&self, backend: BackendId) -> Permit {
+        let table = self.table.borrow();
+        table
+            .lease(backend)
+            .map_or(Permit::All, |it| self.permit_of(it))
+    }
+
+    #[inline]
+    fn permit_of(&self, lease: &WriteLease) -> Permit {
+        if lease.lasts(self.local.now()) {
+            Permit::All
+        } else if lease.is_outdated() || self.settings().ha_read_lease {
+            Permit::Nothing
+        } else {
+            Permit::Reads
+        }
+    }
+
+    /// Why a backend has no lease, for clients.
+    fn reason(&self, backend: BackendId) -> &'static str {
+        match self.table.borrow().lease(backend) {
+            Some(lease) if lease.is_outdated() => REASON_OUTDATED,
+            Some(_) | None => REASON,
+        }
+    }
+
+    /// Which requests may leave for a backend, and whether no client has written to it as a master
     /// yet.
     #[inline]
-    pub(crate) fn write_state(&self, backend: BackendId) -> (bool, bool) {
+    pub(crate) fn write_state(&self, backend: BackendId) -> (Permit, bool) {
         let table = self.table.borrow();
         let lease = table.lease(backend);
-        let state = |lease: &WriteLease| (lease.lasts(self.local.now()), !lease.is_used());
-        lease.map_or((true, false), state)
+        let state = |lease: &WriteLease| (self.permit_of(lease), !lease.is_used());
+        lease.map_or((Permit::All, false), state)
     }
 
     /// A client has written to a master for the first time.
@@ -145,7 +206,8 @@ impl Worker {
 
     /// A connection to a master was lost.
     pub(crate) fn note_loss(&self, backend: BackendId) {
-        if let Some(lease) = self.table.borrow().lease(backend) {
+        let table = self.table.borrow();
+        if let Some(lease) = table.lease(backend).filter(|_| table.is_master(backend)) {
             lease.note_loss(self.local.now());
             self.shared.noted.send_modify(|count| *count += 1);
         }
@@ -181,7 +243,7 @@ impl Worker {
     }
 }
 
-/// Answers a write whose lease ended before its reply came: another server may be master by now,
+/// Answers a request whose lease ended before its reply came: another server may be master by now,
 /// without it. An error promises nothing, and stays what it is.
 #[cold]
 pub(crate) fn answer_too_late(worker: &Worker, request: Request, reply: &[u8]) {
@@ -193,6 +255,9 @@ pub(crate) fn answer_too_late(worker: &Worker, request: Request, reply: &[u8]) {
         // The writes of this round share its fate.
         let reply = Reply::Shared(reply::error(&format!("ERR {LATE}")));
         return request.finish(reply, Outcome::Answered);
+    }
+    if request.access != Access::Write {
+        return request.finish(Reply::Shared(reply::backend_failure(LATE)), Outcome::Failed);
     }
     if needs_lease(&request) {
         worker.local.counters().unknown.add(1);

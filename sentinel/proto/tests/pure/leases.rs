@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
-use codis_core::lease::{Claim, Leases, Leave, Verdict};
+use codis_core::lease::{Claim, FenceVerdict, Leases, Leave, Verdict};
 use codis_core::time::Time;
 use codis_sentinel_proto::Input;
 use codis_sentinel_proto::ids::RequestId;
@@ -283,4 +283,69 @@ fn a_lost_connection_of_a_proxy_is_a_reason_to_look_and_no_vote() {
         world.run(ms(5));
     }
     assert!(pings(&world) < before + 10, "another master was meant");
+}
+
+fn claim_at(world: &mut World, holder: &str, revision: &str) -> Verdict {
+    let claim = Claim::Table(Epoch::ZERO, revision.parse().unwrap());
+    world.lease(0, holder, claim).verdict
+}
+
+#[test]
+fn a_fence_waits_for_the_leases_of_older_tables_and_survives_a_restart() {
+    let mut world = world(1);
+    world.run(ms(1000));
+    for holder in ["quick", "silent"] {
+        assert_eq!(claim_at(&mut world, holder, "1.1"), Verdict::Granted);
+    }
+    assert_eq!(world.fence(0, Epoch(1), "1.2"), FenceVerdict::Epoch);
+    assert_eq!(world.fence(0, Epoch::ZERO, "1.2"), FenceVerdict::Pending);
+    world.run(ms(400));
+    assert_eq!(claim_at(&mut world, "quick", "1.2"), Verdict::Granted);
+    assert_eq!(claim_at(&mut world, "silent", "1.1"), Verdict::Stale);
+    assert_eq!(world.fence(0, Epoch::ZERO, "1.2"), FenceVerdict::Pending);
+    world.run(ms(130));
+    assert_eq!(world.fence(0, Epoch::ZERO, "1.2"), FenceVerdict::Done);
+    world.crash(0);
+    world.restart(0, 2);
+    assert_eq!(claim_at(&mut world, "silent", "1.1"), Verdict::Stale);
+    assert_eq!(world.fence(0, Epoch::ZERO, "1.2"), FenceVerdict::Pending);
+    world.sentinels[0].disk_works = false;
+    world.fence(0, Epoch::ZERO, "1.3");
+    world.run(ms(600));
+    assert_eq!(world.fence(0, Epoch::ZERO, "1.3"), FenceVerdict::Disk);
+}
+
+#[test]
+fn a_sentinel_that_lost_its_state_waits_for_its_floor() {
+    let mut world = world(1);
+    world.crash(0);
+    world.sentinels[0].durable.rejoining = true;
+    world.restart(0, 2);
+    world.until(ms(30_000), "it rejoins", |it| it.count("+rejoined") > 0);
+    world.run(ms(100));
+    assert_eq!(claim_at(&mut world, "proxy", "1.1"), Verdict::Refused);
+    world.fence(0, Epoch::ZERO, "1.1");
+    world.run(ms(100));
+    assert_eq!(claim_at(&mut world, "proxy", "1.1"), Verdict::Granted);
+}
+
+#[test]
+fn an_election_that_full_disks_prevent_leaves_the_master_its_leases() {
+    for seed in 0..10 {
+        let mut world = world(seed);
+        let mut proxies = [Proxy::new("proxy", 3)];
+        run(&mut world, &mut proxies, ms(1000));
+        world.sentinels[1].disk_works = false;
+        world.sentinels[2].disk_works = false;
+        world.kill(1);
+        while world.count("+try-failover") == 0 {
+            run(&mut world, &mut proxies, ms(100));
+        }
+        world.revive(1);
+        run(&mut world, &mut proxies, ms(15_000));
+        for _ in 0..50 {
+            run(&mut world, &mut proxies, ms(100));
+            assert!(proxies[0].may_write(world.now), "{}", world.log());
+        }
+    }
 }

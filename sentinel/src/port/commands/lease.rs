@@ -1,4 +1,4 @@
-//! `SENTINEL LEASE`: leave for a proxy to write to masters.
+//! `SENTINEL LEASE` and `SENTINEL FENCE`: which proxies may write to a master.
 
 use codis_core::epoch::Epoch;
 use codis_core::lease::{Answer, Claim};
@@ -8,7 +8,9 @@ use super::super::render::bulk;
 use super::{Context, Outcome};
 
 const SYNTAX: &str = "ERR syntax error: SENTINEL LEASE <holder> <number> \
-                      [APPLIED|FENCED|WROTE|LOST <name> <epoch>] ...";
+                      [APPLIED|FENCED|WROTE|LOST <name> <epoch>] \
+                      [TABLE <name> <epoch>/<revision>] ...";
+const FENCE_SYNTAX: &str = "ERR syntax error: SENTINEL FENCE <name> <epoch> <term>.<count>";
 /// A holder is named by a token or an address.
 const HOLDER_BYTES_MAX: usize = 256;
 
@@ -27,10 +29,28 @@ pub(super) fn lease(context: &mut Context<'_>, words: &[String]) -> Outcome {
     Value::array(rows.map(|((name, _), answer)| row(name, answer))).into()
 }
 
+pub(super) fn fence(context: &mut Context<'_>, words: &[String]) -> Outcome {
+    let [name, epoch, floor] = words else {
+        return Outcome::error(FENCE_SYNTAX);
+    };
+    let (Ok(epoch), Ok(floor)) = (epoch.parse(), floor.parse()) else {
+        return Outcome::error(FENCE_SYNTAX);
+    };
+    let verdict = context
+        .machine
+        .fence(context.now, name, Epoch(epoch), floor);
+    bulk(verdict.as_str()).into()
+}
+
 fn claim(words: &[String]) -> Option<(String, Claim)> {
     let [kind, name, epoch] = words else {
         return None;
     };
+    if kind.eq_ignore_ascii_case("table") {
+        let (epoch, revision) = epoch.split_once('/')?;
+        let claim = Claim::Table(Epoch(epoch.parse().ok()?), revision.parse().ok()?);
+        return Some((name.clone(), claim));
+    }
     let epoch = Epoch(epoch.parse().ok()?);
     let claim = match kind.to_ascii_lowercase().as_str() {
         "applied" => Claim::Applied(epoch),
@@ -67,7 +87,14 @@ mod tests {
             claim(&words("FENCED demo-1 8")),
             Some(("demo-1".to_owned(), Claim::Fenced(Epoch(8))))
         );
-        for wrong in ["APPLIED demo-1", "APPLIED demo-1 -1", "HELD demo-1 7"] {
+        let table = Claim::Table(Epoch(7), "2.15".parse().unwrap());
+        assert_eq!(claim(&words("TABLE demo-1 7/2.15")).unwrap().1, table);
+        for wrong in [
+            "TABLE demo-1 7",
+            "APPLIED demo-1",
+            "APPLIED demo-1 -1",
+            "HELD demo-1 7",
+        ] {
             assert_eq!(claim(&words(wrong)), None, "{wrong}");
         }
     }

@@ -24,6 +24,7 @@ pub(super) fn run(context: &mut Context<'_>, args: &[Bytes]) -> Outcome {
         "sentinels" => masters::sentinels(context, first),
         "get-master-addr-by-name" => masters::address(context, first),
         "lease" => lease::lease(context, &words),
+        "fence" => lease::fence(context, &words),
         "history" => history::history(context, &words),
         "topology" => masters::topology(context, &words),
         "is-master-down-by-addr" => queries::is_master_down(context, &words),
@@ -69,6 +70,8 @@ FAILOVER <name> [COORDINATED] [TO <ip> <port> [FORCE]]
     Start a failover although the master is up, to the given replica if there is one.
     With COORDINATED the master hands over by itself, so that no write is lost.
     With FORCE a replica that lacks data replaces a master that is down.
+FENCE <name> <epoch> <revision>
+    For dashboards: end the leases of older slot tables, if the master is still at this epoch.
 FLUSHCONFIG
     Write the state to disk.
 GET-MASTER-ADDR-BY-NAME <name>
@@ -83,6 +86,7 @@ IS-MASTER-DOWN-BY-ADDR <ip> <port> <current-epoch> <id>
     Whether this sentinel sees the master down; with an id, a request for its vote.
 LEASE <holder> <number> [APPLIED|FENCED <name> <epoch>] ...
     For proxies: asks for leave to write to masters at these epochs, or gives it back below them.
+    TABLE <name> <epoch>/<revision> is APPLIED with the revision of the slot table.
 MASTER <name>
     The state of a master.
 MASTERS

@@ -116,6 +116,9 @@ impl Draft {
             "forget-after" => settings.forget_after = span()?,
             "refused-after-milliseconds" => settings.refused_after = span()?,
             "lease-milliseconds" => settings.lease = lease(value).map_err(|_| bad())?,
+            "lease-floor" => settings
+                .lease_floor
+                .raise(value.parse().map_err(|_| bad())?),
             "master-wait-milliseconds" => settings.master_wait = span()?,
             "write-ack-replicas" => {
                 settings.write_ack = number(value, 0, i32::MAX as u32).map_err(|_| bad())?;

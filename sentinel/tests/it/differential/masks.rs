@@ -25,6 +25,7 @@ const TIMES: &[&str] = &[
 const OWN_FIELDS: &[&str] = &[
     "failover-blocked",
     "lease-milliseconds",
+    "lease-floor",
     "master-wait-milliseconds",
     "promotion-refused",
     "refused-after-milliseconds",

@@ -9,6 +9,7 @@ fn empty() -> Batch {
         View {
             revision: 7,
             cluster,
+            layout: Arc::default(),
         },
     )
 }

@@ -9,6 +9,10 @@ use crate::Cluster;
 use crate::dashboard::input::{Behind, Ticket};
 use crate::pulse::Liveness;
 
+/// How long a slot waits for a proxy that the slot fence covers. A proxy that takes longer loses
+/// its lease instead.
+const FENCED_MAX: Duration = Duration::from_millis(100);
+
 /// Who waits.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Waiter {
@@ -37,7 +41,16 @@ pub(super) struct Wait {
     only: Option<String>,
     slots: Vec<u16>,
     revision: u64,
-    pub(super) until: Time,
+    until: Time,
+    /// Until when a slot also waits for proxies that the slot fence covers.
+    fenced_until: Option<Time>,
+}
+
+impl Wait {
+    /// When it has to be looked at again.
+    pub(super) fn due(&self) -> Time {
+        self.fenced_until.unwrap_or(self.until)
+    }
 }
 
 /// A wait that is over.
@@ -84,6 +97,7 @@ impl Proxies {
             }
         }
         self.waits.push(Wait {
+            fenced_until: matches!(who, Waiter::Slot(_)).then(|| now + max.min(FENCED_MAX)),
             who,
             only,
             slots,
@@ -106,13 +120,18 @@ impl Proxies {
                 self.changed = true;
             }
         }
-        let is_due = self.waits.iter().any(|wait| wait.until <= now);
+        let is_due = self.waits.iter().any(|wait| wait.due() <= now);
         if !std::mem::take(&mut self.changed) && !is_due {
             return Vec::new();
         }
         let mut over = Vec::new();
-        for wait in std::mem::take(&mut self.waits) {
-            let behind = self.behind(now, cluster, &wait);
+        for mut wait in std::mem::take(&mut self.waits) {
+            let mut behind = self.behind(now, cluster, &wait);
+            if matches!(wait.who, Waiter::Slot(_)) {
+                wait.fenced_until.take_if(|until| *until <= now);
+                let is_late = wait.fenced_until.is_none();
+                behind.retain(|it| !self.leaves_to_fence(cluster, &it.token, is_late));
+            }
             let is_done = match wait.only {
                 Some(_) => behind.is_empty(),
                 None => !behind.iter().any(|behind| behind.peer.blocks()),
@@ -125,6 +144,16 @@ impl Proxies {
             }
         }
         over
+    }
+
+    /// Returns true if a slot need not wait for a proxy that is behind, because the fence stops it.
+    fn leaves_to_fence(&mut self, cluster: &Cluster, token: &str, is_late: bool) -> bool {
+        let is_covered = cluster.fence().leases && cluster.fence().proxies.contains(token);
+        let Some(known) = self.known.get_mut(token).filter(|_| is_covered) else {
+            return false;
+        };
+        known.is_late |= is_late;
+        known.is_late && known.is_fenced != Some(false)
     }
 
     /// The proxies that are not known to hold what somebody waits for.

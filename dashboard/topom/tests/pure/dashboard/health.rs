@@ -48,6 +48,7 @@ impl Driver {
                             is_idle: false,
                             stall_fence,
                             stalls: 0,
+                            ..ProxyFigures::default()
                         }),
                         ProxyCall::Slots => ProxyAnswer::Slots(Vec::new()),
                         _ => ProxyAnswer::Done,

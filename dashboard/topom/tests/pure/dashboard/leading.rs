@@ -141,6 +141,7 @@ fn a_promotion_asks_the_servers_and_waits_for_the_proxies() {
                         is_idle: false,
                         stall_fence: false,
                         stalls: 0,
+                        ..ProxyFigures::default()
                     }),
                     ProxyCall::Slots => ProxyAnswer::Slots(Vec::new()),
                     _ => ProxyAnswer::Done,

@@ -11,7 +11,20 @@ impl World {
         self.lease_late(n, (holder, self.counter), claim)
     }
 
-    /// The same, with a number that may be older than others.
+    /// A dashboard raises the floor of the monitored master at sentinel `n`.
+    pub fn fence(
+        &mut self,
+        n: usize,
+        epoch: Epoch,
+        floor: &str,
+    ) -> codis_core::lease::FenceVerdict {
+        let machine = &mut self.sentinels[n].machine;
+        let verdict = machine.fence(self.now, NAME, epoch, floor.parse().unwrap());
+        self.drain(n);
+        verdict
+    }
+
+    /// The same as [`World::lease`], with a number that may be older than others.
     pub fn lease_late(&mut self, n: usize, request: (&str, u64), claim: Claim) -> Answer {
         let machine = &mut self.sentinels[n].machine;
         let answers = machine.lease(self.now, request, &[(NAME.to_owned(), claim)]);

@@ -1,0 +1,152 @@
+//! The slot fence, with real sentinels and a proxy that the dashboard cannot reach.
+
+use codis_bed::process::{Signal, neighbour};
+use codis_bed::product::{Bed, Dashboard, Net, Process, Redis, Shim, free_port, redis_call, until};
+use codis_core::model::SlotAction;
+use codis_core::slot::SlotId;
+
+/// Two groups and a covered proxy; the key `k` is in group 1.
+struct Stage {
+    bed: Bed,
+    board: Dashboard,
+    servers: [Redis; 2],
+    sentinels: Vec<Redis>,
+    shim: Shim,
+    proxy: Process,
+    ports: (u16, u16),
+}
+
+impl Stage {
+    async fn new(proxy_settings: &str) -> Self {
+        let mut bed = Bed::new();
+        let cache = bed.path("proxy.routes");
+        bed.proxy_settings = format!(
+            "ha_cache = \"{}\"\nha_cache_alone = true\nha_hold = \"2s\"\n{proxy_settings}",
+            cache.display()
+        );
+        let board = bed.dashboard().await;
+        let servers = [bed.redis().await, bed.redis().await];
+        for (group, server) in (1..).zip(&servers) {
+            board.fill_group(group, std::slice::from_ref(server)).await;
+        }
+        board.give(0..=1022, 1).await;
+        board.give(1023..=1023, 2).await;
+        let sentinels = bed.sentinels(&neighbour("codis-sentinel"), &board, 0).await;
+        let ports = (free_port(), free_port());
+        let shim = Shim::before(&format!("127.0.0.1:{}", ports.0)).await;
+        let flag = format!("--host-admin={}", shim.addr);
+        let proxy = bed.proxy_at(ports.0, ports.1, &[&flag]).await;
+        board.put(&format!("proxy/create/X/{}", shim.addr)).await;
+        until("the fence covers the proxy", async || {
+            let changes = board.audit("change").await;
+            let token = board.stats().await.proxy.models[0].token.clone();
+            let is_fence = |it: &String| it.contains("ha fence") && it.contains(&token);
+            changes
+                .iter()
+                .map(ToString::to_string)
+                .any(|it| is_fence(&it))
+        })
+        .await;
+        let stage = Self {
+            bed,
+            board,
+            servers,
+            sentinels,
+            shim,
+            proxy,
+            ports,
+        };
+        stage.answers(&["SET", "k", "1"], "ok").await;
+        stage
+    }
+
+    /// Returns the reply or the error of a request through the proxy, as text.
+    async fn ask(&self, words: &[&str]) -> String {
+        match redis_call(&format!("127.0.0.1:{}", self.ports.1), words).await {
+            Ok(value) => format!("{value:?}"),
+            Err(error) => error.to_string(),
+        }
+    }
+
+    async fn answers(&self, words: &[&str], text: &str) {
+        until(text, async || self.ask(words).await.contains(text)).await;
+    }
+
+    async fn start_move(&self) {
+        let path = format!("slots/action/create/X/{}/2", SlotId::of_key(b"k").get());
+        self.board.put(&path).await;
+    }
+
+    async fn moved(&self) {
+        until("the slot has moved", async || {
+            let slot = &self.board.stats().await.slots[SlotId::of_key(b"k").index()];
+            slot.group_id == 2 && slot.action == SlotAction::default()
+        })
+        .await;
+    }
+
+    fn signal_majority(&self, signal: Signal) {
+        for sentinel in &self.sentinels[1..] {
+            sentinel.process.signal(signal);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proxy_that_misses_a_move_serves_nothing_from_the_old_owner() {
+    let mut stage = Stage::new("").await;
+    stage.shim.make(Net::Dark).await;
+    // The next dashboard has never reached the proxy.
+    stage.board.process.kill();
+    stage.board = stage.bed.dashboard().await;
+    stage.start_move().await;
+    stage.moved().await;
+    for request in [&["SET", "k", "2"][..], &["GET", "k"]] {
+        let reply = stage.ask(request).await;
+        assert!(reply.contains("slot table of this proxy"), "{reply}");
+    }
+    stage.shim.make(Net::Well).await;
+    stage.answers(&["APPEND", "k", "3"], "int(2)").await;
+    let value = stage.servers[1].call(&["GET", "k"]).await.unwrap();
+    assert_eq!(value, redis::Value::BulkString(b"13".to_vec()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slots_assign_ends_the_leases_of_a_proxy_that_misses_it() {
+    let stage = Stage::new("").await;
+    stage.shim.make(Net::Dark).await;
+    let slot = SlotId::of_key(b"k").get();
+    stage.board.assign(slot..=slot, 2).await;
+    let outdated = "slot table of this proxy";
+    stage.answers(&["SET", "k", "2"], outdated).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_waits_for_a_majority_of_the_sentinels() {
+    let stage = Stage::new("ha_read_lease = true\n").await;
+    stage.signal_majority(Signal::STOP);
+    stage.answers(&["GET", "k"], "no lease").await;
+    stage.start_move().await;
+    until("the status names the fence", async || {
+        let stats = stage.board.get("stats/X").await.to_string();
+        stats.contains("no majority of the sentinels confirms the slot fence")
+    })
+    .await;
+    stage.signal_majority(Signal::CONT);
+    stage.moved().await;
+    stage.answers(&["APPEND", "k", "2"], "int(2)").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proxy_that_starts_from_its_cache_needs_a_lease() {
+    let mut stage = Stage::new("").await;
+    stage.board.process.kill();
+    stage.signal_majority(Signal::STOP);
+    stage.proxy.kill();
+    stage.proxy = stage.bed.proxy_at(stage.ports.0, stage.ports.1, &[]).await;
+    stage.answers(&["STRLEN", "k"], "int(1)").await;
+    let reply = stage.ask(&["SET", "k", "2"]).await;
+    assert!(reply.contains("no lease"), "{reply}");
+    stage.signal_majority(Signal::CONT);
+    stage.answers(&["SET", "k", "2"], "ok").await;
+}

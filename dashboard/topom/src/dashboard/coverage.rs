@@ -1,0 +1,96 @@
+//! Maintains the record of the slot fence: whether the product uses leases, and which proxies the
+//! fence covers.
+//!
+//! Both are stored, because a dashboard that takes over may reach neither a sentinel nor a proxy.
+//! Only an answer changes them; silence never does.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use codis_core::records::Fence;
+use codis_core::time::Time;
+
+use super::context::Context;
+use super::input::{Audit, EditError, View};
+use super::records::Caller;
+use crate::watchlist::Leasing;
+use crate::{Change, Cluster};
+
+/// The pause after the store has refused the record.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// What the sentinels have reported, and the state of the record.
+#[derive(Debug)]
+pub struct Coverage {
+    /// `ha_lease` is not off.
+    is_enabled: bool,
+    sentinels: BTreeMap<String, Leasing>,
+    is_storing: bool,
+    retry_at: Option<Time>,
+}
+
+impl Coverage {
+    pub const fn new(is_enabled: bool) -> Self {
+        Self {
+            is_enabled,
+            sentinels: BTreeMap::new(),
+            is_storing: false,
+            retry_at: None,
+        }
+    }
+
+    /// A sentinel can fence slot tables, or cannot.
+    pub fn handle_sentinel(&mut self, sentinel: String, leasing: Leasing) {
+        self.sentinels.insert(sentinel, leasing);
+    }
+
+    /// Stores the record if it is outdated.
+    pub fn run(&mut self, cx: &mut Context) {
+        self.retry_at.take_if(|at| *at <= cx.now);
+        if self.is_storing || self.retry_at.is_some() {
+            return;
+        }
+        let cluster = cx.records.cluster();
+        let on_record = &cluster.sentinel().servers;
+        self.sentinels.retain(|addr, _| on_record.contains(addr));
+        let leases = self.uses_leases(cluster);
+        let tokens = cluster.proxies().map(|proxy| &proxy.token);
+        let covered = tokens.filter(|token| {
+            let stored = cluster.fence().proxies.contains(*token);
+            leases && cx.proxies.reports_fence(token).unwrap_or(stored)
+        });
+        let (covered, fence): (Vec<_>, _) = (covered.collect(), cluster.fence());
+        if leases == fence.leases && covered.iter().copied().eq(&fence.proxies) {
+            return;
+        }
+        let proxies = covered.into_iter().cloned().collect();
+        let change = Change::PutFence(Fence { leases, proxies });
+        self.is_storing = true;
+        let decide = Box::new(move |_: &Cluster| Ok(vec![change]));
+        cx.records.ask(Caller::Fence, Audit::own("fence"), decide);
+    }
+
+    /// Leases begin when all sentinels are ready, and end when one of them cannot support them.
+    fn uses_leases(&self, cluster: &Cluster) -> bool {
+        let count = |wanted| self.sentinels.values().filter(|it| **it == wanted).count();
+        let are_ready = count(Leasing::Ready) == cluster.sentinel().servers.len();
+        self.is_enabled
+            && cluster.has_sentinels()
+            && count(Leasing::Unsupported) == 0
+            && (cluster.fence().leases || are_ready)
+    }
+
+    /// The record is stored, or is not.
+    pub fn handle_stored(&mut self, now: Time, outcome: Result<View, EditError>) {
+        self.is_storing = false;
+        if let Err(error) = outcome {
+            tracing::warn!(%error, "cannot store the slot fence; retrying");
+            self.retry_at = Some(now + RETRY);
+        }
+    }
+
+    /// When to call [`Coverage::run`] at the latest.
+    pub const fn poll_timeout(&self) -> Option<Time> {
+        self.retry_at
+    }
+}

@@ -1,0 +1,318 @@
+//! The revision of the slot table, and the revision that a proxy may name in a lease request.
+//!
+//! A proxy receives slots in parts and in any order, so a fill cannot simply number its table. Each
+//! fill carries a [`Layout`] instead: which group serves each slot at one revision. The proxy
+//! compares its own slots with the newest layout, group by group.
+//!
+//! Invariant: every slot that the proxy routes to a group was served by that group at a revision
+//! that is at least the one it names for the group (`docs/design/0017-slot-fence.md`).
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::api::Slot;
+use crate::records::Term;
+use crate::slot::SLOTS;
+
+/// The header of a fill that carries its [`Layout`].
+pub const LAYOUT_HEADER: &str = "x-codis-layout";
+
+/// Text that is not a revision or a layout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid revision or layout of the slot table")]
+pub struct Invalid;
+
+/// A version of the slot table, written `term.count`. Revisions of a later term are higher.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct Revision {
+    /// The term of the dashboard that made the table.
+    pub term: Term,
+    /// Increases within the term.
+    pub count: u64,
+}
+
+impl Revision {
+    /// Lower than the revision of every table.
+    pub const ZERO: Self = Self {
+        term: Term(0),
+        count: 0,
+    };
+}
+
+/// The lowest revision for which a sentinel grants leases of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Floor {
+    /// The sentinel lost it with its state, and grants no lease for any revision.
+    Unknown,
+    /// This revision.
+    At(Revision),
+}
+
+impl Floor {
+    /// No dashboard has set one yet.
+    pub const NONE: Self = Self::At(Revision::ZERO);
+
+    /// Returns the revision if a dashboard has set one.
+    pub fn revision(self) -> Option<Revision> {
+        match self {
+            Self::At(revision) if revision > Revision::ZERO => Some(revision),
+            Self::At(_) | Self::Unknown => None,
+        }
+    }
+
+    /// Raises the floor. Revision zero carries no information, and changes nothing.
+    pub fn raise(&mut self, to: Revision) {
+        if to > Revision::ZERO {
+            *self = (*self).max(Self::At(to));
+        }
+    }
+}
+
+/// The groups that receive the requests of a slot; zero stands for none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Route {
+    /// The owner, or the target of a migration by keys.
+    pub group: u32,
+    /// The source of a migration by keys.
+    pub source: u32,
+}
+
+impl Route {
+    /// A slot that is held or offline.
+    pub const CLOSED: Self = Self {
+        group: 0,
+        source: 0,
+    };
+
+    /// Returns where a proxy sends the requests of this slot.
+    pub fn of(slot: &Slot) -> Self {
+        if slot.locked || slot.backend_addr.is_empty() {
+            return Self::CLOSED;
+        }
+        Self {
+            group: slot.backend_addr_group_id,
+            source: slot.migrate_from_group_id,
+        }
+    }
+
+    /// Returns its groups.
+    pub fn groups(self) -> impl Iterator<Item = u32> {
+        [self.group, self.source].into_iter().filter(|id| *id != 0)
+    }
+}
+
+/// The routes of all slots at one revision.
+///
+/// As text: the revision, `leases` or `no-leases`, then runs of slots as `count:group` or
+/// `count:group:source`, separated by spaces.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct Layout {
+    /// The revision.
+    pub revision: Revision,
+    /// The product uses leases: a proxy never writes without one.
+    pub leases: bool,
+    /// By slot.
+    pub routes: Vec<Route>,
+}
+
+impl Layout {
+    /// Returns true if a proxy with this slot sends no request that the layout forbids.
+    fn allows(&self, slot: &Slot) -> bool {
+        let route = Route::of(slot);
+        route == Route::CLOSED || self.routes.get(usize::from(slot.id)) == Some(&route)
+    }
+}
+
+/// The revision that a proxy names for each group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Revisions {
+    newest: Revision,
+    /// Groups that still receive a slot which the newest layout does not give them.
+    behind: BTreeMap<u32, Revision>,
+}
+
+impl Revisions {
+    /// Returns the revision for one group.
+    pub fn of(&self, group: u32) -> Revision {
+        self.behind.get(&group).copied().unwrap_or(self.newest)
+    }
+}
+
+/// The newest layout at a proxy, and how far the proxy's slots agree with it.
+#[derive(Clone, Debug, Default)]
+pub struct TableState {
+    layout: Layout,
+    revisions: Revisions,
+}
+
+impl TableState {
+    /// Returns the state of a proxy that starts with these stored slots.
+    pub fn restored(layout: Option<Layout>, slots: &[Slot]) -> Self {
+        let mut state = Self {
+            layout: layout.unwrap_or_default(),
+            revisions: Revisions::default(),
+        };
+        state.settle(slots);
+        state
+    }
+
+    /// Takes the layout of a fill. A fill without one comes from a dashboard that has no slot
+    /// fence, and ends the fence at this proxy.
+    pub fn announce(&mut self, layout: Option<&Layout>) {
+        match layout {
+            Some(layout) if layout.revision > self.layout.revision => {
+                self.layout.clone_from(layout);
+            }
+            Some(_) => {}
+            None => *self = Self::default(),
+        }
+    }
+
+    /// Returns false if a fill of `revision` arrives late, and would open a route that a newer
+    /// layout has closed.
+    pub fn admits(&self, revision: Revision, old: &Slot, new: &Slot) -> bool {
+        !self.layout.leases
+            || revision >= self.layout.revision
+            || Route::of(old) == Route::of(new)
+            || self.layout.allows(new)
+    }
+
+    /// Compares all slots with the newest layout. No request by an earlier route may be in flight.
+    pub fn settle(&mut self, slots: &[Slot]) {
+        let outdated = slots.iter().filter(|slot| !self.layout.allows(slot));
+        let groups = outdated.flat_map(|slot| Route::of(slot).groups());
+        self.revisions = Revisions {
+            newest: self.layout.revision,
+            behind: groups.map(|id| (id, self.revisions.of(id))).collect(),
+        };
+    }
+
+    /// Returns the revision of the newest layout.
+    pub const fn announced(&self) -> Revision {
+        self.layout.revision
+    }
+
+    /// Returns the newest layout, if the product uses leases.
+    pub fn layout(&self) -> Option<&Layout> {
+        self.layout.leases.then_some(&self.layout)
+    }
+
+    /// Returns the revisions for lease requests, if the product uses leases.
+    pub fn revisions(&self) -> Option<&Revisions> {
+        self.layout.leases.then_some(&self.revisions)
+    }
+}
+
+impl fmt::Display for Revision {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.term, self.count)
+    }
+}
+
+impl FromStr for Revision {
+    type Err = Invalid;
+
+    fn from_str(text: &str) -> Result<Self, Invalid> {
+        let (term, count) = text.split_once('.').ok_or(Invalid)?;
+        Ok(Self {
+            term: Term(number(term)?),
+            count: number(count)?,
+        })
+    }
+}
+
+impl fmt::Display for Floor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unknown => f.write_str("unknown"),
+            Self::At(revision) => revision.fmt(f),
+        }
+    }
+}
+
+impl FromStr for Floor {
+    type Err = Invalid;
+
+    fn from_str(text: &str) -> Result<Self, Invalid> {
+        match text {
+            "unknown" => Ok(Self::Unknown),
+            _ => text.parse().map(Self::At),
+        }
+    }
+}
+
+impl fmt::Display for Layout {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let leases = if self.leases { "leases" } else { "no-leases" };
+        write!(f, "{} {leases}", self.revision)?;
+        for run in self.routes.chunk_by(|a, b| a == b) {
+            write!(f, " {}:{}", run.len(), run[0].group)?;
+            if run[0].source != 0 {
+                write!(f, ":{}", run[0].source)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl FromStr for Layout {
+    type Err = Invalid;
+
+    fn from_str(text: &str) -> Result<Self, Invalid> {
+        let mut words = text.split(' ');
+        let revision = words.next().ok_or(Invalid)?.parse()?;
+        let leases = match words.next() {
+            Some("leases") => true,
+            Some("no-leases") => false,
+            _ => return Err(Invalid),
+        };
+        let mut routes = Vec::new();
+        for run in words {
+            let (count, groups) = run.split_once(':').ok_or(Invalid)?;
+            let (group, source) = groups.split_once(':').unwrap_or((groups, "0"));
+            let (count, group, source) = (number(count)?, number(group)?, number(source)?);
+            if count > SLOTS - routes.len() {
+                return Err(Invalid);
+            }
+            routes.extend(std::iter::repeat_n(Route { group, source }, count));
+        }
+        Ok(Self {
+            revision,
+            leases,
+            routes,
+        })
+    }
+}
+
+fn number<T: FromStr>(text: &str) -> Result<T, Invalid> {
+    text.parse().map_err(|_| Invalid)
+}
+
+/// Stores a type as its text.
+macro_rules! as_text {
+    ($($name:ty),*) => {$(
+        impl From<$name> for String {
+            fn from(value: $name) -> Self {
+                value.to_string()
+            }
+        }
+
+        impl TryFrom<String> for $name {
+            type Error = Invalid;
+
+            fn try_from(text: String) -> Result<Self, Invalid> {
+                text.parse()
+            }
+        }
+    )*};
+}
+
+as_text!(Revision, Layout);
+
+#[cfg(test)]
+mod tests;

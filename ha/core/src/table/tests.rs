@@ -1,0 +1,88 @@
+use super::*;
+use crate::rng::SplitMix64;
+
+fn slots(groups: &[u32]) -> Vec<Slot> {
+    let slot = |(id, group): (usize, &u32)| Slot {
+        id: id as u16,
+        locked: *group == 0,
+        backend_addr: "server:1".to_owned(),
+        backend_addr_group_id: *group,
+        ..Slot::default()
+    };
+    groups.iter().enumerate().map(slot).collect()
+}
+
+fn named(state: &TableState) -> [String; 2] {
+    [1, 2].map(|group| state.revisions().unwrap().of(group).to_string())
+}
+
+fn layout(text: &str) -> Layout {
+    text.parse().unwrap()
+}
+
+#[test]
+fn a_group_stays_behind_until_its_outdated_slots_are_closed() {
+    let mut state = TableState::restored(Some(layout("1.1 leases 2:1 1:2")), &slots(&[1, 1, 2]));
+    assert_eq!(named(&state), ["1.1", "1.1"]);
+    state.announce(Some(&layout("1.5 leases 1:0 1:1 1:2")));
+    state.settle(&slots(&[1, 1, 2]));
+    assert_eq!(named(&state), ["1.1", "1.5"]);
+    state.settle(&slots(&[0, 1, 2]));
+    assert_eq!(named(&state), ["1.5", "1.5"]);
+}
+
+#[test]
+fn stored_slots_that_contradict_the_layout_have_no_revision() {
+    let state = TableState::restored(Some(layout("2.3 leases 1:2 1:1")), &slots(&[1, 1]));
+    assert_eq!(named(&state), ["0.0", "2.3"]);
+}
+
+#[test]
+fn a_late_fill_neither_reopens_a_slot_nor_ends_the_leases() {
+    let (held, open) = (slots(&[0]), slots(&[1]));
+    let mut state = TableState::restored(Some(layout("2.1 leases 1:2")), &held);
+    let late = layout("1.9 no-leases 1:1");
+    state.announce(Some(&late));
+    assert!(state.revisions().is_some());
+    assert!(!state.admits(late.revision, &held[0], &open[0]));
+    assert!(state.admits(late.revision, &open[0], &held[0]));
+    state.announce(None);
+    assert!(state.revisions().is_none());
+}
+
+#[test]
+fn an_unknown_floor_is_replaced_only_by_a_real_revision() {
+    let mut floor = Floor::Unknown;
+    floor.raise(Revision::ZERO);
+    assert_eq!(floor, Floor::Unknown);
+    floor.raise("2.1".parse().unwrap());
+    floor.raise("1.10".parse().unwrap());
+    assert_eq!(floor.to_string(), "2.1");
+}
+
+#[test]
+fn layouts_survive_their_text_and_damaged_text_never_panics() {
+    for seed in 0..200 {
+        let mut rng = SplitMix64::new(seed);
+        let mut below = |limit: u64| rng.below(limit);
+        let mut routes = Vec::new();
+        for _ in 0..below(1025) {
+            let (group, source) = (below(3) as u32, below(2) as u32);
+            routes.push(Route { group, source });
+        }
+        let layout = Layout {
+            revision: Revision {
+                term: Term(below(9)),
+                count: below(u64::MAX),
+            },
+            leases: seed % 2 == 0,
+            routes,
+        };
+        let mut text = layout.to_string();
+        assert_eq!(text.parse(), Ok(layout), "seed {seed}");
+        let at = below(text.len() as u64) as usize;
+        text.insert(at, [' ', ':', '.', '9', '-', 'é'][below(6) as usize]);
+        let damaged = text.parse::<Layout>().unwrap_or_default();
+        assert!(damaged.routes.len() <= SLOTS, "seed {seed}");
+    }
+}

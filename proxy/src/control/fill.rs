@@ -1,0 +1,136 @@
+//! Fills: slots that change by plan.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use codis_core::api::Slot;
+use codis_core::table::Layout;
+
+use super::fill_order::FillNumber;
+use super::{APPLY_MAX, Control, Error};
+use crate::data::worker::Port;
+use crate::route::{Hold, RouteState};
+
+impl Control {
+    /// Fills slots as a dashboard says. Once begun it goes to its end, even if the caller leaves.
+    ///
+    /// # Errors
+    /// A slot cannot be applied (then none is), or the workers stand still.
+    pub async fn fill(
+        self: &Arc<Self>,
+        slots: Vec<Slot>,
+        number: Option<FillNumber>,
+    ) -> Result<(), Error> {
+        self.fill_at(slots, number, None).await
+    }
+
+    /// Fills slots like [`Control::fill`], with the layout that they belong to.
+    ///
+    /// # Errors
+    /// As for [`Control::fill`], or a newer layout contradicts the slots.
+    pub async fn fill_at(
+        self: &Arc<Self>,
+        slots: Vec<Slot>,
+        number: Option<FillNumber>,
+        layout: Option<Layout>,
+    ) -> Result<(), Error> {
+        self.check_open()?;
+        RouteState::check(&slots)?;
+        let control = self.clone();
+        let filled = tokio::spawn(async move {
+            control
+                .fill_to_the_end(&slots, number, layout.as_ref())
+                .await
+        });
+        filled
+            .await
+            .unwrap_or_else(|error| Err(Error::Interrupted(error.to_string())))
+    }
+
+    async fn fill_to_the_end(
+        &self,
+        slots: &[Slot],
+        number: Option<FillNumber>,
+        layout: Option<&Layout>,
+    ) -> Result<(), Error> {
+        let all = slots.iter().map(|slot| slot.id).collect();
+        let _permit = self.fill_queue.take(all).await.ok_or(Error::Crowded)?;
+        if number.is_some_and(|number| !self.fill_order.take(number, slots)) {
+            return Err(Error::Overtaken);
+        }
+        let (moving, version) = {
+            let mut routes = self.route_state();
+            routes.announce(layout);
+            let moving = routes.barrier(slots);
+            routes.hold(&moving, Hold::Held);
+            let version = if moving.is_empty() {
+                0
+            } else {
+                self.publish(&mut routes)
+            };
+            (moving, version)
+        };
+        let mut outcome = Ok(());
+        if !moving.is_empty() {
+            outcome = self.drain(&moving, version).await;
+        }
+        let version = {
+            let mut routes = self.route_state();
+            if layout.is_some_and(|layout| !routes.admits(layout.revision, slots)) {
+                outcome = Err(Error::Overtaken);
+            }
+            if outcome.is_err() {
+                // The fill is refused, so the slots keep their routes.
+                routes.release(&moving);
+                self.publish(&mut routes);
+                return outcome;
+            }
+            routes.fill(slots);
+            self.publish(&mut routes)
+        };
+        tracing::debug!(
+            slots = slots.len(),
+            moving = moving.len(),
+            version,
+            "slots filled"
+        );
+        if self
+            .wait(
+                |port| port.applied.load(Ordering::Acquire) >= version,
+                APPLY_MAX,
+            )
+            .await
+        {
+            Ok(())
+        } else {
+            Err(Error::Workers(APPLY_MAX))
+        }
+    }
+
+    /// Waits until nothing of `slots` is in flight. A hung backend does not keep them: after half
+    /// of the hold, so that parked requests still have the other half, the rest is cut off.
+    async fn drain(&self, slots: &[u16], version: u64) -> Result<(), Error> {
+        let limit = self.settings().ha_hold.duration() / 2;
+        let set = slots.iter().copied().collect();
+        let is_drained = |port: &Port| port.drained.is_drained(version, &set);
+        if self.wait(is_drained, limit).await {
+            return Ok(());
+        }
+        tracing::warn!(
+            slots = slots.len(),
+            ?limit,
+            "requests in flight did not end in time: aborted, so that their slots can change"
+        );
+        let version = {
+            let mut routes = self.route_state();
+            routes.hold(slots, Hold::Cut);
+            self.publish(&mut routes)
+        };
+        let is_cut = |port: &Port| port.drained.is_drained(version, &set);
+        if self.wait(is_cut, APPLY_MAX).await {
+            Ok(())
+        } else {
+            Err(Error::Workers(APPLY_MAX))
+        }
+    }
+}

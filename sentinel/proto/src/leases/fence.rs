@@ -1,0 +1,62 @@
+//! The slot fence: no lease for a slot table below a group's floor.
+//!
+//! A dashboard raises the floor at a majority of the sentinels before a slot leaves the group
+//! (`docs/design/0017-slot-fence.md`).
+
+use codis_core::epoch::Epoch;
+use codis_core::lease::FenceVerdict;
+use codis_core::table::{Floor, Revision};
+use codis_core::time::Time;
+
+use crate::core::Core;
+use crate::machine::Machine;
+use crate::master::Master;
+
+impl Machine {
+    /// Raises the floor of a master that is still at `epoch`, and reports whether all leases below
+    /// it have ended. Revision zero only checks the epoch.
+    pub fn fence(&mut self, now: Time, name: &str, epoch: Epoch, floor: Revision) -> FenceVerdict {
+        self.enter(now);
+        let master = self.names.get(name).and_then(|id| self.masters.get_mut(id));
+        let verdict = master.map(|master| master.fence(&mut self.core, epoch, floor));
+        self.settle();
+        verdict.unwrap_or(FenceVerdict::Off)
+    }
+}
+
+impl Master {
+    fn fence(&mut self, core: &mut Core, epoch: Epoch, floor: Revision) -> FenceVerdict {
+        if self.settings.lease.is_zero() || self.forgot_votes {
+            return FenceVerdict::Off;
+        }
+        if epoch != self.config_epoch || self.is_unsettled(core) {
+            return FenceVerdict::Epoch;
+        }
+        if floor == Revision::ZERO {
+            return FenceVerdict::Done;
+        }
+        self.settings.lease_floor.raise(floor);
+        let leases = &mut self.leases;
+        if leases.fenced.0 < floor {
+            leases.fenced = (floor, core.disk.want());
+        }
+        if core.disk.has_refused(leases.fenced.1) {
+            return FenceVerdict::Disk;
+        }
+        let mut lasting = leases.held.values().filter(|it| it.until > core.now);
+        let is_leased = leases.forgotten_until > core.now
+            || lasting.any(|lease| lease.revision.is_some_and(|it| it < floor));
+        if is_leased || !core.disk.is_durable(leases.fenced.1) {
+            FenceVerdict::Pending
+        } else {
+            FenceVerdict::Done
+        }
+    }
+
+    /// A sentinel that lost its last state may have lost a floor too; a dashboard sets it again.
+    pub(super) fn forget_floor(&mut self) {
+        if self.forgot_votes && !self.settings.lease.is_zero() {
+            self.settings.lease_floor = Floor::Unknown;
+        }
+    }
+}
