@@ -176,9 +176,12 @@ pub enum CrossSlots {
     First,
 }
 
+const fn seconds(count: i64) -> TimeSpan {
+    TimeSpan::from_secs(count)
+}
+
 impl Default for Settings {
     fn default() -> Self {
-        let (seconds, kib) = (TimeSpan::from_secs, ByteSize::from_kib);
         Self {
             product_name: "codis-demo".to_owned(),
             product_auth: String::new(),
@@ -205,9 +208,9 @@ impl Default for Settings {
             proxy_max_offheap_size: ByteSize::from_mib(1024),
             proxy_heap_placeholder: ByteSize::from_mib(256),
             backend_ping_period: seconds(5),
-            backend_recv_bufsize: kib(128),
+            backend_recv_bufsize: ByteSize::from_kib(128),
             backend_recv_timeout: seconds(30),
-            backend_send_bufsize: kib(128),
+            backend_send_bufsize: ByteSize::from_kib(128),
             backend_send_timeout: seconds(30),
             backend_max_pipeline: 20480,
             backend_primary_only: false,
@@ -215,9 +218,9 @@ impl Default for Settings {
             backend_replica_parallel: 1,
             backend_keepalive_period: seconds(75),
             backend_number_databases: 16,
-            session_recv_bufsize: kib(128),
+            session_recv_bufsize: ByteSize::from_kib(128),
             session_recv_timeout: seconds(30 * 60),
-            session_send_bufsize: kib(64),
+            session_send_bufsize: ByteSize::from_kib(64),
             session_send_timeout: seconds(30),
             session_max_pipeline: 10000,
             session_max_buffered: ByteSize::from_mib(1024),

@@ -1,8 +1,8 @@
 //! The six-host layout: which process runs where, and how the servers form groups.
 //!
 //! Every "host" is a loopback address of one /24, `.20` to `.25`, so standard ports can be used
-//! everywhere and two clusters can run side by side on two nets. On [`Net::ISOLATED`] each host is a
-//! network namespace instead. A group's master and replica are never on the same host.
+//! everywhere and two clusters can run side by side on two nets. On [`Net::ISOLATED`] each host is
+//! a network namespace instead. A group's master and replica are never on the same host.
 
 use std::fmt;
 use std::str::FromStr;

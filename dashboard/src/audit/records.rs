@@ -143,24 +143,12 @@ fn one(cluster: &Cluster, change: &Change) -> Changed {
             value(cluster.proxy(token).ok()),
             Value::Null,
         ),
-        Change::PutSentinel(sentinel) => {
-            let before = value(Some(cluster.sentinel()));
-            told("sentinel".to_owned(), 0, before, value(Some(sentinel)))
-        }
-        Change::PutLeaving(leaving) => {
-            let before = value(Some(cluster.leaving()));
-            let record = "ha sentinel-leaving".to_owned();
-            told(record, 0, before, value(Some(leaving)))
-        }
+        Change::PutSentinel(sentinel) => replaced("sentinel", cluster.sentinel(), sentinel),
+        Change::PutLeaving(leaving) => replaced("ha sentinel-leaving", cluster.leaving(), leaving),
         Change::PutLeavingProxies(leaving) => {
-            let before = value(Some(cluster.leaving_proxies()));
-            let record = "ha proxy-leaving".to_owned();
-            told(record, 0, before, value(Some(leaving)))
+            replaced("ha proxy-leaving", cluster.leaving_proxies(), leaving)
         }
-        Change::PutFence(fence) => {
-            let before = value(Some(cluster.fence()));
-            told("ha fence".to_owned(), 0, before, value(Some(fence)))
-        }
+        Change::PutFence(fence) => replaced("ha fence", cluster.fence(), fence),
         Change::PutTopology(topology) => told(
             format!("ha group-[{}]", topology.group_id),
             topology.epoch.0,
@@ -181,6 +169,16 @@ fn one(cluster: &Cluster, change: &Change) -> Changed {
             let (before, after) = (shown(cluster.is_locked(*group)), shown(*locked));
             told(format!("group-[{group}]"), of(*group), before, after)
         }
+    }
+}
+
+/// A record that always exists and belongs to no group.
+fn replaced<T: Serialize>(record: &str, before: &T, after: &T) -> Changed {
+    Changed {
+        record: record.to_owned(),
+        epoch: 0,
+        before: value(Some(before)),
+        after: value(Some(after)),
     }
 }
 

@@ -128,7 +128,7 @@ async fn a_move_waits_for_a_majority_of_the_sentinels() {
     stage.answers(&["GET", "k"], "no lease").await;
     stage.start_move().await;
     until("the status names the fence", async || {
-        let stats = stage.board.get("stats/X").await.to_string();
+        let stats = stage.board.get("/topom/stats").await.to_string();
         stats.contains("no majority of the sentinels confirms the slot fence")
     })
     .await;

@@ -264,7 +264,8 @@ impl Fence {
         };
         let reasons: Vec<String> = self.replies.iter().filter_map(reason).collect();
         Some(Err(format!(
-            "no majority of the sentinels confirms the slot fence of group-[{}]: {}; the              migration continues by itself when they do",
+            "no majority of the sentinels confirms the slot fence of group-[{}]: {}; the \
+             migration continues by itself when they do",
             self.order.group,
             reasons.join(", ")
         )))

@@ -96,6 +96,12 @@ impl Conn {
                 again.push(request);
             }
         }
+        self.requeue(worker, again, reason);
+    }
+
+    /// Queues the requests that may be sent again, here or at their new backend, and fails those
+    /// that cannot wait for a new link.
+    fn requeue(&self, worker: &Rc<Worker>, again: Vec<Request>, reason: &str) {
         let mut elsewhere = Vec::new();
         let hasty;
         {

@@ -104,6 +104,8 @@ impl Draft {
             millis.map(Duration::from_millis).map_err(|_| bad())
         };
         let small = || number(value, 1, i32::MAX as u32).map_err(|_| bad());
+        let count = || number(value, 0, i32::MAX as u32).map_err(|_| bad());
+        let revision = || value.parse().map_err(|_| bad());
         let settings = &mut self.settings;
         match lower {
             "down-after-milliseconds" => settings.down_after = Duration::from_millis(positive()?),
@@ -116,13 +118,10 @@ impl Draft {
             "forget-after" => settings.forget_after = span()?,
             "refused-after-milliseconds" => settings.refused_after = span()?,
             "lease-milliseconds" => settings.lease = lease(value).map_err(|_| bad())?,
-            "lease-floor" => settings
-                .lease_floor
-                .raise(value.parse().map_err(|_| bad())?),
+            "lease-floor" => settings.lease_floor.raise(revision()?),
             "master-wait-milliseconds" => settings.master_wait = span()?,
-            "write-ack-replicas" => {
-                settings.write_ack = number(value, 0, i32::MAX as u32).map_err(|_| bad())?;
-            }
+            "product-sentinels" => settings.product_sentinels = count()?,
+            "write-ack-replicas" => settings.write_ack = count()?,
             "master-lost-data-failover" => {
                 settings.lost_data_failover = yes_no(value).map_err(|_| bad())?;
             }
