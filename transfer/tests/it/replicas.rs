@@ -1,8 +1,11 @@
 //! The replicas of a target have the copy before a slot can flip.
 
-use codis_bed::plain::{Server, Text as _};
-use codis_bed::process::Signal;
-use codis_bed::wait::until;
+use codis_bed::plain::{Server, Text as _, free_port};
+use codis_bed::process::{Signal, peer};
+use codis_bed::wait::{WAIT_MAX, until};
+use codis_core::copy::{Lack, Lag};
+use codis_runtime::peer::Login;
+use codis_transfer::Witness;
 
 use crate::faults::{all, start};
 
@@ -55,4 +58,24 @@ async fn a_copy_is_not_complete_while_a_replica_lacks_the_last_write() {
     replica.signal(Signal::CONT);
     until("it is complete", async || running.try_complete(all()).await).await;
     assert_eq!(replica.run(&["GET", "key"]).text(), "last");
+}
+
+/// Redis 3.2 has no replication ids.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_witness_confirms_only_replicas_of_this_master_in_any_version() {
+    let peers = ["redis-3.2", "valkey-9"].into_iter().filter_map(peer);
+    for program in peers.chain(["redis-server".into()]) {
+        let start = || Server::start_program(&program, free_port(), &[]);
+        let (master, replica, other) = (start(), start(), start());
+        let mut witness = Witness::new(Login::default());
+        let replicas = [replica.addr()];
+        replica.run(&["SLAVEOF", "127.0.0.1", &other.port.to_string()]);
+        let (addr, began) = (other.addr(), std::time::Instant::now());
+        while let Err(lack) = witness.confirm(None, &addr, &replicas).await {
+            assert!(began.elapsed() < WAIT_MAX, "{program:?}: {lack:?}");
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+        let verdict = witness.confirm(None, &master.addr(), &replicas).await;
+        assert_eq!(verdict, Err(Lack::Replica(replica.addr(), Lag::Detached)));
+    }
 }
