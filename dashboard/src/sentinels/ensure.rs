@@ -45,12 +45,12 @@ impl SentinelSync {
         &mut self,
         now: Time,
         wanted: &[Wanted],
-        settings: &Settings,
+        (settings, cluster): (&Settings, &Cluster),
         seen: &BTreeMap<String, Fields>,
     ) -> Plan {
         let plan = self
             .list
-            .compare(now, wanted, &options(settings), seen, false);
+            .compare(now, wanted, &options(settings, cluster), seen, false);
         self.list.handle_plan(now, &plan);
         plan
     }
@@ -77,7 +77,7 @@ impl SentinelSync {
         for _ in 0..2 {
             let plan = self
                 .list
-                .compare(now, &wanted, &options(settings), &seen, at_once);
+                .compare(now, &wanted, &options(settings, cluster), &seen, at_once);
             for order in &plan.orders {
                 if self.list.is_moot(order) {
                     continue;
@@ -173,7 +173,7 @@ pub fn by_other_names(context: &Context, cluster: &Cluster, wanted: &mut [Wanted
     }
 }
 
-fn options(settings: &Settings) -> Options {
+fn options(settings: &Settings, cluster: &Cluster) -> Options {
     Options {
         quorum: settings.sentinel_quorum,
         parallel_syncs: settings.sentinel_parallel_syncs,
@@ -181,6 +181,7 @@ fn options(settings: &Settings) -> Options {
         refused_after: settings.sentinel_refused_after.duration(),
         lease: settings.ha_lease.duration(),
         master_wait: settings.sentinel_master_wait.duration(),
+        sentinels: cluster.sentinel().servers.len(),
         write_ack: settings.proxy_write_ack.into(),
         failover_timeout: settings.sentinel_failover_timeout.duration(),
         auth_pass: settings.product_auth.clone(),

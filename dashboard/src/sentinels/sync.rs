@@ -126,7 +126,8 @@ impl SyncTask {
                 .into_iter()
                 .map(|(name, monitored)| (name, monitored.master))
                 .collect();
-            let plan = self.sync.compare(now, &wanted, &context.settings, &seen);
+            let product = (&context.settings, &*view.cluster);
+            let plan = self.sync.compare(now, &wanted, product, &seen);
             if plan.orders.is_empty() {
                 self.sync.report_leasing(context, &seen).await;
                 return Ok(());

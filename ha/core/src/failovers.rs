@@ -107,7 +107,10 @@ fn one(records: &[&Record], addrs: &BTreeMap<&str, &str>) -> Option<Failover> {
         voters,
         stages: record.stages.clone(),
         candidates: record.candidates.clone(),
-        loss: record.loss,
+        loss: records
+            .iter()
+            .filter_map(|record| record.loss)
+            .max_by_key(|loss| loss.bytes),
     })
 }
 

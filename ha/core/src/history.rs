@@ -45,7 +45,8 @@ pub struct Record {
     /// How it ended: `end`, `end-for-timeout`, `promoted`, `not-elected`, `no-good-slave`, ...;
     /// `in-progress` before that.
     pub outcome: String,
-    /// What the promoted replica lacked. Only the leader records it.
+    /// What the promoted replica lacked. The leader records it, and a sentinel that
+    /// reconfigures the old master when that returns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss: Option<Loss>,
 }

@@ -45,8 +45,8 @@ pub struct Topology {
     /// What would prevent a failover now; empty when the master could be replaced.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub blocked: Vec<Blocked>,
-    /// How many sentinels monitor the name, this one included. Absent if it cannot know: it has
-    /// reached neither the master nor a replica, through which sentinels find each other.
+    /// How many sentinels monitor the name, this one included. Absent if it cannot know: no
+    /// dashboard has set the number, and it has reached no server through which to find others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub voters: Option<usize>,
 }

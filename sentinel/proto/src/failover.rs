@@ -33,6 +33,8 @@ use crate::schedule::{Key, Who, sooner};
 pub(crate) const LEAD_TIME_MAX: Duration = Duration::from_secs(3);
 /// How long the choice of a candidate waits for fresh INFO.
 const FRESH_INFO_MAX: Duration = Duration::from_millis(100);
+/// The same where a late replica may have acknowledged writes, so that no other can be chosen.
+const FINAL_OFFSETS_MAX: Duration = Duration::from_millis(500);
 /// A replica that was told to become master and did not is passed over for this long.
 const FAILED_CANDIDATE: Duration = Duration::from_secs(5);
 /// Limits of the pause after a failover that found no candidate.
@@ -233,12 +235,13 @@ impl Master {
                 (self.lost, self.passive_until) = (0, core.now);
                 self.tell_of(core, "+elected-leader", &Who::Master);
                 self.tell_of(core, "+failover-state-select-slave", &Who::Master);
+                let mut fresh_by = core.now + FRESH_INFO_MAX;
                 if self.compares_acks() {
+                    fresh_by = core.now + FINAL_OFFSETS_MAX;
                     for addr in self.replicas.keys().cloned().collect::<Vec<_>>() {
                         self.ask_info_now(core, &Who::Replica(addr));
                     }
                 }
-                let fresh_by = core.now + FRESH_INFO_MAX;
                 self.enter(core, Stage::SelectSlave { fresh_by })
             }
             Tally::Won | Tally::Open if !over => {

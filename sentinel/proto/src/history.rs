@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
-use codis_core::history::{Candidate, Record, Role, Stage, Vote};
+use codis_core::history::{Candidate, Loss, Record, Role, Stage, Vote};
 use codis_core::time::Time;
 
 use crate::core::Core;
@@ -281,6 +281,18 @@ impl Master {
         };
         if done.record.epoch == epoch && core.now < done.zero + FIRST_WRITE_MAX {
             done.mark(FIRST_WRITE, core.now, address(holder));
+            done.tell(core);
+        }
+        core.history.done.insert(self.id, done);
+    }
+
+    /// The old master has returned with more than its successor got: the record is stored again.
+    pub(crate) fn note_loss(&self, core: &mut Core, loss: Loss) {
+        let Some(mut done) = core.history.done.remove(&self.id) else {
+            return;
+        };
+        if done.record.to.as_ref() == Some(&self.server.node.shown) {
+            done.record.loss.get_or_insert_default().bytes = loss.bytes;
             done.tell(core);
         }
         core.history.done.insert(self.id, done);

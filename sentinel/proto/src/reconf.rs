@@ -208,6 +208,7 @@ impl Master {
             return;
         }
         let known_deposed = self.former.contains(addr)
+            && !self.has_succeeded_master(replica)
             && !self.expects_switch(core)
             && self.looks_sane(core, MASTER_INFO_FRESH)
             && self.most_agree(core, server.role_since);
@@ -216,6 +217,7 @@ impl Master {
             && server.node.was_up_for(core, convert_after)
             && self.looks_sane(core, 2 * core.timing.info_period);
         if known_deposed || waited {
+            self.report_unreplicated(core, addr);
             self.order_to_follow(core, addr, Some("+convert-to-slave"));
         }
     }

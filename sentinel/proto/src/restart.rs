@@ -262,14 +262,12 @@ impl Master {
             let usable = self.is_usable(core, replica);
             let is_witness = |at: Time, info: &Info| {
                 let was_linked = restart.was_in_step(linked_at(at, info));
-                match replica.lag.bytes {
-                    _ if !self.measures_lag() => was_linked,
-                    0 => was_linked || replica.lag.was_in_sync,
-                    // Its extra keys may be ones that the master has deleted since. It counts
-                    // only against an emptied master, or where offsets decide.
-                    _ if is_emptied => replica.lag.was_in_sync,
-                    _ => continues(&master, &info.data),
-                }
+                self.is_witness(
+                    replica,
+                    was_linked,
+                    is_emptied,
+                    continues(&master, &info.data),
+                )
             };
             match fresh {
                 None if usable => open.push(addr.clone()),
@@ -311,6 +309,24 @@ impl Master {
             (None, _) if !open.is_empty() => Finding::Open,
             (None, Some(what)) => Finding::Gone(what),
             (None, None) => Finding::Whole,
+        }
+    }
+
+    /// Whether a replica's surplus shows that the restarted master lost data. The extra keys of one
+    /// that is behind may have been deleted since, so it counts only against an emptied master, or
+    /// where offsets decide.
+    const fn is_witness(
+        &self,
+        replica: &Replica,
+        was_linked: bool,
+        is_emptied: bool,
+        has_offsets: bool,
+    ) -> bool {
+        match replica.lag.bytes {
+            _ if !self.measures_lag() => was_linked,
+            0 => was_linked || replica.lag.was_in_sync,
+            _ if is_emptied => replica.lag.was_in_sync,
+            _ => has_offsets,
         }
     }
 

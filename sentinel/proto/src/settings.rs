@@ -47,6 +47,9 @@ pub struct MasterSettings {
     /// `write-ack-replicas`: how many replicas have each acknowledged write. It counts only with
     /// `master_wait`.
     pub write_ack: u32,
+    /// `product-sentinels`: how many sentinels a dashboard has on record; zero is unknown. It is
+    /// passed on to servers that start, and does not change who votes.
+    pub product_sentinels: u32,
     /// `master-lost-data-failover`: a master that restarted with less data than its replicas is
     /// failed over, and not only reported.
     pub lost_data_failover: bool,
@@ -120,6 +123,7 @@ impl Default for MasterSettings {
             lease_floor: Floor::NONE,
             master_wait: Duration::ZERO,
             write_ack: 0,
+            product_sentinels: 0,
             lost_data_failover: true,
             write_check: WriteCheck::No,
         }

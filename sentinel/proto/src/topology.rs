@@ -40,8 +40,17 @@ impl Master {
             sentinel: core.settings.myid.to_string(),
             refused: self.refused.clone(),
             blocked: self.obstacles.told.clone(),
-            voters: (!self.server.run_id.is_empty() || !self.replicas.is_empty())
-                .then(|| self.voters()),
+            voters: self.counted_sentinels(),
+        }
+    }
+
+    /// How many sentinels monitor the master. A dashboard knows of a removal before we forget the
+    /// removed one; our own count is complete only after we have reached a server.
+    fn counted_sentinels(&self) -> Option<usize> {
+        let has_met = !self.server.run_id.is_empty() || !self.replicas.is_empty();
+        match self.settings.product_sentinels {
+            0 => has_met.then(|| self.voters()),
+            count => Some(count as usize),
         }
     }
 

@@ -84,6 +84,8 @@ pub struct MasterView {
     pub master_wait: Duration,
     /// Its write-ack-replicas.
     pub write_ack: u32,
+    /// Its product-sentinels; zero is unknown.
+    pub product_sentinels: u32,
     /// Its notification-script.
     pub notification_script: Option<String>,
     /// Its client-reconfig-script.

@@ -59,6 +59,7 @@ impl Machine {
             lease_floor: settings.lease_floor,
             master_wait: settings.master_wait,
             write_ack: settings.write_ack,
+            product_sentinels: settings.product_sentinels,
             notification_script: settings.notification_script.clone(),
             client_reconfig_script: settings.client_reconfig_script.clone(),
             blocked: master.obstacles.told.clone(),

@@ -28,6 +28,7 @@ const EXTENSIONS: &[&str] = &[
     "master-write-check",
     "metrics-bind",
     "metrics-port",
+    "product-sentinels",
     "refused-after-milliseconds",
     "rejoining",
     "replica-lag",
@@ -367,7 +368,7 @@ fn setting_lines(out: &mut Vec<Line>, name: &str, settings: &MasterSettings) {
 
 fn extension_lines(out: &mut Vec<Line>, name: &str, settings: &MasterSettings) {
     let default = MasterSettings::default();
-    let texts: [Named<MasterSettings, String>; 9] = [
+    let texts: [Named<MasterSettings, String>; 10] = [
         ("forget-after", |s| s.forget_after.as_millis().to_string()),
         ("refused-after-milliseconds", |s| {
             s.refused_after.as_millis().to_string()
@@ -377,6 +378,7 @@ fn extension_lines(out: &mut Vec<Line>, name: &str, settings: &MasterSettings) {
         ("master-wait-milliseconds", |s| {
             s.master_wait.as_millis().to_string()
         }),
+        ("product-sentinels", |s| s.product_sentinels.to_string()),
         ("write-ack-replicas", |s| s.write_ack.to_string()),
         ("master-lost-data-failover", |s| {
             yes_no(s.lost_data_failover).to_owned()

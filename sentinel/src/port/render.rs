@@ -66,6 +66,7 @@ pub fn master(view: &MasterView) -> Value {
         lease_floor,
         master_wait,
         write_ack,
+        product_sentinels,
         notification_script,
         client_reconfig_script,
         blocked,
@@ -93,6 +94,7 @@ pub fn master(view: &MasterView) -> Value {
     map.number("lease-floor", lease_floor);
     map.millis("master-wait-milliseconds", *master_wait);
     map.number("write-ack-replicas", write_ack);
+    map.number("product-sentinels", product_sentinels);
     if !blocked.is_empty() {
         let each = blocked.iter().map(|it| match it.server.as_str() {
             "" => it.reason.clone(),
@@ -246,6 +248,7 @@ mod tests {
             lease_floor: codis_core::table::Floor::NONE,
             master_wait: Duration::ZERO,
             write_ack: 0,
+            product_sentinels: 0,
             notification_script: None,
             client_reconfig_script: None,
             blocked: Vec::new(),
@@ -257,6 +260,6 @@ mod tests {
         // The value at 33 of the flat array.
         assert_eq!(at(16), (Some("num-other-sentinels"), Some("4")));
         assert_eq!(at(20), (Some("refused-after-milliseconds"), Some("0")));
-        assert_eq!(fields.len(), 24);
+        assert_eq!(fields.len(), 26);
     }
 }

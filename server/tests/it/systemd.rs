@@ -13,12 +13,13 @@ use super::bed::Server;
 /// tells systemd that it is ready, and stops by a signal.
 #[tokio::test]
 async fn the_process_becomes_the_server() {
-    let mut server = Server::new("supervised no\ndaemonize yes\n");
+    let mut server = Server::new("");
     // Only a server with data starts without the sentinels.
     server.start().await;
     server.call("SET k v").await;
     server.save().await;
     server.kill();
+    server.edit("supervised no\ndaemonize yes\n");
     let path = server.dir.path().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
     socket.set_read_timeout(Some(WAIT_MAX)).unwrap();

@@ -22,6 +22,8 @@ pub struct Options {
     pub master_wait: Duration,
     /// How many replicas have each acknowledged write.
     pub write_ack: u32,
+    /// How many sentinels the product has on record; zero is unknown.
+    pub sentinels: usize,
     /// How long a failover may take.
     pub failover_timeout: Duration,
     /// The password of the servers; empty for none.
@@ -47,6 +49,7 @@ impl Options {
             (LEASE, self.lease.as_millis()),
             (MASTER_WAIT, self.master_wait.as_millis()),
             (WRITE_ACK, u128::from(self.write_ack)),
+            ("product-sentinels", self.sentinels as u128),
         ];
         let listed = own.into_iter().filter(|it| fields.contains_key(it.0));
         let all = all.into_iter().chain(listed);

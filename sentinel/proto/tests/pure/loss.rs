@@ -132,9 +132,27 @@ fn the_extra_keys_of_a_stale_replica_do_not_depose_a_restarted_master() {
         let mut world = guarded(2, 0);
         world.servers.get_mut(&server(1)).unwrap().data.keys = 60;
         write(&mut world, &[]);
-        world.restart_server(ms(1500), ms(1000), |back| back.data.keys = keys);
+        world.restart_server(ms(1500), ms(1000), |back| {
+            (back.data.keys, back.has_offsets) = (keys, false);
+        });
         world.run(ms(3000));
         assert!(world.all_say(&server(master)), "{}", world.log());
         assert_eq!(world.count("+failover-loss"), losses);
+    }
+}
+
+#[test]
+fn writes_of_a_master_that_was_cut_off_are_reported_when_it_returns() {
+    for (written, is_reported) in [(300, false), (50_000, true)] {
+        let mut world = guarded(2, 0);
+        world.servers.get_mut(&server(1)).unwrap().frozen = true;
+        world.until(ms(2000), "a switch", |world| world.all_say(&server(2)));
+        let old = world.servers.get_mut(&server(1)).unwrap();
+        (old.frozen, old.offset) = (false, old.offset + written);
+        world.until(ms(40_000), "it follows", |world| {
+            world.servers[&server(1)].master.is_some()
+        });
+        let loss = world.failovers.iter().find_map(|it| it.2.loss?.bytes);
+        assert_eq!(loss, is_reported.then_some(written), "{}", world.log());
     }
 }

@@ -27,6 +27,7 @@ const OWN_FIELDS: &[&str] = &[
     "lease-milliseconds",
     "lease-floor",
     "master-wait-milliseconds",
+    "product-sentinels",
     "promotion-refused",
     "refused-after-milliseconds",
     "write-ack-replicas",
