@@ -108,12 +108,17 @@ pub fn gaps(history: &History, lists: &BTreeMap<String, Vec<u64>>) -> Vec<Gap> {
 /// writer for each of two proxies.
 pub fn stale_reads_of_kept_writes(history: &History, lists: &BTreeMap<String, Vec<u64>>) -> usize {
     let is_stale = |(reader, op): &(&Lane, &Op)| {
-        let Outcome::ReadStale { acked, .. } = op.outcome else {
+        let Outcome::ReadStale { seen, acked } = op.outcome else {
             return false;
+        };
+        // A write that its client gave up on may be executed after a later one, and end the list.
+        let is_missed = |list: &Vec<u64>| {
+            let position = |number| list.iter().position(|it| *it == number);
+            position(seen) < position(acked)
         };
         history.lanes.iter().any(|(writer, _)| match &writer.kind {
             LaneKind::Writer { key } if writer.group == reader.group => {
-                writer.proxy != reader.proxy && lists.get(key).is_some_and(|it| it.contains(&acked))
+                writer.proxy != reader.proxy && lists.get(key).is_some_and(is_missed)
             }
             _ => false,
         })

@@ -6,7 +6,8 @@ use codis_cluster::hosts::Block::{Drop, Reject};
 use codis_cluster::layout::{Host, Member, PROXY_ADMIN_PORT, Role, SENTINEL_PORT};
 
 use super::Condition::{
-    FirstProxyUnready, Replaced, SlotsIdle, StatusReportsFailingWrites, StatusWarns, WritesResume,
+    FirstProxyUnready, PeersForgotten, Replaced, SlotsIdle, StatusReportsFailingWrites,
+    StatusWarns, WritesResume,
 };
 use super::Step::{Await, Expect, ForbidLoss, Heal, Inject, Pause};
 use super::fault::{Fault, Limit, Partition, host, master, members, others};
@@ -215,7 +216,7 @@ fn recovery() -> Vec<Script> {
                 Inject(Fault::Stop(sentinel(5))),
                 Inject(Fault::ForceRemoveSentinel(sentinel(4))),
                 Inject(Fault::ForceRemoveSentinel(sentinel(5))),
-                Pause(secs(1)),
+                Expect(PeersForgotten(1), secs(40)),
                 Expect(WritesResume, secs(40)),
                 Inject(Fault::Kill(master(1))),
                 Expect(WritesResume, secs(20)),
