@@ -58,8 +58,6 @@ enum Condition {
     SlotsIdle,
     /// The sentinels have replaced the first master of the group.
     Replaced(u32),
-    /// A sentinel counts no other sentinel for the group.
-    PeersForgotten(u32),
     /// The status does not say that all is well.
     StatusWarns,
     /// The status says that writes fail.

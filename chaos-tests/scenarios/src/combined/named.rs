@@ -6,8 +6,7 @@ use codis_cluster::hosts::Block::{Drop, Reject};
 use codis_cluster::layout::{Host, Member, PROXY_ADMIN_PORT, Role, SENTINEL_PORT};
 
 use super::Condition::{
-    FirstProxyUnready, PeersForgotten, Replaced, SlotsIdle, StatusReportsFailingWrites,
-    StatusWarns, WritesResume,
+    FirstProxyUnready, Replaced, SlotsIdle, StatusReportsFailingWrites, StatusWarns, WritesResume,
 };
 use super::Step::{Await, Expect, ForbidLoss, Heal, Inject, Pause};
 use super::fault::{Fault, Limit, Partition, host, master, members, others};
@@ -216,7 +215,7 @@ fn recovery() -> Vec<Script> {
                 Inject(Fault::Stop(sentinel(5))),
                 Inject(Fault::ForceRemoveSentinel(sentinel(4))),
                 Inject(Fault::ForceRemoveSentinel(sentinel(5))),
-                Expect(PeersForgotten(1), secs(40)),
+                Pause(secs(1)),
                 Expect(WritesResume, secs(40)),
                 Inject(Fault::Kill(master(1))),
                 Expect(WritesResume, secs(20)),

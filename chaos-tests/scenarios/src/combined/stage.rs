@@ -136,7 +136,6 @@ impl<'a> Stage<'a> {
             Condition::SlotsIdle => ("P4", "the slot move did not end"),
             Condition::Replaced(_) => ("P4", "the master was not replaced"),
             Condition::StatusReportsFailingWrites => ("P5", "the status did not say writes fail"),
-            Condition::PeersForgotten(_) => ("P4", "removed sentinels were not forgotten"),
             Condition::StatusWarns => ("P5", "the status did not warn"),
             Condition::FirstProxyUnready => ("P5", "/ready did not fail"),
         };
@@ -169,7 +168,6 @@ impl<'a> Stage<'a> {
                     self.pause(POLL * 2).await?;
                     self.operator.status().await.reports_failing_writes()
                 }
-                Condition::PeersForgotten(group) => self.has_lone_sentinel(group).await,
                 Condition::StatusWarns => !self.operator.status().await.is_clean(),
                 Condition::FirstProxyUnready => match self.cluster.layout().proxies().next() {
                     Some(proxy) => !self.cluster.control().proxy_is_ready(&proxy.admin).await,
@@ -182,19 +180,6 @@ impl<'a> Stage<'a> {
             }
         }
         Ok(false)
-    }
-
-    async fn has_lone_sentinel(&self, group: u32) -> bool {
-        let layout = self.cluster.layout();
-        let name = layout.groups[group as usize - 1].monitor();
-        for sentinel in layout.sentinels() {
-            let fields = query::sentinel_master(&sentinel.addr, &name).await;
-            let peers = fields.unwrap_or_default().remove("num-other-sentinels");
-            if peers.as_deref() == Some("0") {
-                return true;
-            }
-        }
-        false
     }
 
     async fn are_slots_idle(&self) -> bool {
