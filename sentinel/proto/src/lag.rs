@@ -34,6 +34,13 @@ pub(crate) struct Samples {
     pub(crate) awaited_since: Option<Time>,
 }
 
+impl Samples {
+    /// Keeps the offsets of a run that has ended from finding a replica in sync again.
+    pub(crate) fn forget_offsets(&mut self) {
+        self.offsets.clear();
+    }
+}
+
 /// What is known of one replica.
 #[derive(Debug, Default)]
 pub(crate) struct Lag {

@@ -65,6 +65,7 @@ impl Master {
         for (replica, missing) in self.replicas.values_mut().zip(missing) {
             replica.lag.bytes = missing;
         }
+        self.samples.forget_offsets();
     }
 
     /// The part of a replica's rank that precedes its priority.

@@ -6,6 +6,7 @@
 //! verdict is given anew with each INFO: it falls when no replica that could be promoted has more
 //! than the master any longer.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
@@ -57,6 +58,8 @@ pub(crate) struct Restart {
     alive: Time,
     /// When the new run was first seen with its data loaded.
     ready: Option<Time>,
+    /// The most keys that the new run has reported. What it deletes later was not lost.
+    keys_max: Option<u64>,
     /// The replicas have more, since when and what.
     verdict: Option<(Time, String)>,
     /// It was told that data is lost.
@@ -155,6 +158,7 @@ impl Master {
             seen: core.now,
             alive,
             ready: None,
+            keys_max: None,
             verdict,
             told,
         });
@@ -172,6 +176,7 @@ impl Master {
                 seen: core.now,
                 alive: core.now,
                 ready: None,
+                keys_max: None,
                 verdict: None,
                 told: false,
             });
@@ -216,6 +221,7 @@ impl Master {
             self.restart = None;
             return;
         }
+        self.note_keys();
         match self.find(core) {
             Finding::Open => {}
             Finding::Lacks(what) => self.lacks(core, what),
@@ -242,6 +248,15 @@ impl Master {
         self.lost_data().is_some_and(old) && self.o_down.is_none() && self.failover().is_none()
     }
 
+    fn note_keys(&mut self) {
+        let info = self.server.info.as_ref().map(|(_, info)| info);
+        let is_final = |info: &&Arc<Info>| info.run_id == self.server.run_id && !info.loading;
+        let info = info.filter(is_final).filter(|_| self.measures_lag());
+        if let Some((restart, info)) = self.restart.as_mut().zip(info) {
+            restart.keys_max = restart.keys_max.max(info.data.keys);
+        }
+    }
+
     fn find(&mut self, core: &mut Core) -> Finding {
         let (Some(restart), Some((_, info))) = (&mut self.restart, &self.server.info) else {
             return Finding::Open;
@@ -254,7 +269,7 @@ impl Master {
             return Finding::Whole;
         }
         let (restart, mut open) = (restart.clone(), Vec::new());
-        let (master, mut lacks, mut gone) = (info.data.clone(), None, None);
+        let (master, mut lacks, mut gone) = (restart.fullest(&info.data), None, None);
         let is_emptied = master.keys == Some(0) && restart.keys_before != Some(0);
         for (addr, replica) in &self.replicas {
             let told = replica.server.info.as_ref();
@@ -427,6 +442,14 @@ pub(crate) fn linked_at(at: Time, info: &Info) -> Option<Time> {
 }
 
 impl Restart {
+    /// The data of the new run, with the most keys that it has had.
+    fn fullest(&self, data: &Data) -> Data {
+        Data {
+            keys: data.keys.max(self.keys_max),
+            ..data.clone()
+        }
+    }
+
     /// Whether a replica whose link was up then had all that the master had: it is not older data
     /// that the master had deleted since.
     fn was_in_step(&self, linked_at: Option<Time>) -> bool {
