@@ -25,7 +25,7 @@ help:
 	@echo 'make check  quick checks while you edit: format, lints, unit tests, tests of the pure crates'
 	@echo 'make test   run all checks that a change must pass'
 	@echo 'make test-long  run the tests that take hours, some as root; PARTS="$(PARTS)"'
-	@echo 'make sim-long  simulate 20,000 seeds'
+	@echo 'make sim-long  simulate 20,000 seeds, and search for the fault without each safeguard'
 	@echo 'make upgrade  test a rolling upgrade from the last release under load'
 	@echo 'make drills  run each combination of faults five times, and 200 random ones; needs root'
 	@echo 'make crashes  kill a dashboard at each store write while sentinels are added, removed and promote a replica'
@@ -86,7 +86,6 @@ quorums: build setup
 sim:
 	@scripts/setup run
 	@cargo run --release -p codis-sim --bin sim -- run
-	@cargo run --release -p codis-sim --bin sim -- run --world topom
 
 check:
 	@scripts/setup run
@@ -105,6 +104,7 @@ test-long:
 sim-long:
 	@scripts/setup run
 	@cargo run --release -p codis-sim --bin sim -- run --seeds 20000
+	@scripts/test-run --ignored product::a_search_finds
 
 upgrade: build setup
 	@old=$$(scripts/build-release $(RELEASED)) && CODIS_RELEASED_BIN="$$old" \

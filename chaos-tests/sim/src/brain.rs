@@ -58,14 +58,6 @@ impl Brain {
         }
     }
 
-    /// Whether it suspends its judgement.
-    pub fn is_tilt(&self) -> bool {
-        match self {
-            Self::Ours(machine) => machine.is_tilt(),
-            Self::Stock(stock) => stock.is_tilt(),
-        }
-    }
-
     /// Whether it gives no vote because it may have forgotten some.
     pub fn is_rejoining(&self) -> bool {
         self.ours().is_some_and(Machine::is_rejoining)

@@ -1,13 +1,19 @@
 //! Faults: what can go wrong, and how a plan draws them.
 
+mod draw;
+mod scenes;
+
 use std::time::Duration;
 
 use codis_sentinel_proto::{Command, Effect, PingReply};
 
-use crate::moment::Moment;
-use crate::plan::{Blow, Plan, Refusal};
-use crate::profile::Kind;
-use crate::rng::Rng;
+use crate::plan::{Blow, Refusal};
+
+pub use draw::{draw, one_master_each};
+pub use scenes::draw_scene;
+
+/// Longer than any run.
+pub const FOREVER: Duration = Duration::from_secs(100_000);
 
 /// Something that goes wrong. Whoever is hit is told by index; `group` and `pick` are reduced to
 /// what exists when the fault strikes.
@@ -107,12 +113,72 @@ pub enum Fault {
     },
     /// `SENTINEL RESET`.
     Reset { who: usize, group: usize },
+    /// A dashboard, or its way to the store, is hit. It is the leader, if there is one, unless
+    /// `is_any`.
+    Board {
+        board: usize,
+        is_any: bool,
+        harm: Harm,
+        span: Duration,
+    },
+    /// The store loses calls and acknowledgements.
+    LossyStore { span: Duration },
+    /// The store is slow.
+    SlowStore { span: Duration },
+    /// A proxy stops and continues.
+    StopProxy { proxy: usize, span: Duration },
+    /// A proxy dies and restarts.
+    CrashProxy { proxy: usize, down: Duration },
+    /// A proxy acknowledges fills and applies none.
+    LieProxy { proxy: usize, span: Duration },
+    /// Calls of dashboards to a proxy arrive late and twice.
+    LateProxy { proxy: usize, span: Duration },
+    /// Orders to servers and proxies arrive late, and the leader dies after so many calls.
+    LateOrders { calls: u64, span: Duration },
+    /// Two sets of hosts lose each other. A firewall that rejects makes connections fail at once.
+    Cut {
+        a: Hosts,
+        b: Hosts,
+        way: Way,
+        rejects: bool,
+        span: Duration,
+    },
+    /// The sites whose bit is set lose their power. The servers of `erased` lose their disks.
+    PowerCut {
+        sites: u64,
+        erased: Option<usize>,
+        down: Duration,
+    },
+    /// An operator removes a proxy by force, and registers it again some time later.
+    RemoveProxy { proxy: usize, span: Duration },
+}
+
+/// What happens to a dashboard.
+#[derive(Clone, Copy, Debug)]
+pub enum Harm {
+    /// It dies after so many more calls.
+    Crash(u64),
+    /// It stops and continues.
+    Stop,
+    /// It stops, and its clock with it.
+    Suspend,
+    /// It loses the store.
+    CutStore,
+}
+
+/// A set of hosts.
+#[derive(Clone, Copy, Debug)]
+pub enum Hosts {
+    /// Those whose bit is set.
+    Mask(u64),
+    /// The current master of a group.
+    Master(usize),
 }
 
 /// Which server.
 #[derive(Clone, Copy, Debug)]
 pub enum Target {
-    /// The one that most sentinels call master.
+    /// The one that most sentinels call master, or the one on record without sentinels.
     Master { group: usize },
     /// Any.
     Node { pick: usize },
@@ -231,260 +297,5 @@ impl Mark {
                 )
             }
         }
-    }
-}
-
-/// Draws the faults of a plan from `from` to its `heal_at`.
-pub fn draw(rng: &mut Rng, plan: &Plan, from: Moment) -> Vec<(Moment, Fault)> {
-    let weights = plan.profile.weights();
-    let total: u32 = weights.iter().map(|(_, weight)| weight).sum();
-    if total == 0 {
-        return Vec::new();
-    }
-    let gap_max = [800, 2_500, 6_000][rng.index(3)];
-    let mut faults = Vec::new();
-    let mut at = from;
-    while at < plan.heal_at {
-        let mut ticket = rng.within(0..u64::from(total)) as u32;
-        for (kind, weight) in weights {
-            if ticket < *weight {
-                faults.push((at, draw_one(rng, plan, *kind)));
-                break;
-            }
-            ticket -= weight;
-        }
-        at = at + rng.millis(0..gap_max);
-    }
-    faults
-}
-
-/// The master of each group is lost once, at any time, and does not return before the end.
-pub fn one_master_each(rng: &mut Rng, plan: &Plan) -> Vec<(Moment, Fault)> {
-    let span = plan.heal_at.since(Moment::default());
-    let lost = (0..plan.groups.len()).map(|group| {
-        let at = Moment::default() + rng.millis(4_000..span.as_millis() as u64);
-        let target = Target::Master { group };
-        let fault = match rng.index(3) {
-            0 => Fault::FreezeNode { target, span },
-            _ => Fault::CrashNode {
-                target,
-                blow: draw_blow(rng),
-                down: span,
-                comeback: Comeback {
-                    as_master: false,
-                    empty: false,
-                    lost: 0,
-                    loading: Duration::ZERO,
-                },
-            },
-        };
-        (at, fault)
-    });
-    lost.collect()
-}
-
-/// Two servers of one group.
-fn draw_lag(rng: &mut Rng, plan: &Plan, group: usize, way: Way, span: Duration) -> Fault {
-    let before: usize = plan.groups[..group].iter().map(|it| it.nodes).sum();
-    let first = plan.sentinels + before;
-    let nodes = plan.groups[group].nodes;
-    let a = rng.index(nodes);
-    let b = (a + 1 + rng.index(nodes - 1)) % nodes;
-    Fault::Pair {
-        a: first + a,
-        b: first + b,
-        way,
-        span,
-    }
-}
-
-fn draw_one(rng: &mut Rng, plan: &Plan, kind: Kind) -> Fault {
-    let who = rng.index(plan.sentinels);
-    let group = rng.index(plan.groups.len());
-    let target = draw_target(rng, kind, group);
-    let host = rng.index(plan.hosts());
-    let span = draw_span(rng, plan);
-    let way = [Way::Both, Way::Both, Way::Out, Way::In][rng.index(4)];
-    match kind {
-        Kind::ForceFailover => Fault::ForceFailover { who, group },
-        Kind::Readd => draw_readd(rng, who, group),
-        Kind::Reset => Fault::Reset { who, group },
-        Kind::Clock if rng.chance(500) => Fault::ClockJump { who, span },
-        Kind::Clock => Fault::ClockStop { who, span },
-        Kind::RefuseWrites => draw_refusal(rng, target, span),
-        Kind::FreezeMaster | Kind::FreezeNode => Fault::FreezeNode { target, span },
-        Kind::CrashSentinel => Fault::CrashSentinel {
-            who,
-            point: draw_point(rng),
-            blow: draw_blow(rng),
-            down: span,
-        },
-        Kind::LoseState => draw_loss(rng, who, span),
-        Kind::StallSentinel => Fault::StallSentinel { who, span },
-        Kind::StallAt => Fault::StallAt {
-            who,
-            mark: Mark::ALL[rng.index(Mark::ALL.len())],
-            after: rng.chance(500),
-            span,
-        },
-        Kind::Bounce => draw_bounce(rng, plan, target),
-        Kind::RefuseDisk => Fault::RefuseDisk { who, span },
-        Kind::SlowDisk => Fault::SlowDisk {
-            who,
-            extra: rng.millis(20..1_500),
-            span,
-        },
-        Kind::CrashMaster | Kind::CrashNode => draw_crash(rng, target, span),
-        Kind::SickNode => draw_sickness(rng, target, span),
-        Kind::Isolate => Fault::Isolate { host, way, span },
-        Kind::Split => Fault::Split {
-            mask: rng.next(),
-            way,
-            span,
-        },
-        Kind::Pair => Fault::Pair {
-            a: host,
-            b: rng.index(plan.hosts()),
-            way,
-            span,
-        },
-        Kind::Lag => draw_lag(rng, plan, group, way, span),
-        Kind::SlowHost => Fault::SlowHost {
-            host,
-            extra: rng.millis(5..400),
-            span,
-        },
-        Kind::Loss => Fault::Loss {
-            permille: rng.within(10..300) as u32,
-            span,
-        },
-        Kind::Raw => Fault::Raw {
-            permille: rng.within(20..400) as u32,
-            span,
-        },
-        Kind::Resets => Fault::Resets {
-            permille: rng.within(50..1_000) as u32,
-        },
-    }
-}
-
-fn draw_crash(rng: &mut Rng, target: Target, down: Duration) -> Fault {
-    let comeback = draw_comeback(rng);
-    Fault::CrashNode {
-        target,
-        blow: draw_blow(rng),
-        down,
-        comeback,
-    }
-}
-
-fn draw_bounce(rng: &mut Rng, plan: &Plan, target: Target) -> Fault {
-    let down = rng.millis(5..plan.down_after.as_millis() as u64);
-    let mut comeback = draw_comeback(rng);
-    comeback.lost = [0, 0, 1_000, 20_000][rng.index(4)];
-    Fault::CrashNode {
-        target,
-        blow: Blow::Kill,
-        down,
-        comeback,
-    }
-}
-
-/// Around a vote, mostly: what is lost then matters most, and most to those that ask at once.
-fn draw_loss(rng: &mut Rng, who: usize, span: Duration) -> Fault {
-    let after_answer = CrashPoint::At {
-        mark: Mark::Answer,
-        after: true,
-    };
-    let after_vote = CrashPoint::At {
-        mark: Mark::Vote,
-        after: true,
-    };
-    Fault::LoseState {
-        who,
-        point: [draw_point(rng), after_answer, after_vote, after_vote][rng.index(4)],
-        loss: [Loss::All, Loss::Last][rng.index(2)],
-        down: [span, rng.millis(1..60)][rng.index(2)],
-    }
-}
-
-fn draw_readd(rng: &mut Rng, who: usize, group: usize) -> Fault {
-    let gap = rng.millis(0..3_000);
-    Fault::Readd { who, group, gap }
-}
-
-fn draw_refusal(rng: &mut Rng, target: Target, span: Duration) -> Fault {
-    let refusal = if rng.chance(500) {
-        Refusal::Disk
-    } else {
-        Refusal::Memory
-    };
-    Fault::RefuseWrites {
-        target,
-        refusal,
-        span,
-    }
-}
-
-fn draw_target(rng: &mut Rng, kind: Kind, group: usize) -> Target {
-    match kind {
-        Kind::CrashMaster | Kind::FreezeMaster | Kind::Bounce | Kind::RefuseWrites => {
-            Target::Master { group }
-        }
-        _ => Target::Node {
-            pick: rng.index(64),
-        },
-    }
-}
-
-fn draw_sickness(rng: &mut Rng, target: Target, span: Duration) -> Fault {
-    let replies = [PingReply::Other, PingReply::Busy, PingReply::MasterDown];
-    Fault::SickNode {
-        target,
-        reply: replies[rng.index(3)],
-        span,
-    }
-}
-
-/// Around the times that matter to the machines: well under, near and well over down-after.
-fn draw_span(rng: &mut Rng, plan: &Plan) -> Duration {
-    let down_after = plan.down_after.as_millis() as u64;
-    match rng.index(4) {
-        0 => rng.millis(1..down_after),
-        1 => rng.millis(down_after..down_after + 500),
-        2 => rng.millis(down_after..down_after * 4 + 2_000),
-        _ => rng.millis(1_000..12_000),
-    }
-}
-
-fn draw_point(rng: &mut Rng) -> CrashPoint {
-    match rng.index(4) {
-        0 => CrashPoint::Now,
-        1 => CrashPoint::Count(rng.within(1..60) as u32),
-        _ => CrashPoint::At {
-            mark: Mark::ALL[rng.index(Mark::ALL.len())],
-            after: rng.chance(500),
-        },
-    }
-}
-
-fn draw_blow(rng: &mut Rng) -> Blow {
-    if rng.chance(300) {
-        Blow::PowerOff
-    } else {
-        Blow::Kill
-    }
-}
-
-fn draw_comeback(rng: &mut Rng) -> Comeback {
-    Comeback {
-        as_master: rng.chance(250),
-        empty: rng.chance(250),
-        lost: 0,
-        loading: if rng.chance(400) {
-            rng.millis(50..3_000)
-        } else {
-            Duration::ZERO
-        },
     }
 }

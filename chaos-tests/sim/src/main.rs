@@ -5,12 +5,18 @@ mod seeds;
 use std::process::ExitCode;
 use std::thread;
 
+use clap::builder::PossibleValuesParser;
 use clap::error::ErrorKind;
-use clap::{CommandFactory as _, Parser, Subcommand, ValueEnum};
-use codis_sim::family::Family;
-use codis_sim::{profile, topom};
+use clap::{Args, CommandFactory as _, Parser, Subcommand};
+use codis_sim::profile::{Parts, Profile};
+use codis_sim::sabotage::Sabotage;
 
-/// Simulates sentinels, or dashboards and proxies, and the network between them in virtual time.
+use crate::seeds::Choice;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// Simulates sentinels, dashboards, proxies, servers and the network between them in virtual time.
 #[derive(Parser)]
 #[command(name = "sim", version)]
 struct Cli {
@@ -18,86 +24,77 @@ struct Cli {
     command: Verb,
 }
 
-/// What is simulated.
-#[derive(Clone, Copy, ValueEnum)]
-enum World {
-    /// Quorums of sentinels that fail masters over.
-    Sentinels,
-    /// Dashboards that lead, move slots and promote, with their store, proxies and servers.
-    Topom,
+#[derive(Args)]
+struct Selection {
+    /// Only the profiles that run these parts [default: all profiles].
+    #[arg(long, value_enum)]
+    world: Option<Parts>,
+    /// Profile, such as calm or pairs; an unknown name lists all [default: the seed chooses one].
+    #[arg(long)]
+    profile: Option<String>,
+    /// Switches a safeguard off in the simulated shell, to show that the checks notice.
+    #[arg(long, value_parser = PossibleValuesParser::new(Sabotage::FIXES.map(|(name, _)| name)))]
+    without: Option<String>,
 }
 
 #[derive(Subcommand)]
 enum Verb {
     /// Runs many seeds; exits with 1 when a run breaks a rule.
     Run {
-        /// What is simulated.
-        #[arg(long, value_enum, default_value_t = World::Sentinels)]
-        world: World,
         /// Number of seeds.
         #[arg(long, default_value_t = 1_000)]
         seeds: u64,
         /// First seed.
         #[arg(long, default_value_t = 0)]
         start: u64,
-        /// Profile of the runs, such as calm or everything; an unknown name lists all [default: the
-        /// seed chooses one].
-        #[arg(long)]
-        profile: Option<String>,
         /// Number of threads [default: all cores].
         #[arg(long)]
         jobs: Option<usize>,
+        #[command(flatten)]
+        selection: Selection,
     },
     /// Runs one seed and prints its trace.
     Replay {
         /// The seed.
         seed: u64,
-        /// What is simulated.
-        #[arg(long, value_enum, default_value_t = World::Sentinels)]
-        world: World,
-        /// Profile of the run [default: the seed chooses one].
-        #[arg(long)]
-        profile: Option<String>,
+        #[command(flatten)]
+        selection: Selection,
     },
 }
 
 fn main() -> ExitCode {
-    let Cli { command } = Cli::parse();
-    let world = match &command {
-        Verb::Run { world, .. } | Verb::Replay { world, .. } => *world,
-    };
-    match world {
-        World::Sentinels => obey::<profile::Profile>(command),
-        World::Topom => obey::<topom::profile::Profile>(command),
-    }
-}
-
-fn obey<P: Family>(command: Verb) -> ExitCode {
-    match command {
+    match Cli::parse().command {
         Verb::Run {
             seeds,
             start,
-            profile,
             jobs,
-            world: _,
+            selection,
         } => {
             let cores = || thread::available_parallelism().map_or(1, usize::from);
-            let profile = named::<P>(profile);
-            seeds::run((start, seeds), profile, jobs.unwrap_or_else(cores))
+            seeds::run(
+                (start, seeds),
+                choice(selection),
+                jobs.unwrap_or_else(cores),
+            )
         }
-        Verb::Replay {
-            seed,
-            profile,
-            world: _,
-        } => seeds::replay(seed, named::<P>(profile)),
+        Verb::Replay { seed, selection } => seeds::replay(seed, choice(selection)),
     }
 }
 
-/// The profile of that name, if one was given. It depends on the world which there are.
-fn named<P: Family>(name: Option<String>) -> Option<P> {
-    let found = name.map(|name| P::named(&name)).transpose();
-    found.unwrap_or_else(|error| {
-        let error = Cli::command().error(ErrorKind::InvalidValue, error);
-        error.exit()
-    })
+fn choice(selection: Selection) -> Choice {
+    let Selection {
+        world,
+        profile,
+        without,
+    } = selection;
+    let profile = profile.map(|name| Profile::named(&name, world)).transpose();
+    let profile =
+        profile.unwrap_or_else(|error| Cli::command().error(ErrorKind::InvalidValue, error).exit());
+    let mut fixes = Sabotage::FIXES.into_iter();
+    let fix = fixes.find(|(name, _)| without.as_deref() == Some(name));
+    Choice {
+        parts: world,
+        profile,
+        sabotage: fix.map_or(Sabotage::None, |(_, sabotage)| sabotage),
+    }
 }

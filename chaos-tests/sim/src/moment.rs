@@ -47,6 +47,13 @@ pub struct Clock {
     stop: Option<(u64, u64)>,
 }
 
+impl Default for Clock {
+    /// One that reads virtual time.
+    fn default() -> Self {
+        Self::new(Moment(0), Duration::ZERO, 1_000_000)
+    }
+}
+
 impl Clock {
     /// A clock that reads `origin` at `born` and runs at `rate_ppm` millionths of true speed.
     pub fn new(born: Moment, origin: Duration, rate_ppm: u64) -> Self {

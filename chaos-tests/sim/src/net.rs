@@ -19,7 +19,7 @@ pub const RETRANSMIT: Duration = Duration::from_millis(200);
 /// See [`RETRANSMIT`].
 pub const RETRANSMIT_MAX: Duration = Duration::from_millis(1_600);
 
-/// A host by index: sentinels first, then servers.
+/// A host by index; each process has its own. The plan has their order.
 pub type Host = usize;
 
 /// A connection, never used again once it is gone.
@@ -137,7 +137,8 @@ pub struct Pipe {
 pub struct Net {
     hosts: usize,
     blocked: Vec<u32>,
-    partitions: BTreeMap<u64, Vec<(Host, Host)>>,
+    rejected: Vec<u32>,
+    partitions: BTreeMap<u64, (Vec<(Host, Host)>, bool)>,
     next_partition: u64,
     /// Extra delay of each host.
     pub slow: Vec<Duration>,
@@ -147,6 +148,14 @@ pub struct Net {
     pub loss: (u32, Moment),
     /// Messages lost, doubled or reordered, of a thousand, and until when.
     pub raw: (u32, Moment),
+    /// Until when calls and answers of the store are lost.
+    pub lossy_store: Moment,
+    /// Until when the store is slow, and by how much at most.
+    pub slow_store: (Moment, Duration),
+    /// Until when calls of dashboards reach a proxy late, and by how much at most.
+    pub late_calls: BTreeMap<usize, (Moment, Duration)>,
+    /// The same for their orders to servers.
+    pub late_orders: (Moment, Duration),
 }
 
 impl Net {
@@ -155,12 +164,17 @@ impl Net {
         Self {
             hosts,
             blocked: vec![0; hosts * hosts],
+            rejected: vec![0; hosts * hosts],
             partitions: BTreeMap::new(),
             next_partition: 0,
             slow: vec![Duration::ZERO; hosts],
             off: vec![false; hosts],
             loss: (0, Moment::default()),
             raw: (0, Moment::default()),
+            lossy_store: Moment::default(),
+            slow_store: Default::default(),
+            late_calls: BTreeMap::new(),
+            late_orders: Default::default(),
         }
     }
 
@@ -169,29 +183,43 @@ impl Net {
         self.blocked[from * self.hosts + to] == 0 && !self.off[from] && !self.off[to]
     }
 
+    /// Whether packets pass in both directions.
+    pub fn connects(&self, a: Host, b: Host) -> bool {
+        self.passes(a, b) && self.passes(b, a)
+    }
+
+    /// Whether a firewall answers packets from `from` to `to` with a reset.
+    pub fn rejects(&self, from: Host, to: Host) -> bool {
+        self.rejected[from * self.hosts + to] > 0
+    }
+
     /// Blocks the pairs; the name undoes it.
-    pub fn cut(&mut self, pairs: Vec<(Host, Host)>) -> u64 {
+    pub fn cut(&mut self, pairs: Vec<(Host, Host)>, rejects: bool) -> u64 {
         for (from, to) in &pairs {
             self.blocked[from * self.hosts + to] += 1;
+            self.rejected[from * self.hosts + to] += u32::from(rejects);
         }
         self.next_partition += 1;
-        self.partitions.insert(self.next_partition, pairs);
+        self.partitions
+            .insert(self.next_partition, (pairs, rejects));
         self.next_partition
     }
 
     /// Undoes one partition.
     pub fn heal(&mut self, partition: u64) {
-        for (from, to) in self.partitions.remove(&partition).unwrap_or_default() {
+        let (pairs, rejects) = self.partitions.remove(&partition).unwrap_or_default();
+        for (from, to) in pairs {
             self.blocked[from * self.hosts + to] -= 1;
+            self.rejected[from * self.hosts + to] -= u32::from(rejects);
         }
     }
 
     /// Undoes all of them, and every slowness and loss.
     pub fn heal_all(&mut self) {
-        self.partitions.clear();
-        self.blocked.fill(0);
-        self.slow.fill(Duration::ZERO);
-        self.loss.0 = 0;
-        self.raw.0 = 0;
+        *self = Self {
+            off: std::mem::take(&mut self.off),
+            next_partition: self.next_partition,
+            ..Self::new(self.hosts)
+        };
     }
 }

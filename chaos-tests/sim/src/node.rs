@@ -1,8 +1,11 @@
-//! A simulated Redis server: as much of it as a sentinel can see.
+//! A simulated Redis server: its role, its replication link and its data.
 //!
-//! Replication moves in steps of [`STEP`]: at each step a master takes writes, and a replica with a
-//! live link takes over the offset that its master had one step earlier. A link is bound to one
-//! *stream* of its master; whatever ends the stream (a restart, a change of role) ends the link.
+//! Links change in steps of [`STEP`]. A link is bound to one *stream* of its master; whatever ends
+//! the stream (a restart, a change of role) ends the link. In a run without clients a master takes
+//! writes of no particular key at each step, and a replica takes over the offset that its master
+//! had one step earlier.
+
+mod link;
 
 use std::time::Duration;
 
@@ -11,20 +14,22 @@ use codis_sentinel_proto::info::{Data, Info, Role, Trouble};
 use codis_sentinel_proto::{PingReply, WriteProbe, WriteRefusal};
 
 use crate::fault::Comeback;
+use crate::keyspace::{Key, Keyspace};
 use crate::moment::Moment;
 use crate::plan::Refusal;
 use crate::rng::Rng;
 
+pub use link::{Link, Transfer, Upstream};
+
 /// How often replication moves.
 pub const STEP: Duration = Duration::from_millis(100);
-/// `repl-timeout`: silence that ends a link.
-pub const REPL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Keys of a data set in which nothing was written yet.
 const KEYS_MIN: u64 = 10;
 /// Bytes of the stream that add a key.
 const KEY_BYTES: u64 = 100;
-/// How often a replica without a link tries again.
-const RETRY: Duration = Duration::from_secs(1);
+/// Bytes of the stream for a write of a client. Simulated clients write a few times a second, so
+/// each write stands for many.
+const WRITE_BYTES: u64 = 10_000;
 
 /// What a process does at the moment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,6 +61,14 @@ pub struct Node {
     pub offset: u64,
     /// What else it says of its data.
     pub data: Data,
+    /// Its keys.
+    pub keys: Keyspace,
+    /// Whether clients write keys to it. It then restarts from an append-only file.
+    pub has_clients: bool,
+    /// The offset that it last reported to its master.
+    pub confirmed: u64,
+    /// When the process started.
+    pub started: Moment,
     /// `offset` one step ago.
     pub offset_before: u64,
     /// What replicas attach to; each end of it is a new number.
@@ -78,53 +91,6 @@ pub struct Node {
     pub comeback: Comeback,
 }
 
-/// The state of a replica's link.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Link {
-    /// It has none. `since` is unknown when it never had one.
-    Down {
-        /// When it lost it.
-        since: Option<Moment>,
-        /// When it tries again.
-        retry: Moment,
-    },
-    /// It receives the data set.
-    Syncing {
-        /// When it lost its last link.
-        since: Option<Moment>,
-        /// The stream of the master.
-        stream: u64,
-        /// When it has all.
-        done: Moment,
-    },
-    /// It receives writes.
-    Up {
-        /// The stream of the master.
-        stream: u64,
-        /// When it last heard of the master.
-        heard: Moment,
-    },
-}
-
-/// What a replica can see of its master.
-#[derive(Clone, Debug)]
-pub struct Upstream {
-    /// Packets pass both ways, and the process runs.
-    pub talks: bool,
-    /// Its kernel closed the connection: the process is gone, and packets pass.
-    pub hung_up: bool,
-    /// It would take a new replica.
-    pub serves: bool,
-    /// Its present stream.
-    pub stream: u64,
-    /// Its offset one step ago.
-    pub offset: u64,
-    /// Its data.
-    pub data: Data,
-    /// How long a replica needs for the data, in milliseconds.
-    pub sync: (u64, u64),
-}
-
 impl Node {
     /// A running server.
     pub fn new(group: usize, addr: Addr, follows: Option<Addr>, rng: &mut Rng) -> Self {
@@ -145,6 +111,10 @@ impl Node {
                 keys: Some(KEYS_MIN),
                 ..Data::default()
             },
+            keys: Keyspace::default(),
+            has_clients: false,
+            confirmed: 1,
+            started: start,
             offset_before: 1,
             stream: rng.next(),
             priority: 100,
@@ -189,6 +159,34 @@ impl Node {
         if self.comeback.as_master {
             self.follows = None;
         }
+        self.started = now;
+        if self.has_clients {
+            self.load_file(rng);
+        } else {
+            self.load_snapshot(rng);
+        }
+        self.offset_before = self.offset;
+        self.link = Link::Down {
+            since: None,
+            retry: now,
+        };
+        self.loading_until = now + self.comeback.loading;
+        self.sick = None;
+        self.readonly_until = now;
+    }
+
+    /// An append-only file has neither a replication id nor an offset.
+    fn load_file(&mut self, rng: &mut Rng) {
+        self.offset = 1;
+        self.keys.restart_backlog(1);
+        self.data = Data {
+            history: rng.hex_id(),
+            keys: Some(self.keys.count()),
+            ..Data::default()
+        };
+    }
+
+    fn load_snapshot(&mut self, rng: &mut Rng) {
         let lost = rng.within(0..200).max(self.comeback.lost);
         self.lost += lost;
         if self.comeback.empty {
@@ -209,14 +207,6 @@ impl Node {
                 self.begin_history(rng);
             }
         }
-        self.offset_before = self.offset;
-        self.link = Link::Down {
-            since: None,
-            retry: now,
-        };
-        self.loading_until = now + self.comeback.loading;
-        self.sick = None;
-        self.readonly_until = now;
     }
 
     /// It takes no writes until then.
@@ -295,67 +285,78 @@ impl Node {
     }
 
     /// One step of replication. `upstream` is absent for a master.
-    pub fn step(&mut self, now: Moment, upstream: Option<Upstream>, rng: &mut Rng) {
+    pub fn step(
+        &mut self,
+        now: Moment,
+        upstream: Option<Upstream>,
+        rng: &mut Rng,
+    ) -> Option<Transfer> {
         self.offset_before = self.offset;
         if self.life != Life::Running || now < self.loading_until {
-            return;
+            return None;
         }
         let Some(upstream) = upstream else {
             let written = rng.within(0..1_000);
-            if now >= self.readonly_until {
+            if now >= self.readonly_until && !self.has_clients {
                 self.offset += written;
                 self.data.keys = self.data.keys.map(|keys| keys + written / KEY_BYTES);
             }
-            return;
+            return None;
         };
-        match self.link {
-            Link::Down { since, retry } => {
-                if now >= retry && upstream.talks && upstream.serves {
-                    let done = now + rng.millis(upstream.sync.0..upstream.sync.1);
-                    self.link = Link::Syncing {
-                        since,
-                        stream: upstream.stream,
-                        done,
-                    };
-                } else if now >= retry {
-                    self.link = Link::Down {
-                        since,
-                        retry: now + RETRY,
-                    };
-                }
-            }
-            Link::Syncing {
-                since,
-                stream,
-                done,
-            } => {
-                if !upstream.talks || stream != upstream.stream {
-                    self.link = Link::Down {
-                        since,
-                        retry: now + RETRY,
-                    };
-                } else if now >= done {
-                    self.offset = upstream.offset;
-                    self.data = upstream.data;
-                    if std::mem::take(&mut self.lost) > 0 {
-                        self.restored = Some(now);
-                    }
-                    self.link = Link::Up { stream, heard: now };
-                }
-            }
-            Link::Up { stream, heard } => {
-                let ended = upstream.hung_up || (upstream.talks && stream != upstream.stream);
-                if ended || now.since(heard) > REPL_TIMEOUT {
-                    self.link = Link::Down {
-                        since: Some(now),
-                        retry: now,
-                    };
-                } else if upstream.talks {
-                    self.offset = upstream.offset;
-                    self.data.keys = upstream.data.keys;
-                    self.link = Link::Up { stream, heard: now };
-                }
-            }
+        let (link, transfer) = self.link.step(now, upstream, rng);
+        self.link = link;
+        transfer
+    }
+
+    /// Sets or deletes a key.
+    pub fn write(&mut self, now: Moment, key: Key, value: Option<u64>) {
+        self.offset += WRITE_BYTES;
+        self.keys.write(now, self.offset, key, value);
+        self.data.keys = Some(self.keys.count());
+    }
+
+    /// Whether it can serve `replica` from its backlog.
+    pub fn can_continue(&self, replica: &Self) -> bool {
+        let (own, history) = (&self.data, &replica.data.history);
+        let end = if own.history == *history {
+            self.offset
+        } else if own.history_before == *history {
+            own.offset_before
+        } else {
+            return false;
+        };
+        self.has_clients && replica.offset <= end && self.keys.reaches_back_to(replica.offset)
+    }
+
+    /// Replaces its data by that of `master`.
+    pub fn load(&mut self, now: Moment, master: &Self) {
+        self.offset = master.offset_before;
+        self.data = master.data.clone();
+        if self.has_clients {
+            self.offset = master.offset;
+            self.keys.load(now, &master.keys, master.offset);
+            // Its own replicas are dropped.
+            self.stream = self.stream.wrapping_add(1);
+        }
+        if std::mem::take(&mut self.lost) > 0 {
+            self.restored = Some(now);
+        }
+    }
+
+    /// Applies the stream of `master` up to `offset`.
+    pub fn catch_up(&mut self, now: Moment, master: &Self, offset: u64) {
+        if !self.has_clients {
+            (self.offset, self.data.keys) = (offset, master.data.keys);
+            return;
+        }
+        if self.data.history != master.data.history {
+            let history = master.data.history.clone();
+            self.data.history_before = std::mem::replace(&mut self.data.history, history);
+            self.data.offset_before = self.offset;
+        }
+        if offset > self.offset {
+            self.keys.replay(now, &master.keys, (self.offset, offset));
+            (self.offset, self.data.keys) = (offset, Some(self.keys.count()));
         }
     }
 
@@ -397,82 +398,5 @@ impl Node {
     }
 }
 
-/// What PING says.
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn replica(rng: &mut Rng) -> Node {
-        Node::new(
-            0,
-            Addr::new("10.1.0.2", 6379),
-            Some(Addr::new("10.1.0.1", 6379)),
-            rng,
-        )
-    }
-
-    fn upstream(stream: u64) -> Upstream {
-        Upstream {
-            talks: true,
-            hung_up: false,
-            serves: true,
-            stream,
-            offset: 500,
-            data: Data::default(),
-            sync: (20, 1_200),
-        }
-    }
-
-    #[test]
-    fn a_replica_syncs_follows_and_notices_that_its_master_hung_up() {
-        let mut rng = Rng::new(1);
-        let mut node = replica(&mut rng);
-        assert_eq!(node.info(Moment(0), vec![]).master_link_down_ms, -1000);
-        node.step(Moment(0), Some(upstream(7)), &mut rng);
-        node.step(Moment(2_000_000), Some(upstream(7)), &mut rng);
-        assert!(node.link_up());
-        assert_eq!(node.offset, 500);
-        let gone = Upstream {
-            talks: false,
-            hung_up: true,
-            serves: false,
-            ..upstream(7)
-        };
-        node.step(Moment(2_100_000), Some(gone), &mut rng);
-        assert!(!node.link_up());
-        assert_eq!(
-            node.info(Moment(5_200_000), vec![]).master_link_down_ms,
-            3000
-        );
-    }
-
-    #[test]
-    fn a_silent_master_keeps_the_link_until_the_timeout() {
-        let mut rng = Rng::new(1);
-        let mut node = replica(&mut rng);
-        node.link = Link::Up {
-            stream: 7,
-            heard: Moment(0),
-        };
-        let silent = Upstream {
-            talks: false,
-            ..upstream(7)
-        };
-        node.step(Moment(9_000_000), Some(silent.clone()), &mut rng);
-        assert!(node.link_up());
-        node.step(Moment(11_000_000), Some(silent), &mut rng);
-        assert!(!node.link_up());
-    }
-
-    #[test]
-    fn a_loading_server_refuses_to_change_its_role() {
-        let mut rng = Rng::new(1);
-        let mut node = replica(&mut rng);
-        node.comeback.loading = Duration::from_secs(1);
-        node.start(Moment(0), &mut rng);
-        assert_eq!(node.ping(Moment(1)), PingReply::Loading);
-        assert!(node.reconfigure(Moment(1), None, &mut rng).is_err());
-        assert!(node.reconfigure(Moment(1_000_000), None, &mut rng).is_ok());
-        assert!(node.is_master());
-    }
-}
+mod tests;

@@ -2,7 +2,39 @@
 
 use std::time::Duration;
 
-use crate::family::RunStats;
+use crate::check::Violation;
+use crate::profile::Profile;
+use crate::sabotage::Sabotage;
+
+/// One run.
+#[derive(Clone, Debug)]
+pub struct Outcome {
+    /// The seed.
+    pub seed: u64,
+    /// The profile.
+    pub profile: Profile,
+    /// What was broken on purpose.
+    pub sabotage: Sabotage,
+    /// Equal digests, equal runs; none when the trace was only counted.
+    pub digest: Option<u64>,
+    /// What it did.
+    pub stats: Stats,
+    /// The first rule that was broken.
+    pub violation: Option<Violation>,
+}
+
+impl Outcome {
+    /// The command that repeats the run and prints its trace.
+    pub fn replay(&self) -> String {
+        let (seed, profile) = (self.seed, self.profile);
+        let command =
+            format!("cargo run -p codis-sim --bin sim -- replay {seed} --profile {profile}");
+        match self.sabotage.fix() {
+            Some(fix) => format!("{command} --without {fix}"),
+            None => command,
+        }
+    }
+}
 
 /// What one run did.
 #[derive(Clone, Debug, Default)]
@@ -31,6 +63,42 @@ pub struct Stats {
     pub unresolved: u64,
     /// The failovers after the last blow, with nothing else wrong.
     pub last: Vec<Failover>,
+    /// Times that a dashboard went online.
+    pub terms: u64,
+    /// Calls of dashboards.
+    pub calls: u64,
+    /// Commits and terms that the store took.
+    pub commits: u64,
+    /// Keys that moved.
+    pub moved: u64,
+    /// Requests of clients.
+    pub requests: u64,
+    /// Writes that were acknowledged.
+    pub writes: u64,
+    /// Requests that did not happen.
+    pub failed: u64,
+    /// Writes that nobody knows the outcome of.
+    pub unknown: u64,
+    /// Keys that show nothing, because a proxy lied or was not heard for longer than its fence.
+    pub tainted: u64,
+    /// Actions that said that they wait for a proxy that never goes on.
+    pub blocked: u64,
+    /// Servers that became masters.
+    pub promoted: u64,
+    /// Orders that reached a server when another dashboard led.
+    pub late: u64,
+    /// How long a promotion that was undone held its slots at most, for the sake of the proxies.
+    pub undo_max: Duration,
+    /// Slots that changed their owner.
+    pub flips: u64,
+    /// Servers that were started by the decision of `codis-server-start`.
+    pub starts: u64,
+    /// Changes of a master that lost acknowledged writes of the last moments only.
+    pub small_losses: u64,
+    /// Promotions that lost more.
+    pub large_losses: u64,
+    /// Times that an operator deleted keys from a group that had swept them before.
+    pub leftovers: u64,
     /// From the end of the faults to agreement, at most.
     pub settle_max: Duration,
     /// How long the run took on its own clock.
@@ -57,8 +125,9 @@ fn permille(spans: &mut [Duration], permille: usize) -> Duration {
     spans.get(index).copied().unwrap_or_default()
 }
 
-impl RunStats for Stats {
-    fn add(&mut self, other: &Self) {
+impl Stats {
+    /// Adds another run.
+    pub fn add(&mut self, other: &Self) {
         self.failovers += other.failovers;
         self.elections += other.elections;
         self.crashes += other.crashes;
@@ -70,30 +139,68 @@ impl RunStats for Stats {
         self.demoted += other.demoted;
         self.forked += other.forked;
         self.unresolved += other.unresolved;
+        self.terms += other.terms;
+        self.calls += other.calls;
+        self.commits += other.commits;
+        self.moved += other.moved;
+        self.requests += other.requests;
+        self.writes += other.writes;
+        self.failed += other.failed;
+        self.unknown += other.unknown;
+        self.tainted += other.tainted;
+        self.blocked += other.blocked;
+        self.promoted += other.promoted;
+        self.late += other.late;
+        self.undo_max = self.undo_max.max(other.undo_max);
+        self.flips += other.flips;
+        self.starts += other.starts;
+        self.small_losses += other.small_losses;
+        self.large_losses += other.large_losses;
+        self.leftovers += other.leftovers;
         self.last.extend_from_slice(&other.last);
         self.settle_max = self.settle_max.max(other.settle_max);
         self.virtual_time += other.virtual_time;
     }
 
-    fn tables(&self) -> Vec<Vec<(&'static str, String)>> {
-        vec![
-            vec![
-                ("faults", self.faults.to_string()),
-                ("crashes", self.crashes.to_string()),
-                ("elections", self.elections.to_string()),
-                ("failovers", self.failovers.to_string()),
-                ("messages", self.messages.to_string()),
-                ("demoted", self.demoted.to_string()),
-                ("forked", self.forked.to_string()),
-                ("unresolved", self.unresolved.to_string()),
-                ("settle max", millis(self.settle_max)),
-            ],
-            self.undisturbed(),
-        ]
+    /// The figures as heads and cells, in three tables: of all runs, of those with undisturbed
+    /// failovers, and of those with clients. A table that does not apply is empty.
+    pub fn tables(&self) -> [Vec<(&'static str, String)>; 3] {
+        let all = vec![
+            ("faults", self.faults.to_string()),
+            ("crashes", self.crashes.to_string()),
+            ("elections", self.elections.to_string()),
+            ("failovers", self.failovers.to_string()),
+            ("messages", self.messages.to_string()),
+            ("demoted", self.demoted.to_string()),
+            ("forked", self.forked.to_string()),
+            ("unresolved", self.unresolved.to_string()),
+            ("settle max", millis(self.settle_max)),
+        ];
+        let timed = (!self.last.is_empty()).then(|| self.undisturbed());
+        let served = (self.requests > 0).then(|| self.served());
+        [all, timed.unwrap_or_default(), served.unwrap_or_default()]
     }
-}
 
-impl Stats {
+    fn served(&self) -> Vec<(&'static str, String)> {
+        let counts = [
+            ("terms", self.terms),
+            ("commits", self.commits),
+            ("flips", self.flips),
+            ("keys moved", self.moved),
+            ("promoted", self.promoted),
+            ("starts", self.starts),
+            ("late", self.late),
+            ("writes", self.writes),
+            ("refused", self.failed),
+            ("unknown", self.unknown),
+            ("tainted", self.tainted),
+            ("small losses", self.small_losses),
+            ("large losses", self.large_losses),
+            ("leftovers", self.leftovers),
+        ];
+        counts.map(|(head, count)| (head, count.to_string())).into()
+    }
+
     /// How the failovers went that nothing else disturbed: how many needed more than one round,
     /// and in milliseconds the time to promotion beyond down-after, and from O_DOWN to a leader.
     fn undisturbed(&self) -> Vec<(&'static str, String)> {

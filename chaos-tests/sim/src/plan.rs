@@ -1,14 +1,23 @@
 //! What one run consists of, drawn from its seed before anything moves.
 
+mod moves;
+mod product;
+
 use std::ops::Range;
 use std::time::Duration;
 
+use codis_core::paths::monitor_name;
 use codis_sentinel_proto::settings::WriteCheck;
+use codis_topom::mover::Limits;
 
 use crate::fault::{self, Comeback, Fault};
 use crate::moment::Moment;
-use crate::profile::Profile;
+use crate::net::Host;
+use crate::profile::{Parts, Profile};
 use crate::rng::Rng;
+
+pub use moves::{SLOTS, Wish};
+pub use product::SITES;
 
 /// The cluster and its fate.
 #[derive(Clone, Debug)]
@@ -33,8 +42,26 @@ pub struct Plan {
     pub refused_after: Duration,
     /// `lease-milliseconds` of all groups; zero is off.
     pub lease: Duration,
-    /// How many proxies write by such leases.
+    /// How many proxies. Without a dashboard they only keep their leases.
     pub proxies: usize,
+    /// How many dashboards.
+    pub boards: usize,
+    /// How many clients. Without any, masters take writes of no particular key.
+    pub clients: usize,
+    /// `leader_lease`.
+    pub leader_lease: Duration,
+    /// Slots that may move at a time.
+    pub limits: Limits,
+    /// `master-wait-milliseconds` of all groups; zero is off.
+    pub master_wait: Duration,
+    /// `ha_read_lease`.
+    pub reads_need_lease: bool,
+    /// The site of each process but the store: the physical host that it shares with others.
+    pub sites: Vec<usize>,
+    /// The site that does not return with the others when the faults end.
+    pub gone: Option<usize>,
+    /// What operators order when.
+    pub wishes: Vec<(Moment, Wish)>,
     /// `forget-after` of all groups; zero is off.
     pub forget_after: Duration,
     /// `master-write-check` of all groups.
@@ -98,6 +125,8 @@ pub enum Blow {
     Freeze,
 }
 
+/// The name of the product.
+pub const PRODUCT: &str = "demo";
 /// Time for discovery before the first fault.
 const WARM_UP: Duration = Duration::from_secs(4);
 
@@ -105,12 +134,27 @@ impl Plan {
     /// The plan of a seed.
     pub fn draw(seed: u64, profile: Profile) -> Self {
         let mut rng = Rng::new(seed ^ (profile as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        let mut plan = Self::draw_quorum(&mut rng, seed, profile);
+        match profile.parts() {
+            Parts::Sentinels => {
+                plan.draw_extensions();
+                plan.faults = fault::draw(&mut rng, &plan, Moment::default() + WARM_UP);
+                plan.draw_lease_faults(&mut rng);
+            }
+            Parts::Topom => plan.draw_moves(&mut rng),
+            Parts::Product => plan.draw_product(&mut rng),
+        }
+        plan
+    }
+
+    /// Sentinels, servers and the network.
+    fn draw_quorum(rng: &mut Rng, seed: u64, profile: Profile) -> Self {
         let calm = profile == Profile::Calm;
         let mut sentinels = if rng.chance(350) { 5 } else { 3 };
         if profile == Profile::Votes {
             sentinels = [2, 3, 4, 4, 5, 6, 6, 7][rng.index(8)];
         }
-        let groups = Self::draw_groups(&mut rng, profile, sentinels);
+        let groups = Self::draw_groups(rng, profile, sentinels);
         let acquainted = groups
             .iter()
             .any(|group| !is_majority(group.quorum, sentinels))
@@ -124,13 +168,13 @@ impl Plan {
         } else {
             300..4_000
         };
-        let drift_ppm = drift_ppm(profile, &mut rng);
+        let drift_ppm = drift_ppm(profile, rng);
         let span = if calm {
             Duration::ZERO
         } else {
             rng.millis(8_000..25_000)
         };
-        let mut plan = Self {
+        Self {
             seed,
             profile,
             sentinels,
@@ -142,6 +186,18 @@ impl Plan {
             refused_after: Duration::ZERO,
             lease: Duration::ZERO,
             proxies: 0,
+            boards: 0,
+            clients: 0,
+            leader_lease: Duration::from_secs(3),
+            limits: Limits {
+                slots: 1,
+                slots_of_pair: 1,
+            },
+            master_wait: Duration::ZERO,
+            reads_need_lease: false,
+            sites: Vec::new(),
+            gone: None,
+            wishes: Vec::new(),
             forget_after: Duration::ZERO,
             write_check: WriteCheck::No,
             lost_data_failover: true,
@@ -157,23 +213,31 @@ impl Plan {
             faults: Vec::new(),
             heal_at: Moment::default() + WARM_UP + span,
             last_blow: [Blow::Kill, Blow::PowerOff, Blow::Freeze][rng.index(3)],
-        };
-        if matches!(profile, Profile::Lease | Profile::Acked) {
-            plan.lease = Duration::from_millis([250, 500, 500, 1000][rng.index(4)]);
-            plan.proxies = 2;
         }
-        plan.draw_extensions();
-        plan.faults = fault::draw(&mut rng, &plan, Moment::default() + WARM_UP);
-        if profile == Profile::Acked {
-            plan.faults.extend(fault::one_master_each(&mut rng, &plan));
+    }
+
+    fn draw_lease_faults(&mut self, rng: &mut Rng) {
+        if self.profile == Profile::Acked {
+            self.faults.extend(fault::one_master_each(rng, self));
         }
-        plan
+        for proxy in 0..self.proxies {
+            let mut at = Moment::default() + rng.millis(0..10_000);
+            while at < self.heal_at {
+                let span = rng.millis(0..2_000);
+                self.faults.push((at, Fault::StopProxy { proxy, span }));
+                at = at + span + rng.millis(0..10_000);
+            }
+        }
     }
 
     /// What only the newer profiles use, from a generator of its own: the plans of the others do
     /// not change.
     fn draw_extensions(&mut self) {
         let mut rng = Rng::new(self.seed ^ 0x0e47_e510);
+        if matches!(self.profile, Profile::Lease | Profile::Acked) {
+            self.lease = Duration::from_millis([250, 500, 500, 1000][rng.index(4)]);
+            self.proxies = 2;
+        }
         if self.profile == Profile::Mixed {
             self.stock = draw_stock(self.seed, self.sentinels);
         }
@@ -236,7 +300,7 @@ impl Plan {
         let majority = sentinels as u64 / 2 + 1;
         (1..=count)
             .map(|gid| Group {
-                name: format!("demo-{gid}"),
+                name: monitor_name(PRODUCT, gid),
                 nodes: rng.within(2..5) as usize,
                 quorum: match profile {
                     // Whoever forgets its peers under a quorum below the majority may elect itself.
@@ -247,32 +311,66 @@ impl Plan {
                     | Profile::Lease
                     | Profile::Acked => majority as u32,
                     _ if rng.chance(700) => majority as u32,
-                    Profile::Calm
-                    | Profile::Crash
-                    | Profile::Partition
-                    | Profile::Disk
-                    | Profile::Freeze
-                    | Profile::Lossy
-                    | Profile::Mixed
-                    | Profile::Stall
-                    | Profile::Restart
-                    | Profile::Sick
-                    | Profile::Forget => rng.within(1..sentinels as u64 + 1) as u32,
+                    _ => rng.within(1..sentinels as u64 + 1) as u32,
                 },
             })
             .collect()
     }
 
-    /// All hosts: the sentinels, then the servers group by group, then the proxies.
+    /// All hosts: the sentinels, the servers group by group, the proxies, the dashboards and their
+    /// store.
     pub fn hosts(&self) -> usize {
-        let nodes: usize = self.groups.iter().map(|group| group.nodes).sum();
-        self.sentinels + nodes + self.proxies
+        self.store_host() + usize::from(self.boards > 0)
+    }
+
+    /// The host of a server.
+    pub const fn node_host(&self, node: usize) -> Host {
+        self.sentinels + node
+    }
+
+    /// The host of a proxy.
+    pub fn proxy_host(&self, proxy: usize) -> Host {
+        self.node_host(self.first_node(self.groups.len())) + proxy
+    }
+
+    /// The host of a dashboard.
+    pub fn board_host(&self, board: usize) -> Host {
+        self.proxy_host(self.proxies) + board
+    }
+
+    /// The host of the store.
+    pub fn store_host(&self) -> Host {
+        self.board_host(self.boards)
+    }
+
+    /// The index of the first server of a group.
+    pub fn first_node(&self, group: usize) -> usize {
+        self.groups[..group].iter().map(|it| it.nodes).sum()
+    }
+
+    /// The indices of the servers of a group.
+    pub fn nodes_of(&self, group: usize) -> Range<usize> {
+        self.first_node(group)..self.first_node(group + 1)
+    }
+
+    /// Whether all parts run: dashboards manage the sentinels, and `codis-server-start` starts the
+    /// servers.
+    pub const fn is_product(&self) -> bool {
+        self.boards > 0 && self.sentinels > 0
+    }
+
+    /// Whether a proxy is one of Codis 3.2.
+    pub const fn is_original(&self, proxy: usize) -> bool {
+        proxy == 0 && matches!(self.profile, Profile::Original | Profile::Stuck)
     }
 
     /// How long after the faults stop everybody must agree: a failed failover may have to wait
     /// twice the failover timeout, the next one may fail again for a reason that lasted until the
     /// faults stopped, and a replica that follows the wrong master is moved after one more.
     pub fn settle_within(&self) -> Duration {
+        if self.boards > 0 {
+            return Duration::from_secs(150);
+        }
         let ours = Duration::from_secs(30) + self.down_after * 4 + self.failover_timeout * 5;
         if self.stock.contains(&true) {
             // TILT lasts 30 s, a vote that was split costs twice the failover timeout.
@@ -304,21 +402,11 @@ impl Plan {
 /// How far clocks run fast or slow.
 fn drift_ppm(profile: Profile, rng: &mut Rng) -> u64 {
     match profile {
-        Profile::Everything => 50_000,
+        Profile::Everything | Profile::Pause | Profile::Migrate => 50_000,
         Profile::Lease | Profile::Acked => 24_000,
         Profile::Calm | Profile::Votes => 0,
         Profile::Stall => [200, 50_000][rng.index(2)],
-        Profile::Crash
-        | Profile::Partition
-        | Profile::Disk
-        | Profile::Freeze
-        | Profile::Lossy
-        | Profile::Operator
-        | Profile::Mixed
-        | Profile::Restart
-        | Profile::Sick
-        | Profile::Forget
-        | Profile::Amnesia => 200,
+        _ => 200,
     }
 }
 
@@ -326,11 +414,7 @@ fn drift_ppm(profile: Profile, rng: &mut Rng) -> u64 {
 fn draw_stock(seed: u64, sentinels: usize) -> Vec<bool> {
     let mut rng = Rng::new(seed ^ 0x5107_c000);
     let share = rng.within(1..sentinels as u64) as usize;
-    let mut stock: Vec<bool> = (0..sentinels).map(|who| who < share).collect();
-    for who in (1..sentinels).rev() {
-        stock.swap(who, rng.index(who + 1));
-    }
-    stock
+    rng.shuffled((0..sentinels).map(|who| who < share).collect())
 }
 
 const fn is_majority(quorum: u32, sentinels: usize) -> bool {

@@ -2,12 +2,7 @@
 
 use std::fmt;
 
-use crate::check::Rule;
-use crate::family::{Family, Outcome, Sink};
-use crate::outcome::Stats;
-use crate::plan::Plan;
 use crate::weights::{self, Weights};
-use crate::world::{Sabotage, World};
 
 /// A family of runs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -47,66 +42,103 @@ pub enum Profile {
     Lease,
     /// Writes are confirmed once a replica has them; replicas lag, and then a master is lost.
     Acked,
-}
-
-/// The kinds of faults, as a profile weighs them.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
-    /// A sentinel dies.
-    CrashSentinel,
-    /// A sentinel dies and comes back without what its disk held.
-    LoseState,
-    /// A sentinel's process stops for a while and continues.
-    StallSentinel,
-    /// A sentinel's process stops around an effect, and continues.
-    StallAt,
-    /// The clock that a sentinel reads jumps forward, or stands still for a while.
-    Clock,
-    /// The current master restarts at once.
-    Bounce,
-    /// The current master refuses writes for a while.
-    RefuseWrites,
-    /// A disk fails writes.
-    RefuseDisk,
-    /// A disk takes long.
-    SlowDisk,
-    /// The current master dies.
-    CrashMaster,
-    /// Some server dies.
-    CrashNode,
-    /// The current master stops for a while and continues.
-    FreezeMaster,
-    /// Some server stops for a while and continues.
-    FreezeNode,
-    /// A server answers PING with an error for a while.
-    SickNode,
-    /// A host loses all others, one way or both.
-    Isolate,
-    /// The hosts fall into two halves, one way or both.
-    Split,
-    /// Two hosts lose each other, one way or both.
-    Pair,
-    /// Two servers of a group lose each other.
-    Lag,
-    /// All that a host sends and receives takes long.
-    SlowHost,
-    /// Packets are lost: connections stall.
-    Loss,
-    /// Messages are lost, doubled, reordered.
-    Raw,
-    /// Connections break.
-    Resets,
-    /// `SENTINEL FAILOVER`.
-    ForceFailover,
-    /// `SENTINEL REMOVE`, and `SENTINEL MONITOR` some time later.
-    Readd,
-    /// `SENTINEL RESET`.
-    Reset,
+    /// Nothing goes wrong: slots move under load.
+    Moves,
+    /// Dashboards die between any two effects.
+    Dashboards,
+    /// Dashboards are stopped past their lease, and their clocks run 5 % fast or slow.
+    Pause,
+    /// Dashboards are suspended with their machines, whose clocks stand still: they go on in the
+    /// belief that they lead, and only the store and the proxies know better.
+    Suspend,
+    /// Acknowledgements of the store are lost before and after the effect; it is slow, or gone.
+    Store,
+    /// Proxies are stopped, behind the stall fence.
+    Hang,
+    /// Proxies die and start with nothing.
+    Proxies,
+    /// Dashboards lose proxies, and the store; calls come late and twice.
+    Cut,
+    /// Proxies say that they hold what they do not.
+    Lie,
+    /// Servers are stopped.
+    Servers,
+    /// Proxies of Codis beside ours; both are stopped.
+    Original,
+    /// A proxy of Codis stops for good: what waits for it is reported, until an operator ends it.
+    Stuck,
+    /// Servers, proxies and dashboards stop, or lose each other, while masters are changed.
+    Promote,
+    /// Proxies are removed and come back, while dashboards die.
+    Fleet,
+    /// Orders come late, after another dashboard leads.
+    Late,
+    /// Most of these at once, while keys migrate between codis-servers.
+    Migrate,
+    /// The same with servers that have no commands for slots: these move as whole copies.
+    Whole,
+    /// Two or three faults of any kind overlap, while slots move.
+    Pairs,
+    /// Hosts are cut off and proxies restart, while slots move and an operator removes proxies.
+    Fence,
+    /// Replication links are cut, and then masters die.
+    Behind,
+    /// Hosts lose their power, and some their disks; one may not return.
+    Power,
 }
 
 impl Profile {
+    /// The parts that run in it.
+    pub fn parts(self) -> Parts {
+        let mut all = Parts::ALL.into_iter();
+        let parts = all.find(|parts| parts.profiles().contains(&self));
+        parts.expect("each profile is listed")
+    }
+
+    /// Its name on the command line.
+    pub fn name(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+
+    /// The profile of a seed for which none was named. Without `parts`, every second seed runs the
+    /// whole product.
+    pub fn of_seed(seed: u64, parts: Option<Parts>) -> Self {
+        let (parts, turn) = match (parts, seed % 4) {
+            (Some(parts), _) => (parts, seed),
+            (None, 1) => (Parts::Sentinels, seed / 4),
+            (None, 3) => (Parts::Topom, seed / 4),
+            (None, _) => (Parts::Product, seed / 2),
+        };
+        let profiles = parts.profiles();
+        profiles[(turn % profiles.len() as u64) as usize]
+    }
+
+    /// The profile of that name among those of `parts`, or among all.
+    ///
+    /// # Errors
+    /// There is none; the text lists the names.
+    pub fn named(name: &str, parts: Option<Parts>) -> Result<Self, String> {
+        let name = match (parts, name) {
+            (Some(Parts::Topom), "calm") => "moves",
+            (Some(Parts::Topom), "crash") => "dashboards",
+            (Some(Parts::Topom), "restart") => "proxies",
+            (Some(Parts::Topom), "everything") => "migrate",
+            _ => name,
+        };
+        let known = || Self::all().filter(|it| parts.is_none_or(|parts| it.parts() == parts));
+        known().find(|it| it.name() == name).ok_or_else(|| {
+            let names = known().map(Self::name).collect::<Vec<_>>().join(", ");
+            format!("unknown profile `{name}`: expected one of {names}")
+        })
+    }
+
+    /// All profiles.
+    pub fn all() -> impl Iterator<Item = Self> {
+        Parts::ALL.into_iter().flat_map(Parts::profiles).copied()
+    }
+
     /// How often each kind of fault is drawn, relative to the others.
-    pub const fn weights(self) -> Weights {
+    pub(crate) const fn weights(self) -> Weights {
         match self {
             Self::Calm => weights::CALM,
             Self::Crash => weights::CRASH,
@@ -125,6 +157,23 @@ impl Profile {
             Self::Amnesia => weights::AMNESIA,
             Self::Lease => weights::LEASE,
             Self::Acked => weights::ACKED,
+            Self::Moves | Self::Stuck => weights::CALM,
+            Self::Dashboards | Self::Fleet => weights::DASHBOARDS,
+            Self::Pause => weights::PAUSE,
+            Self::Suspend => weights::SUSPEND,
+            Self::Store => weights::STORE,
+            Self::Hang | Self::Original => weights::HANG,
+            Self::Proxies => weights::PROXIES,
+            Self::Cut => weights::CUT,
+            Self::Lie => weights::LIE,
+            Self::Servers => weights::SERVERS,
+            Self::Promote => weights::PROMOTE,
+            Self::Late => weights::LATE,
+            Self::Migrate | Self::Whole => weights::MIGRATE,
+            Self::Pairs => weights::PAIRS,
+            Self::Fence => weights::FENCE,
+            Self::Behind => weights::BEHIND,
+            Self::Power => weights::POWER,
         }
     }
 }
@@ -135,34 +184,67 @@ impl fmt::Display for Profile {
     }
 }
 
-impl Family for Profile {
-    type Stats = Stats;
-    type Rule = Rule;
-    type Sabotage = Sabotage;
+/// The parts of the product that run in a profile. Servers always do.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub enum Parts {
+    /// Quorums of sentinels that fail masters over, without a dashboard.
+    Sentinels,
+    /// Dashboards that move slots and promote, with their store and proxies, without sentinels.
+    Topom,
+    /// Sentinels, dashboards, proxies with leases, and servers started by `codis-server-start`.
+    Product,
+}
 
-    const WORLD: &'static str = "sentinels";
-    const ALL: &'static [Self] = &[
-        Self::Calm,
-        Self::Crash,
-        Self::Partition,
-        Self::Disk,
-        Self::Freeze,
-        Self::Lossy,
-        Self::Operator,
-        Self::Everything,
-        Self::Mixed,
-        Self::Votes,
-        Self::Stall,
-        Self::Restart,
-        Self::Sick,
-        Self::Forget,
-        Self::Amnesia,
-        Self::Lease,
-        Self::Acked,
-    ];
-    const PANIC: Rule = Rule::Panic;
+impl Parts {
+    const ALL: [Self; 3] = [Self::Sentinels, Self::Topom, Self::Product];
 
-    fn simulate(self, seed: u64, sabotage: Sabotage, sink: Sink) -> Outcome<Self> {
-        World::run(Plan::draw(seed, self), sabotage, sink)
+    /// The profiles that run these parts.
+    pub const fn profiles(self) -> &'static [Profile] {
+        match self {
+            Self::Sentinels => &[
+                Profile::Calm,
+                Profile::Crash,
+                Profile::Partition,
+                Profile::Disk,
+                Profile::Freeze,
+                Profile::Lossy,
+                Profile::Operator,
+                Profile::Everything,
+                Profile::Mixed,
+                Profile::Votes,
+                Profile::Stall,
+                Profile::Restart,
+                Profile::Sick,
+                Profile::Forget,
+                Profile::Amnesia,
+                Profile::Lease,
+                Profile::Acked,
+            ],
+            Self::Topom => &[
+                Profile::Moves,
+                Profile::Dashboards,
+                Profile::Pause,
+                Profile::Suspend,
+                Profile::Store,
+                Profile::Hang,
+                Profile::Proxies,
+                Profile::Cut,
+                Profile::Lie,
+                Profile::Servers,
+                Profile::Original,
+                Profile::Stuck,
+                Profile::Promote,
+                Profile::Fleet,
+                Profile::Late,
+                Profile::Migrate,
+                Profile::Whole,
+            ],
+            Self::Product => &[
+                Profile::Pairs,
+                Profile::Fence,
+                Profile::Behind,
+                Profile::Power,
+            ],
+        }
     }
 }

@@ -1,23 +1,19 @@
 //! What will happen, in order of time; of things due at the same moment, the one asked for first
 //! comes first.
 
-use std::cmp::Ordering;
+use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use crate::moment::Moment;
 
-/// A queue of future happenings.
+/// A queue of future happenings. They are large, so the heap orders only their places.
 #[derive(Debug)]
 pub struct Queue<T> {
-    heap: BinaryHeap<Entry<T>>,
+    /// The time and the sequence number as one key, and the place.
+    heap: BinaryHeap<Reverse<(u128, usize)>>,
+    places: Vec<Option<T>>,
+    free: Vec<usize>,
     next: u64,
-}
-
-#[derive(Debug)]
-struct Entry<T> {
-    at: Moment,
-    seq: u64,
-    what: T,
 }
 
 impl<T> Queue<T> {
@@ -25,49 +21,30 @@ impl<T> Queue<T> {
     pub const fn new() -> Self {
         Self {
             heap: BinaryHeap::new(),
+            places: Vec::new(),
+            free: Vec::new(),
             next: 0,
         }
     }
 
     /// Adds a happening.
     pub fn push(&mut self, at: Moment, what: T) {
-        self.heap.push(Entry {
-            at,
-            seq: self.next,
-            what,
+        let place = self.free.pop().unwrap_or_else(|| {
+            self.places.push(None);
+            self.places.len() - 1
         });
+        self.places[place] = Some(what);
+        self.heap.push(Reverse((
+            u128::from(at.0) << 64 | u128::from(self.next),
+            place,
+        )));
         self.next += 1;
     }
 
     /// Takes the next one.
     pub fn pop(&mut self) -> Option<(Moment, T)> {
-        self.heap.pop().map(|entry| (entry.at, entry.what))
+        let Reverse((key, place)) = self.heap.pop()?;
+        self.free.push(place);
+        Some((Moment((key >> 64) as u64), self.places[place].take()?))
     }
 }
-
-impl<T> Default for Queue<T> {
-    fn default() -> Self {
-        Self::new()
-    }
-}
-
-impl<T> Ord for Entry<T> {
-    fn cmp(&self, other: &Self) -> Ordering {
-        // The heap gives its greatest first: the earliest must be the greatest.
-        (other.at, other.seq).cmp(&(self.at, self.seq))
-    }
-}
-
-impl<T> PartialOrd for Entry<T> {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl<T> PartialEq for Entry<T> {
-    fn eq(&self, other: &Self) -> bool {
-        self.cmp(other) == Ordering::Equal
-    }
-}
-
-impl<T> Eq for Entry<T> {}

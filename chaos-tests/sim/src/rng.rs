@@ -63,6 +63,14 @@ impl Rng {
         Duration::from_micros(self.within(range))
     }
 
+    /// The items in a random order.
+    pub fn shuffled<T>(&mut self, mut items: Vec<T>) -> Vec<T> {
+        for at in (1..items.len()).rev() {
+            items.swap(at, self.index(at + 1));
+        }
+        items
+    }
+
     /// 40 lower-case hex characters.
     pub fn hex_id(&mut self) -> String {
         let text = format!(

@@ -6,38 +6,44 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
-use crate::family::{Family, Outcome, Sink, Violation};
+use crate::check::{Rule, Violation};
 use crate::moment::Moment;
+use crate::outcome::{Outcome, Stats};
+use crate::plan::Plan;
+use crate::profile::Profile;
+use crate::sabotage::Sabotage;
+use crate::trace::Sink;
+use crate::world::World;
 
 /// Runs one seed. A machine that panics has broken a rule.
-pub fn run<P: Family>(seed: u64, profile: P) -> Outcome<P> {
-    run_with(seed, profile, P::Sabotage::default(), Sink::Counted)
+pub fn run(seed: u64, profile: Profile) -> Outcome {
+    run_with(seed, profile, Sabotage::None, Sink::Counted)
 }
 
 /// Runs one seed with a part that is broken, or with its trace hashed or written out.
-pub fn run_with<P: Family>(seed: u64, profile: P, sabotage: P::Sabotage, sink: Sink) -> Outcome<P> {
-    let work = AssertUnwindSafe(|| profile.simulate(seed, sabotage, sink));
+pub fn run_with(seed: u64, profile: Profile, sabotage: Sabotage, sink: Sink) -> Outcome {
+    let work = AssertUnwindSafe(|| World::run(Plan::draw(seed, profile), sabotage, sink));
     panic::catch_unwind(work).unwrap_or_else(|cause| Outcome {
         seed,
         profile,
+        sabotage,
         digest: None,
-        stats: P::Stats::default(),
+        stats: Stats::default(),
         violation: Some(Violation {
             at: Moment::default(),
-            rule: P::PANIC,
+            rule: Rule::Panic,
             text: text_of(&cause),
         }),
     })
 }
 
-/// Runs `seeds` seeds from `start` on `jobs` threads, each with `profile` or with the profile of
-/// the seed, and hands every outcome to `each` in no particular order.
-pub fn run_many<P: Family>(
-    start: u64,
-    seeds: u64,
-    profile: Option<P>,
+/// Calls `run` for `seeds` seeds from `start` on `jobs` threads, and passes every outcome to `each`
+/// in no particular order.
+pub fn run_many(
+    (start, seeds): (u64, u64),
     jobs: usize,
-    each: impl FnMut(Outcome<P>) + Send,
+    run: impl Fn(u64) -> Outcome + Sync,
+    each: impl FnMut(Outcome) + Send,
 ) {
     let next = AtomicU64::new(start);
     let each = Mutex::new(each);
@@ -49,7 +55,7 @@ pub fn run_many<P: Family>(
                     if seed >= start.saturating_add(seeds) {
                         break;
                     }
-                    let outcome = run(seed, profile.unwrap_or_else(|| P::of_seed(seed)));
+                    let outcome = run(seed);
                     let mut each = each.lock().unwrap_or_else(|broken| broken.into_inner());
                     each(outcome);
                 }

@@ -1,29 +1,54 @@
-//! Runs seeds of a world and prints what came of them.
+//! Runs seeds and prints what came of them.
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
-use codis_sim::family::{Family, Outcome, RunStats, Sink};
+use codis_sim::outcome::{Outcome, Stats};
+use codis_sim::profile::{Parts, Profile};
 use codis_sim::runner;
+use codis_sim::sabotage::Sabotage;
+use codis_sim::trace::Sink;
 use comfy_table::Table;
 use indicatif::{ProgressBar, ProgressStyle};
 
 /// Failing seeds that are listed one by one.
-const LISTED_MAX: usize = 20;
+const LISTED_MAX: usize = 50;
 
 /// The sums of one profile.
-struct Sum<P: Family> {
+struct Sum {
     runs: u64,
     failed: u64,
-    stats: P::Stats,
+    stats: Stats,
+}
+
+/// What the command line selects.
+#[derive(Clone, Copy)]
+pub struct Choice {
+    pub parts: Option<Parts>,
+    pub profile: Option<Profile>,
+    pub sabotage: Sabotage,
+}
+
+impl Choice {
+    fn run(self, seed: u64, sink: Sink) -> Outcome {
+        let of_seed = || Profile::of_seed(seed, self.parts);
+        runner::run_with(
+            seed,
+            self.profile.unwrap_or_else(of_seed),
+            self.sabotage,
+            sink,
+        )
+    }
 }
 
 /// Runs one seed and prints its trace.
-pub fn replay<P: Family>(seed: u64, profile: Option<P>) -> ExitCode {
-    let profile = profile.unwrap_or_else(|| P::of_seed(seed));
-    let sink = Sink::Written(Box::new(io::BufWriter::new(io::stdout())));
-    let outcome = runner::run_with(seed, profile, Default::default(), sink);
+pub fn replay(seed: u64, choice: Choice) -> ExitCode {
+    let outcome = choice.run(
+        seed,
+        Sink::Written(Box::new(io::BufWriter::new(io::stdout()))),
+    );
+    let profile = outcome.profile;
     let digest = outcome.digest.unwrap_or_default();
     eprintln!("seed {seed} profile {profile} digest {digest:016x}");
     eprintln!("{:?}", outcome.stats);
@@ -37,18 +62,19 @@ pub fn replay<P: Family>(seed: u64, profile: Option<P>) -> ExitCode {
 }
 
 /// Runs many seeds.
-pub fn run<P: Family>((start, seeds): (u64, u64), profile: Option<P>, jobs: usize) -> ExitCode {
+pub fn run((start, seeds): (u64, u64), choice: Choice, jobs: usize) -> ExitCode {
     // A panic of a machine is a result; its text is in the outcome.
     std::panic::set_hook(Box::new(|_| {}));
     let bar = progress(seeds);
-    let mut sums: BTreeMap<P, Sum<P>> = BTreeMap::new();
-    let mut failed: Vec<Outcome<P>> = Vec::new();
-    runner::run_many(start, seeds, profile, jobs, |outcome| {
+    let mut sums: BTreeMap<Profile, Sum> = BTreeMap::new();
+    let mut failed: Vec<Outcome> = Vec::new();
+    let run = |seed| choice.run(seed, Sink::Counted);
+    runner::run_many((start, seeds), jobs, run, |outcome| {
         bar.inc(1);
         let sum = sums.entry(outcome.profile).or_insert_with(|| Sum {
             runs: 0,
             failed: 0,
-            stats: P::Stats::default(),
+            stats: Stats::default(),
         });
         sum.runs += 1;
         sum.stats.add(&outcome.stats);
@@ -76,7 +102,7 @@ fn progress(seeds: u64) -> ProgressBar {
     ProgressBar::new(seeds).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
 }
 
-fn tell<P: Family>(sums: &BTreeMap<P, Sum<P>>, failed: &[Outcome<P>]) -> io::Result<()> {
+fn tell(sums: &BTreeMap<Profile, Sum>, failed: &[Outcome]) -> io::Result<()> {
     let mut out = io::stdout().lock();
     let tables: Vec<String> = tables(sums).iter().map(ToString::to_string).collect();
     writeln!(out, "{}", tables.join("\n\n"))?;
@@ -95,24 +121,25 @@ fn tell<P: Family>(sums: &BTreeMap<P, Sum<P>>, failed: &[Outcome<P>]) -> io::Res
 }
 
 /// One line for each profile, in as many tables as its figures want.
-fn tables<P: Family>(sums: &BTreeMap<P, Sum<P>>) -> Vec<Table> {
-    let mut tables: Vec<Table> = Vec::new();
+fn tables(sums: &BTreeMap<Profile, Sum>) -> Vec<Table> {
+    let mut tables: BTreeMap<usize, Table> = BTreeMap::new();
     for (profile, sum) in sums {
-        for (at, figures) in sum.stats.tables().into_iter().enumerate() {
+        let all = sum.stats.tables().into_iter().enumerate();
+        for (at, figures) in all.filter(|(_, figures)| !figures.is_empty()) {
             let mut line = vec![("profile", profile.to_string())];
             if at == 0 {
                 line.push(("seeds", sum.runs.to_string()));
                 line.push(("failed", sum.failed.to_string()));
             }
             line.extend(figures);
-            if tables.len() == at {
+            let table = tables.entry(at).or_insert_with(|| {
                 let mut table = Table::new();
                 table.load_style(comfy_table::presets::NOTHING);
                 table.set_header(line.iter().map(|(head, _)| *head));
-                tables.push(table);
-            }
-            tables[at].add_row(line.into_iter().map(|(_, cell)| cell));
+                table
+            });
+            table.add_row(line.into_iter().map(|(_, cell)| cell));
         }
     }
-    tables
+    tables.into_values().collect()
 }

@@ -3,12 +3,24 @@
 //! Two runs are the same when their digests are: every line of the log goes into it.
 
 use std::fmt::{self, Write as _};
+use std::io;
 
-use crate::family::Sink;
 use crate::moment::Moment;
 
+/// What becomes of the trace of a run.
+#[derive(Default)]
+pub enum Sink {
+    /// Its lines are counted, and none is made into text: half the price of a run.
+    #[default]
+    Counted,
+    /// Its lines go into the digest.
+    Hashed,
+    /// They are written out too.
+    Written(Box<dyn io::Write>),
+}
+
 /// The log.
-pub struct Trace {
+pub(crate) struct Trace {
     digest: u64,
     lines: u64,
     buffer: String,

@@ -1,6 +1,101 @@
 //! Which faults each profile draws, and how often relative to the others.
 
-use crate::profile::Kind;
+/// The kinds of faults, as a profile weighs them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Kind {
+    /// A sentinel dies.
+    CrashSentinel,
+    /// A sentinel dies and comes back without what its disk held.
+    LoseState,
+    /// A sentinel's process stops for a while and continues.
+    StallSentinel,
+    /// A sentinel's process stops around an effect, and continues.
+    StallAt,
+    /// The clock that a sentinel reads jumps forward, or stands still for a while.
+    Clock,
+    /// The current master restarts at once.
+    Bounce,
+    /// The current master refuses writes for a while.
+    RefuseWrites,
+    /// A disk fails writes.
+    RefuseDisk,
+    /// A disk takes long.
+    SlowDisk,
+    /// The current master dies.
+    CrashMaster,
+    /// Some server dies.
+    CrashNode,
+    /// The current master stops for a while and continues.
+    FreezeMaster,
+    /// Some server stops for a while and continues.
+    FreezeNode,
+    /// A server answers PING with an error for a while.
+    SickNode,
+    /// A host loses all others, one way or both.
+    Isolate,
+    /// The hosts fall into two halves, one way or both.
+    Split,
+    /// Two hosts lose each other, one way or both.
+    Pair,
+    /// Two servers of a group lose each other.
+    Lag,
+    /// All that a host sends and receives takes long.
+    SlowHost,
+    /// Packets are lost: connections stall.
+    Loss,
+    /// Messages are lost, doubled, reordered.
+    Raw,
+    /// Connections break.
+    Resets,
+    /// `SENTINEL FAILOVER`.
+    ForceFailover,
+    /// `SENTINEL REMOVE`, and `SENTINEL MONITOR` some time later.
+    Readd,
+    /// `SENTINEL RESET`.
+    Reset,
+    /// A dashboard dies at an effect.
+    CrashBoard,
+    /// A dashboard stops and goes on.
+    StopBoard,
+    /// A dashboard stops, and its clock with it.
+    SuspendBoard,
+    /// The store loses acknowledgements.
+    LossyStore,
+    /// The store is slow.
+    SlowStore,
+    /// A dashboard loses the store.
+    CutStore,
+    /// A proxy stops and goes on.
+    StopProxy,
+    /// A proxy dies.
+    CrashProxy,
+    /// Dashboards lose a proxy.
+    CutProxy,
+    /// Calls to a proxy come late and twice.
+    LateProxy,
+    /// Orders to servers and proxies come late, and a dashboard that gave some dies.
+    LateOrder,
+    /// A proxy lies.
+    LieProxy,
+    /// Dashboards and replicas lose a server that proxies reach.
+    CutServer,
+    /// The processes of some hosts lose all others: packets are dropped or rejected.
+    SplitSites,
+    /// A host loses all others, again and again.
+    Flap,
+    /// A host loses its power.
+    PowerOff,
+    /// All hosts lose their power.
+    Blackout,
+    /// A server is killed and restarted by its unit, sometimes with an empty disk.
+    KillServer,
+    /// A master loses its replicas, and may be killed later.
+    CutReplication,
+    /// Dashboards lose the sentinels, and perhaps a master and a proxy that restarts do too.
+    CutSentinels,
+    /// A proxy loses the dashboards, and perhaps the sentinels; an operator may remove it.
+    StrandProxy,
+}
 
 /// Kinds of faults and their weights.
 pub type Weights = &'static [(Kind, u32)];
@@ -178,3 +273,129 @@ pub const LEASE: Weights = &[
 
 /// See the profile.
 pub const ACKED: Weights = &[(Kind::Lag, 8), (Kind::ForceFailover, 1)];
+
+/// See the profile.
+pub const DASHBOARDS: Weights = &[(Kind::CrashBoard, 1)];
+
+/// See the profile.
+pub const PAUSE: Weights = &[(Kind::StopBoard, 1)];
+
+/// See the profile.
+pub const SUSPEND: Weights = &[(Kind::SuspendBoard, 1)];
+
+/// See the profile.
+pub const STORE: Weights = &[
+    (Kind::LossyStore, 1),
+    (Kind::SlowStore, 1),
+    (Kind::CutStore, 1),
+];
+
+/// See the profile.
+pub const HANG: Weights = &[(Kind::StopProxy, 1)];
+
+/// See the profile.
+pub const PROXIES: Weights = &[(Kind::CrashProxy, 1)];
+
+/// See the profile.
+pub const CUT: Weights = &[
+    (Kind::CutProxy, 1),
+    (Kind::CutStore, 1),
+    (Kind::LateProxy, 1),
+];
+
+/// See the profile.
+pub const LIE: Weights = &[(Kind::LieProxy, 1)];
+
+/// See the profile.
+pub const SERVERS: Weights = &[(Kind::FreezeNode, 1)];
+
+/// See the profile.
+pub const PROMOTE: Weights = &[
+    (Kind::CrashBoard, 1),
+    (Kind::StopProxy, 1),
+    (Kind::CutProxy, 1),
+    (Kind::FreezeNode, 1),
+    (Kind::CutServer, 1),
+];
+
+/// See the profile.
+pub const LATE: Weights = &[
+    (Kind::CrashBoard, 1),
+    (Kind::StopBoard, 1),
+    (Kind::StopProxy, 1),
+    (Kind::LateProxy, 1),
+    (Kind::LateOrder, 1),
+];
+
+/// See the profile.
+pub const MIGRATE: Weights = &[
+    (Kind::CrashBoard, 1),
+    (Kind::StopBoard, 1),
+    (Kind::LossyStore, 1),
+    (Kind::SlowStore, 1),
+    (Kind::CutStore, 1),
+    (Kind::StopProxy, 1),
+    (Kind::CrashProxy, 1),
+    (Kind::CutProxy, 1),
+    (Kind::LateProxy, 1),
+    (Kind::FreezeNode, 1),
+    (Kind::CutServer, 1),
+];
+
+/// See the profile.
+pub const PAIRS: Weights = &[
+    (Kind::KillServer, 4),
+    (Kind::FreezeMaster, 2),
+    (Kind::FreezeNode, 1),
+    (Kind::CrashSentinel, 2),
+    (Kind::StallSentinel, 1),
+    (Kind::LoseState, 1),
+    (Kind::RefuseDisk, 2),
+    (Kind::SlowDisk, 1),
+    (Kind::CrashProxy, 2),
+    (Kind::StopProxy, 2),
+    (Kind::CrashBoard, 1),
+    (Kind::StopBoard, 1),
+    (Kind::CutStore, 1),
+    (Kind::SplitSites, 4),
+    (Kind::Flap, 1),
+    (Kind::Pair, 1),
+    (Kind::PowerOff, 3),
+    (Kind::Blackout, 1),
+    (Kind::CutReplication, 3),
+    (Kind::CutSentinels, 2),
+    (Kind::StrandProxy, 2),
+    (Kind::ForceFailover, 2),
+];
+
+/// See the profile.
+pub const FENCE: Weights = &[
+    (Kind::StrandProxy, 4),
+    (Kind::CutSentinels, 4),
+    (Kind::SplitSites, 3),
+    (Kind::CrashProxy, 3),
+    (Kind::StopProxy, 1),
+    (Kind::CrashBoard, 1),
+    (Kind::CrashSentinel, 1),
+    (Kind::LoseState, 1),
+    (Kind::ForceFailover, 2),
+];
+
+/// See the profile.
+pub const BEHIND: Weights = &[
+    (Kind::CutReplication, 6),
+    (Kind::KillServer, 3),
+    (Kind::PowerOff, 1),
+    (Kind::CrashSentinel, 1),
+    (Kind::FreezeMaster, 1),
+    (Kind::ForceFailover, 1),
+];
+
+/// See the profile.
+pub const POWER: Weights = &[
+    (Kind::Blackout, 4),
+    (Kind::PowerOff, 3),
+    (Kind::KillServer, 2),
+    (Kind::CutReplication, 1),
+    (Kind::RefuseDisk, 1),
+];

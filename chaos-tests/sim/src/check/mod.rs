@@ -1,11 +1,19 @@
-//! What must hold: [`safety`] after every step, [`liveness`] once the faults have stopped.
+//! What must hold: `safety` and `judgement` of sentinels, `records` of the store and `history`
+//! of the clients after every step, and `liveness` once the faults have stopped.
 
-pub mod judgement;
-pub mod liveness;
-pub mod safety;
+pub(crate) mod history;
+pub(crate) mod judgement;
+pub(crate) mod liveness;
+pub(crate) mod records;
+pub(crate) mod safety;
 
-pub use judgement::Judgement;
-pub use safety::Safety;
+use std::fmt;
+
+pub(crate) use history::History;
+pub(crate) use judgement::Judgement;
+pub(crate) use safety::Safety;
+
+use crate::moment::Moment;
 
 /// What was broken.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -44,7 +52,7 @@ pub enum Rule {
     Refusal,
     /// A master that restarts with less data is not followed while a replica has it.
     LostData,
-    /// A new master has every write that a replica had confirmed.
+    /// An acknowledged write is read, and a new master has it if a replica had confirmed it.
     LostWrite,
     /// Nobody writes at an old epoch after a new master was opened.
     StaleWrite,
@@ -52,7 +60,43 @@ pub enum Rule {
     Liveness,
     /// When nothing else is wrong, failover is fast.
     Slow,
+    /// A dashboard that does not lead changes nothing in the store.
+    StaleCommit,
+    /// Terms only grow, one dashboard each.
+    Term,
+    /// A slot's record goes from state to state as it may, and changes its owner at the end only.
+    Transition,
+    /// The epoch of a group never falls.
+    Epoch,
+    /// No proxy serves a slot by routes that do not show all of its keys.
+    Stranded,
+    /// A key is on one group.
+    TwoOwners,
+    /// With leases, a write is acknowledged only from the current master of the slot's owner.
+    OneWriter,
+    /// No full sync, sweep or server start destroys the last copy of acknowledged data.
+    LastCopy,
+    /// A replica that is behind is not promoted before the master has had time to return.
+    EarlyPromotion,
+    /// A promotion that loses more than the last moments is reported.
+    SilentLoss,
+    /// Writes resume with a majority of the sentinels and one good server of each group.
+    Recovery,
 }
 
 /// A broken rule.
-pub type Violation = crate::family::Violation<Rule>;
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Violation {
+    /// When.
+    pub at: Moment,
+    /// Which.
+    pub rule: Rule,
+    /// How.
+    pub text: String,
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?} at {}: {}", self.rule, self.at, self.text)
+    }
+}

@@ -349,7 +349,7 @@ impl Safety {
             return self.broken(at, Rule::Order, text);
         };
         if let Some(master) = follow {
-            if self.is_present_master(group, target) {
+            if self.present_master(group) == Some(target) {
                 self.demoted += 1;
             }
             if master == target || self.groups.get(master) != Some(&group) {
@@ -383,11 +383,13 @@ impl Safety {
         }
     }
 
-    /// Whether an address is the one of the highest epoch that anybody knows.
-    fn is_present_master(&self, group: usize, addr: &Addr) -> bool {
+    /// The address of the highest epoch that any sentinel has stored or published.
+    pub fn present_master(&self, group: usize) -> Option<&Addr> {
         let terms = (group, Epoch::ZERO)..(group + 1, Epoch::ZERO);
-        let present = self.addresses.range(terms).next_back();
-        present.is_some_and(|(_, present)| present == addr)
+        self.addresses
+            .range(terms)
+            .next_back()
+            .map(|(_, addr)| addr)
     }
 
     /// A sentinel says what it does.

@@ -187,6 +187,7 @@ impl Stock {
     }
 
     /// Whether it suspends its judgement.
+    #[cfg(test)]
     pub const fn is_tilt(&self) -> bool {
         self.core.tilt.is_some()
     }

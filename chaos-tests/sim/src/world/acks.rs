@@ -19,7 +19,7 @@ impl World {
         }
         for group in 0..self.plan.groups.len() {
             let epochs = (0..self.plan.proxies).filter_map(|proxy| self.writes_at(proxy, group));
-            let masters = epochs.filter_map(|epoch| self.master_of(group, epoch));
+            let masters = epochs.filter_map(|epoch| self.master_since(group, epoch));
             let confirmed = masters.filter_map(|master| self.replicated(master)).max();
             if let Some(confirmed) = confirmed {
                 let before = self.confirmed.entry(group).or_default();
@@ -29,7 +29,7 @@ impl World {
     }
 
     /// The server that is master of a group since an epoch.
-    fn master_of(&self, group: usize, epoch: Epoch) -> Option<usize> {
+    fn master_since(&self, group: usize, epoch: Epoch) -> Option<usize> {
         if epoch == Epoch::ZERO {
             return self.nodes.iter().position(|it| it.node.group == group);
         }

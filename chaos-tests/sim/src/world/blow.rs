@@ -8,6 +8,7 @@ use codis_sentinel_proto::event::Event;
 
 use super::{World, log};
 use crate::check::{Rule, judgement};
+use crate::fault::FOREVER;
 use crate::moment::Moment;
 use crate::outcome::Failover;
 use crate::plan::Blow;
@@ -19,8 +20,6 @@ const SPLIT: Duration = Duration::from_secs(1);
 const DECIDED_WITHIN: Duration = Duration::from_secs(2);
 /// ... when chance is the same for all, and only the lines differ.
 const DECIDED_AT_LAST: Duration = Duration::from_secs(6);
-/// Longer than any run.
-const FOR_LONG: Duration = Duration::from_secs(100_000);
 /// Whoever had not heard of the promotion yet may still try for so long.
 const LATE_TRY: Duration = Duration::from_secs(2);
 /// So late a sentinel may still report what a master had lost and has by now copied from another.
@@ -63,7 +62,7 @@ impl World {
             };
             self.phase.lost.insert(group, lost);
             if let Some(refusal) = self.plan.last_refusal {
-                let until = self.now + FOR_LONG;
+                let until = self.now + FOREVER;
                 self.nodes[node].node.refuse_writes(until, refusal);
                 continue;
             }
@@ -168,7 +167,8 @@ impl World {
             let is_recent = |at: Moment| self.now.since(at) < REPORT_LATE_MAX;
             node.lost > 0 || node.restored.is_some_and(is_recent)
         });
-        if event.name == "+master-lost-data" && !lost {
+        // With clients, `data` judges losses by their keys.
+        if event.name == "+master-lost-data" && !lost && self.clients.is_empty() {
             let text = format!("s{} reports {}, which lost no data", who + 1, event.payload);
             self.fail(Rule::LostData, text);
         }

@@ -1,21 +1,41 @@
-//! The world of one run: sentinels, servers, the network between them, and what happens next.
+//! The world of one run: all processes, the network between them, and what happens next.
 //!
-//! Everything that decides is the machine under test. The rest of this module is what surrounds
-//! it: `transport` carries packets, `shell` obeys effects, `server` plays the Redis servers,
-//! `strike` applies faults, `phase` leads the run from the faults to its verdict.
+//! Everything that decides is the product's code. This module is what surrounds it:
+//!
+//! | Part | Modules |
+//! |---|---|
+//! | sentinels | `shell`, `storage`, `clockwork`, `operator`; their connections: `transport` |
+//! | dashboards and their store | `dashboards`, `wishes` |
+//! | proxies and clients | `proxies`, `clients` |
+//! | what the others ask of sentinels | `letters` |
+//! | servers | `boot`, `server`, `jobs`, `copy`, `replication` |
+//! | faults | `strike`, `outage` |
+//! | the way to the verdict | `phase`, `blow`, `rest`; the safety of data: `data`, `acks` |
 
 mod acks;
 mod blow;
+mod boot;
+mod clients;
 mod clockwork;
+mod copy;
+mod dashboards;
+mod data;
+mod happening;
+mod jobs;
+mod letters;
 mod operator;
+mod outage;
 mod phase;
 mod proxies;
+mod replication;
+mod rest;
 mod server;
 mod shell;
 mod start;
 mod storage;
 mod strike;
 mod transport;
+mod wishes;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -25,71 +45,25 @@ use codis_sentinel_proto::hello::Hello;
 use codis_sentinel_proto::ids::{CommandId, LinkId, PersistId, RequestId, SentinelId};
 use codis_sentinel_proto::{Channel, Command, DisconnectReason, Effect, Reply};
 
+use self::happening::{Happening, Undo};
 use crate::brain::Brain;
-use crate::check::{Judgement, Rule, Safety, Violation};
+use crate::check::{History, Judgement, Rule, Safety, Violation};
 use crate::disk::Disk;
-use crate::family::{Outcome, Sink};
 use crate::fault::{CrashPoint, Loss, Mark};
 use crate::moment::{Clock, Moment};
-use crate::net::{Conn, ConnId, Dir, Host, Net, Packet};
-use crate::node::{self, Node};
-use crate::outcome::Stats;
-use crate::plan::{Blow, Plan};
-use crate::profile::Profile;
+use crate::net::{Conn, ConnId, Host, Net};
+use crate::node::Node;
+use crate::outcome::{Outcome, Stats};
+use crate::plan::{Blow, Plan, SITES};
 use crate::queue::Queue;
 use crate::rng::Rng;
-use crate::trace::Trace;
+use crate::sabotage::Sabotage;
+use crate::store::Store;
+use crate::trace::{Sink, Trace};
+use crate::wire::Server;
 
 /// A run that needs more happenings than this has run away.
 const HAPPENINGS_MAX: u64 = 4_000_000;
-
-/// A shell that is broken on purpose, to prove that the checker sees it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Sabotage {
-    /// The shell obeys.
-    #[default]
-    None,
-    /// It confirms a snapshot before the disk has it.
-    LyingDisk,
-    /// After a crash it starts from the first snapshot.
-    Amnesia,
-    /// It votes for whoever asks.
-    YesMan,
-    /// It loses questions.
-    DropQuestions,
-    /// It loses orders to servers.
-    DropOrders,
-    /// It reads every answer of a peer as "the master is down".
-    Hearsay,
-    /// Its disk takes half a second for every write.
-    SlowDisk,
-    /// It takes a write that the disk refused for a good one.
-    Deny,
-    /// It keeps the answers to PING from the machine.
-    Deaf,
-    /// It loses the PINGs to a server that became master.
-    DropPings,
-    /// It says that it is in TILT after each stall, and judges all the same.
-    Blind,
-    /// It leaves out what servers say of their data.
-    HideData,
-    /// Its answers leave out the vote.
-    Mute,
-    /// It does not notice that a state was lost.
-    Unmarked,
-    /// It keeps from the machine how much of the stream servers have.
-    HideOffsets,
-    /// It keeps from the machine that a server refuses writes.
-    HideRefusals,
-    /// Its machine takes each lease for one that was given back, and votes at once.
-    HastyVote,
-    /// It grants every lease, votes or not.
-    EagerLease,
-    /// It grants leases whatever the epoch of the proxy.
-    AnyEpoch,
-    /// Proxies count a lease from the answer, and not from their request.
-    LateCount,
-}
 
 /// The world.
 pub struct World {
@@ -102,12 +76,25 @@ pub struct World {
     node_rng: Rng,
     fault_rng: Rng,
     shell_rng: Rng,
+    /// For all but sentinels: their clocks, their messages and their clients.
+    peer_rng: Rng,
     net: Net,
     conns: BTreeMap<ConnId, Conn>,
     next_conn: u64,
     sentinels: Vec<Process>,
     nodes: Vec<Member>,
-    proxies: Vec<proxies::Proxy>,
+    proxies: Vec<proxies::Stand>,
+    boards: Vec<dashboards::Board>,
+    store: Store,
+    clients: Vec<clients::Client>,
+    /// How many power cuts each site is in.
+    power_cuts: [u32; SITES],
+    /// The copies that dashboards follow.
+    copies: copy::Copies,
+    history: History,
+    groups: Vec<data::Group>,
+    /// Routes or keys have changed since they were compared.
+    dirty: bool,
     /// By group: so much of the stream clients were promised.
     confirmed: BTreeMap<usize, u64>,
     hosts: BTreeMap<Addr, Host>,
@@ -118,65 +105,13 @@ pub struct World {
     stats: Stats,
 }
 
-/// What can happen.
-#[derive(Debug)]
-enum Happening {
-    /// The first packet of a pipe may have arrived.
-    Pipe(ConnId, Dir),
-    /// A packet that left its place in the order arrives.
-    Stray(ConnId, Dir, Box<Packet>),
-    /// The shell waited long enough for a connection.
-    ConnectTimeout(ConnId),
-    /// A sentinel asked to be woken.
-    Wake { who: usize, wanted: Moment },
-    /// A disk ends the write under way.
-    DiskDone { who: usize, life: u64 },
-    /// A broken shell says that a snapshot is durable.
-    Lie {
-        who: usize,
-        life: u64,
-        id: PersistId,
-    },
-    /// Replication moves.
-    Step,
-    /// A proxy looks at its leases.
-    ProxyLooks(usize),
-    /// A letter of a proxy reaches a sentinel (true), or one of a sentinel the proxy.
-    Letter(usize, usize, bool, Box<proxies::Letter>),
-    /// A planned fault strikes.
-    Strike(usize),
-    /// A fault ends.
-    Undo(Undo),
-    /// Somebody looks whether all is well.
-    Look,
-}
-
-/// How a fault ends. Whoever died or stopped again meanwhile has another `turn`.
-#[derive(Debug)]
-enum Undo {
-    StartSentinel {
-        who: usize,
-        turn: u64,
-    },
-    ResumeSentinel {
-        who: usize,
-        turn: u64,
-    },
-    StartNode {
-        node: usize,
-        turn: u64,
-    },
-    ThawNode {
-        node: usize,
-        turn: u64,
-    },
-    Heal(u64),
-    FastHost(Host),
-    Monitor {
-        who: usize,
-        group: usize,
-        addr: Option<Addr>,
-    },
+/// What runs on a host, by its index among its kind.
+#[derive(Clone, Copy, Debug)]
+enum Tenant {
+    Sentinel(usize),
+    Node(usize),
+    Proxy(usize),
+    Board(usize),
 }
 
 /// A server and what surrounds it.
@@ -184,6 +119,11 @@ struct Member {
     node: Node,
     turn: u64,
     inbox: VecDeque<(ConnId, CommandId, Command)>,
+    /// What proxies and dashboards sent while it is frozen.
+    jobs: Vec<jobs::Job>,
+    boot: boot::Boot,
+    /// When each sentinel last received its answer to PING.
+    heard: BTreeMap<usize, Moment>,
 }
 
 /// A sentinel: what decides in it, its shell and its disk.
@@ -240,7 +180,7 @@ enum Message {
     PubSub(ConnId, Option<Hello>),
     Command(ConnId, CommandId, Command),
     Persisted(PersistId, bool),
-    Letter(usize, proxies::Letter),
+    Letter(letters::Envelope),
     Wake,
 }
 
@@ -253,7 +193,7 @@ use log;
 
 impl World {
     /// Runs a plan to its verdict.
-    pub fn run(plan: Plan, sabotage: Sabotage, sink: Sink) -> Outcome<Profile> {
+    pub fn run(plan: Plan, sabotage: Sabotage, sink: Sink) -> Outcome {
         let mut world = Self::new(plan, sabotage, sink);
         while world.safety.violation.is_none() && !world.phase.is_over() {
             let Some((at, happening)) = world.queue.pop() else {
@@ -266,51 +206,14 @@ impl World {
                 world.fail(Rule::Contract, "the run does not settle".to_owned());
             }
             world.happen(happening);
+            if std::mem::take(&mut world.dirty) {
+                world.compare_routes();
+            }
         }
         world.verdict()
     }
 
-    fn happen(&mut self, happening: Happening) {
-        match happening {
-            Happening::Pipe(conn, dir) => self.pump(conn, dir),
-            Happening::Stray(conn, dir, packet) => {
-                if self.may_pass(conn, dir) {
-                    self.arrive(conn, dir, *packet);
-                } else if let Some(conn) = self.conns.get_mut(&conn) {
-                    conn.holed = true;
-                }
-            }
-            Happening::ConnectTimeout(conn) => self.connect_timeout(conn),
-            Happening::Wake { who, wanted } => {
-                if self.sentinels[who].wake == Some(wanted) {
-                    self.sentinels[who].wake = None;
-                    self.tell(who, Message::Wake);
-                }
-            }
-            Happening::DiskDone { who, life } => self.disk_done(who, life),
-            Happening::Lie { who, life, id } => {
-                if self.sentinels[who].life == life {
-                    self.tell(who, Message::Persisted(id, true));
-                }
-            }
-            Happening::Step => {
-                self.replicate();
-                self.queue.push(self.now + node::STEP, Happening::Step);
-            }
-            Happening::ProxyLooks(proxy) => self.proxy_looks(proxy),
-            Happening::Letter(proxy, who, up, letter) => {
-                self.letter_arrives(proxy, who, up, *letter);
-            }
-            Happening::Strike(index) => {
-                let fault = self.plan.faults[index].1.clone();
-                self.strike(fault);
-            }
-            Happening::Undo(undo) => self.undo(undo),
-            Happening::Look => self.look(),
-        }
-    }
-
-    fn verdict(mut self) -> Outcome<Profile> {
+    fn verdict(mut self) -> Outcome {
         if let Some(violation) = &self.safety.violation {
             let text = violation.to_string();
             log!(self, "VIOLATION {text}");
@@ -320,11 +223,13 @@ impl World {
         self.stats.demoted = self.safety.demoted;
         self.stats.failovers = self.safety.failovers();
         self.stats.elections = self.safety.elections();
+        self.stats.tainted = self.history.tainted() as u64;
         self.stats.lines = self.trace.lines();
         self.stats.virtual_time = self.now.since(Moment::default());
         Outcome {
             seed: self.plan.seed,
             profile: self.plan.profile,
+            sabotage: self.sabotage,
             digest: self.trace.digest(),
             stats: self.stats,
             violation: self.safety.violation.take(),
@@ -339,7 +244,47 @@ impl World {
         });
     }
 
-    /// The index of the server behind a host.
+    /// What runs on a host other than that of the store.
+    fn tenant(&self, host: Host) -> Tenant {
+        let node = host.checked_sub(self.sentinels.len());
+        let proxy = node.and_then(|node| node.checked_sub(self.nodes.len()));
+        let board = proxy.and_then(|proxy| proxy.checked_sub(self.proxies.len()));
+        let tenant = board.map(Tenant::Board).or(proxy.map(Tenant::Proxy));
+        tenant
+            .or(node.map(Tenant::Node))
+            .unwrap_or(Tenant::Sentinel(host))
+    }
+
+    /// The index of a server.
+    fn index(&self, server: Server) -> usize {
+        self.plan.first_node(server.group as usize - 1) + server.number as usize - 1
+    }
+
+    /// The server with an index.
+    fn server(&self, node: usize) -> Server {
+        let group = self.nodes[node].node.group;
+        let number = (node - self.plan.first_node(group)) as u32 + 1;
+        let group = group as u32 + 1;
+        Server { group, number }
+    }
+
+    /// How long a message takes that no sentinel sends or receives.
+    fn delay(&mut self) -> Duration {
+        if self.peer_rng.chance(20) {
+            self.peer_rng.micros(2_000..60_000)
+        } else {
+            self.peer_rng.micros(100..2_000)
+        }
+    }
+
+    /// The clock of a proxy or a dashboard that starts now.
+    fn new_clock(&mut self) -> Clock {
+        let drift = self.plan.drift_ppm;
+        let rate = 1_000_000 - drift + self.peer_rng.within(0..2 * drift + 1);
+        Clock::new(self.now, self.peer_rng.millis(1_000..100_000), rate)
+    }
+
+    /// The index of the server behind the host of a sentinel or a server.
     fn node_of(&self, host: Host) -> Option<usize> {
         host.checked_sub(self.sentinels.len())
     }
@@ -361,8 +306,12 @@ impl World {
         self.plan.groups.iter().position(|group| group.name == name)
     }
 
-    /// The address that most living sentinels give as the master of a group.
+    /// The server that most living sentinels give as the master of a group; without sentinels,
+    /// the one on record.
     fn believed_master(&self, group: usize) -> Option<usize> {
+        if self.sentinels.is_empty() {
+            return Some(self.master_of(group));
+        }
         let name = &self.plan.groups[group].name;
         let mut votes: BTreeMap<usize, usize> = BTreeMap::new();
         for process in &self.sentinels {

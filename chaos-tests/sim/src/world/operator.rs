@@ -15,8 +15,8 @@ use crate::brain::Brain;
 use crate::node::Life;
 
 impl World {
-    /// An operator works on a sentinel that runs and is reachable.
-    fn operate(&mut self, who: usize) -> bool {
+    /// Whether a sentinel runs, so that an operator can work on it.
+    fn is_operable(&mut self, who: usize) -> bool {
         self.sentinels[who].brain.is_some() && !self.sentinels[who].stalled
     }
 
@@ -26,7 +26,7 @@ impl World {
     }
 
     pub(super) fn force_failover(&mut self, who: usize, group: usize) {
-        if !self.operate(who) {
+        if !self.is_operable(who) {
             return;
         }
         let local = self.sentinels[who].clock.local(self.now);
@@ -43,7 +43,7 @@ impl World {
     }
 
     pub(super) fn reset(&mut self, who: usize, group: usize) {
-        if !self.operate(who) {
+        if !self.is_operable(who) {
             return;
         }
         let local = self.sentinels[who].clock.local(self.now);
@@ -57,7 +57,7 @@ impl World {
     }
 
     pub(super) fn remove_monitor(&mut self, who: usize, group: usize, gap: Duration) {
-        if !self.operate(who) {
+        if !self.is_operable(who) {
             return;
         }
         let local = self.sentinels[who].clock.local(self.now);
@@ -82,7 +82,7 @@ impl World {
     /// until the sentinel has it on disk.
     pub(super) fn monitor(&mut self, who: usize, group: usize, addr: Option<Addr>) {
         let shape = self.plan.groups[group].clone();
-        let settings = super::start::settings(&self.plan);
+        let settings = super::start::settings(&self.plan, self.sabotage);
         let process = &self.sentinels[who];
         let is_durable = process.disk.confirmed_id >= process.last_persist;
         let local = self.sentinels[who].clock.local(self.now);
@@ -94,7 +94,7 @@ impl World {
         let Some(target) = addr.clone().or(looked_up) else {
             return;
         };
-        if self.operate(who)
+        if self.is_operable(who)
             && let Some(Brain::Ours(machine)) = &mut self.sentinels[who].brain
         {
             let held = machine.settings_of(&shape.name);

@@ -1,4 +1,5 @@
-//! From the faults to the verdict: heal, settle, lose the masters, settle, get them back, settle.
+//! From the faults to the verdict: heal and settle. Then, with dashboards, the clients stop and all
+//! keys are checked. Without, the masters are lost and come back, and all must settle each time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,6 +13,10 @@ use crate::profile::Profile;
 
 /// How often somebody looks.
 const LOOK: Duration = Duration::from_millis(200);
+/// The same where that reads all records.
+const LOOK_AT_RECORDS: Duration = Duration::from_millis(500);
+/// For so long late orders may still arrive after the clients have stopped.
+const LATE_ORDERS: Duration = Duration::from_secs(12);
 /// For so long all must stay well before it counts.
 const HOLD: Duration = Duration::from_millis(1_500);
 /// A question that a healthy sentinel has not answered for so long is lost.
@@ -38,12 +43,16 @@ pub(super) struct Phase {
 enum Stage {
     /// Faults strike.
     Faults,
+    /// The faults have ended, but a site has no power or a proxy is stuck.
+    Degraded,
     /// All is whole again.
     Whole,
     /// The masters are lost.
     Wounded,
     /// The old masters are back.
     Restored,
+    /// Clients begin no new requests.
+    Quiet,
     /// The verdict stands.
     Over,
 }
@@ -60,6 +69,10 @@ impl Phase {
         }
     }
 
+    pub(super) fn is_quiet(&self) -> bool {
+        self.stage == Stage::Quiet
+    }
+
     pub(super) fn is_over(&self) -> bool {
         self.stage == Stage::Over
     }
@@ -70,8 +83,32 @@ impl World {
     pub(super) fn look(&mut self) {
         if self.phase.stage == Stage::Faults {
             self.make_whole();
+            let is_degraded = self.plan.gone.is_some() || self.plan.profile == Profile::Stuck;
+            self.enter(if is_degraded {
+                Stage::Degraded
+            } else {
+                Stage::Whole
+            });
+        }
+        let elapsed = self.now.since(self.phase.since);
+        if self.phase.stage != Stage::Degraded {
+            self.look_at_whole();
+        } else if self.look_at_degraded(elapsed) {
+            self.plan.gone = None;
+            self.make_whole();
             self.enter(Stage::Whole);
         }
+        if !self.phase.is_over() {
+            let pause = if self.boards.is_empty() {
+                LOOK
+            } else {
+                LOOK_AT_RECORDS
+            };
+            self.queue.push(self.now + pause, Happening::Look);
+        }
+    }
+
+    fn look_at_whole(&mut self) {
         let forgets = self.stats.forgotten > 0 || !self.plan.forget_after.is_zero();
         let may_repair = forgets || self.plan.profile == Profile::Amnesia;
         if may_repair && self.now >= self.phase.repair_at {
@@ -90,6 +127,7 @@ impl World {
             }
             Err(reason) => {
                 self.phase.good_since = None;
+                self.help_dashboards();
                 let elapsed = self.now.since(self.phase.since);
                 if elapsed > self.plan.settle_within() && self.safety.forked() > 0 {
                     // Two addresses hold one epoch, by a stock sentinel: nothing on the wire
@@ -103,9 +141,6 @@ impl World {
                     self.fail(Rule::Liveness, text);
                 }
             }
-        }
-        if !self.phase.is_over() {
-            self.queue.push(self.now + LOOK, Happening::Look);
         }
     }
 
@@ -121,6 +156,13 @@ impl World {
         let settled = good_since.since(self.phase.since);
         self.stats.settle_max = self.stats.settle_max.max(settled);
         match self.phase.stage {
+            Stage::Whole if !self.boards.is_empty() => self.enter(Stage::Quiet),
+            Stage::Quiet => {
+                if self.plan.is_product() || self.now.since(self.phase.since) > LATE_ORDERS {
+                    self.check_keys();
+                    self.enter(Stage::Over);
+                }
+            }
             Stage::Whole => {
                 self.enter(Stage::Wounded);
                 self.strike_masters();
@@ -133,7 +175,9 @@ impl World {
                     self.revive(node);
                 }
             }
-            Stage::Faults | Stage::Restored | Stage::Over => self.enter(Stage::Over),
+            Stage::Faults | Stage::Degraded | Stage::Restored | Stage::Over => {
+                self.enter(Stage::Over)
+            }
         }
     }
 
@@ -155,8 +199,16 @@ impl World {
         }
     }
 
-    /// Whether every group has one master that all agree on and follow; if not, why.
+    /// Whether all agree on the masters and the slots, and nothing is unfinished; if not, why.
     fn judge(&self) -> Result<(), String> {
+        if !self.sentinels.is_empty() {
+            self.judge_sentinels()?;
+        }
+        self.judge_proxies()?;
+        self.judge_dashboards()
+    }
+
+    fn judge_sentinels(&self) -> Result<(), String> {
         for (group, shape) in self.plan.groups.iter().enumerate() {
             let members = self.nodes.iter().enumerate();
             let members = members.filter(|(_, member)| member.node.group == group);
@@ -175,6 +227,6 @@ impl World {
             let views: Result<Vec<_>, &str> = views.collect();
             liveness::judge(&shape.name, &views?, &alive, self.now)?;
         }
-        self.judge_proxies()
+        Ok(())
     }
 }

@@ -1,278 +1,369 @@
-//! Proxies that write to the masters of their groups, by leave of the sentinels.
+//! What reaches proxies, and what leaves them.
 //!
-//! A proxy is the machine of its leases and a clock; that it stops, and what is lost between it and
-//! the sentinels, is decided here. The rule: a proxy whose lease lasts by its own clock writes
-//! at the epoch of the last master that was promoted.
+//! The rule: a proxy whose lease lasts by its own clock writes at the epoch of the last master that
+//! was promoted.
 
 use std::time::Duration;
 
+use codis_core::api::Slot;
 use codis_core::epoch::Epoch;
-use codis_core::lease::{Answer, Claim, Leases, Leave, Verdict};
-use codis_core::time::Time;
-use codis_core::topology::Topology;
+use codis_core::records::Term;
 
-use super::{Happening, Message, Sabotage, World, log};
+use super::jobs::{Done, RESEND, Task};
+use super::letters::{LIST_EVERY, Letter, listed};
+use super::{Happening, Sabotage, Undo, World, log};
 use crate::check::Rule;
+use crate::dashboard::Input;
 use crate::moment::{Clock, Moment};
-use crate::net::Host;
-use crate::rng::Rng;
+use crate::net::GIVE_UP;
+use crate::plan::SLOTS;
+use crate::proxy::{Cache, Do, From, Op, Proxy, Reply};
+use crate::wire::{Answer, ProxyAnswer, ProxyCall, Server};
 
-/// How often a proxy looks at what it has to say.
-const TICK: Duration = Duration::from_millis(20);
-/// It renews each so many looks what it has.
-const RENEW_TICKS: u64 = 6;
-/// So many answers come with the topology of each group.
-const LIST_PERMILLE: u32 = 100;
-/// A proxy stops at one of so many looks, for up to so long.
-const STALL_PERMILLE: u32 = 4;
-const STALL_MS_MAX: u64 = 2_000;
-
-/// A proxy.
-#[derive(Debug)]
-pub(super) struct Proxy {
+/// The host of a proxy.
+#[derive(Debug, Default)]
+pub(super) struct Stand {
+    pub(super) life: u64,
+    /// None while it is dead.
+    pub(super) process: Option<Proxy>,
+    started: Moment,
     clock: Clock,
-    leases: Leases,
-    ticks: u64,
-    stalled_until: Moment,
-    rng: Rng,
+    wake: Option<Moment>,
+    /// Since when it is stopped, and what has reached it.
+    stopped: Option<(Moment, Vec<Arrival>)>,
+    turn: u64,
+    /// `ha_cache`.
+    cache: Option<Cache>,
 }
 
-/// What travels between a proxy and a sentinel.
-#[derive(Clone, Debug)]
-pub(super) enum Letter {
-    /// Claims of a proxy, and when it sent them by its clock.
-    Claims(Time, Vec<(u32, Claim)>),
-    /// The answers to them, and what the sentinel says of each group.
-    Answers(Time, Vec<(u32, Claim)>, Vec<Answer>, Vec<Topology>),
-    /// A sentinel publishes a topology.
-    Published(Box<Topology>),
+impl Stand {
+    /// Whether the process that runs has sent what left at `sent`.
+    pub(super) fn has_sent(&self, sent: Moment) -> bool {
+        self.process.is_some() && self.started <= sent
+    }
 }
 
-/// The proxies of a run.
-pub(super) fn proxies(count: usize, groups: usize, sentinels: usize, mut rng: Rng) -> Vec<Proxy> {
-    let names: Vec<String> = (0..sentinels).map(|who| who.to_string()).collect();
-    let proxy = |_| {
-        // Two clocks are less than 5 % apart.
-        let rate = 1_000_000 - 24_000 + rng.within(0..48_000);
-        let mut leases = Leases::default();
-        leases.follow(&names);
-        for group in 0..groups {
-            leases.apply(group as u32, Epoch::ZERO);
-        }
-        Proxy {
-            clock: Clock::new(Moment::default(), rng.millis(0..1_000_000), rate),
-            leases,
-            ticks: 0,
-            stalled_until: Moment::default(),
-            rng: Rng::new(rng.next()),
-        }
-    };
-    (0..count).map(proxy).collect()
+/// What reaches a proxy; most of it is for one life.
+#[derive(Debug)]
+pub(super) enum Arrival {
+    /// A call of a dashboard.
+    Call {
+        from: From,
+        term: Term,
+        call: ProxyCall,
+    },
+    /// A request of a client.
+    Request(Op),
+    /// The reply of a server.
+    Done(u64, Done),
+    /// A letter of a sentinel.
+    Letter(u64, usize, Letter),
+    /// The time that it asked for.
+    Wake(u64),
+    /// It is time to ask the sentinels for their lists.
+    List(u64),
 }
 
 impl World {
-    fn host_of_proxy(&self, proxy: usize) -> Host {
-        self.sentinels.len() + self.nodes.len() + proxy
-    }
-
-    /// Has a proxy look at its leases from now on.
-    pub(super) fn start_proxies(&mut self) {
-        for proxy in 0..self.proxies.len() {
-            self.queue.push(self.now, Happening::ProxyLooks(proxy));
-        }
-    }
-
-    pub(super) fn proxy_looks(&mut self, index: usize) {
-        self.queue
-            .push(self.now + TICK, Happening::ProxyLooks(index));
-        let strikes = self.now < self.plan.heal_at;
-        let proxy = &mut self.proxies[index];
-        if self.now < proxy.stalled_until {
+    pub(super) fn start_proxy(&mut self, proxy: usize) {
+        if self.proxies[proxy].process.is_some() || !self.power_on(self.plan.proxy_host(proxy)) {
             return;
         }
-        if strikes && proxy.rng.chance(STALL_PERMILLE) {
-            proxy.stalled_until = self.now + proxy.rng.millis(0..STALL_MS_MAX);
+        let clock = self.new_clock();
+        let stand = &mut self.proxies[proxy];
+        stand.life += 1;
+        (stand.clock, stand.wake, stand.started) = (clock, None, self.now);
+        let (life, now) = (stand.life, clock.local(self.now));
+        let mut process = Proxy::new(life, self.plan.is_original(proxy), self.sabotage);
+        process.has_sentinels = !self.sentinels.is_empty();
+        process.reads_need_lease = self.plan.reads_need_lease;
+        if self.boards.is_empty() {
+            let sentinels = self.sentinels.iter().map(|it| it.addr.to_string());
+            process.serve_fixed(self.plan.groups.len() as u32, sentinels.collect());
+        } else if let Some(cache) = stand.cache.clone() {
+            process.load(now, cache);
+        }
+        stand.process = Some(process);
+        log!(self, "proxy {proxy} starts, life {life}");
+        if !self.sentinels.is_empty() {
+            self.reach_proxy(proxy, Arrival::List(life));
+        }
+    }
+
+    /// A process dies, and is started again after a while.
+    pub(super) fn crash_proxy(&mut self, proxy: usize, down: Duration) {
+        if self.end_proxy(proxy) {
+            self.queue
+                .push(self.now + down, Happening::Undo(Undo::StartProxy(proxy)));
+        }
+    }
+
+    /// Its clients lose their connections, and do not know what became of their requests.
+    fn end_proxy(&mut self, proxy: usize) -> bool {
+        let stand = &mut self.proxies[proxy];
+        if stand.process.take().is_none() {
+            return false;
+        }
+        stand.stopped = None;
+        self.stats.crashes += 1;
+        log!(self, "proxy {proxy} ends");
+        for client in 0..self.clients.len() {
+            if let Some((_, op)) = self.clients[client].asking.filter(|(at, _)| *at == proxy) {
+                self.reply(op, Reply::Unknown);
+            }
+        }
+        true
+    }
+
+    pub(super) fn stop_proxy(&mut self, proxy: usize, span: Duration) {
+        let stand = &mut self.proxies[proxy];
+        if stand.process.is_none() || stand.stopped.is_some() {
             return;
         }
-        proxy.ticks += 1;
-        let renews = proxy.ticks.is_multiple_of(RENEW_TICKS);
-        self.claim(index, renews);
+        stand.stopped = Some((self.now, Vec::new()));
+        stand.turn += 1;
+        let resume = Undo::ResumeProxy {
+            proxy,
+            turn: stand.turn,
+        };
+        log!(self, "proxy {proxy} stops");
+        self.queue.push(self.now + span, Happening::Undo(resume));
     }
 
-    /// Sends its claims to the sentinels that it needs something of, or to all.
-    fn claim(&mut self, index: usize, all: bool) {
-        self.stop_writes(index);
-        for who in 0..self.sentinels.len() {
-            let proxy = &self.proxies[index];
-            let (now, name) = (proxy.clock.local(self.now), who.to_string());
-            if all || proxy.leases.lacks(now, &name) {
-                let claims = proxy.leases.claims(now, &name);
-                self.post(index, who, true, Letter::Claims(now, claims));
-            }
-        }
-    }
-
-    /// Gives leases back because of votes.
-    fn stop_writes(&mut self, index: usize) {
-        let proxy = &mut self.proxies[index];
-        let now = proxy.clock.local(self.now);
-        let votes: Vec<_> = proxy.leases.to_stop().collect();
-        for (group, epoch) in votes {
-            proxy.leases.stop(now, group, epoch);
-        }
-    }
-
-    /// A letter from a proxy to a sentinel, or back. Letters are lost, doubled and late.
-    fn post(&mut self, proxy: usize, who: usize, to_sentinel: bool, letter: Letter) {
-        let (a, b) = (self.host_of_proxy(proxy), who);
-        let (from, to) = if to_sentinel { (a, b) } else { (b, a) };
-        let delay = self.plan.delay.clone();
-        let slow = self.net.slow[from] + self.net.slow[to];
-        let (loss, raw) = (self.net.loss, self.net.raw);
-        let now = self.now;
-        let rng = &mut self.proxies[proxy].rng;
-        let arrives = now + rng.micros(delay) + slow;
-        let strikes = |(permille, until): (u32, Moment)| if now < until { permille } else { 0 };
-        if rng.chance(strikes(loss).max(strikes(raw))) {
-            if rng.chance(500) {
-                return;
-            }
-            let late = arrives + rng.millis(0..1_500);
-            let again = Happening::Letter(proxy, who, to_sentinel, Box::new(letter.clone()));
-            self.queue.push(late, again);
-        }
-        let happening = Happening::Letter(proxy, who, to_sentinel, Box::new(letter));
-        self.queue.push(arrives, happening);
-    }
-
-    pub(super) fn letter_arrives(&mut self, index: usize, who: usize, up: bool, letter: Letter) {
-        let host = self.host_of_proxy(index);
-        let passes = if up {
-            self.net.passes(host, who)
+    pub(super) fn resume_proxy(&mut self, proxy: usize, turn: u64) {
+        let stand = &mut self.proxies[proxy];
+        let stopped = stand.stopped.take_if(|_| stand.turn == turn);
+        let Some(((since, waiting), process)) = stopped.zip(stand.process.as_mut()) else {
+            return;
+        };
+        let (now, then) = (stand.clock.local(self.now), stand.clock.local(since));
+        // A worker that was idle had read its clock up to a second before.
+        let idle = self.peer_rng.millis(0..1_000);
+        let done = process.wake(now, now.since(then) + idle);
+        // A process of Codis reads its calls one after the other.
+        let waiting = if process.original {
+            waiting
         } else {
-            self.net.passes(who, host)
+            self.peer_rng.shuffled(waiting)
         };
-        if !passes {
-            return;
+        log!(self, "proxy {proxy} resumes");
+        self.dirty = true;
+        self.obey_proxy(proxy, done);
+        for arrival in waiting {
+            self.deliver(proxy, arrival);
         }
-        if up {
-            return self.tell(who, Message::Letter(index, letter));
-        }
-        let until = self.proxies[index].stalled_until;
-        if self.now < until {
-            let waits = Happening::Letter(index, who, up, Box::new(letter));
-            return self.queue.push(until, waits);
-        }
-        self.proxy_hears(index, who, letter);
     }
 
-    fn proxy_hears(&mut self, index: usize, who: usize, letter: Letter) {
-        let records = match letter {
-            Letter::Claims(..) => return,
-            Letter::Published(record) => vec![*record],
-            Letter::Answers(sent, claims, answers, records) => {
-                let proxy = &mut self.proxies[index];
-                let sent = match self.sabotage {
-                    Sabotage::LateCount => proxy.clock.local(self.now),
-                    _ => sent,
+    pub(super) fn set_lying(&mut self, proxy: usize, lies: bool) {
+        if let Some(process) = &mut self.proxies[proxy].process {
+            process.lies = lies;
+        }
+    }
+
+    /// Whatever happened to a proxy, it runs again.
+    pub(super) fn revive_proxy(&mut self, proxy: usize) {
+        self.set_lying(proxy, false);
+        self.resume_proxy(proxy, self.proxies[proxy].turn);
+        self.start_proxy(proxy);
+    }
+
+    pub(super) fn reach_proxy(&mut self, proxy: usize, arrival: Arrival) {
+        let host = self.plan.proxy_host(proxy);
+        if let Arrival::Done(_, done) = &arrival
+            && !self.net.passes(self.plan.node_host(done.node), host)
+        {
+            if self.now.since(done.at) < GIVE_UP {
+                self.queue.push(
+                    self.now + RESEND,
+                    Happening::Proxy(proxy, Box::new(arrival)),
+                );
+            }
+            return;
+        }
+        if self.is_kept_off(proxy, &arrival) {
+            return;
+        }
+        match &mut self.proxies[proxy].stopped {
+            Some((_, waiting)) => waiting.push(arrival),
+            None => self.deliver(proxy, arrival),
+        }
+    }
+
+    /// What does not reach the process: it is dead, another life, or its kernel answers for it.
+    fn is_kept_off(&mut self, proxy: usize, arrival: &Arrival) -> bool {
+        let (host, now) = (self.plan.proxy_host(proxy), self.now);
+        let stand = &mut self.proxies[proxy];
+        match arrival {
+            Arrival::Call { from, call, .. } => {
+                let kernel = match stand.process {
+                    None => Some(Answer::Refused),
+                    Some(_) => {
+                        (*call == ProxyCall::Connect).then_some(Answer::Proxy(ProxyAnswer::Done))
+                    }
                 };
-                for (claim, answer) in claims.into_iter().zip(answers) {
-                    proxy.leases.answered(&who.to_string(), sent, claim, answer);
+                !self.admits(*from, host)
+                    || kernel
+                        .map(|it| self.answer_board(host, *from, it))
+                        .is_some()
+            }
+            Arrival::Request(op) => {
+                let is_online = stand.process.as_ref().is_some_and(Proxy::is_online);
+                if !is_online {
+                    self.reply(*op, Reply::Failed);
                 }
-                records
+                !is_online
             }
-        };
-        let mut is_news = false;
-        for record in records {
-            let Some(group) = self.group_named(&record.name).map(|group| group as u32) else {
-                continue;
-            };
-            let proxy = &mut self.proxies[index];
-            proxy.leases.hear_vote(group, record.fence_epoch);
-            if record.epoch > proxy.leases.epoch(group) {
-                is_news |= proxy.leases.apply(group, record.epoch);
+            Arrival::Wake(life) => {
+                stand.life != *life || stand.wake.take_if(|at| *at == now).is_none()
             }
-        }
-        is_news |= self.proxies[index].leases.to_stop().next().is_some();
-        if is_news {
-            self.claim(index, true);
-        }
-        for group in 0..self.plan.groups.len() {
-            self.check_writes(group);
+            Arrival::Done(life, _) | Arrival::Letter(life, ..) | Arrival::List(life) => {
+                stand.life != *life
+            }
         }
     }
 
-    /// A sentinel answers the claims of a proxy.
-    pub(super) fn serve_proxy(&mut self, who: usize, index: usize, letter: Letter) {
-        let Letter::Claims(sent, claims) = letter else {
+    /// A process that runs takes what reached it.
+    fn deliver(&mut self, proxy: usize, arrival: Arrival) {
+        let stand = &mut self.proxies[proxy];
+        let now = stand.clock.local(self.now);
+        let Some(process) = &mut stand.process else {
             return;
         };
-        let process = &mut self.sentinels[who];
-        let local = process.clock.local(self.now);
-        let Some(machine) = process
-            .brain
-            .as_mut()
-            .and_then(crate::brain::Brain::ours_mut)
-        else {
-            return;
-        };
-        let name = |group: u32| self.plan.groups[group as usize].name.clone();
-        let (holder, number) = (format!("p{index}"), sent.since_origin().as_nanos() as u64);
-        let epoch_of = |group: u32| machine.current(&name(group)).map(|(epoch, _)| epoch);
-        let mut named: Vec<_> = claims
-            .iter()
-            .map(|(group, it)| (name(*group), *it))
-            .collect();
-        if self.sabotage == Sabotage::AnyEpoch {
-            for ((_, claim), (group, _)) in named.iter_mut().zip(&claims) {
-                if let (Claim::Applied(epoch), Some(known)) = (claim, epoch_of(*group)) {
-                    *epoch = known;
+        let (mut executed, mut is_leased) = (None, false);
+        match arrival {
+            Arrival::Call { from, term, call } => {
+                log!(self, "proxy {proxy} <- {from:?} {call:?}");
+                process.call(now, from, term, call);
+                self.dirty = true;
+            }
+            Arrival::Request(op) => process.request(now, op),
+            Arrival::Done(_, done) => {
+                let is_acked = process.answered(now, done.op.id, done.result);
+                executed = Some(done).filter(|done| is_acked && done.op.write.is_some());
+            }
+            Arrival::Letter(_, who, Letter::Answers(sent, claims, answers)) => {
+                let sent = if self.sabotage == Sabotage::LateCount {
+                    now
+                } else {
+                    sent
+                };
+                process.granted(who, sent, claims.into_iter().zip(answers));
+                is_leased = true;
+            }
+            Arrival::Letter(_, _, Letter::Published(record)) => process.hear(&record),
+            Arrival::Letter(_, who, Letter::Listed(records)) => {
+                records.iter().for_each(|record| process.hear(record));
+                process.listed(who, listed(&records));
+            }
+            Arrival::List(life) => {
+                stand.cache = process.cache().or(stand.cache.take());
+                let again = Happening::Proxy(proxy, Box::new(Arrival::List(life)));
+                self.queue.push(self.now + LIST_EVERY, again);
+                process.list(now);
+            }
+            Arrival::Wake(_) => self.dirty = true,
+            Arrival::Letter(..) => {}
+        }
+        let (wants, has_ended) = (process.run(now), process.has_ended);
+        if process.has_sentinels
+            && wants
+                .iter()
+                .any(|it| matches!(it, Do::Answer(_, ProxyAnswer::Done)))
+        {
+            stand.cache = process.cache().or(stand.cache.take());
+        }
+        if let Some(done) = executed {
+            self.check_ack(proxy, done.op.key, (done.node, done.was_writer));
+        }
+        self.obey_proxy(proxy, wants);
+        if is_leased {
+            (0..self.groups.len()).for_each(|group| self.check_writes(group));
+        }
+        if has_ended {
+            self.end_proxy(proxy);
+        }
+    }
+
+    /// Does what a proxy wants.
+    fn obey_proxy(&mut self, proxy: usize, wants: Vec<Do>) {
+        let (host, life) = (self.plan.proxy_host(proxy), self.proxies[proxy].life);
+        for want in wants {
+            match want {
+                Do::Answer(from, answer) => self.answer_board(host, from, Answer::Proxy(answer)),
+                Do::Send {
+                    op,
+                    leg,
+                    to,
+                    excused,
+                } => {
+                    let node = self.index(to);
+                    log!(self, "proxy {proxy} -> n{}: {leg:?} {op:?}", node + 1);
+                    let job = self.job(Task::Leg {
+                        proxy,
+                        life,
+                        op,
+                        leg,
+                        excused,
+                    });
+                    let at = self.now + self.delay();
+                    self.queue.push(at, Happening::Job(node, job));
+                }
+                Do::Tell(op, reply) => self.reply(op, reply),
+                Do::Claim(who, sent, claims) => {
+                    self.post(who, (host, life), Letter::Claims(sent, claims))
+                }
+                Do::Register => {
+                    let reaches =
+                        |board: &usize| self.net.connects(host, self.plan.board_host(*board));
+                    if let Some(board) = self.leader().filter(reaches) {
+                        self.reach_board(board, self.boards[board].life, Input::Register(proxy));
+                    }
+                }
+                Do::List => self.ask_sentinels(host, life, &Letter::List),
+                Do::Wake(at) => {
+                    let stand = &mut self.proxies[proxy];
+                    let at = stand
+                        .clock
+                        .global(at)
+                        .max(self.now + Duration::from_micros(1));
+                    if stand.wake.is_none_or(|wake| at < wake || wake <= self.now) {
+                        stand.wake = Some(at);
+                        self.queue
+                            .push(at, Happening::Proxy(proxy, Box::new(Arrival::Wake(life))));
+                    }
                 }
             }
         }
-        let mut answers = machine.lease(local, (&holder, number), &named);
-        for ((name, _), answer) in named.iter().zip(&mut answers) {
-            if self.sabotage == Sabotage::HastyVote && answer.verdict == Verdict::Granted {
-                let returned = (name.clone(), Claim::Fenced(Epoch(u64::MAX)));
-                machine.lease(local, (&holder, number + 1), &[returned]);
-            }
-            if self.sabotage == Sabotage::EagerLease {
-                answer.verdict = Verdict::Granted;
-            }
-        }
-        // A proxy asks for the whole list much more seldom.
-        let lists = self.proxies[index].rng.chance(LIST_PERMILLE);
-        let listed = named.iter().filter(|_| lists);
-        let records = listed.filter_map(|(name, _)| machine.topology(local, name));
-        let records = records.collect();
-        log!(self, "s{} answers p{}: {answers:?}", who + 1, index + 1);
-        self.post(
-            index,
-            who,
-            false,
-            Letter::Answers(sent, claims, answers, records),
-        );
-        self.after_step(who);
     }
 
-    /// Proxies hear what a sentinel publishes.
-    pub(super) fn publish_to_proxies(&mut self, who: usize, topology: &Topology) {
-        for proxy in 0..self.proxies.len() {
-            let letter = Letter::Published(Box::new(topology.clone()));
-            self.post(proxy, who, false, letter);
-        }
+    fn reply(&mut self, op: Op, reply: Reply) {
+        let at = self.now + self.delay();
+        self.queue.push(at, Happening::Reply(op, reply));
     }
 
-    /// The epoch at which a proxy writes to the master of a group now, if it may.
-    pub(super) fn writes_at(&self, index: usize, group: usize) -> Option<Epoch> {
-        let proxy = &self.proxies[index];
-        let now = proxy.clock.local(self.now);
-        match proxy.leases.leave(group as u32) {
-            Leave::Until(until) if now < until && self.now >= proxy.stalled_until => {
-                Some(proxy.leases.epoch(group as u32))
-            }
-            Leave::Until(_) | Leave::Free => None,
-        }
+    /// A proxy that is neither dead nor stopped.
+    fn running(&self, proxy: usize) -> Option<&Proxy> {
+        let stand = &self.proxies[proxy];
+        stand.process.as_ref().filter(|_| stand.stopped.is_none())
+    }
+
+    /// The form by which a proxy sends requests for a slot now, if it does.
+    pub(super) fn served_form(&self, proxy: usize, slot: u16) -> Option<&Slot> {
+        let process = self.running(proxy).filter(|it| it.serves(slot))?;
+        Some(&process.table()[usize::from(slot)]).filter(|form| !form.backend_addr.is_empty())
+    }
+
+    /// The server to which a proxy may send a write for a slot now.
+    pub(super) fn route_of(&self, proxy: usize, slot: u16) -> Option<usize> {
+        let server = Server::of(&self.served_form(proxy, slot)?.backend_addr)?;
+        self.writes_at(proxy, server.group as usize - 1)?;
+        Some(self.index(server))
+    }
+
+    /// The epoch at which a proxy writes to the master of a group now, if it has a lease.
+    pub(super) fn writes_at(&self, proxy: usize, group: usize) -> Option<Epoch> {
+        let now = self.proxies[proxy].clock.local(self.now);
+        self.running(proxy)?.leased_epoch(now, group as u32 + 1)
     }
 
     /// Nobody writes below the epoch of the last master that was opened.
@@ -284,21 +375,23 @@ impl World {
             if let Some(epoch) = self.writes_at(index, group).filter(|epoch| *epoch < opened) {
                 let name = &self.plan.groups[group].name;
                 let text = format!(
-                    "p{} writes to {name} at {epoch}, but the master of {opened} is open",
-                    index + 1
+                    "proxy {index} writes to {name} at {epoch}, but the master of {opened} is open"
                 );
                 return self.fail(Rule::StaleWrite, text);
             }
         }
     }
 
-    /// Whether every proxy may write to every group; if not, which one may not.
+    /// Whether every registered proxy has the leases that it needs; if not, which one has not.
     pub(super) fn judge_proxies(&self) -> Result<(), String> {
-        for index in 0..self.proxies.len() {
-            for (group, shape) in self.plan.groups.iter().enumerate() {
-                if self.writes_at(index, group).is_none() {
-                    return Err(format!("p{} may not write to {}", index + 1, shape.name));
-                }
+        let owns = |group: &usize| (0..SLOTS).any(|slot| self.owner_of(slot) == *group);
+        for proxy in self.registered().filter(|_| !self.sentinels.is_empty()) {
+            let mut groups = (0..self.groups.len()).filter(owns);
+            if let Some(group) = groups.find(|group| self.writes_at(proxy, *group).is_none()) {
+                return Err(format!(
+                    "proxy {proxy} may not write to group {}",
+                    group + 1
+                ));
             }
         }
         Ok(())

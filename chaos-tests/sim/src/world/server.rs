@@ -1,4 +1,4 @@
-//! The Redis servers: their commands, their pub/sub, their replication.
+//! The Redis servers: the commands of sentinels, and pub/sub.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use codis_sentinel_proto::{Channel, Command, OrderProbe, Reply};
 
 use super::{Message, Sabotage, World, log};
 use crate::net::{ConnId, Dir, Host, Packet};
-use crate::node::{Life, Upstream};
+use crate::node::Life;
 
 impl World {
     /// A command reaches the host of a connection's server.
@@ -33,6 +33,13 @@ impl World {
             Command::Info => {
                 let replicas = self.attached_to(node);
                 let mut info = self.nodes[node].node.info(now, replicas);
+                if self.plan.is_product() {
+                    let listed = info.replicas.iter().filter_map(|addr| self.node_at(addr));
+                    let online = listed
+                        .map(|node| &self.nodes[node].node)
+                        .filter(|it| it.link_up());
+                    info.confirmed = online.map(|it| (it.addr.clone(), it.confirmed)).collect();
+                }
                 if self.sabotage == Sabotage::HideData {
                     info.data = Data::default();
                 }
@@ -70,6 +77,7 @@ impl World {
             node + 1
         );
         if result.is_ok() {
+            self.nodes[node].boot.save_role();
             self.check_writes(self.nodes[node].node.group);
             if !was_master && follow.is_none() {
                 self.check_acks(node);
@@ -119,58 +127,5 @@ impl World {
             .filter(|m| attached(&m.node))
             .map(|m| m.node.addr.clone())
             .collect()
-    }
-
-    /// One step of replication everywhere.
-    pub(super) fn replicate(&mut self) {
-        for node in 0..self.nodes.len() {
-            let upstream = self.nodes[node]
-                .node
-                .follows
-                .clone()
-                .map(|addr| self.look_up(node, &addr));
-            let was_up = self.nodes[node].node.link_up();
-            self.nodes[node]
-                .node
-                .step(self.now, upstream, &mut self.node_rng);
-            let is_up = self.nodes[node].node.link_up();
-            if was_up != is_up {
-                log!(
-                    self,
-                    "n{} link {}",
-                    node + 1,
-                    if is_up { "up" } else { "down" }
-                );
-            }
-        }
-        self.confirm_writes();
-    }
-
-    /// What a replica sees of the server at an address.
-    fn look_up(&self, node: usize, addr: &Addr) -> Upstream {
-        let Some(other) = self.node_at(addr).filter(|other| *other != node) else {
-            return Upstream {
-                talks: false,
-                hung_up: true,
-                serves: false,
-                stream: 0,
-                offset: 0,
-                data: Data::default(),
-                sync: self.plan.sync,
-            };
-        };
-        let base = self.sentinels.len();
-        let passes = self.net.passes(base + node, base + other)
-            && self.net.passes(base + other, base + node);
-        let master = &self.nodes[other].node;
-        Upstream {
-            talks: passes && master.life == Life::Running,
-            hung_up: passes && master.life == Life::Dead,
-            serves: self.now >= master.loading_until && (master.is_master() || master.link_up()),
-            stream: master.stream,
-            offset: master.offset_before,
-            data: master.data.clone(),
-            sync: self.plan.sync,
-        }
     }
 }

@@ -1,7 +1,5 @@
 //! The shell of a sentinel: feeds its machine, obeys its effects, and dies where a fault says.
 
-use std::time::Duration;
-
 use codis_core::addr::Addr;
 use codis_sentinel_proto::event::Event;
 use codis_sentinel_proto::ids::{CommandId, LinkId, RequestId};
@@ -15,7 +13,6 @@ use super::{Happening, Message, Request, Sabotage, World, log};
 use crate::check::Rule;
 use crate::fault::CrashPoint;
 use crate::net::{ConnId, Dir, Packet};
-use crate::plan::Blow;
 
 /// A machine that answers one input with more effects than this does not end.
 const EFFECTS_MAX: usize = 10_000;
@@ -97,7 +94,7 @@ impl World {
             }
             Message::Command(id, command, body) => self.serve_peer(who, id, command, body),
             Message::Persisted(id, ok) => self.feed(who, Input::Persisted { id, ok }),
-            Message::Letter(proxy, letter) => self.serve_proxy(who, proxy, letter),
+            Message::Letter(envelope) => self.serve_letter(who, envelope),
             Message::Wake => self.wake(who),
         }
     }
@@ -126,6 +123,7 @@ impl World {
         let local = self.sentinels[who].clock.local(self.now);
         let server = self.conns.get(&id).map(|conn| self.addr_of(conn.server));
         let from = server.cloned();
+        self.note_pong(who, id, reply);
         self.judgement
             .on_reply(who, local, command, from.as_ref(), reply);
     }
@@ -136,6 +134,7 @@ impl World {
         self.safety.on_event(self.now, who, event, confirmed);
         self.election_event(event);
         self.accused(who, event);
+        self.note_report(event);
         if self.plan.stock[who] {
             self.switched(who, event);
             if matches!(event.name, "+sdown" | "+odown") {
@@ -344,6 +343,7 @@ impl World {
     fn obey(&mut self, who: usize, effect: Effect) {
         log!(self, "s{} -> {}", who + 1, crate::show::effect(&effect));
         self.safety.on_effect(self.now, who, &effect);
+        self.follow_masters(&effect);
         match effect {
             Effect::Connect {
                 link,
@@ -387,7 +387,7 @@ impl World {
             Effect::Answer { request, opinion } => self.answer(who, request, opinion),
             Effect::Event(event) => self.heard_event(who, &event),
             Effect::Topology(topology) => {
-                self.publish_to_proxies(who, &topology);
+                self.publish_topology(who, &topology);
                 self.published(who, &topology);
             }
             // No host of the simulation is a name that is looked up.
@@ -453,34 +453,5 @@ impl World {
         }
         let reply = Reply::MasterDown(opinion);
         self.transmit(asked.conn, Dir::Down, Packet::Reply(asked.command, reply));
-    }
-
-    /// The process of a sentinel is gone.
-    pub(super) fn crash_sentinel(&mut self, who: usize, blow: Blow, down: Duration) {
-        let lands = self.shell_rng.chance(500);
-        let process = &mut self.sentinels[who];
-        if process.brain.take().is_none() {
-            return;
-        }
-        process.turn += 1;
-        process.life += 1;
-        process.links.clear();
-        process.sent.clear();
-        process.requests.clear();
-        process.inbox.clear();
-        process.stalled = false;
-        process.crash = None;
-        process.stall_at = None;
-        process.held = None;
-        process.wake = None;
-        process.disk.crash(lands);
-        let turn = process.turn;
-        self.lose_state(who);
-        log!(self, "s{} dies by {blow:?} for {down:?}", who + 1);
-        self.stats.crashes += 1;
-        self.net.off[who] = blow == Blow::PowerOff;
-        self.drop_process(who, blow == Blow::Kill);
-        let undo = super::Undo::StartSentinel { who, turn };
-        self.queue.push(self.now + down, Happening::Undo(undo));
     }
 }

@@ -10,23 +10,25 @@ use codis_sentinel_proto::ids::{PersistId, SentinelId};
 use codis_sentinel_proto::persist::{PersistedMaster, Snapshot};
 use codis_sentinel_proto::settings::{MasterSettings, Settings};
 
-use super::{Happening, Member, Process, Sabotage, World, log, phase};
+use super::{
+    Happening, Member, Process, Sabotage, World, boot, clients, copy, dashboards, data, log, phase,
+    proxies,
+};
 use crate::brain::Brain;
-use crate::check::{Judgement, Safety};
+use crate::check::{History, Judgement, Safety};
 use crate::disk::Disk;
-use crate::family::Sink;
 use crate::moment::{Clock, Moment};
 use crate::net::Net;
-use crate::node::Node;
+use crate::node::{Link, Node};
 use crate::outcome::Stats;
-use crate::plan::Plan;
+use crate::plan::{Plan, SITES};
 use crate::queue::Queue;
 use crate::rng::Rng;
 use crate::stock::Stock;
-use crate::trace::Trace;
+use crate::trace::{Sink, Trace};
+use crate::wire::Server;
 
 const SENTINEL_PORT: u16 = 26379;
-const SERVER_PORT: u16 = 6379;
 
 impl World {
     pub(super) fn new(plan: Plan, sabotage: Sabotage, sink: Sink) -> Self {
@@ -34,7 +36,7 @@ impl World {
         let mut node_rng = rng.fork("nodes");
         let mut shell_rng = rng.fork("shell");
         let nodes = nodes(&plan, &mut node_rng);
-        let snapshots = snapshots(&plan, &nodes, &mut shell_rng);
+        let snapshots = snapshots(&plan, sabotage, &nodes, &mut shell_rng);
         let sentinels: Vec<Process> = snapshots.into_iter().enumerate().map(process).collect();
         let addrs = sentinels.iter().map(|process| &process.addr);
         let addrs = addrs.chain(nodes.iter().map(|member| &member.node.addr));
@@ -42,6 +44,7 @@ impl World {
             .enumerate()
             .map(|(host, addr)| (addr.clone(), host))
             .collect();
+        let store = dashboards::store(&plan, sabotage, sentinels.iter().map(|it| &it.addr));
         let mut world = Self {
             sabotage,
             now: Moment::default(),
@@ -63,12 +66,24 @@ impl World {
             trace: Trace::new(sink),
             stats: Stats::default(),
             confirmed: BTreeMap::new(),
-            proxies: super::proxies::proxies(
-                plan.proxies,
-                plan.groups.len(),
-                plan.sentinels,
-                rng.fork("proxies"),
-            ),
+            peer_rng: rng.fork("peers"),
+            proxies: (0..plan.proxies)
+                .map(|_| proxies::Stand::default())
+                .collect(),
+            boards: (0..plan.boards)
+                .map(|_| dashboards::Board::default())
+                .collect(),
+            clients: (0..plan.clients)
+                .map(|_| clients::Client::default())
+                .collect(),
+            power_cuts: [0; SITES],
+            copies: copy::Copies::default(),
+            history: History::default(),
+            groups: (0..plan.groups.len())
+                .map(|group| data::Group::new(plan.first_node(group)))
+                .collect(),
+            dirty: false,
+            store,
             plan,
         };
         for (who, process) in world.sentinels.iter().enumerate() {
@@ -106,11 +121,32 @@ impl World {
         for who in 0..plan.sentinels {
             self.start_sentinel(who);
         }
-        self.start_proxies();
+        for proxy in 0..plan.proxies {
+            self.start_proxy(proxy);
+        }
+        for board in 0..plan.boards {
+            let at = self.now + self.peer_rng.millis(0..500);
+            self.queue
+                .push(at, Happening::Undo(super::Undo::StartBoard(board)));
+        }
+        if plan.is_product() {
+            self.queue.push(self.now, Happening::List);
+        }
+        for client in 0..plan.clients {
+            // By then the proxies are online.
+            let at = self.now + Duration::from_secs(if plan.is_product() { 1 } else { 5 });
+            self.queue.push(at, Happening::Next(client));
+        }
+        for (at, wish) in plan.wishes {
+            self.queue.push(at, Happening::Wish(wish));
+        }
     }
 
     /// Starts the process of a sentinel from what its disk holds.
     pub(super) fn start_sentinel(&mut self, who: usize) {
+        if self.sentinels[who].brain.is_some() || !self.power_on(who) {
+            return;
+        }
         let drift = self.plan.drift_ppm;
         let rate = 1_000_000 - drift + self.shell_rng.within(0..2 * drift + 1);
         let origin = self.shell_rng.millis(0..1_000_000);
@@ -154,16 +190,30 @@ impl World {
 }
 
 fn nodes(plan: &Plan, rng: &mut Rng) -> Vec<Member> {
-    let mut nodes = Vec::new();
+    let mut nodes: Vec<Member> = Vec::new();
     for (group, shape) in plan.groups.iter().enumerate() {
-        let addr = |index: usize| Addr::new(format!("10.1.{group}.{}", index + 1), SERVER_PORT);
+        let addr = |index: usize| {
+            let (group, number) = (group as u32 + 1, index as u32 + 1);
+            Server { group, number }.addr()
+        };
         for index in 0..shape.nodes {
             let follows = (index > 0).then(|| addr(0));
-            let node = Node::new(group, addr(index), follows, rng);
+            let mut node = Node::new(group, addr(index), follows, rng);
+            if plan.clients > 0 {
+                (node.has_clients, node.data.keys) = (true, Some(0));
+            }
+            if plan.clients > 0 && index > 0 {
+                let master = &nodes[plan.first_node(group)].node;
+                let (stream, heard) = (master.stream, Moment::default());
+                (node.link, node.data) = (Link::Up { stream, heard }, master.data.clone());
+            }
             nodes.push(Member {
                 node,
                 turn: 0,
                 inbox: VecDeque::new(),
+                jobs: Vec::new(),
+                boot: boot::Boot::new((index == 0).then(|| shape.name.clone())),
+                heard: BTreeMap::new(),
             });
         }
     }
@@ -171,13 +221,19 @@ fn nodes(plan: &Plan, rng: &mut Rng) -> Vec<Member> {
 }
 
 /// The settings of every monitored master.
-pub(super) fn settings(plan: &Plan) -> MasterSettings {
+pub(super) fn settings(plan: &Plan, sabotage: Sabotage) -> MasterSettings {
+    let waits = sabotage != Sabotage::NoPatience;
     MasterSettings {
         down_after: plan.down_after,
         failover_timeout: plan.failover_timeout,
         parallel_syncs: plan.parallel_syncs,
         refused_after: plan.refused_after,
         lease: plan.lease,
+        master_wait: if waits {
+            plan.master_wait
+        } else {
+            Duration::ZERO
+        },
         write_check: plan.write_check,
         forget_after: plan.forget_after,
         lost_data_failover: plan.lost_data_failover,
@@ -185,14 +241,14 @@ pub(super) fn settings(plan: &Plan) -> MasterSettings {
     }
 }
 
-fn snapshots(plan: &Plan, nodes: &[Member], rng: &mut Rng) -> Vec<Snapshot> {
+fn snapshots(plan: &Plan, sabotage: Sabotage, nodes: &[Member], rng: &mut Rng) -> Vec<Snapshot> {
     let peers: Vec<(SentinelId, Addr)> = (0..plan.sentinels)
         .map(|who| {
             let addr = Addr::new(format!("10.0.0.{}", who + 1), SENTINEL_PORT);
             (SentinelId::new(rng.hex_id()), addr)
         })
         .collect();
-    let settings = settings(plan);
+    let settings = settings(plan, sabotage);
     let master = |(group, shape): (usize, &crate::plan::Group), who: usize| {
         let first = nodes
             .iter()
@@ -210,8 +266,8 @@ fn snapshots(plan: &Plan, nodes: &[Member], rng: &mut Rng) -> Vec<Snapshot> {
             config_epoch: Epoch::ZERO,
             leader_epoch: Epoch::ZERO,
             replicas: Vec::new(),
-            forgotten: Vec::new(),
             replica_lags: BTreeMap::new(),
+            forgotten: Vec::new(),
             sentinels: if plan.acquainted {
                 sentinels
             } else {
@@ -241,7 +297,7 @@ fn process((who, snapshot): (usize, Snapshot)) -> Process {
         id: snapshot.myid.clone(),
         addr: Addr::new(format!("10.0.0.{}", who + 1), SENTINEL_PORT),
         brain: None,
-        clock: Clock::new(Moment::default(), Duration::ZERO, 1_000_000),
+        clock: Clock::default(),
         turn: 0,
         life: 0,
         links: BTreeMap::new(),

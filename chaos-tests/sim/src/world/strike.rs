@@ -6,10 +6,10 @@ use codis_sentinel_proto::PingReply;
 use codis_sentinel_proto::event::{Event, Level};
 
 use super::{Happening, Message, Sabotage, Undo, World, log};
-use crate::fault::{Comeback, CrashPoint, Fault, Loss, Target, Way};
-use crate::net::Host;
+use crate::fault::{Comeback, CrashPoint, Fault, Loss, Target};
 use crate::node::{Life, Node};
 use crate::plan::{Blow, Refusal};
+use crate::profile::Profile;
 
 impl World {
     pub(super) fn strike(&mut self, fault: Fault) {
@@ -61,20 +61,10 @@ impl World {
                 reply,
                 span,
             } => self.sicken(target, reply, span),
-            Fault::Isolate { host, way, span } => {
-                let others = (0..self.plan.hosts()).filter(|other| *other != host);
-                self.cut(others.map(|other| (host, other)).collect(), way, span);
-            }
-            Fault::Split { mask, way, span } => self.split(mask, way, span),
-            Fault::Pair { a, b, way, span } if a != b => self.cut(vec![(a, b)], way, span),
-            Fault::Pair { .. } => {}
-            Fault::SlowHost { host, extra, span } => self.slow_host(host, extra, span),
-            Fault::Loss { permille, span } => self.net.loss = (permille, self.now + span),
-            Fault::Raw { permille, span } => self.net.raw = (permille, self.now + span),
-            Fault::Resets { permille } => self.break_some(permille),
             Fault::ForceFailover { who, group } => self.force_failover(who, group),
             Fault::Readd { who, group, gap } => self.remove_monitor(who, group, gap),
             Fault::Reset { who, group } => self.reset(who, group),
+            _ => self.strike_peers(&fault),
         }
     }
 
@@ -101,16 +91,13 @@ impl World {
         self.hit(target, |node| node.sick = sick);
     }
 
-    fn slow_host(&mut self, host: Host, extra: Duration, span: Duration) {
-        self.net.slow[host] = extra;
-        let undo = Happening::Undo(Undo::FastHost(host));
-        self.queue.push(self.now + span, undo);
-    }
-
     fn crash_target(&mut self, target: Target, blow: Blow, down: Duration, comeback: Comeback) {
         if let Some(node) = self.target(target) {
             self.nodes[node].node.comeback = comeback;
             self.crash_node(node, blow, Some(down));
+            if comeback.empty && self.plan.is_product() {
+                self.erase(node);
+            }
         }
     }
 
@@ -126,29 +113,10 @@ impl World {
         }
     }
 
-    fn split(&mut self, mask: u64, way: Way, span: Duration) {
-        let hosts = 0..self.plan.hosts();
-        let side = |host: Host| mask >> host & 1 == 1;
-        let left: Vec<Host> = hosts.clone().filter(|host| side(*host)).collect();
-        let right = hosts.filter(|host| !side(*host));
-        let pairs = right.flat_map(|b| left.iter().map(move |a| (*a, b)));
-        let pairs = pairs.collect();
-        self.cut(pairs, way, span);
-    }
-
-    fn break_some(&mut self, permille: u32) {
-        for id in self.conns.keys().copied().collect::<Vec<_>>() {
-            if self.fault_rng.chance(permille) {
-                self.break_conn(id);
-            }
-        }
-    }
-
     pub(super) fn undo(&mut self, undo: Undo) {
         match undo {
             Undo::StartSentinel { who, turn } => {
-                if self.sentinels[who].turn == turn && self.sentinels[who].brain.is_none() {
-                    self.net.off[who] = false;
+                if self.sentinels[who].turn == turn {
                     self.start_sentinel(who);
                 }
             }
@@ -167,6 +135,12 @@ impl World {
                     self.thaw_node(node);
                 }
             }
+            Undo::StartBoard(board) => self.start_board(board),
+            Undo::ResumeBoard { board, turn } => self.resume_board(board, turn),
+            Undo::StartProxy(proxy) => self.start_proxy(proxy),
+            Undo::ResumeProxy { proxy, turn } => self.resume_proxy(proxy, turn),
+            Undo::Honest(proxy) => self.set_lying(proxy, false),
+            Undo::PowerOn(site) => self.restore_power(site),
             Undo::Heal(partition) => {
                 log!(self, "partition {partition} heals");
                 self.net.heal(partition);
@@ -176,11 +150,14 @@ impl World {
         }
     }
 
-    /// Ends every fault at once.
+    /// Ends every fault at once, but for a site that is gone and a proxy that is stuck.
     pub(super) fn make_whole(&mut self) {
         log!(self, "all faults end");
         self.net.heal_all();
         self.break_holed();
+        for (site, cuts) in self.power_cuts.iter_mut().enumerate() {
+            *cuts = u32::from(self.plan.gone == Some(site) && *cuts > 0);
+        }
         for who in 0..self.sentinels.len() {
             let process = &mut self.sentinels[who];
             process.crash = None;
@@ -189,16 +166,19 @@ impl World {
             process.clock.go_on(self.now);
             process.disk.refuses_until = self.now;
             process.disk.slow_until = self.now;
-            if process.brain.is_none() {
-                self.net.off[who] = false;
-                self.start_sentinel(who);
-            }
+            self.start_sentinel(who);
             self.resume(who);
         }
         for node in 0..self.nodes.len() {
             self.nodes[node].node.sick = None;
             self.nodes[node].node.readonly_until = self.now;
             self.revive(node);
+        }
+        for board in 0..self.boards.len() {
+            self.revive_board(board);
+        }
+        for proxy in usize::from(self.plan.profile == Profile::Stuck)..self.proxies.len() {
+            self.revive_proxy(proxy);
         }
     }
 
@@ -216,18 +196,6 @@ impl World {
             Target::Master { group } => self.believed_master(group),
             Target::Node { pick } => Some(pick % self.nodes.len()),
         }
-    }
-
-    fn cut(&mut self, pairs: Vec<(Host, Host)>, way: Way, span: Duration) {
-        let turned = pairs.iter().map(|(a, b)| (*b, *a)).collect::<Vec<_>>();
-        let pairs = match way {
-            Way::Out => pairs,
-            Way::In => turned,
-            Way::Both => pairs.into_iter().chain(turned).collect(),
-        };
-        let partition = self.net.cut(pairs);
-        self.queue
-            .push(self.now + span, Happening::Undo(Undo::Heal(partition)));
     }
 
     pub(super) fn stall(&mut self, who: usize, span: Duration) {
@@ -292,9 +260,10 @@ impl World {
         member.node.life = Life::Dead;
         member.turn += 1;
         member.inbox.clear();
+        member.jobs.clear();
         let turn = member.turn;
         let host = self.sentinels.len() + node;
-        self.net.off[host] = blow == Blow::PowerOff;
+        self.net.off[host] |= blow == Blow::PowerOff;
         self.drop_process(host, blow == Blow::Kill);
         if let Some(down) = down {
             self.queue.push(
@@ -304,18 +273,33 @@ impl World {
         }
     }
 
-    fn start_node(&mut self, node: usize) {
-        if self.nodes[node].node.life != Life::Dead {
+    /// The process of a sentinel is gone.
+    pub(super) fn crash_sentinel(&mut self, who: usize, blow: Blow, down: Duration) {
+        let lands = self.shell_rng.chance(500);
+        let process = &mut self.sentinels[who];
+        if process.brain.take().is_none() {
             return;
         }
-        self.net.off[self.sentinels.len() + node] = false;
-        self.nodes[node].node.start(self.now, &mut self.node_rng);
-        let role = if self.nodes[node].node.is_master() {
-            "master"
-        } else {
-            "replica"
-        };
-        log!(self, "n{} starts as {role}", node + 1);
+        process.turn += 1;
+        process.life += 1;
+        process.links.clear();
+        process.sent.clear();
+        process.requests.clear();
+        process.inbox.clear();
+        process.stalled = false;
+        process.crash = None;
+        process.stall_at = None;
+        process.held = None;
+        process.wake = None;
+        process.disk.crash(lands);
+        let turn = process.turn;
+        self.lose_state(who);
+        log!(self, "s{} dies by {blow:?} for {down:?}", who + 1);
+        self.stats.crashes += 1;
+        self.net.off[who] |= blow == Blow::PowerOff;
+        self.drop_process(who, blow == Blow::Kill);
+        let undo = Undo::StartSentinel { who, turn };
+        self.queue.push(self.now + down, Happening::Undo(undo));
     }
 
     pub(super) fn freeze_node(&mut self, node: usize, span: Option<Duration>) {
@@ -345,6 +329,9 @@ impl World {
             if self.conns.get(&id).is_some_and(|conn| conn.accepted) {
                 self.execute(node, id, command, body);
             }
+        }
+        for job in std::mem::take(&mut self.nodes[node].jobs) {
+            self.run_job(node, job);
         }
     }
 }

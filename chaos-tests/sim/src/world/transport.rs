@@ -109,10 +109,15 @@ impl World {
         let Some(conn) = self.conns.get_mut(&id) else {
             return;
         };
+        let (from, to) = conn.ends(dir);
+        let is_rejected = self.net.rejects(from, to) && conn.client_end != ClientEnd::Gone;
         let pipe = conn.pipe(dir);
         pipe.scheduled = false;
         if pipe.packets.is_empty() {
             return;
+        }
+        if is_rejected {
+            return self.break_conn(id);
         }
         if !passes || lost {
             let since = *pipe.stalled.get_or_insert(self.now);

@@ -3,7 +3,7 @@
 
 use codis_sim::check::Rule;
 use codis_sim::profile::Profile;
-use codis_sim::world::Sabotage;
+use codis_sim::sabotage::Sabotage;
 
 use crate::runs;
 

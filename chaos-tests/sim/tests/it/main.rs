@@ -2,6 +2,7 @@
 
 mod checker;
 mod determinism;
+mod product;
 mod regressions;
 mod runs;
 mod seeds;

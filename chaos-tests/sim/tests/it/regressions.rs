@@ -83,3 +83,17 @@ fn seed_245_a_former_master_that_has_the_most() {
     holds(588, Profile::Acked);
     holds(2427, Profile::Acked);
 }
+
+/// A master restarted with all its data and then deleted keys. A replica that was cut off had more
+/// keys from then on, and replaced it.
+#[test]
+fn seed_298_a_stale_replica_with_more_keys_than_the_restarted_master() {
+    holds(298, Profile::Behind);
+    holds(695, Profile::Power);
+}
+
+/// A master that only proxies reached took writes for down-after, and their loss was not reported.
+#[test]
+fn seed_33_a_loss_that_only_the_return_of_the_old_master_reveals() {
+    assert_eq!(holds(33, Profile::Fence).stats.large_losses, 1);
+}

@@ -1,26 +1,35 @@
-//! What is asked of the runs of either world.
+//! What is asked of runs.
 
-use codis_sim::family::{Family, Outcome, RunStats as _, Sink};
+use codis_sim::check::Rule;
+use codis_sim::outcome::{Outcome, Stats};
+use codis_sim::profile::Profile;
 use codis_sim::runner;
+use codis_sim::sabotage::Sabotage;
+use codis_sim::trace::Sink;
 
 /// Asserts that no run of the first seeds breaks a rule; the sum of what they did.
-pub fn hold<P: Family>(profile: P, seeds: u64) -> P::Stats {
+pub fn hold(profile: Profile, seeds: u64) -> Stats {
     let mut failures = Vec::new();
-    let mut sum = P::Stats::default();
-    runner::run_many(0, seeds, Some(profile), 1, |outcome| {
-        sum.add(&outcome.stats);
-        if let Some(violation) = &outcome.violation {
-            let (seed, replay) = (outcome.seed, outcome.replay());
-            failures.push(format!("seed {seed}: {violation}\n  {replay}"));
-        }
-    });
+    let mut sum = Stats::default();
+    runner::run_many(
+        (0, seeds),
+        1,
+        |seed| runner::run(seed, profile),
+        |outcome| {
+            sum.add(&outcome.stats);
+            if let Some(violation) = &outcome.violation {
+                let (seed, replay) = (outcome.seed, outcome.replay());
+                failures.push(format!("seed {seed}: {violation}\n  {replay}"));
+            }
+        },
+    );
     let (number, list) = (failures.len(), failures.join("\n"));
     assert!(failures.is_empty(), "{number} seeds failed\n{list}");
     sum
 }
 
 /// Asserts that the run of one seed breaks no rule.
-pub fn holds<P: Family>(seed: u64, profile: P) -> Outcome<P> {
+pub fn holds(seed: u64, profile: Profile) -> Outcome {
     let outcome = runner::run(seed, profile);
     let violation = outcome.violation.as_ref().map(ToString::to_string);
     assert_eq!(violation, None, "seed {seed} of {profile}");
@@ -28,18 +37,12 @@ pub fn holds<P: Family>(seed: u64, profile: P) -> Outcome<P> {
 }
 
 /// Asserts that a run of the first seeds breaks one of the rules, because of what is broken.
-pub fn caught<P: Family>(sabotage: P::Sabotage, profile: P, rules: &[P::Rule], seeds: u64) {
+pub fn caught(sabotage: Sabotage, profile: Profile, rules: &[Rule], seeds: u64) {
     caught_from(0, sabotage, profile, rules, seeds);
 }
 
 /// The same of the same seeds, beginning with one that is known to do it.
-pub fn caught_from<P: Family>(
-    known: u64,
-    sabotage: P::Sabotage,
-    profile: P,
-    rules: &[P::Rule],
-    seeds: u64,
-) {
+pub fn caught_from(known: u64, sabotage: Sabotage, profile: Profile, rules: &[Rule], seeds: u64) {
     let found = (known..seeds).chain(0..known).find(|seed| {
         let violation = runner::run_with(*seed, profile, sabotage, Sink::Counted).violation;
         violation.is_some_and(|violation| rules.contains(&violation.rule))
@@ -52,15 +55,15 @@ pub fn caught_from<P: Family>(
 }
 
 /// The run of one seed with its digest.
-pub fn hashed<P: Family>(seed: u64, profile: P) -> Outcome<P> {
-    runner::run_with(seed, profile, P::Sabotage::default(), Sink::Hashed)
+pub fn hashed(seed: u64, profile: Profile) -> Outcome {
+    runner::run_with(seed, profile, Sabotage::None, Sink::Hashed)
 }
 
 /// Asserts that a seed gives the same run twice, and that writing it out changes nothing.
-pub fn repeats<P: Family>(seed: u64, profile: P) -> Outcome<P> {
+pub fn repeats(seed: u64, profile: Profile) -> Outcome {
     let first = hashed(seed, profile);
     let sink = Sink::Written(Box::new(std::io::sink()));
-    let written = runner::run_with(seed, profile, P::Sabotage::default(), sink);
+    let written = runner::run_with(seed, profile, Sabotage::None, sink);
     assert!(first.digest.is_some());
     assert_eq!(
         first.digest, written.digest,

@@ -1,9 +1,9 @@
 //! The checker under test: a part that is broken must be caught, by the rule that it breaks, within
 //! a few seeds.
 
-use codis_sim::topom::check::Rule;
-use codis_sim::topom::profile::Profile;
-use codis_sim::topom::sabotage::Sabotage;
+use codis_sim::check::Rule;
+use codis_sim::profile::Profile;
+use codis_sim::sabotage::Sabotage;
 
 use crate::runs;
 
@@ -19,12 +19,12 @@ const SPLIT: [Rule; 3] = [Rule::Stranded, Rule::TwoOwners, Rule::LostWrite];
 
 #[test]
 fn a_commit_without_a_guard_is_caught() {
-    caught(Sabotage::NoGuard, Profile::Suspend, &[Rule::StaleWrite]);
+    caught(Sabotage::NoGuard, Profile::Suspend, &[Rule::StaleCommit]);
 }
 
 #[test]
 fn a_slot_that_moves_without_a_lock_is_caught() {
-    caught(Sabotage::NoLock, Profile::Crash, &SPLIT);
+    caught(Sabotage::NoLock, Profile::Dashboards, &SPLIT);
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn a_fence_that_is_announced_and_missing_is_caught() {
 
 #[test]
 fn a_fill_that_does_not_wait_for_requests_in_flight_is_caught() {
-    caught(Sabotage::NoDrain, Profile::Hang, &SPLIT);
+    caught(Sabotage::NoDrain, Profile::Moves, &SPLIT);
 }
 
 #[test]
@@ -65,17 +65,17 @@ fn a_proxy_that_takes_orders_of_any_term_is_caught() {
 
 #[test]
 fn a_term_that_two_lead_under_is_caught() {
-    caught(Sabotage::SameTerm, Profile::Crash, &[Rule::Term]);
+    caught(Sabotage::SameTerm, Profile::Dashboards, &[Rule::Term]);
 }
 
 #[test]
 fn a_step_that_is_left_out_is_caught() {
-    caught(Sabotage::SkipStep, Profile::Calm, &[Rule::Transition]);
+    caught(Sabotage::SkipStep, Profile::Moves, &[Rule::Transition]);
 }
 
 #[test]
 fn a_promotion_that_waits_for_nothing_is_caught() {
-    caught(Sabotage::Rash, Profile::Calm, &[Rule::LostWrite]);
+    caught(Sabotage::Rash, Profile::Moves, &[Rule::LostWrite]);
 }
 
 #[test]
@@ -85,12 +85,12 @@ fn a_promotion_that_takes_silence_for_death_is_caught() {
 
 #[test]
 fn an_epoch_that_falls_is_caught() {
-    caught(Sabotage::OldEpoch, Profile::Calm, &[Rule::Epoch]);
+    caught(Sabotage::OldEpoch, Profile::Moves, &[Rule::Epoch]);
 }
 
 #[test]
 fn a_slot_that_leaves_its_keys_behind_is_caught() {
-    caught(Sabotage::NoSource, Profile::Calm, &SPLIT);
+    caught(Sabotage::NoSource, Profile::Moves, &SPLIT);
 }
 
 #[test]

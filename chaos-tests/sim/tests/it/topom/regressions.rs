@@ -1,7 +1,7 @@
 //! Seeds that found a bug in the machines. Each failed before the bug was mended; a change to what
 //! a plan draws takes the teeth out of them, so such a change looks for new ones.
 
-use codis_sim::topom::profile::Profile;
+use codis_sim::profile::Profile;
 
 use crate::runs::holds;
 

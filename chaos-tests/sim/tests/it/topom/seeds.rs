@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use codis_sim::topom::outcome::Stats;
-use codis_sim::topom::profile::Profile;
+use codis_sim::outcome::Stats;
+use codis_sim::profile::Profile;
 
 use crate::runs;
 
@@ -23,14 +23,14 @@ fn hold(profile: Profile) -> Stats {
 
 #[test]
 fn slots_move_under_load_and_nothing_is_refused() {
-    let sum = hold(Profile::Calm);
+    let sum = hold(Profile::Moves);
     assert_eq!((sum.failed, sum.unknown, sum.tainted), (0, 0, 0));
     assert!(sum.promoted > SEEDS, "{} promotions", sum.promoted);
 }
 
 #[test]
 fn dashboards_that_die_between_any_two_effects_do_no_harm() {
-    let sum = hold(Profile::Crash);
+    let sum = hold(Profile::Dashboards);
     assert!(sum.crashes > SEEDS * 2, "{} crashes", sum.crashes);
     assert_eq!(sum.tainted, 0);
 }
@@ -62,7 +62,7 @@ fn proxies_that_hang_hold_nothing_up_and_do_no_harm() {
 fn proxies_that_start_with_nothing_do_no_harm() {
     // What a proxy had sent before it died may reach a server late, when the slot has left it: that
     // is not judged, and seldom (one key in a hundred runs).
-    let tainted = hold(Profile::Restart).tainted;
+    let tainted = hold(Profile::Proxies).tainted;
     assert!(tainted <= SEEDS / 10, "{tainted} keys show nothing");
 }
 
@@ -116,7 +116,7 @@ fn orders_that_come_after_another_dashboard_leads_do_no_harm() {
 
 #[test]
 fn everything_at_once_does_no_harm() {
-    let sum = hold(Profile::Everything);
+    let sum = hold(Profile::Migrate);
     assert!(sum.promoted > SEEDS, "{} promotions", sum.promoted);
 }
 

@@ -1,0 +1,377 @@
+//! A process of a dashboard: the product's own machine, and what its shell does for it.
+//!
+//! The machine decides everything. Here its orders become calls on the simulated wire, one after
+//! the other, and the answers come back in its words; besides there are the keeper of the lock's
+//! lease and the client of the store. Parts that are broken on purpose are broken here, on the way
+//! in or out ([`Sabotage`]).
+
+mod answers;
+mod lock;
+mod orders;
+mod routes;
+mod store;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use codis_core::api::Slot;
+use codis_core::model::Proxy;
+use codis_core::records::Term;
+use codis_core::table::Revision;
+use codis_core::time::Time;
+use codis_topom::Dashboard;
+use codis_topom::dashboard::{self, Audit, Decide, Effect, Request, Said};
+use codis_topom::inquiry::Silent;
+use codis_topom::leader;
+use codis_topom::mover::Limits;
+use codis_topom::watchlist::Leasing;
+
+use self::lock::Lock;
+use self::routes::{Route, Routes, Work};
+use self::store::{COMMIT_WRITES_MAX, Loader, Step};
+use crate::plan::{PRODUCT, SLOTS};
+use crate::sabotage::Sabotage;
+use crate::wire::{Answer, Ask, Body, Server, TermRecord};
+
+/// How long the client of the store waits.
+const STORE_MAX: Duration = Duration::from_secs(5);
+/// After so long without an answer a proxy that has a fence counts as stopped.
+const SILENT_MAX: Duration = Duration::from_secs(3);
+/// How long a migrate command may take.
+const MIGRATE_MAX: Duration = Duration::from_secs(4);
+
+/// What reaches a process.
+pub enum Input {
+    /// Time has passed.
+    Tick,
+    /// A call has ended.
+    Answer {
+        /// Which.
+        call: u64,
+        /// How.
+        answer: Answer,
+    },
+    /// An operator's call.
+    Operate(Decide),
+    /// An operator's call to promote a server.
+    Promote(Server),
+    /// An operator's call to remove a proxy, whether it answers or not.
+    Remove(usize),
+    /// An operator's call to register one.
+    Register(usize),
+    /// A message of a sentinel.
+    Said(Said),
+    /// Whether the sentinel at an address can fence slot tables, and its highest floor.
+    Leasing(String, Leasing, Revision),
+}
+
+impl std::fmt::Debug for Input {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Tick => f.write_str("tick"),
+            Self::Answer { call, answer } => write!(f, "call {call}: {answer:?}"),
+            Self::Said(Said::Record(it)) => {
+                write!(f, "{} is {} at {}", it.name, it.master, it.epoch)
+            }
+            Self::Said(said) => write!(f, "{said:?}"),
+            Self::Leasing(sentinel, leasing, floor) => {
+                write!(f, "{sentinel} is {leasing:?} at {floor}")
+            }
+            Self::Operate(_) => f.write_str("an operator"),
+            Self::Promote(server) => write!(f, "an operator: promote {}", server.addr()),
+            Self::Remove(proxy) => write!(f, "an operator: remove proxy {proxy}"),
+            Self::Register(proxy) => write!(f, "an operator: register proxy {proxy}"),
+        }
+    }
+}
+
+/// How dashboards are set.
+#[derive(Clone, Copy, Debug)]
+pub struct Settings {
+    /// How long the lock lasts.
+    pub lease: Duration,
+    /// `ha_lease`.
+    pub proxy_lease: Duration,
+    /// How many slots are under way.
+    pub limits: Limits,
+    /// What is broken.
+    pub sabotage: Sabotage,
+    /// Servers have no commands for slots.
+    pub is_stock: bool,
+}
+
+/// One life of a dashboard.
+#[derive(Debug)]
+pub struct Process {
+    number: usize,
+    life: u64,
+    sabotage: Sabotage,
+    is_stock: bool,
+    machine: Dashboard,
+    lock: Lock,
+    routes: Routes,
+    /// What the store requires of each write of this term.
+    guard: Option<TermRecord>,
+    tickets: u64,
+    /// What each proxy was sent last, for one that is believed whatever it holds.
+    sent: BTreeMap<usize, BTreeMap<u16, Slot>>,
+}
+
+impl Process {
+    /// A dashboard that has just started.
+    pub fn new(now: Time, number: usize, life: u64, settings: Settings) -> Self {
+        let machine = dashboard::Settings {
+            product: PRODUCT.to_owned(),
+            slots: SLOTS,
+            forward_method: 0,
+            limits: settings.limits,
+            migrate_max: MIGRATE_MAX,
+            sync_parallel: 1,
+            proxy_silent_max: SILENT_MAX,
+            lease: settings.proxy_lease,
+            commit_max: COMMIT_WRITES_MAX,
+        };
+        let prefix = (number as u64) << 48 | life << 24;
+        Self {
+            number,
+            life,
+            sabotage: settings.sabotage,
+            is_stock: settings.is_stock,
+            machine: Dashboard::new(now, machine),
+            lock: Lock::new(prefix, settings.lease),
+            routes: Routes::default(),
+            guard: None,
+            tickets: 0,
+            sent: BTreeMap::new(),
+        }
+    }
+
+    /// The machine.
+    pub const fn machine(&self) -> &Dashboard {
+        &self.machine
+    }
+
+    /// The term under which it believes to lead.
+    pub fn term(&self) -> Option<Term> {
+        self.machine.term()
+    }
+
+    /// Takes what reached it; gives the calls that leave.
+    pub fn handle(&mut self, now: Time, input: Input) -> Vec<Ask> {
+        if let Some(until) = self.lock.until() {
+            self.machine.handle(now, dashboard::Input::Renewed(until));
+        }
+        if let Some(lost) = self.lock.keep(now, &mut self.routes) {
+            self.machine.handle(now, lost);
+        }
+        match input {
+            Input::Tick => self.machine.handle(now, dashboard::Input::Tick),
+            Input::Answer { call, answer } => self.answered(now, call, answer),
+            Input::Said(said) => self.machine.handle(now, dashboard::Input::Said(said)),
+            Input::Operate(decide) => self.ask(now, Request::Edit(operator(), decide)),
+            Input::Leasing(sentinel, leasing, floor) => {
+                let input = dashboard::Input::Leasing {
+                    sentinel,
+                    leasing,
+                    floor,
+                };
+                self.machine.handle(now, input);
+            }
+            Input::Remove(proxy) => {
+                let (audit, token, force) = (operator(), record_of(proxy, 0).token, true);
+                self.ask(
+                    now,
+                    Request::Remove {
+                        audit,
+                        token,
+                        force,
+                    },
+                );
+            }
+            Input::Register(proxy) => {
+                let (audit, addr, is_new) = (operator(), record_of(proxy, 0).admin_addr, false);
+                self.ask(
+                    now,
+                    Request::Register {
+                        audit,
+                        addr,
+                        is_new,
+                    },
+                );
+            }
+            Input::Promote(server) => self.ask(now, self.promotion(server)),
+        }
+        while let Some(effect) = self.machine.poll_effect() {
+            self.carry_out(now, effect);
+        }
+        self.routes.take()
+    }
+
+    /// When the machine or the lock is due next.
+    pub fn poll_timeout(&self) -> Option<Time> {
+        let both = [self.machine.poll_timeout(), self.lock.poll_timeout()];
+        both.into_iter().flatten().min()
+    }
+
+    fn promotion(&self, server: Server) -> Request {
+        Request::Promote {
+            audit: operator(),
+            group: server.group,
+            server: server.addr().to_string(),
+            silent: match self.sabotage {
+                Sabotage::Hasty => Silent::IsDead,
+                _ => Silent::MayLive,
+            },
+        }
+    }
+
+    fn ask(&mut self, now: Time, request: Request) {
+        self.tickets += 1;
+        let ticket = self.tickets;
+        self.machine
+            .handle(now, dashboard::Input::Asked { ticket, request });
+    }
+
+    fn carry_out(&mut self, now: Time, effect: Effect) {
+        let input = match effect {
+            Effect::Leader(step) => self.lead(now, step),
+            Effect::Call { id, limit, call } => self.call(now, id, limit, call),
+            Effect::Cancel { id } => {
+                self.routes.cancel(id);
+                None
+            }
+            Effect::Reply { .. } | Effect::Recorded(_) | Effect::Count(_) => None,
+        };
+        if let Some(input) = input {
+            self.machine.handle(now, input);
+        }
+    }
+
+    /// Takes a step to the lead or back.
+    fn lead(&mut self, now: Time, step: leader::Effect) -> Option<dashboard::Input> {
+        match step {
+            leader::Effect::TryLock => {
+                self.lock.take(now, &mut self.routes);
+                None
+            }
+            leader::Effect::Fence { to, .. } => {
+                let same = self
+                    .lock
+                    .last
+                    .filter(|_| self.sabotage == Sabotage::SameTerm);
+                let guard = TermRecord {
+                    term: same.map_or(to, |last| last.term),
+                    board: self.number,
+                    life: self.life,
+                };
+                self.guard = Some(guard);
+                self.lock.fence(guard, &mut self.routes);
+                None
+            }
+            leader::Effect::Load(_) => {
+                if let Some(guard) = self.guard {
+                    let (loader, first) = Loader::new(guard);
+                    let route = Route::Begin(loader.into());
+                    self.routes.ask(route, STORE_MAX, Body::Store(first));
+                }
+                None
+            }
+            leader::Effect::StepDown(_) => {
+                self.routes.end_term();
+                Some(dashboard::Input::SteppedDown)
+            }
+            leader::Effect::Release => self.lock.release(&mut self.routes),
+            leader::Effect::Lead(_) => None,
+        }
+    }
+
+    fn answered(&mut self, now: Time, call: u64, answer: Answer) {
+        let Some(route) = self.routes.answered(call) else {
+            return;
+        };
+        let of_store = |answer| match answer {
+            Answer::Store(answer) => Some(answer),
+            _ => None,
+        };
+        let input = match route {
+            Route::Lock(step) => {
+                let answer = of_store(answer);
+                self.lock.handle((call, step), answer, &mut self.routes)
+            }
+            Route::Begin(mut loader) => match loader.handle(of_store(answer)) {
+                Step::Ask(next) => {
+                    let route = Route::Begin(loader);
+                    self.routes.ask(route, STORE_MAX, Body::Store(next));
+                    None
+                }
+                Step::Done(records) => Some(dashboard::Input::Loaded(Some(records.into()))),
+                Step::Fenced | Step::Failed => Some(dashboard::Input::Loaded(None)),
+            },
+            Route::Store { id, until, work } => {
+                let answer = of_store(answer).filter(|_| now < until);
+                self.go_on(id, until, work, answer)
+            }
+            Route::Dashboard { id, kind } => {
+                self.hear_of_others(now, &answer);
+                let answer = self.translate(&kind, answer);
+                Some(dashboard::Input::Answered { id, answer })
+            }
+        };
+        if let Some(input) = input {
+            self.machine.handle(now, input);
+        }
+    }
+
+    /// Goes on with what the store does for a call; gives the answer at the end.
+    fn go_on(
+        &mut self,
+        id: u64,
+        until: Time,
+        mut work: Work,
+        answer: Option<crate::wire::StoreAnswer>,
+    ) -> Option<dashboard::Input> {
+        let (next, answer) = match &mut work {
+            Work::Commit(batch) => match batch.handle(answer) {
+                Step::Ask(next) => (Some(next), None),
+                Step::Done(()) => (None, Some(dashboard::Answer::Stored(Ok(())))),
+                Step::Fenced => (None, Some(dashboard::Answer::Stored(Err(failure(true))))),
+                Step::Failed => (None, Some(dashboard::Answer::Stored(Err(failure(false))))),
+            },
+            Work::Load(loader) => match loader.handle(answer) {
+                Step::Ask(next) => (Some(next), None),
+                Step::Done(records) => (None, Some(dashboard::Answer::Records(Ok(records.into())))),
+                Step::Fenced => (None, Some(dashboard::Answer::Records(Err(failure(true))))),
+                Step::Failed => (None, Some(dashboard::Answer::Records(Err(failure(false))))),
+            },
+        };
+        if let Some(next) = next {
+            let route = Route::Store { id, until, work };
+            self.routes.ask(route, STORE_MAX, Body::Store(next));
+        }
+        answer.map(|answer| dashboard::Input::Answered { id, answer })
+    }
+}
+
+fn operator() -> Audit {
+    Audit::own("an operator")
+}
+
+fn failure(is_fenced: bool) -> dashboard::StoreFailure {
+    dashboard::StoreFailure {
+        text: "store: update failed".to_owned(),
+        cause: "simulated".to_owned(),
+        is_fenced,
+    }
+}
+
+/// The record of one life of a proxy.
+pub fn record_of(proxy: usize, life: u64) -> Proxy {
+    Proxy {
+        id: proxy as u32 + 1,
+        token: format!("p{proxy}"),
+        start_time: life.to_string(),
+        admin_addr: format!("p{proxy}:1"),
+        pid: proxy as u32,
+        ..Proxy::default()
+    }
+}

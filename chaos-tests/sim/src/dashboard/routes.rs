@@ -1,0 +1,114 @@
+//! Calls on the simulated wire, and where their answers go.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use codis_core::time::Time;
+
+use super::lock::Step;
+use super::store::{Batch, Loader};
+use crate::wire::{Ask, Body};
+
+/// Where an answer goes.
+#[derive(Debug)]
+pub enum Route {
+    /// To the lock.
+    Lock(Step),
+    /// To the reading of records with which a term begins.
+    Begin(Box<Loader>),
+    /// To the store's part of a call of the dashboard.
+    Store {
+        /// The dashboard's name for the call.
+        id: u64,
+        /// When the dashboard waits no longer.
+        until: Time,
+        /// What is read or written.
+        work: Work,
+    },
+    /// To the dashboard.
+    Dashboard {
+        /// Its name for the call.
+        id: u64,
+        /// What it called.
+        kind: Kind,
+    },
+}
+
+/// What the store does for a call of the dashboard.
+#[derive(Debug)]
+pub enum Work {
+    /// A commit.
+    Commit(Batch),
+    /// A reading of all records.
+    Load(Box<Loader>),
+}
+
+/// How an answer is put into the dashboard's words.
+#[derive(Clone, Debug)]
+pub enum Kind {
+    /// Of a proxy.
+    Proxy(usize),
+    /// Of a proxy that is asked for its record.
+    Identity(usize),
+    /// Of a source that sends keys, or is to be quiet.
+    Slot,
+    /// Of a server that is asked what it is; this is the master of its group.
+    Info(String),
+    /// Of a server that is asked for its role.
+    Role,
+    /// Of a sentinel that is to raise a floor.
+    Fence,
+    /// Of a server that is searched for keys.
+    Search,
+    /// Of a server that was given an order.
+    Order,
+}
+
+/// All calls without an answer.
+#[derive(Debug, Default)]
+pub struct Routes {
+    last: u64,
+    open: BTreeMap<u64, Route>,
+    out: Vec<Ask>,
+}
+
+impl Routes {
+    /// Makes a call.
+    pub fn ask(&mut self, route: Route, limit: Duration, body: Body) -> u64 {
+        self.last += 1;
+        let call = self.last;
+        self.open.insert(call, route);
+        self.out.push(Ask { call, limit, body });
+        call
+    }
+
+    /// The route of a call that is answered for the first time.
+    pub fn answered(&mut self, call: u64) -> Option<Route> {
+        self.open.remove(&call)
+    }
+
+    /// Nobody waits for this one any more.
+    pub fn forget(&mut self, call: u64) {
+        self.open.remove(&call);
+    }
+
+    /// Nobody waits for this call of the dashboard any more.
+    pub fn cancel(&mut self, id: u64) {
+        let is_it = |route: &Route| match route {
+            Route::Store { id: of, .. } | Route::Dashboard { id: of, .. } => *of == id,
+            Route::Lock(_) | Route::Begin(_) => false,
+        };
+        self.open.retain(|_, route| !is_it(route));
+    }
+
+    /// Nobody waits any more for what belongs to a term.
+    pub fn end_term(&mut self) {
+        self.open
+            .retain(|_, route| matches!(route, Route::Lock(_) | Route::Begin(_)));
+    }
+
+    /// What leaves now.
+    pub fn take(&mut self) -> Vec<Ask> {
+        std::mem::take(&mut self.out)
+    }
+}

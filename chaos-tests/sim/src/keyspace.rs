@@ -1,0 +1,157 @@
+//! The keys of a server: in its memory, in its replication backlog and on its disk.
+//!
+//! The disk is an append-only file with `appendfsync everysec`. It has all that the process wrote,
+//! unless the host loses its power before the last changes are synced.
+
+use std::collections::BTreeMap;
+
+use crate::moment::Moment;
+
+/// A key: its slot, the client that owns it, and which of that client's keys there it is.
+pub type Key = (u16, usize, u64);
+
+/// One entry of the replication stream.
+#[derive(Clone, Copy, Debug)]
+struct Change {
+    /// When this server applied it.
+    at: Moment,
+    /// The replication offset after it.
+    offset: u64,
+    key: Key,
+    value: Option<u64>,
+    before: Option<u64>,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub struct Keyspace {
+    keys: BTreeMap<Key, u64>,
+    backlog: Vec<Change>,
+    /// The offset at which the backlog begins.
+    backlog_from: u64,
+    /// When its files were last written.
+    written: Moment,
+    /// The newest version of each key that the server ever had.
+    had: BTreeMap<Key, u64>,
+    /// The newest version of each key in files that were set aside.
+    aside: BTreeMap<Key, u64>,
+}
+
+impl Keyspace {
+    /// The value of a key.
+    pub fn get(&self, key: Key) -> Option<u64> {
+        self.keys.get(&key).copied()
+    }
+
+    /// The newest version of a key that the server ever had.
+    pub fn had(&self, key: Key) -> Option<u64> {
+        self.had.get(&key).copied()
+    }
+
+    /// The newest version of a key on the disk, including the files that were set aside.
+    pub fn on_disk(&self, key: Key) -> Option<u64> {
+        self.get(key).max(self.aside.get(&key).copied())
+    }
+
+    /// When its files were last written.
+    pub const fn written(&self) -> Moment {
+        self.written
+    }
+
+    /// The number of keys.
+    pub fn count(&self) -> u64 {
+        self.keys.len() as u64
+    }
+
+    /// All keys.
+    pub fn keys(&self) -> impl Iterator<Item = Key> {
+        self.keys.keys().copied()
+    }
+
+    /// The keys of a slot.
+    pub fn keys_of(&self, slot: u16) -> impl Iterator<Item = Key> {
+        let keys = self.keys.range((slot, 0, 0)..(slot + 1, 0, 0));
+        keys.map(|(key, _)| *key)
+    }
+
+    /// Sets or deletes a key; `offset` is the replication offset after that.
+    pub fn write(&mut self, at: Moment, offset: u64, key: Key, value: Option<u64>) {
+        let before = self.put(key, value);
+        self.written = at;
+        self.backlog.push(Change {
+            at,
+            offset,
+            key,
+            value,
+            before,
+        });
+    }
+
+    fn put(&mut self, key: Key, value: Option<u64>) -> Option<u64> {
+        let Some(value) = value else {
+            return self.keys.remove(&key);
+        };
+        raise(&mut self.had, key, value);
+        self.keys.insert(key, value)
+    }
+
+    /// Whether a replica at `offset` can continue from the backlog.
+    pub const fn reaches_back_to(&self, offset: u64) -> bool {
+        self.backlog_from <= offset
+    }
+
+    /// Applies the changes of `master` after the offset `from`, up to the offset `to`.
+    pub fn replay(&mut self, now: Moment, master: &Self, (from, to): (u64, u64)) {
+        let first = master
+            .backlog
+            .partition_point(|change| change.offset <= from);
+        for change in master.backlog[first..]
+            .iter()
+            .take_while(|it| it.offset <= to)
+        {
+            self.write(now, change.offset, change.key, change.value);
+        }
+    }
+
+    /// Replaces all keys by those of `master`, which is at `offset`.
+    pub fn load(&mut self, now: Moment, master: &Self, offset: u64) {
+        self.written = now;
+        self.keys.clear();
+        for (key, value) in &master.keys {
+            self.put(*key, Some(*value));
+        }
+        self.restart_backlog(offset);
+    }
+
+    /// Drops the backlog; the stream continues at `offset`.
+    pub fn restart_backlog(&mut self, offset: u64) {
+        self.backlog.clear();
+        self.backlog_from = offset;
+    }
+
+    /// Undoes the changes after `synced`, which had not reached the disk when the power failed.
+    pub fn lose_after(&mut self, synced: Moment) {
+        while let Some(change) = self.backlog.pop_if(|change| change.at > synced) {
+            self.put(change.key, change.before);
+        }
+    }
+
+    /// Empties the disk.
+    pub fn erase(&mut self) {
+        self.keys.clear();
+        self.aside.clear();
+        self.backlog.clear();
+    }
+
+    /// Keeps a copy of the files where no full sync overwrites it.
+    pub fn set_aside(&mut self) {
+        for (key, value) in &self.keys {
+            raise(&mut self.aside, *key, *value);
+        }
+    }
+}
+
+fn raise(versions: &mut BTreeMap<Key, u64>, key: Key, value: u64) {
+    let newest = versions.entry(key).or_default();
+    *newest = value.max(*newest);
+}

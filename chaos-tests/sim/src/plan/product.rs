@@ -1,0 +1,78 @@
+//! Plans in which the whole product runs on six hosts, and two or three faults overlap.
+
+use std::time::Duration;
+
+use super::{Plan, Wish};
+use crate::fault::{self, Fault};
+use crate::moment::Moment;
+use crate::rng::Rng;
+
+/// The number of physical hosts.
+pub const SITES: usize = 6;
+
+/// By then the proxies are online, and the slots have keys.
+const FIRST_FAULT: Moment = Moment(3_000_000);
+
+impl Plan {
+    /// Adds dashboards, proxies with leases and clients to the sentinels.
+    pub(super) fn draw_product(&mut self, rng: &mut Rng) {
+        self.sentinels = 3;
+        self.stock = vec![false; 3];
+        self.acquainted = true;
+        let nodes = if rng.chance(200) { 3 } else { 2 };
+        self.draw_dashboards(rng, 2, nodes);
+        (self.boards, self.proxies) = (2, 2);
+        self.down_after = Duration::from_secs([2, 5, 5][rng.index(3)]);
+        self.refused_after = Duration::from_millis(300);
+        self.master_wait = self.down_after + Duration::from_secs(2);
+        self.lease = Duration::from_millis([500, 1_000, 1_000][rng.index(3)]);
+        self.reads_need_lease = rng.chance(500);
+        self.draw_sites(rng);
+        let mut at = FIRST_FAULT + rng.millis(0..2_000);
+        for _ in 0..2 + rng.index(2) {
+            let scene = fault::draw_scene(rng, self, at);
+            self.faults.extend(scene);
+            let gap_max = [300, 2_000, 6_000][rng.index(3)];
+            at = at + rng.millis(0..gap_max);
+        }
+        let last = self.faults.iter().map(|(at, _)| *at).max().unwrap_or(at);
+        self.heal_at = last + rng.millis(2_000..9_000);
+        self.draw_gone(rng);
+        self.draw_wishes(rng);
+        self.move_around_faults(rng);
+    }
+
+    /// Processes of one kind are on different sites.
+    fn draw_sites(&mut self, rng: &mut Rng) {
+        let groups = self.groups.iter().map(|group| group.nodes);
+        let kinds = [self.sentinels].into_iter().chain(groups);
+        for count in kinds.chain([self.proxies, self.boards]) {
+            let mut free: Vec<usize> = (0..SITES).collect();
+            let sites = (0..count).map(|_| free.swap_remove(rng.index(free.len())));
+            self.sites.extend(sites);
+        }
+    }
+
+    /// After some power cuts one site stays off.
+    fn draw_gone(&mut self, rng: &mut Rng) {
+        let last = self.faults.iter().rev().find_map(|(_, fault)| match fault {
+            Fault::PowerCut { sites, .. } => Some(*sites),
+            _ => None,
+        });
+        if let Some(sites) = last.filter(|_| rng.chance(400)) {
+            let off: Vec<usize> = (0..SITES).filter(|site| sites >> site & 1 == 1).collect();
+            self.gone = Some(off[rng.index(off.len())]);
+        }
+    }
+
+    /// Slots move just before and after faults: that is when they meet.
+    fn move_around_faults(&mut self, rng: &mut Rng) {
+        for (at, _) in &self.faults {
+            let at = Moment(at.0 - 200_000) + rng.millis(0..2_000);
+            let first = rng.index(6) as u16;
+            let group = 1 + rng.index(self.groups.len()) as u32;
+            let last = first + 2;
+            self.wishes.push((at, Wish::Range { first, last, group }));
+        }
+    }
+}

@@ -1,0 +1,295 @@
+//! A proxy and the sentinels: the masters that it follows, its leases, and its cache.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use codis_core::api::Slot;
+use codis_core::belief::{Answers, Listed};
+use codis_core::epoch::Epoch;
+use codis_core::lease::{Answer, Claim, Leases, Leave};
+use codis_core::mastership::Mastership;
+use codis_core::table::{Layout, TableState};
+use codis_core::time::Time;
+use codis_core::topology::Topology;
+
+use super::{Do, Op, Proxy};
+use crate::plan::{PRODUCT, SLOTS};
+use crate::sabotage::Sabotage;
+use crate::wire::Server;
+
+/// The first pause after a refusal; each further one is twice as long, up to the period.
+const RETRY_MIN: Duration = Duration::from_millis(20);
+/// The period of renewals until a sentinel has named the length of a lease.
+const PERIOD: Duration = Duration::from_millis(300);
+/// How long a dashboard has to fill the slots before the cache is used.
+const DASHBOARD_MAX: Duration = Duration::from_secs(2);
+
+/// What a proxy has on its disk.
+#[derive(Clone, Debug)]
+pub struct Cache {
+    slots: Vec<Slot>,
+    layout: Option<Layout>,
+    sentinels: Vec<String>,
+}
+
+/// The state of this module.
+#[derive(Debug, Default)]
+pub(super) struct Keeper {
+    sentinels: Vec<String>,
+    leases: Leases,
+    pub(super) table: TableState,
+    /// The sentinels that have answered a claim.
+    answered: BTreeSet<usize>,
+    masters: BTreeMap<u32, (Epoch, String)>,
+    lists: Answers,
+    /// A cache that is used from then on, once a majority of the sentinels has answered.
+    cache: Option<(Time, Cache)>,
+    lasts: Option<Duration>,
+    /// When claims were last sent, and the pause until the next ones; none when they are due.
+    claimed: Option<(Time, Duration)>,
+    /// The pause after a refusal.
+    retry: Duration,
+}
+
+impl Keeper {
+    /// When claims are due.
+    pub(super) fn poll_timeout(&self) -> Option<Time> {
+        self.claimed.map(|(at, pause)| at + pause)
+    }
+
+    pub(super) fn is_fenced(&self, now: Time) -> bool {
+        self.leases.is_fenced(now)
+    }
+
+    fn period(&self) -> Duration {
+        self.lasts.map_or(PERIOD, |lasts| lasts / 3)
+    }
+
+    /// Has claims sent at once.
+    const fn hurry(&mut self) {
+        (self.claimed, self.retry) = (None, Duration::ZERO);
+    }
+}
+
+impl Proxy {
+    /// Serves without a dashboard: slots go to the first servers of so many groups.
+    pub fn serve_fixed(&mut self, groups: u32, sentinels: Vec<String>) {
+        let slot = |id: u16| {
+            let group = 1 + u32::from(id) % groups;
+            Slot {
+                id,
+                backend_addr: Server { group, number: 1 }.addr().to_string(),
+                backend_addr_group_id: group,
+                ..Slot::default()
+            }
+        };
+        self.watch(sentinels);
+        self.fill((0..SLOTS).map(slot).collect());
+        self.online = true;
+    }
+
+    /// Starts with a cache.
+    pub fn load(&mut self, now: Time, cache: Cache) {
+        cache.slots.iter().for_each(|slot| self.follow(slot));
+        let term = cache.layout.as_ref().map(|layout| layout.revision.term);
+        self.term = term.unwrap_or_default();
+        self.keeper.cache = Some((now + DASHBOARD_MAX, cache));
+    }
+
+    /// What it writes to its cache, once it has routes.
+    pub fn cache(&self) -> Option<Cache> {
+        let has_routes = self.table.iter().any(|slot| !slot.backend_addr.is_empty());
+        has_routes.then(|| Cache {
+            slots: self.table.clone(),
+            layout: self.keeper.table.layout().cloned(),
+            sentinels: self.keeper.sentinels.clone(),
+        })
+    }
+
+    pub(super) fn watch(&mut self, sentinels: Vec<String>) {
+        self.keeper.leases.follow(&sentinels);
+        self.keeper.sentinels = sentinels;
+        self.keeper.hurry();
+    }
+
+    /// Applies slots, with the masters that the epochs allow.
+    pub(super) fn fill(&mut self, slots: Vec<Slot>) {
+        self.keeper.cache.take_if(|_| !slots.is_empty());
+        for mut slot in slots {
+            self.follow(&slot);
+            if let Some((epoch, master)) = self.keeper.masters.get(&slot.backend_addr_group_id) {
+                (slot.backend_addr_epoch, slot.backend_addr) = (*epoch, master.clone());
+            }
+            let id = usize::from(slot.id);
+            self.table[id] = slot;
+        }
+        self.keeper.table.settle(&self.table);
+    }
+
+    fn follow(&mut self, slot: &Slot) {
+        if self.has_sentinels {
+            self.adopt(
+                slot.backend_addr_group_id,
+                slot.backend_addr_epoch,
+                &slot.backend_addr,
+            );
+        }
+    }
+
+    /// Follows a master if its epoch is the highest. Requests in flight to another one are cut off.
+    fn adopt(&mut self, group: u32, epoch: Epoch, master: &str) {
+        let held = self.keeper.masters.get(&group);
+        if master.is_empty() || held.is_some_and(|(held, _)| *held >= epoch) {
+            return;
+        }
+        self.keeper
+            .masters
+            .insert(group, (epoch, master.to_owned()));
+        let mut moved = BTreeSet::new();
+        for slot in self
+            .table
+            .iter_mut()
+            .filter(|it| it.backend_addr_group_id == group)
+        {
+            moved.extend((slot.backend_addr != master).then_some(slot.id));
+            (slot.backend_addr_epoch, slot.backend_addr) = (epoch, master.to_owned());
+        }
+        self.cut(&moved);
+    }
+
+    /// Asks its sentinels for their lists, and the dashboard for the slots if they are outdated.
+    pub fn list(&mut self, now: Time) {
+        if !self.keeper.sentinels.is_empty() {
+            self.out.push(Do::List);
+        }
+        let is_stale =
+            |group: &u32| self.keeper.leases.is_outdated(*group) && !self.may_write(now, *group);
+        if self.keeper.masters.keys().any(is_stale) {
+            self.out.push(Do::Register);
+        }
+    }
+
+    /// Takes the record of a group.
+    pub fn hear(&mut self, record: &Topology) {
+        let said = Mastership::of_record(PRODUCT, record);
+        if let Some(said) = said.filter(|_| !self.keeper.sentinels.is_empty()) {
+            self.keeper.leases.hear_vote(said.group, record.fence_epoch);
+            self.adopt(said.group, said.epoch, &said.master);
+        }
+    }
+
+    /// Takes the list of a sentinel.
+    pub fn listed(&mut self, who: usize, groups: Vec<Listed>) {
+        if let Some(sentinel) = self.keeper.sentinels.get(who) {
+            self.keeper.lists.set(sentinel, groups);
+        }
+    }
+
+    /// Takes the answers of a sentinel to the claims that were sent at `sent`.
+    pub fn granted(
+        &mut self,
+        who: usize,
+        sent: Time,
+        answers: impl Iterator<Item = ((u32, Claim), Answer)>,
+    ) {
+        let keeper = &mut self.keeper;
+        let Some(sentinel) = keeper.sentinels.get(who) else {
+            return;
+        };
+        keeper.answered.insert(who);
+        for (claim, answer) in answers {
+            keeper.leases.answered(sentinel, sent, claim, answer);
+            keeper.lasts = Some(answer.lasts)
+                .filter(|lasts| !lasts.is_zero())
+                .or(keeper.lasts);
+        }
+        if keeper.leases.lacks(sent, sentinel) {
+            let retry = keeper.retry.max(RETRY_MIN);
+            keeper.claimed = keeper.claimed.map(|(at, pause)| (at, pause.min(retry)));
+        }
+    }
+
+    /// Uses the cache, gives leases back because of votes, and renews the others.
+    pub(super) fn keep_leases(&mut self, now: Time) {
+        self.use_cache(now);
+        let keeper = &mut self.keeper;
+        let is_hidden = self.sabotage == Sabotage::UnannouncedLeases
+            && self.life > 1
+            && keeper.answered.len() <= keeper.sentinels.len() / 2;
+        if !is_hidden && keeper.leases.set_table(now, keeper.table.revisions()) {
+            keeper.hurry();
+        }
+        for slot in self
+            .table
+            .iter()
+            .filter(|it| self.has_sentinels && it.backend_addr_group_id != 0)
+        {
+            if keeper
+                .leases
+                .apply(slot.backend_addr_group_id, slot.backend_addr_epoch)
+            {
+                keeper.hurry();
+            }
+        }
+        if keeper.sentinels.is_empty() {
+            return;
+        }
+        for (group, epoch) in self.keeper.leases.to_stop().collect::<Vec<_>>() {
+            let slots = self
+                .table
+                .iter()
+                .filter(|it| it.backend_addr_group_id == group);
+            self.cut(&slots.map(|slot| slot.id).collect());
+            self.keeper.leases.stop(now, group, epoch);
+            self.keeper.hurry();
+        }
+        let keeper = &mut self.keeper;
+        if keeper.poll_timeout().is_some_and(|due| due > now) {
+            return;
+        }
+        keeper.retry = (keeper.retry * 2).clamp(RETRY_MIN, keeper.period());
+        keeper.claimed = Some((now, keeper.period()));
+        for (who, sentinel) in keeper.sentinels.iter().enumerate() {
+            self.out
+                .push(Do::Claim(who, now, keeper.leases.claims(now, sentinel)));
+        }
+    }
+
+    fn use_cache(&mut self, now: Time) {
+        let Some((_, cache)) = self.keeper.cache.as_ref().filter(|(from, _)| *from <= now) else {
+            return;
+        };
+        if self.keeper.sentinels.is_empty() {
+            self.watch(cache.sentinels.clone());
+        } else if self.keeper.lists.is_majority(self.keeper.sentinels.len()) {
+            let Cache { slots, layout, .. } = cache.clone();
+            self.fill(slots);
+            if layout.is_some() {
+                self.keeper.table.announce(layout.as_ref());
+            }
+            let layout = self.keeper.table.layout().cloned();
+            self.keeper.table = TableState::restored(layout, &self.table);
+            self.online = true;
+        }
+    }
+
+    /// Whether a write may leave for the master of a group.
+    pub(super) fn may_write(&self, now: Time, group: u32) -> bool {
+        match self.keeper.leases.leave(group) {
+            Leave::Free => true,
+            Leave::Until(until) => now < until,
+        }
+    }
+
+    /// Whether a request may leave for a server.
+    pub(super) fn may_send(&self, now: Time, op: Op, to: Server) -> bool {
+        let reads = !self.reads_need_lease && !self.keeper.leases.is_outdated(to.group);
+        self.may_write(now, to.group) || (op.write.is_none() && reads)
+    }
+
+    /// The epoch at which it writes to the master of a group now, if it has a lease.
+    pub fn leased_epoch(&self, now: Time, group: u32) -> Option<Epoch> {
+        let lasts = matches!(self.keeper.leases.leave(group), Leave::Until(until) if now < until);
+        lasts.then(|| self.keeper.leases.epoch(group))
+    }
+}

@@ -1,0 +1,120 @@
+//! Parts that are broken on purpose, to prove that the checker sees it.
+//!
+//! Only the simulated shells are broken, in what they pass to the product's code or do with its
+//! results. The product has no switch for any of this.
+
+/// What is broken.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Sabotage {
+    /// Nothing.
+    #[default]
+    None,
+    /// The shell of a sentinel confirms a snapshot before the disk has it.
+    LyingDisk,
+    /// After a crash it starts from the first snapshot.
+    Amnesia,
+    /// It votes for whoever asks.
+    YesMan,
+    /// It loses questions.
+    DropQuestions,
+    /// It loses orders to servers.
+    DropOrders,
+    /// It reads every answer of a peer as "the master is down".
+    Hearsay,
+    /// Its disk takes half a second for every write.
+    SlowDisk,
+    /// It takes a write that the disk refused for a good one.
+    Deny,
+    /// It keeps the answers to PING from the machine.
+    Deaf,
+    /// It loses the PINGs to a server that became master.
+    DropPings,
+    /// It says that it is in TILT after each stall, and judges all the same.
+    Blind,
+    /// It leaves out what servers say of their data.
+    HideData,
+    /// Its answers leave out the vote.
+    Mute,
+    /// It does not notice that a state was lost.
+    Unmarked,
+    /// It keeps from the machine how much of the stream servers have.
+    HideOffsets,
+    /// It keeps from the machine that a server refuses writes.
+    HideRefusals,
+    /// Its machine takes each lease for one that was given back, and votes at once.
+    HastyVote,
+    /// It grants every lease, votes or not.
+    EagerLease,
+    /// It grants leases whatever the epoch of the proxy.
+    AnyEpoch,
+    /// Proxies count a lease from the answer, and not from their request.
+    LateCount,
+    /// The store does not look at the guards of commits.
+    NoGuard,
+    /// Proxies do not lock slots.
+    NoLock,
+    /// No step waits for the proxies.
+    NoWait,
+    /// A proxy's slots are never compared with what they should be.
+    TrustLiars,
+    /// Proxies announce the stall fence and have none.
+    NoFence,
+    /// Proxies take orders of any term.
+    NoTerms,
+    /// Proxies take fills while requests are in flight by the old routes.
+    NoDrain,
+    /// Proxies take fills in any order.
+    NoStamps,
+    /// Whoever leads next does so under the term of the one before.
+    SameTerm,
+    /// A step is recorded as the one after it.
+    SkipStep,
+    /// A promotion waits neither for the proxies nor for the data.
+    Rash,
+    /// A promotion takes a master that does not answer for a dead one.
+    Hasty,
+    /// A promotion is recorded under an epoch that was there before.
+    OldEpoch,
+    /// A slot goes on without looking whether its source has keys left.
+    NoSource,
+    /// A copy is not made complete while requests wait.
+    NoLastKeys,
+    /// What a group had of a slot before is not deleted.
+    NoSweep,
+    /// The owner of a slot deletes its keys when their copy is complete, before the flip.
+    EarlySweep,
+    /// Lease requests reach the sentinels without the revision of the slot table.
+    AnyRevision,
+    /// The rule that ends a copy sees the replicas that the master lists, not the recorded ones.
+    ListedReplicas,
+    /// The start decision sees data on every disk.
+    NeverEmpty,
+    /// A proxy that has restarted sees that the product uses leases only when a majority of the
+    /// sentinels has answered it.
+    UnannouncedLeases,
+    /// Sentinels do not wait for a master whose replicas are behind.
+    NoPatience,
+    /// A flip continues although the sentinels do not confirm the epoch of its source.
+    AnySourceEpoch,
+    /// The reports of promotions that lose data are dropped.
+    HideLosses,
+}
+
+impl Sabotage {
+    /// The safeguards that the command line can switch off, by name.
+    pub const FIXES: [(&str, Self); 7] = [
+        ("table-fence", Self::AnyRevision),
+        ("recorded-replicas", Self::ListedReplicas),
+        ("empty-start", Self::NeverEmpty),
+        ("lease-mode", Self::UnannouncedLeases),
+        ("master-return", Self::NoPatience),
+        ("source-epoch", Self::AnySourceEpoch),
+        ("loss-report", Self::HideLosses),
+    ];
+
+    /// The name of the safeguard that it switches off, if the command line has one.
+    pub fn fix(self) -> Option<&'static str> {
+        let found = Self::FIXES.iter().find(|(_, sabotage)| *sabotage == self);
+        found.map(|(name, _)| *name)
+    }
+}

@@ -1,0 +1,217 @@
+//! How a server starts: by itself, or through the decision of `codis-server-start`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use codis_core::addr::Addr;
+use codis_core::topology::Topology;
+use codis_server::admit::{Facts, Probed, admit, sets_aside};
+use codis_server::decide::{Before, Decision, Group, Role};
+
+use super::letters::Letter;
+use super::{Happening, Sabotage, World, log};
+use crate::moment::Moment;
+use crate::node::Life;
+
+/// The time from one question to the next.
+const ROUND: Duration = Duration::from_secs(1);
+/// How long the answers of a round are collected.
+const COLLECT: Duration = Duration::from_millis(100);
+/// `CODIS_SENTINEL_WAIT`.
+const WAIT: Duration = Duration::from_secs(30);
+
+/// The state directory of a server, and the start that is in progress.
+#[derive(Debug)]
+pub(super) struct Boot {
+    is_saved: bool,
+    master_of: Option<String>,
+    /// Its disk was emptied, and it has not synced since.
+    pub(super) is_erased: bool,
+    /// Its disk was emptied at some time.
+    pub(super) was_erased: bool,
+    began: Option<Moment>,
+    answers: BTreeMap<usize, Vec<Group>>,
+}
+
+impl Boot {
+    /// That of a running server: the master of a group, or a replica that has saved its role.
+    pub(super) const fn new(master_of: Option<String>) -> Self {
+        Self {
+            is_saved: master_of.is_none(),
+            master_of,
+            is_erased: false,
+            was_erased: false,
+            began: None,
+            answers: BTreeMap::new(),
+        }
+    }
+
+    /// The server rewrites its configuration.
+    pub(super) const fn save_role(&mut self) {
+        self.is_saved = true;
+    }
+
+    /// The server has loaded the data of a master.
+    pub(super) const fn note_sync(&mut self) {
+        self.is_erased = false;
+    }
+
+    /// Takes the list of a sentinel.
+    pub(super) fn listed(&mut self, who: usize, records: Vec<Topology>) {
+        self.answers
+            .insert(who, records.into_iter().map(Group::from).collect());
+    }
+}
+
+impl World {
+    /// Starts a server that is dead, unless its start is in progress.
+    pub(super) fn start_node(&mut self, node: usize) {
+        let member = &self.nodes[node];
+        let is_off = member.node.life == Life::Dead && member.boot.began.is_none();
+        if !is_off || !self.power_on(self.plan.node_host(node)) {
+            return;
+        }
+        if !self.plan.is_product() {
+            return self.run_server(node);
+        }
+        self.nodes[node].boot.began = Some(self.now);
+        self.boot(node, self.nodes[node].turn, false);
+    }
+
+    /// Ends a start that is in progress.
+    pub(super) fn end_boot(&mut self, node: usize) {
+        self.nodes[node].boot.began = None;
+        self.nodes[node].turn += 1;
+    }
+
+    /// Empties the disk of a dead server. The operator's file makes it a master.
+    pub(super) fn erase(&mut self, node: usize) {
+        log!(self, "n{} loses its disk", node + 1);
+        let member = &mut self.nodes[node];
+        member.node.keys.erase();
+        member.node.follows = None;
+        member.boot = Boot {
+            is_saved: false,
+            is_erased: true,
+            was_erased: true,
+            began: member.boot.began,
+            ..Boot::new(None)
+        };
+    }
+
+    /// Asks the sentinels, or decides from their answers.
+    pub(super) fn boot(&mut self, node: usize, turn: u64, decides: bool) {
+        let member = &mut self.nodes[node];
+        let Some(began) = member.boot.began.filter(|_| member.turn == turn) else {
+            return;
+        };
+        let pause = if decides {
+            if self.decide_start(node, self.now.since(began)) {
+                return;
+            }
+            ROUND - COLLECT
+        } else {
+            member.boot.answers.clear();
+            self.ask_sentinels(self.plan.node_host(node), turn, &Letter::List);
+            COLLECT
+        };
+        let decides = !decides;
+        self.queue.push(
+            self.now + pause,
+            Happening::Boot {
+                node,
+                turn,
+                decides,
+            },
+        );
+    }
+
+    /// Returns true if the server has started.
+    fn decide_start(&mut self, node: usize, waited: Duration) -> bool {
+        let member = &mut self.nodes[node];
+        let answers: Vec<_> = std::mem::take(&mut member.boot.answers)
+            .into_values()
+            .collect();
+        let before = Before {
+            role: member
+                .node
+                .follows
+                .clone()
+                .map_or(Role::Master, Role::ReplicaOf),
+            is_saved: member.boot.is_saved,
+            master_of: member.boot.master_of.clone(),
+        };
+        let own = BTreeSet::from([member.node.addr.clone()]);
+        let keys = &self.nodes[node].node.keys;
+        let (has_keys, data_age) = (keys.count() > 0, self.now.since(keys.written()));
+        let servers = self.probe(node);
+        let decision = admit(&Facts {
+            sentinels: self.sentinels.len(),
+            answers: &answers,
+            own: &own,
+            before: &before,
+            has_data: has_keys || self.sabotage == Sabotage::NeverEmpty,
+            servers: &servers,
+            waited,
+            wait: WAIT,
+        });
+        log!(self, "n{} decides: {decision:?}", node + 1);
+        let Decision::Start { role, group, .. } = decision else {
+            return false;
+        };
+        let master = match &role {
+            Role::ReplicaOf(master) => servers.get(master),
+            Role::Master => None,
+        };
+        if has_keys && sets_aside(&before, &role, master, data_age) {
+            self.nodes[node].node.keys.set_aside();
+        }
+        let member = &mut self.nodes[node];
+        (member.node.follows, member.boot.master_of) = match role {
+            Role::Master => (None, group.or(before.master_of)),
+            Role::ReplicaOf(master) => (Some(master), None),
+        };
+        member.boot.began = None;
+        member.node.comeback.as_master = false;
+        self.stats.starts += 1;
+        self.run_server(node);
+        self.check_start(node);
+        true
+    }
+
+    /// What the other servers of its group report to a server that starts.
+    fn probe(&self, node: usize) -> BTreeMap<Addr, Probed> {
+        let answers = |other: &usize| {
+            self.nodes[*other].node.life == Life::Running
+                && self
+                    .net
+                    .connects(self.plan.node_host(node), self.plan.node_host(*other))
+        };
+        let probed = |other: usize| {
+            let server = &self.nodes[other].node;
+            let (keys, loading) = (server.keys.count(), self.now < server.loading_until);
+            let uptime = self.now.since(server.started);
+            (
+                server.addr.clone(),
+                Probed {
+                    keys,
+                    loading,
+                    uptime,
+                },
+            )
+        };
+        let group = self.plan.nodes_of(self.nodes[node].node.group);
+        group.filter(answers).map(probed).collect()
+    }
+
+    fn run_server(&mut self, node: usize) {
+        let server = &mut self.nodes[node].node;
+        server.start(self.now, &mut self.node_rng);
+        let (follows, keys) = (&server.follows, server.data.keys);
+        log!(
+            self,
+            "n{} starts with {keys:?} keys and follows {follows:?}",
+            node + 1
+        );
+    }
+}

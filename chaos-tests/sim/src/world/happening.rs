@@ -1,0 +1,174 @@
+//! The events of a run, and who handles each.
+
+use codis_core::addr::Addr;
+use codis_sentinel_proto::ids::PersistId;
+
+use super::jobs::Job;
+use super::letters::Envelope;
+use super::proxies::Arrival;
+use super::{Message, World};
+use crate::dashboard::Input;
+use crate::moment::Moment;
+use crate::net::{ConnId, Dir, Host, Packet};
+use crate::node;
+use crate::plan::Wish;
+use crate::proxy::{From, Op, Reply};
+use crate::wire::StoreCall;
+
+/// What can happen.
+#[derive(Debug)]
+pub(super) enum Happening {
+    /// The first packet of a pipe may have arrived.
+    Pipe(ConnId, Dir),
+    /// A packet that left its place in the order arrives.
+    Stray(ConnId, Dir, Box<Packet>),
+    /// The shell waited long enough for a connection.
+    ConnectTimeout(ConnId),
+    /// A sentinel asked to be woken.
+    Wake { who: usize, wanted: Moment },
+    /// A disk ends the write under way.
+    DiskDone { who: usize, life: u64 },
+    /// A broken shell says that a snapshot is durable.
+    Lie {
+        who: usize,
+        life: u64,
+        id: PersistId,
+    },
+    /// Replication moves.
+    Step,
+    /// The stream of a master, up to an offset, reaches its replicas.
+    Stream { master: usize, offset: u64 },
+    /// `codis-server-start` asks the sentinels, or decides from their answers.
+    Boot {
+        node: usize,
+        turn: u64,
+        decides: bool,
+    },
+    /// A message to or from a sentinel arrives.
+    Letter(Box<Envelope>),
+    /// Something reaches a dashboard.
+    Board {
+        board: usize,
+        life: u64,
+        input: Input,
+    },
+    /// A dashboard asked to be woken.
+    Tick { board: usize, life: u64 },
+    /// The dashboards ask the sentinels for their lists.
+    List,
+    /// A call reaches the store.
+    Store { from: From, call: Box<StoreCall> },
+    /// Something reaches a proxy.
+    Proxy(usize, Box<Arrival>),
+    /// A job reaches a server.
+    Job(usize, Box<Job>),
+    /// A reply reaches a client, or the client gives up.
+    Reply(Op, Reply),
+    /// A client begins its next request.
+    Next(usize),
+    /// An operator acts.
+    Wish(Wish),
+    /// A loss of data of this group must have been reported by now.
+    Report(usize),
+    /// A planned fault strikes.
+    Strike(usize),
+    /// A fault ends.
+    Undo(Undo),
+    /// Somebody looks whether all is well.
+    Look,
+}
+
+/// How a fault ends. Whoever died or stopped again meanwhile has another `turn`.
+#[derive(Debug)]
+pub(super) enum Undo {
+    StartSentinel {
+        who: usize,
+        turn: u64,
+    },
+    ResumeSentinel {
+        who: usize,
+        turn: u64,
+    },
+    StartNode {
+        node: usize,
+        turn: u64,
+    },
+    ThawNode {
+        node: usize,
+        turn: u64,
+    },
+    StartBoard(usize),
+    ResumeBoard {
+        board: usize,
+        turn: u64,
+    },
+    StartProxy(usize),
+    ResumeProxy {
+        proxy: usize,
+        turn: u64,
+    },
+    Honest(usize),
+    PowerOn(usize),
+    Heal(u64),
+    FastHost(Host),
+    Monitor {
+        who: usize,
+        group: usize,
+        addr: Option<Addr>,
+    },
+}
+
+impl World {
+    pub(super) fn happen(&mut self, happening: Happening) {
+        match happening {
+            Happening::Pipe(conn, dir) => self.pump(conn, dir),
+            Happening::Stray(conn, dir, packet) => {
+                if self.may_pass(conn, dir) {
+                    self.arrive(conn, dir, *packet);
+                } else if let Some(conn) = self.conns.get_mut(&conn) {
+                    conn.holed = true;
+                }
+            }
+            Happening::ConnectTimeout(conn) => self.connect_timeout(conn),
+            Happening::Wake { who, wanted } => {
+                if self.sentinels[who].wake == Some(wanted) {
+                    self.sentinels[who].wake = None;
+                    self.tell(who, Message::Wake);
+                }
+            }
+            Happening::DiskDone { who, life } => self.disk_done(who, life),
+            Happening::Lie { who, life, id } => {
+                if self.sentinels[who].life == life {
+                    self.tell(who, Message::Persisted(id, true));
+                }
+            }
+            Happening::Step => {
+                self.replicate();
+                self.queue.push(self.now + node::STEP, Happening::Step);
+            }
+            Happening::Stream { master, offset } => self.stream(master, offset),
+            Happening::Boot {
+                node,
+                turn,
+                decides,
+            } => self.boot(node, turn, decides),
+            Happening::Letter(envelope) => self.letter_arrives(*envelope),
+            Happening::Board { board, life, input } => self.reach_board(board, life, input),
+            Happening::Tick { board, life } => self.tick(board, life),
+            Happening::List => self.boards_list(),
+            Happening::Store { from, call } => self.reach_store(from, *call),
+            Happening::Proxy(proxy, arrival) => self.reach_proxy(proxy, *arrival),
+            Happening::Job(node, job) => self.job_arrives(node, *job),
+            Happening::Reply(op, reply) => self.replied(op, reply),
+            Happening::Next(client) => self.next(client),
+            Happening::Wish(wish) => self.wish(wish),
+            Happening::Report(group) => self.check_report(group),
+            Happening::Strike(index) => {
+                let fault = self.plan.faults[index].1.clone();
+                self.strike(fault);
+            }
+            Happening::Undo(undo) => self.undo(undo),
+            Happening::Look => self.look(),
+        }
+    }
+}
