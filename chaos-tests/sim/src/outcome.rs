@@ -77,7 +77,7 @@ pub struct Stats {
     pub writes: u64,
     /// Requests that did not happen.
     pub failed: u64,
-    /// Writes that nobody knows the outcome of.
+    /// Writes whose outcome is unknown.
     pub unknown: u64,
     /// Keys that show nothing, because a proxy lied or was not heard for longer than its fence.
     pub tainted: u64,

@@ -65,7 +65,7 @@ pub enum Profile {
     Servers,
     /// Proxies of Codis beside ours; both are stopped.
     Original,
-    /// A proxy of Codis stops for good: what waits for it is reported, until an operator ends it.
+    /// A proxy of Codis stops permanently: moves report the wait, until an operator ends it.
     Stuck,
     /// Servers, proxies and dashboards stop, or lose each other, while masters are changed.
     Promote,

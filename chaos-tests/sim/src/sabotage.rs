@@ -13,7 +13,7 @@ pub enum Sabotage {
     LyingDisk,
     /// After a crash it starts from the first snapshot.
     Amnesia,
-    /// It votes for whoever asks.
+    /// It votes for every candidate.
     YesMan,
     /// It loses questions.
     DropQuestions,
@@ -65,7 +65,7 @@ pub enum Sabotage {
     NoDrain,
     /// Proxies take fills in any order.
     NoStamps,
-    /// Whoever leads next does so under the term of the one before.
+    /// The next leader reuses the term of the previous one.
     SameTerm,
     /// A step is recorded as the one after it.
     SkipStep,

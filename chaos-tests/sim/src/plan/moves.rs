@@ -31,7 +31,7 @@ pub enum Wish {
     Remove { slot: u16 },
     /// A server becomes the master of its group.
     Promote { server: Server },
-    /// A server is told whom to follow.
+    /// A server receives `REPLICAOF`.
     Sync { server: Server },
     /// A proxy is removed, whether it answers or not.
     Leave { proxy: usize },

@@ -167,7 +167,7 @@ impl World {
         }
     }
 
-    /// Gives the target the keys of a slot that the source has. Returns false if that fails, or if
+    /// Copies the keys of a slot from the source to the target. Returns false if that fails, or if
     /// the copy is to be completed and was not followed to this moment.
     fn copy(
         &mut self,

@@ -368,7 +368,7 @@ impl World {
         }
     }
 
-    /// When an order reaches a server: perhaps long after whoever gave it gave it up, or died.
+    /// When an order reaches a server: perhaps long after its sender has timed out or died.
     fn lateness_of_orders(&mut self, at: Moment) -> Moment {
         let (until, by) = self.net.late_orders;
         if self.now < until && self.peer_rng.chance(300) {

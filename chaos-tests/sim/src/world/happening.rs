@@ -26,7 +26,7 @@ pub(super) enum Happening {
     ConnectTimeout(ConnId),
     /// A sentinel asked to be woken.
     Wake { who: usize, wanted: Moment },
-    /// A disk ends the write under way.
+    /// A disk ends the write in progress.
     DiskDone { who: usize, life: u64 },
     /// A broken shell says that a snapshot is durable.
     Lie {
@@ -78,7 +78,7 @@ pub(super) enum Happening {
     Look,
 }
 
-/// How a fault ends. Whoever died or stopped again meanwhile has another `turn`.
+/// How a fault ends. A process that died or stopped again meanwhile has another `turn`.
 #[derive(Debug)]
 pub(super) enum Undo {
     StartSentinel {

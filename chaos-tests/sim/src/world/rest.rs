@@ -96,7 +96,7 @@ impl World {
         false
     }
 
-    /// An action that is under way and does not say that it waits for the proxy.
+    /// An action that is in progress and does not say that it waits for the proxy.
     fn unreported(&mut self, proxy: usize) -> Option<String> {
         let leader = self.leader()?;
         let machine = self.boards[leader].process.as_ref()?.machine();
