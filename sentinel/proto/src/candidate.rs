@@ -124,9 +124,8 @@ impl Master {
             let text = format!("its INFO is {} old", text(age));
             reasons.push(Unfit::new(unfit::OTHER, text));
         }
-        let former = self.former.contains(&replica.server.node.addr);
-        let follows = self.follows(&replica.server.node.addr);
-        if info.role == Role::Master && former && !follows && !self.is_raised(replica) {
+        // It may have the last copy, so the rules for losses judge it when they apply.
+        if self.is_deposed(replica) && !self.guards_data() {
             let text = "it was master in an earlier epoch and still reports that role";
             reasons.push(Unfit::lossy(unfit::OTHER, text));
         }
@@ -139,6 +138,13 @@ impl Master {
             let by_link = self.refusal_by_link(core, replica, info);
             by_link.or_else(|| self.refusal_by_lag(replica))
         });
+    }
+
+    /// Whether it was master in an earlier epoch, and has not followed its successor since.
+    pub(crate) fn is_deposed(&self, replica: &Replica) -> bool {
+        let addr = &replica.server.node.addr;
+        let is_master = replica.info().is_some_and(|it| it.role == Role::Master);
+        is_master && self.former.contains(addr) && !self.follows(addr) && !self.is_raised(replica)
     }
 
     /// Whether an operator has sent it `SLAVEOF NO ONE` since the master went down.

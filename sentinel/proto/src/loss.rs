@@ -101,7 +101,8 @@ impl Master {
         let age_max = self.settings.down_after.saturating_add(SAMPLE_SLACK);
         let down = self.o_down.unwrap_or(core.now);
         let is_recent = sample.is_some_and(|(at, _)| down.since(*at) <= age_max);
-        if is_recent && standing.missing == 0 && !standing.has_restarted {
+        let is_whole = standing.missing == 0 && !standing.has_restarted;
+        if is_recent && is_whole && !self.is_deposed(replica) {
             return None;
         }
         let had = sample.and_then(|(_, master)| master.keys);
@@ -181,7 +182,8 @@ impl Master {
             if keys(replica) == Some(0) {
                 return needs_force("it is empty, and other servers may have data");
             }
-            if !replica.lag.was_in_sync && self.stream_offset(replica).is_none() {
+            let had_data = replica.lag.was_in_sync || self.is_deposed(replica);
+            if !had_data && self.stream_offset(replica).is_none() {
                 return needs_force("it was never seen in sync with the master");
             }
         }
@@ -200,6 +202,9 @@ impl Master {
         let (own, info) = (self.standing(replica), replica.info()?);
         if acks == 0 {
             return None;
+        }
+        if self.is_deposed(replica) {
+            return Some("it has not followed the master that replaced it".to_owned());
         }
         let had = replica.server.in_step.as_ref();
         if own.has_restarted && had.is_some_and(|(_, had)| !had.is_kept_by(&info.data)) {

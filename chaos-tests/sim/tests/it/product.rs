@@ -74,3 +74,10 @@ fn writes_resume_after_power_cuts() {
     let sum = runs::hold(Profile::Power, SEEDS);
     assert!(sum.starts > SEEDS, "{sum:?}");
 }
+
+/// The new master loses its disk before the one that it replaced has synced with it.
+#[test]
+fn a_replaced_master_with_the_last_copy_is_promoted_again() {
+    let violation = runner::run(2396, Profile::Behind).violation;
+    assert!(violation.is_none(), "{violation:?}");
+}
