@@ -14,6 +14,7 @@ use crate::instance::Replica;
 use crate::link::Link;
 use crate::loss::Standing;
 use crate::master::Master;
+use crate::schedule::Who;
 use crate::unfit::{self, Unfit};
 
 /// Its link to the master was lost no longer before the master's S_DOWN, in down-afters.
@@ -145,6 +146,21 @@ impl Master {
         let addr = &replica.server.node.addr;
         let is_master = replica.info().is_some_and(|it| it.role == Role::Master);
         is_master && self.former.contains(addr) && !self.follows(addr) && !self.is_raised(replica)
+    }
+
+    /// A replica whose promotion timed out has carried it out after all, and the master is still
+    /// down. It stays a candidate: the master may return with less data.
+    pub(crate) fn note_late_promotion(&mut self, who: &Who) {
+        let Who::Replica(addr) = who else {
+            return;
+        };
+        let is_late = |it: &Replica| it.failed_until.is_some() && self.is_raised(it);
+        if self.measures_lag() && self.replicas.get(addr).is_some_and(is_late) {
+            self.former.remove(addr);
+            if let Some(replica) = self.replicas.get_mut(addr) {
+                replica.failed_until = None;
+            }
+        }
     }
 
     /// Whether an operator has sent it `SLAVEOF NO ONE` since the master went down.

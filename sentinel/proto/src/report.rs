@@ -161,6 +161,7 @@ impl Master {
                 core.touch(Key::Master(self.id));
             }
         }
+        self.note_late_promotion(who);
         self.note_lag(core, who, &info);
         self.note_role(core, who, role);
         if core.stall.is_tilt() {

@@ -156,3 +156,16 @@ fn writes_of_a_master_that_was_cut_off_are_reported_when_it_returns() {
         assert_eq!(loss, is_reported.then_some(written), "{}", world.log());
     }
 }
+
+#[test]
+fn a_promotion_that_is_carried_out_late_is_completed() {
+    let mut world = guarded(2, 1);
+    write(&mut world, &[2]);
+    world.servers.get_mut(&server(2)).unwrap().stubborn = true;
+    world.kill(1);
+    let has_timed_out = |world: &World| world.count("-failover-abort-slave-timeout") > 0;
+    world.until(ms(8000), "a timeout", has_timed_out);
+    let replica = world.servers.get_mut(&server(2)).unwrap();
+    (replica.stubborn, replica.master) = (false, None);
+    world.until(ms(3000), "a switch", |world| world.all_say(&server(2)));
+}
