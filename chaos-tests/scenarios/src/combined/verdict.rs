@@ -229,7 +229,7 @@ impl Facts {
                         && acks(ops, sample.began, until)
                 })
             };
-            for (lane, _) in writers.iter().filter(|(_, ops)| !acks(ops, from, until)) {
+            for (lane, ops) in writers.iter().filter(|(_, ops)| !acks(ops, from, until)) {
                 let what = if sample.is_clean && !self.removed_proxies.contains(&lane.proxy) {
                     "the status was clean"
                 } else if sample.ready.contains(&lane.proxy) && is_served(lane) {
@@ -238,12 +238,24 @@ impl Facts {
                     continue;
                 };
                 let (at, Lane { proxy, group, .. }) = (self.seconds(sample.began), lane);
+                let next = self.next_writes(ops, sample.began);
                 return Some(format!(
-                    "P5: {what} at {at:.1} s while writes of lane {group} through {proxy} failed"
+                    "P5: {what} at {at:.1} s while writes of lane {group} through {proxy} failed; \
+                     then: {next}"
                 ));
             }
         }
         None
+    }
+
+    /// Describes the first writes that ended after `since`.
+    fn next_writes(&self, ops: &[Op], since: Instant) -> String {
+        let describe = |op: &Op| {
+            let (sent, done) = (self.seconds(op.sent), self.seconds(op.done));
+            format!("{sent:.1} to {done:.1} s {:?}", op.outcome)
+        };
+        let later = ops.iter().filter(|op| op.done >= since).take(3);
+        later.map(describe).collect::<Vec<_>>().join(", ")
     }
 }
 
