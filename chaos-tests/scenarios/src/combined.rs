@@ -42,7 +42,7 @@ enum Step {
     Inject(Fault),
     Heal(Fault),
     Pause(Duration),
-    /// Gives the product that long to reach a state; the script continues either way.
+    /// Waits this long for the product to reach a state; the script continues either way.
     Await(Condition, Duration),
     /// The product must reach the state within that time.
     Expect(Condition, Duration),

@@ -50,7 +50,7 @@ fn some_seeds_and_scenarios_pass() {
     let lines = [
         "run pairs --seed 1-2 --jobs 2",
         "run move-past-firewalled-proxy",
-        "run proxy-without-sentinels",
+        "run proxy-restart-in-minority",
     ];
     let runs = lines.map(|line| {
         let state = tempfile::tempdir().unwrap();

@@ -12,7 +12,7 @@ use codis_core::model;
 use codis_core::resp::{Limits, Value};
 use codis_core::units::TimeSpan;
 
-use super::harness::{Client, Fixture, Server, Text, settings, wait_for};
+use super::harness::{Client, Fixture, Server, Text, patient, settings, slot, wait_for};
 use super::sentinels::Sentinel;
 
 const NAME: &str = "codis-demo-1";
@@ -76,6 +76,32 @@ fn without_a_majority_reads_go_on_and_writes_wait_and_fail() {
     }
     assert_eq!(writer.read().text(), "OK");
     assert_eq!(reader.text(&["GET", "k"]), "3");
+}
+
+#[test]
+fn a_write_that_waits_for_its_lease_survives_a_change_of_the_table() {
+    let server = Server::start(&[]);
+    let sentinels = sentinels(&server, 0);
+    let mut settings = patient();
+    // No probe of an idle link sends the write along.
+    settings.backend_ping_period = TimeSpan::from_millis(0);
+    let fixture = Fixture::online(settings, &[&server]);
+    follow(&fixture, &sentinels, "held");
+    let mut writer = fixture.client();
+    assert_eq!(writer.text(&["SET", "k", "1"]), "OK");
+    for sentinel in &sentinels[1..] {
+        sentinel.signal(Signal::STOP);
+    }
+    wait_for("the lease ends", || lease_is(&fixture, "lost"));
+    writer.send(&["SET", "k", "2"]);
+    assert!(writer.is_silent_for(Duration::from_millis(100)));
+    let mut other = slot(0, 1, &server.addr(), 0);
+    other.locked = true;
+    fixture.fill(&[other]).unwrap();
+    for sentinel in &sentinels[1..] {
+        sentinel.signal(Signal::CONT);
+    }
+    assert_eq!(writer.read().text(), "OK");
 }
 
 /// The master is up and is replaced by order: whoever writes all the time notices a short pause.

@@ -1,10 +1,13 @@
 //! Servers that answer, but not as they should: full, busy, slow.
 
+use std::io::{Read as _, Write as _};
+use std::net::TcpListener;
+use std::sync::mpsc::{Sender, channel};
 use std::time::{Duration, Instant};
 
 use codis_core::units::TimeSpan;
 
-use super::harness::{Fixture, Server, Text, settings, spread, wait_for};
+use super::harness::{Fixture, Server, Text, settings, slot, spread, wait_for};
 use codis_bed::double::Double;
 
 /// A server whose snapshots fail refuses writes and `PING`, and serves reads. So does the proxy,
@@ -51,6 +54,49 @@ fn any_answer_is_a_sign_of_life() {
         fixture.fill(&slots).unwrap();
         fixture.put("start").unwrap();
         assert_eq!(fixture.client().text(&["INCR", "n"]), "1", "{refusal}");
+    }
+}
+
+/// Starts a server that drops a connection unnoticed when it gets `silenced`, as after a reset that
+/// reached only its end: the connection closes when more data arrives.
+fn forgetful_server(silenced: &'static str, closed: Sender<()>) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let addr = listener.local_addr().unwrap().to_string();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let closed = closed.clone();
+            std::thread::spawn(move || {
+                let mut chunk = [0; 4096];
+                while let Ok(len @ 1..) = stream.read(&mut chunk) {
+                    let text = String::from_utf8_lossy(&chunk[..len]).into_owned();
+                    if text.contains(silenced) {
+                        let _ = stream.read(&mut chunk);
+                        return closed.send(()).unwrap();
+                    }
+                    let replies = "+OK\r\n".repeat(text.matches('*').count());
+                    let _ = stream.write_all(replies.as_bytes());
+                }
+            });
+        }
+    });
+    addr
+}
+
+#[test]
+fn a_half_open_connection_is_noticed_without_a_timeout() {
+    for (silenced, write_ack) in [("SET", 0), ("WAIT", 1)] {
+        let (closed, has_closed) = channel();
+        let addr = forgetful_server(silenced, closed);
+        let mut with = settings();
+        with.backend_recv_timeout = TimeSpan::from_millis(0);
+        with.proxy_write_ack = write_ack;
+        let fixture = Fixture::start(with);
+        let slots: Vec<_> = (0..1024).map(|id| slot(id, 1, &addr, 0)).collect();
+        fixture.fill(&slots).unwrap();
+        fixture.put("start").unwrap();
+        let reply = fixture.client().text(&["SET", "k", "v"]);
+        assert!(reply.starts_with('-'), "{reply}");
+        has_closed.recv_timeout(Duration::from_secs(30)).unwrap();
     }
 }
 

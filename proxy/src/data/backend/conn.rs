@@ -5,19 +5,16 @@
 //! lost, the rules of [`super::retry`] say what becomes of each ([`super::loss`]). While it is down
 //! the queue waits for it, or for a route that leads elsewhere, each request up to its hold.
 
+mod life;
+
 use std::cell::{OnceCell, RefCell};
 use std::collections::{HashSet, VecDeque};
-use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Poll, Waker};
-use std::time::Duration;
+use std::task::Waker;
 
-use codis_core::backoff::Backoff;
-
-use super::dial;
+pub(crate) use self::life::run;
 use super::lane::Lane;
-use super::link;
 use super::loss::Flight;
 use super::unleased::Aside;
 use super::write_acks::WriteAcks;
@@ -38,11 +35,6 @@ const QUEUE_LEN_MAX: usize = 64 * 1024;
 const QUEUE_LEN_KEPT: usize = 256;
 /// At so many times these limits every session that would add to the queue stops reading.
 const QUEUE_FACTOR_MAX: usize = 4;
-/// The first pause between two dials, and the longest one.
-const DIAL_PAUSE_MIN: Duration = Duration::from_millis(5);
-const DIAL_PAUSE_MAX: Duration = Duration::from_millis(250);
-/// A link that lasted so long was a good one: the next dial follows at once.
-const GOOD_LINK_MIN: Duration = Duration::from_secs(1);
 
 /// Whether a connection is there.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,6 +81,10 @@ pub(crate) struct State {
     pub refused: bool,
     /// When the last reply came, or the first request in flight left.
     pub progress_at: u64,
+    /// When a silent link was last probed.
+    pub probed_at: u64,
+    /// A probe is to be sent although the link is stalled.
+    pub is_probe_due: bool,
 }
 
 /// A connection to one database of one backend.
@@ -143,6 +139,8 @@ impl Conn {
             overdue: false,
             refused: false,
             progress_at: 0,
+            probed_at: 0,
+            is_probe_due: false,
         };
         Self {
             backend,
@@ -398,100 +396,5 @@ impl State {
         for session in self.waiters.drain(..) {
             session.wake();
         }
-    }
-}
-
-/// Keeps a connection alive for as long as a slot refers to its backend.
-pub(crate) async fn run(worker: Rc<Worker>, conn: Rc<Conn>) {
-    let seed = worker.next_ticket() ^ (u64::from(conn.backend.0) << 32);
-    let mut backoff = Backoff::new(DIAL_PAUSE_MIN, DIAL_PAUSE_MAX, seed);
-    while wanted(&worker, &conn).await {
-        worker.local.tick();
-        let started = worker.local.now();
-        conn.state.borrow_mut().dialled(started);
-        let mut opened = dial::open(&worker, &conn).await;
-        if opened.is_ok()
-            && let Err(reason) = conn.may_open().await
-        {
-            opened = Err(reason);
-        }
-        let reason = match opened {
-            Ok((stream, true)) => link::serve(&worker, &conn, stream).await,
-            Ok((stream, false)) => tokio::select! {
-                reason = link::serve(&worker, &conn, stream) => reason,
-                never = dial::bring_scripts_late(&worker, &conn) => match never {},
-            },
-            Err(reason) => reason,
-        };
-        worker.local.tick();
-        let is_news = {
-            let state = conn.state.borrow();
-            !state.closing && !matches!(state.link, LinkState::Down(..))
-        };
-        if is_news {
-            tracing::warn!(backend = %conn.address, db = conn.db, reason, "backend link lost");
-        }
-        conn.lost(&worker, &reason);
-        conn.show_acks(&worker, Some(&reason));
-        conn.state.borrow_mut().wake_waiters();
-        let refused = std::mem::take(&mut conn.state.borrow_mut().refused);
-        if refused || !conn.is_useful(&worker) {
-            conn.fail_queue(&reason);
-        }
-        if conn.state.borrow().closing {
-            break;
-        }
-        if worker.local.now() - started > GOOD_LINK_MIN.as_micros() as u64 {
-            backoff.reset();
-        } else {
-            tokio::time::sleep(backoff.next_delay()).await;
-        }
-    }
-    conn.show_acks(&worker, Some("closed"));
-}
-
-/// Waits until the connection is needed: a request waits, or the link has been lost and is to be
-/// found again. Gives `false` when it is closed.
-async fn wanted(worker: &Worker, conn: &Conn) -> bool {
-    poll_fn(|cx| {
-        let mut state = conn.state.borrow_mut();
-        state.woken = false;
-        state.waker = Some(cx.waker().clone());
-        if state.closing {
-            return Poll::Ready(false);
-        }
-        let is_down = matches!(state.link, LinkState::Down(..));
-        let is_awaited = (is_down || state.wanted) && conn.is_useful(worker);
-        if is_awaited || !state.queue.is_empty() {
-            return Poll::Ready(true);
-        }
-        Poll::Pending
-    })
-    .await
-}
-
-impl Conn {
-    /// Fails what waits for a link.
-    fn fail_queue(&self, reason: &str) {
-        let queue = self.state.borrow_mut().take_queue(|_| true);
-        for request in queue {
-            let reply = Reply::Shared(reply::backend_failure(reason));
-            request.finish(reply, Outcome::Failed);
-        }
-    }
-
-    /// Waits for the end of the link, and gives its reason.
-    pub(crate) async fn link_lost(&self) -> String {
-        poll_fn(|cx| {
-            let mut state = self.state.borrow_mut();
-            match state.ended.take() {
-                Some(reason) => Poll::Ready(reason),
-                None => {
-                    state.waker = Some(cx.waker().clone());
-                    Poll::Pending
-                }
-            }
-        })
-        .await
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::conn::{Conn, LinkState};
+use super::conn::{Conn, LinkState, State};
 use crate::data::reply::{self, Reply};
 use crate::data::request::{Outcome, Request};
 use crate::data::worker::Worker;
@@ -13,7 +13,7 @@ use crate::data::worker::Worker;
 /// With requests in flight and no reply for so long, no more is sent: the server is busy, and then
 /// sending more gains nothing, or frozen, and then what was not sent can go to the next master.
 const STALL_MIN: Duration = Duration::from_millis(100);
-/// A connection with requests in flight and no reply for so long is reported as failed.
+/// A connection whose reply is overdue by this much is reported as failed, and probed this often.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
 /// A replica that does not answer for so long is not asked any more; its reads go elsewhere.
 const REPLICA_QUIET_MAX: Duration = Duration::from_millis(500);
@@ -22,7 +22,7 @@ const FIRST_DIAL_MAX: Duration = Duration::from_secs(1);
 /// Idle links are not probed more often than this.
 const PROBE_PERIOD_MIN: Duration = Duration::from_secs(1);
 /// Asks a server whether it is alive.
-const PROBE: Bytes = Bytes::from_static(b"*1\r\n$4\r\nPING\r\n");
+pub(super) const PROBE: Bytes = Bytes::from_static(b"*1\r\n$4\r\nPING\r\n");
 
 impl Conn {
     /// Looks at the deadlines of this connection.
@@ -36,11 +36,21 @@ impl Conn {
         }
     }
 
+    /// Returns true if a reply is overdue. `WAIT` is not expected to answer before its timeout.
+    fn is_silent(&self, worker: &Worker, state: &State) -> bool {
+        let quiet = Duration::from_micros(worker.local.now().saturating_sub(state.progress_at));
+        let expected = if self.is_for_acks {
+            worker.settings().proxy_write_ack_timeout.duration()
+        } else {
+            Duration::ZERO
+        };
+        !state.flight.is_empty() && quiet > expected + SILENCE_MAX
+    }
+
     fn show(&self, worker: &Worker) {
         let state = self.state.borrow();
         let metrics = &self.metrics;
-        let quiet = Duration::from_micros(worker.local.now().saturating_sub(state.progress_at));
-        let is_silent = !state.flight.is_empty() && !self.is_for_acks && quiet > SILENCE_MAX;
+        let is_silent = self.is_silent(worker, &state);
         metrics.set_failure(match &state.link {
             LinkState::Down(_, reason) if self.is_useful(worker) => Some(&**reason),
             LinkState::Up if is_silent => Some("requests are not answered"),
@@ -75,6 +85,14 @@ impl Conn {
         if is_late || is_mute {
             state.overdue = is_late;
             state.kill = Some(Rc::from("i/o timeout"));
+            state.wake();
+        } else if !unsent
+            && now.saturating_sub(state.probed_at) > micros(SILENCE_MAX)
+            && self.is_silent(worker, &state)
+        {
+            // A peer that has dropped the connection unnoticed resets it only when it gets data.
+            state.probed_at = now;
+            state.is_probe_due = true;
             state.wake();
         }
     }

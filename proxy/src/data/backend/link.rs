@@ -6,7 +6,8 @@ use std::rc::Rc;
 use bytes::{Buf, BytesMut};
 use codis_core::resp::{Limits, ReplyScanner};
 
-use super::conn::{Conn, LinkState};
+use super::conn::{Conn, LinkState, State};
+use super::deadlines::PROBE;
 use super::loss::Flight;
 use super::retry;
 use super::unleased::{self, Permit};
@@ -170,27 +171,17 @@ impl Link {
         let permit = self.worker.permit(self.conn.backend);
         let mut state = self.conn.state.borrow_mut();
         let state = &mut *state;
+        let now = self.worker.local.now();
+        if std::mem::take(&mut state.is_probe_due) {
+            launch(&mut self.out, state, Request::unasked(PROBE, now), now);
+        }
         while !state.stalled && self.out.len() < gathered_max && state.flight.len() < max {
             let Some(request) = state.take_next(permit) else {
                 break;
             };
-            let len = request.raw.len();
-            if request.is_moot() {
-                continue;
+            if !request.is_moot() {
+                launch(&mut self.out, state, request, now);
             }
-            if state.flight.is_empty() {
-                state.progress_at = self.worker.local.now();
-            }
-            if len < SHARE_BYTES_MIN {
-                self.out.copy(&request.raw);
-            } else {
-                self.out.push(&request.raw.to_bytes());
-            }
-            state.taken += len as u64;
-            state.flight.push_back(Flight {
-                request: Some(request),
-                end: state.taken,
-            });
         }
         if !state.waiters.is_empty() {
             state.wake_waiters();
@@ -312,6 +303,25 @@ impl Link {
         buffer::release(&mut self.buf, at);
         Ok(())
     }
+}
+
+/// Puts a request into the buffer. From now on it is in flight.
+#[inline]
+fn launch(out: &mut Outgoing, state: &mut State, request: Request, now: u64) {
+    let len = request.raw.len();
+    if state.flight.is_empty() {
+        state.progress_at = now;
+    }
+    if len < SHARE_BYTES_MIN {
+        out.copy(&request.raw);
+    } else {
+        out.push(&request.raw.to_bytes());
+    }
+    state.taken += len as u64;
+    state.flight.push_back(Flight {
+        request: Some(request),
+        end: state.taken,
+    });
 }
 
 /// Delivers a reply, unless it says that the server did not run the request because of its role or

@@ -118,12 +118,17 @@ impl State {
         None
     }
 
-    /// Puts what was put aside back to the head of the queue.
+    /// Puts what was put aside back to the head of the queue, and wakes the link: nothing else
+    /// looks at the queue of a link that is up.
     pub(crate) fn take_back(&mut self) {
+        if self.aside.is_empty() {
+            return;
+        }
         let aside = std::mem::take(&mut self.aside);
         for request in aside.requests.into_iter().rev() {
             self.queue.push_front(request);
         }
+        self.wake();
     }
 }
 
@@ -139,7 +144,6 @@ impl Conn {
         let late = state.take_queue(|request| {
             permit.forbids(request) && now.saturating_sub(request.since) > limit
         });
-        state.go_on();
         drop(state);
         for request in late {
             let reply = Reply::Shared(reply::backend_failure(reason));
@@ -237,7 +241,6 @@ impl Worker {
             let mut state = conn.state.borrow_mut();
             if !state.aside.is_empty() && self.may_write(conn.backend) {
                 state.take_back();
-                state.go_on();
             }
         }
     }
