@@ -82,6 +82,28 @@ pub fn to_probe<'a>(facts: &Facts<'a>) -> BTreeSet<&'a Addr> {
     }
 }
 
+/// Whether a server without data is about to open as master although the sentinels monitor
+/// nothing. The product may be new, or they have lost their state: only its replicas can tell.
+pub fn is_unwatched(facts: &Facts<'_>, decision: &Decision) -> bool {
+    let opens = matches!(decision, Decision::Start { role, .. } if *role == Role::Master);
+    opens && !facts.has_data && facts.answers.iter().all(Vec::is_empty)
+}
+
+/// Why an empty master may not open while these servers would copy it.
+pub fn emptied<'a>(
+    replicas: impl IntoIterator<Item = &'a Addr>,
+    servers: &BTreeMap<Addr, Probed>,
+) -> Option<String> {
+    let loaded = |addr: &Addr| servers.get(addr).filter(|server| !server.loading);
+    replicas.into_iter().find_map(|addr| match loaded(addr) {
+        None => Some(format!("{addr} is not ready, and may have the data")),
+        Some(Probed { keys: 0, .. }) => None,
+        Some(Probed { keys, .. }) => Some(format!(
+            "{addr} has {keys} keys and is not promoted yet (see codis-admin --group-status)"
+        )),
+    })
+}
+
 /// Why the master of the group `name` may not open yet.
 fn obstacle(facts: &Facts<'_>, name: &str) -> Option<String> {
     let others = others(facts, name);
@@ -96,13 +118,7 @@ fn obstacle(facts: &Facts<'_>, name: &str) -> Option<String> {
     if others.is_empty() && had_election && is_cold(facts, name) {
         return Some(format!("no sentinel knows the other servers of {name}"));
     }
-    others.iter().find_map(|addr| match loaded(addr) {
-        None => Some(format!("{addr} is not ready, and may have the data")),
-        Some(Probed { keys: 0, .. }) => None,
-        Some(Probed { keys, .. }) => Some(format!(
-            "{addr} has {keys} keys and is not promoted yet (see codis-admin --group-status)"
-        )),
-    })
+    emptied(others, facts.servers)
 }
 
 fn listed<'a>(facts: &Facts<'a>, name: &str) -> impl Iterator<Item = &'a Group> {

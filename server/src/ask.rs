@@ -12,9 +12,10 @@ use sd_notify::NotifyState;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::admit::{Facts, Probed, admit, to_probe};
+use crate::admit::{Facts, Probed, admit, emptied, is_unwatched, to_probe};
 use crate::decide::{Before, Decision, FAILING_OVER, Group, Role, is_majority};
 use crate::endpoint::Endpoint;
+use crate::followers;
 
 /// How long a sentinel may take to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
@@ -79,7 +80,11 @@ pub async fn settle(question: &Question, server: &Starting<'_>) -> Settled {
             true => String::new(),
             false => format!(" ({})", failures.join("; ")),
         };
-        let missing = match admit(&Facts { servers, ..facts }) {
+        let mut decision = admit(&Facts { servers, ..facts });
+        if is_unwatched(&facts, &decision) {
+            decision = check_followers(server).await.unwrap_or(decision);
+        }
+        let missing = match decision {
             Decision::Start {
                 role,
                 group,
@@ -118,6 +123,13 @@ pub async fn settle(question: &Question, server: &Starting<'_>) -> Settled {
         })
         .await;
     }
+}
+
+/// Refuses the start if a server with data tries to follow this one.
+async fn check_followers(server: &Starting<'_>) -> Option<Decision> {
+    let replicas = followers::find(server.endpoint.local()).await;
+    let probed = probe_all(replicas.iter().collect(), server.login).await;
+    emptied(&replicas, &probed).map(Decision::AskAgain)
 }
 
 /// Asks several servers at once; those that do not answer are left out.

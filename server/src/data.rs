@@ -12,6 +12,8 @@ use crate::operator::Operator;
 
 /// The directory, beside the data, with one numbered directory for each set of files.
 const ASIDE: &str = "set-aside";
+/// The directory, beside the data, with links to the files of a running master.
+const HELD: &str = ".master-files";
 /// How many sets are kept.
 const SETS_MAX: usize = 2;
 /// More than a snapshot without keys takes.
@@ -119,33 +121,90 @@ impl DataFiles {
     /// # Errors
     /// The file system refuses.
     pub fn set_aside(&self) -> io::Result<PathBuf> {
-        let root = self.dir.join(ASIDE);
-        let names = names_in(&root)?;
-        let mut sets: Vec<u32> = names.iter().filter_map(|it| it.parse().ok()).collect();
-        sets.sort_unstable();
-        let path = |set: u32| root.join(set.to_string());
         // A server that restarts again and again must not push the older set out.
-        if let Some(last) = sets.last().map(|last| path(*last))
+        if let Some(last) = self.sets()?.last().map(|last| self.set_path(*last))
             && self.is_linked_in(&last)
         {
             return Ok(last);
         }
-        let set = path(sets.last().map_or(1, |last| last.saturating_add(1)));
-        for file in &self.files {
-            let link = set.join(file);
-            fs::create_dir_all(link.parent().unwrap_or(&set))?;
-            fs::hard_link(self.dir.join(file), link)?;
+        self.add_set(|set| self.link_into(set))
+    }
+
+    /// Holds links to the files while the server is a master. Once it is a replica and has replaced
+    /// them, the links become a new set, whose directory is returned.
+    ///
+    /// # Errors
+    /// The file system refuses.
+    pub fn hold(&self, is_master: impl Fn() -> bool) -> io::Result<Option<PathBuf>> {
+        let held = self.dir.join(HELD);
+        if self.is_linked_in(&held) || !(held.exists() || is_master()) {
+            return Ok(None);
         }
+        let next = held.with_extension("new");
+        remove_tree(&next)?;
+        // The role is read after linking: a server saves a new role before it syncs.
+        self.link_into(&next)?;
+        if is_master() {
+            remove_tree(&held)?;
+            return fs::rename(next, held).map(|()| None);
+        }
+        remove_tree(&next)?;
+        let keep = || self.add_set(|set| fs::rename(&held, set));
+        held.exists().then(keep).transpose()
+    }
+
+    /// Removes the links of [`Self::hold`].
+    ///
+    /// # Errors
+    /// The file system refuses.
+    pub fn release(&self) -> io::Result<()> {
+        remove_tree(&self.dir.join(HELD))
+    }
+
+    /// The numbers of the sets, oldest first.
+    fn sets(&self) -> io::Result<Vec<u32>> {
+        let names = names_in(&self.dir.join(ASIDE))?;
+        let mut sets: Vec<u32> = names.iter().filter_map(|it| it.parse().ok()).collect();
+        sets.sort_unstable();
+        Ok(sets)
+    }
+
+    fn set_path(&self, set: u32) -> PathBuf {
+        self.dir.join(ASIDE).join(set.to_string())
+    }
+
+    /// Has `create` make the directory of the next set, and removes the oldest sets.
+    fn add_set(&self, create: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<PathBuf> {
+        let sets = self.sets()?;
+        let set = self.set_path(sets.last().map_or(1, |last| last.saturating_add(1)));
+        fs::create_dir_all(self.dir.join(ASIDE))?;
+        create(&set)?;
         for old in sets.iter().rev().skip(SETS_MAX - 1) {
-            fs::remove_dir_all(path(*old))?;
+            fs::remove_dir_all(self.set_path(*old))?;
         }
         Ok(set)
+    }
+
+    fn link_into(&self, set: &Path) -> io::Result<()> {
+        for file in &self.files {
+            let link = set.join(file);
+            fs::create_dir_all(link.parent().unwrap_or(set))?;
+            fs::hard_link(self.dir.join(file), link)?;
+        }
+        Ok(())
     }
 
     fn is_linked_in(&self, set: &Path) -> bool {
         let inode = |path: PathBuf| fs::metadata(path).ok().map(|it| it.ino());
         let mut files = self.files.iter();
         files.all(|file| inode(set.join(file)) == inode(self.dir.join(file)))
+    }
+}
+
+fn remove_tree(dir: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
     }
 }
 

@@ -55,12 +55,13 @@ pub struct Group {
 
 impl From<Topology> for Group {
     fn from(record: Topology) -> Self {
+        let replicas = record.replicas.into_iter().map(|one| one.addr);
         Self {
             failing_over: record.flags.iter().any(|flag| flag == FAILING_OVER),
             name: record.name,
             master: record.master,
             epoch: Some(record.epoch),
-            replicas: record.replicas.into_iter().map(|one| one.addr).collect(),
+            replicas: replicas.chain(record.unmonitored).collect(),
             voters: record.voters,
             has_seen_master: !record.run_id.is_empty(),
         }

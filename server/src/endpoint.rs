@@ -52,6 +52,15 @@ impl Endpoint {
         }
     }
 
+    /// The addresses at which the server is reached, for a listener.
+    pub(crate) fn local(&self) -> Vec<Addr> {
+        let at = |host: &str| Addr::new(host, self.port);
+        match self.hosts.as_slice() {
+            [] => vec![at("::"), at("0.0.0.0")],
+            hosts => hosts.iter().map(|host| at(host)).collect(),
+        }
+    }
+
     /// Those of `listed` that lead to this server.
     pub async fn own(&self, listed: impl IntoIterator<Item = &Addr>) -> BTreeSet<Addr> {
         let same_port = listed.into_iter().filter(|addr| addr.port() == self.port);

@@ -14,6 +14,8 @@ pub mod ask;
 pub mod data;
 pub mod decide;
 pub mod endpoint;
+mod followers;
+mod keeper;
 pub mod operator;
 pub mod start;
 pub mod state;

@@ -22,6 +22,7 @@ use crate::args::{Arguments, HELP, Invocation, parse};
 use crate::ask::{Question, Starting, probe, settle};
 use crate::data::DataFiles;
 use crate::decide::Role;
+use crate::keeper;
 use crate::operator::Operator;
 use crate::state::State;
 
@@ -46,23 +47,26 @@ pub fn main() -> ExitCode {
         .skip(1)
         .map(|word| word.to_string_lossy().into_owned())
         .collect();
+    if let [flag, server, dir] = words.as_slice()
+        && flag == keeper::FLAG
+    {
+        return fail(keeper::run(server, Path::new(dir)));
+    }
     let printed = match parse(&words) {
         Ok(Invocation::Version) => build::text() + "\n",
         Ok(Invocation::Help) => HELP.to_owned(),
-        Ok(Invocation::Start(arguments)) => {
-            let Err(error) = start(&arguments);
-            eprintln!("codis-server-start: {error:#}");
-            return ExitCode::FAILURE;
-        }
-        Err(error) => {
-            eprintln!("codis-server-start: {error}");
-            return ExitCode::FAILURE;
-        }
+        Ok(Invocation::Start(arguments)) => return fail(start(&arguments)),
+        Err(error) => return fail(Err(anyhow!(error))),
     };
     match std::io::stdout().write_all(printed.as_bytes()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(_) => ExitCode::FAILURE,
     }
+}
+
+fn fail(Err(error): anyhow::Result<Infallible>) -> ExitCode {
+    eprintln!("codis-server-start: {error:#}");
+    ExitCode::FAILURE
 }
 
 /// Settles the role, writes the `redis.conf` and becomes the server.
@@ -115,6 +119,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     log.flush();
     // The server rewrites the file for everybody to read, and it may hold passwords.
     umask(umask(Mode::empty()) | Mode::RWXO);
+    keeper::spawn(&dir)?;
     let mut command = Command::new(&program);
     let error = command.arg(state.file()).env_remove(SENTINEL_AUTH).exec();
     Err(anyhow!("run {}: {error}", program.display()))

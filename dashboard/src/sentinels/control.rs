@@ -49,6 +49,7 @@ pub async fn add(context: &Context, audit: Audit, addr: String) -> Result<(), Fa
              (group/add, codis-admin --group-add)"
         )));
     }
+    check_no_majority_is_silent(context, &addr).await?;
     let peer = (addr.as_str(), &login);
     orders::send::<redis::Value>(context, &audit, peer, limit, &command).await?;
     context
@@ -56,6 +57,29 @@ pub async fn add(context: &Context, audit: Audit, addr: String) -> Result<(), Fa
         .edit(audit, move |cluster| edit::add_sentinel(cluster, &addr))
         .await?;
     Ok(())
+}
+
+/// A majority that is cut off would not learn of new sentinels, and would continue to grant leases
+/// after those have elected another master.
+async fn check_no_majority_is_silent(context: &Context, addr: &str) -> Result<(), Failure> {
+    let cluster = context.state.cluster();
+    let servers = &cluster.sentinel().servers;
+    let mut unpolled = servers.clone();
+    unpolled.retain(|sentinel| context.polls.sentinel(sentinel).is_none());
+    if !cluster.fence().leases || unpolled.len() <= servers.len() / 2 {
+        return Ok(());
+    }
+    let silent = Vec::from_iter(quiet(context, &unpolled).await);
+    if silent.len() <= servers.len() / 2 {
+        return Ok(());
+    }
+    Err(Failure::new(format!(
+        "sentinel-[{addr}] can't be added: a majority of the sentinels does not answer ({}) and \
+         may still grant leases. Start them; or make sure that they have stopped, and remove them \
+         first (codis-admin --sentinel-del --addr={} --force)",
+        silent.join(", "),
+        silent[0]
+    )))
 }
 
 /// Drops a sentinel and makes it forget the product. It leaves the record first, so that nobody

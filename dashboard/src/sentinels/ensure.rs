@@ -139,7 +139,17 @@ pub async fn wanted(context: &Context, cluster: &Cluster) -> Result<Vec<Wanted>,
             .master(group.id)
             .parse()
             .map_err(|error| refused(&error))?;
+        let mut replicas = BTreeSet::new();
+        let others = group.servers.iter().map(|server| &server.addr);
+        let others = others.filter(|addr| *addr != cluster.master(group.id));
+        for addr in others.filter_map(|addr| addr.parse::<Addr>().ok()) {
+            // A replica whose name does not resolve must not keep its master unmonitored.
+            if let Ok(ip) = address_for(&addr, &cluster.sentinel().servers).await {
+                replicas.insert(Addr::new(ip.as_str(), addr.port()).to_string());
+            }
+        }
         wanted.push(Wanted {
+            replicas,
             name: paths::monitor_name(&settings.product_name, group.id),
             ip: address_for(&master, &cluster.sentinel().servers)
                 .await

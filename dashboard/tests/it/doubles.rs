@@ -183,6 +183,7 @@ impl SentinelDouble {
             refused: Vec::new(),
             blocked: Vec::new(),
             voters: None,
+            unmonitored: Vec::new(),
         };
         self.said
             .send_replace(Some(serde_json::to_string(&record).unwrap()));

@@ -41,6 +41,8 @@ const LEASE: &str = "lease-milliseconds";
 /// Its options for promotions that would lose data.
 pub(crate) const MASTER_WAIT: &str = "master-wait-milliseconds";
 const WRITE_ACK: &str = "write-ack-replicas";
+/// Its option for the servers on record.
+const SERVERS: &str = "product-servers";
 
 /// The fields of a monitored master, as the sentinel shows them.
 pub type Fields = BTreeMap<String, String>;
@@ -56,6 +58,8 @@ pub struct Wanted {
     pub port: u16,
     /// Other addresses of the master that a sentinel may have for it.
     pub also: BTreeSet<String>,
+    /// The other servers on record, in numbers.
+    pub replicas: BTreeSet<String>,
     /// The stored epoch of the group.
     pub epoch: Epoch,
     /// The revision of the slot table: the floor for a monitor that has none.
@@ -70,6 +74,18 @@ impl Wanted {
         };
         (host == self.ip && port == self.port)
             || self.also.contains(&Addr::new(host, port).to_string())
+    }
+
+    /// The servers on record, with the master as a sentinel that shows `fields` knows it.
+    fn servers(&self, fields: &Fields) -> Option<String> {
+        fields.get(SERVERS)?;
+        let master = Addr::new(
+            fields.get("ip")?.as_str(),
+            fields.get("port")?.parse().ok()?,
+        );
+        let mut servers = self.replicas.clone();
+        servers.insert(master.to_string());
+        Some(Vec::from_iter(servers).join(","))
     }
 
     /// Chooses among the addresses of the master: `also` has the other ones, and `shown` those at
@@ -377,6 +393,7 @@ impl Watchlist {
         let differs: Vec<_> = floor
             .into_iter()
             .chain(options.settings(fields))
+            .chain(wanted.servers(fields).map(|servers| (SERVERS, servers)))
             .filter(|(option, value)| field(option) != value)
             .collect();
         if !differs.is_empty() {

@@ -29,8 +29,8 @@ const FIRST_LEASE_MAX: Duration = Duration::from_secs(1);
 pub enum Claim {
     /// It writes at this epoch, and asks for a lease.
     Applied(Epoch),
-    /// The same, with the revision of its slot table.
-    Table(Epoch, Revision),
+    /// The same, with the revision of its slot table and the number of sentinels that it knows.
+    Table(Epoch, Revision, usize),
     /// It has stopped to write below this epoch, and gives its leases back.
     Fenced(Epoch),
     /// A client has written for the first time at this epoch. For the records only.
@@ -56,7 +56,7 @@ pub enum Verdict {
     Granted,
     /// It does not.
     Refused,
-    /// It does not, because the slot table of the proxy is too old.
+    /// It does not, because the proxy's slot table or list of sentinels is too old.
     Stale,
 }
 
@@ -204,7 +204,8 @@ impl Leases {
         }
         self.sentinels.retain(|name, _| sentinels.contains(name));
         for sentinel in sentinels {
-            self.sentinels.entry(sentinel.clone()).or_default();
+            let answers = self.sentinels.entry(sentinel.clone()).or_default();
+            answers.values_mut().for_each(|heard| heard.stale = None);
         }
     }
 
@@ -323,7 +324,7 @@ impl Leases {
             let claim = if epoch > held.epoch && is_quiet {
                 Claim::Fenced(epoch)
             } else if let Some(table) = &self.table {
-                Claim::Table(held.epoch, table.of(*group))
+                Claim::Table(held.epoch, table.of(*group), self.sentinels.len())
             } else {
                 Claim::Applied(held.epoch)
             };
@@ -355,7 +356,7 @@ impl Leases {
             Claim::Lost(_) => return heard.lost = heard.lost.max(sent),
             // It was sent before the table required a revision.
             Claim::Applied(_) if self.table.is_some() => return,
-            Claim::Table(_, revision) if answer.verdict == Verdict::Stale => {
+            Claim::Table(_, revision, _) if answer.verdict == Verdict::Stale => {
                 heard.stale = Some(revision);
             }
             Claim::Applied(_) | Claim::Table(..) | Claim::Fenced(_) => {}
@@ -368,7 +369,7 @@ impl Leases {
         match claim {
             Claim::Fenced(epoch) => heard.returned = heard.returned.max(epoch),
             // One that was asked for before the stop is given back, and counts no more.
-            Claim::Applied(epoch) | Claim::Table(epoch, _)
+            Claim::Applied(epoch) | Claim::Table(epoch, ..)
                 if answer.verdict == Verdict::Granted =>
             {
                 if sent > held.stopped.1 || held.stopped.0 == Epoch::ZERO {

@@ -49,6 +49,9 @@ pub struct Topology {
     /// dashboard has set the number, and it has reached no server through which to find others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub voters: Option<usize>,
+    /// Servers that a dashboard has on record for the group, and that this sentinel has not found.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unmonitored: Vec<Addr>,
 }
 
 /// A replica as one sentinel knows it.

@@ -172,7 +172,12 @@ impl Master {
                 Verdict::Refused
             }
             Some(Claim::Applied(epoch)) => self.grant(core, holder, epoch, None),
-            Some(Claim::Table(epoch, revision)) => self.grant(core, holder, epoch, Some(revision)),
+            Some(Claim::Table(.., sentinels)) if !self.majorities_overlap(sentinels) => {
+                Verdict::Stale
+            }
+            Some(Claim::Table(epoch, revision, _)) => {
+                self.grant(core, holder, epoch, Some(revision))
+            }
         };
         Answer {
             verdict,
@@ -205,6 +210,13 @@ impl Master {
             }
             _ => Verdict::Refused,
         }
+    }
+
+    /// Returns true if a majority of so many sentinels shares one with every majority of those on
+    /// record. A proxy that has missed added sentinels may count too few.
+    fn majorities_overlap(&self, sentinels: usize) -> bool {
+        let recorded = self.settings.product_sentinels as usize;
+        (sentinels / 2 + 1) + (recorded / 2 + 1) > recorded
     }
 
     /// Checks whether the master is up without waiting for the next time that this is due.

@@ -34,6 +34,7 @@ mod opinion;
 mod orders;
 mod rank;
 mod reconf;
+pub mod recorded;
 mod rejoin;
 mod report;
 mod resolve;

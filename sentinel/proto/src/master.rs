@@ -303,9 +303,9 @@ impl Master {
         self.peers.len() + 1
     }
 
-    /// More than half of the voters.
+    /// More than half of the voters, including those on record that we have not heard of.
     pub(crate) fn majority(&self) -> usize {
-        self.voters() / 2 + 1
+        self.voters().max(self.settings.product_sentinels as usize) / 2 + 1
     }
 
     /// Says hello about the master on every link, sentinels first: they move clients, and they
@@ -382,6 +382,7 @@ impl Master {
     /// Looks at the whole: O_DOWN, failover, questions. The next deadline.
     pub(crate) fn sweep(&mut self, core: &mut Core) -> Option<Time> {
         self.judge_data(core);
+        self.fall_back_on_record(core);
         let mut next = self.remember(core);
         next = sooner(next, self.judge_o_down(core));
         next = sooner(next, self.answer_candidates(core));

@@ -6,6 +6,7 @@ use std::time::Duration;
 use codis_core::table::Floor;
 
 use crate::ids::SentinelId;
+use crate::recorded::ServerList;
 
 /// The settings of one monitored master: the directives of `sentinel.conf` that carry its name.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -47,9 +48,11 @@ pub struct MasterSettings {
     /// `write-ack-replicas`: how many replicas have each acknowledged write. It counts only with
     /// `master_wait`.
     pub write_ack: u32,
-    /// `product-sentinels`: how many sentinels a dashboard has on record; zero is unknown. It is
-    /// passed on to servers that start, and does not change who votes.
+    /// `product-sentinels`: how many sentinels a dashboard has on record; zero is unknown.
+    /// Majorities are of at least this many.
     pub product_sentinels: u32,
+    /// `product-servers`: the servers of the group that a dashboard has on record.
+    pub product_servers: ServerList,
     /// `master-lost-data-failover`: a master that restarted with less data than its replicas is
     /// failed over, and not only reported.
     pub lost_data_failover: bool,
@@ -124,6 +127,7 @@ impl Default for MasterSettings {
             master_wait: Duration::ZERO,
             write_ack: 0,
             product_sentinels: 0,
+            product_servers: ServerList::default(),
             lost_data_failover: true,
             write_check: WriteCheck::No,
         }

@@ -41,6 +41,7 @@ impl Master {
             refused: self.refused.clone(),
             blocked: self.obstacles.told.clone(),
             voters: self.counted_sentinels(),
+            unmonitored: self.unmonitored(core),
         }
     }
 

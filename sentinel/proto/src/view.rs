@@ -86,6 +86,8 @@ pub struct MasterView {
     pub write_ack: u32,
     /// Its product-sentinels; zero is unknown.
     pub product_sentinels: u32,
+    /// Its product-servers.
+    pub product_servers: String,
     /// Its notification-script.
     pub notification_script: Option<String>,
     /// Its client-reconfig-script.

@@ -60,6 +60,7 @@ impl Machine {
             master_wait: settings.master_wait,
             write_ack: settings.write_ack,
             product_sentinels: settings.product_sentinels,
+            product_servers: settings.product_servers.to_string(),
             notification_script: settings.notification_script.clone(),
             client_reconfig_script: settings.client_reconfig_script.clone(),
             blocked: master.obstacles.told.clone(),

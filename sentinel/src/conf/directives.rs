@@ -209,6 +209,7 @@ fn apply_setting(
         }
         ("master-wait-milliseconds", [ms]) => settings.master_wait = millis(ms, 0)?,
         ("product-sentinels", [n]) => settings.product_sentinels = number(n, 0, i32::MAX as u32)?,
+        ("product-servers", [list]) => settings.product_servers = list.parse()?,
         ("write-ack-replicas", [n]) => settings.write_ack = number(n, 0, i32::MAX as u32)?,
         ("master-lost-data-failover", [yes]) => settings.lost_data_failover = yes_no(yes)?,
         ("master-write-check", [word]) => {

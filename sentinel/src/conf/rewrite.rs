@@ -29,6 +29,7 @@ const EXTENSIONS: &[&str] = &[
     "metrics-bind",
     "metrics-port",
     "product-sentinels",
+    "product-servers",
     "refused-after-milliseconds",
     "rejoining",
     "replica-lag",
@@ -368,7 +369,7 @@ fn setting_lines(out: &mut Vec<Line>, name: &str, settings: &MasterSettings) {
 
 fn extension_lines(out: &mut Vec<Line>, name: &str, settings: &MasterSettings) {
     let default = MasterSettings::default();
-    let texts: [Named<MasterSettings, String>; 10] = [
+    let texts: [Named<MasterSettings, String>; 11] = [
         ("forget-after", |s| s.forget_after.as_millis().to_string()),
         ("refused-after-milliseconds", |s| {
             s.refused_after.as_millis().to_string()
@@ -379,6 +380,7 @@ fn extension_lines(out: &mut Vec<Line>, name: &str, settings: &MasterSettings) {
             s.master_wait.as_millis().to_string()
         }),
         ("product-sentinels", |s| s.product_sentinels.to_string()),
+        ("product-servers", |s| s.product_servers.to_string()),
         ("write-ack-replicas", |s| s.write_ack.to_string()),
         ("master-lost-data-failover", |s| {
             yes_no(s.lost_data_failover).to_owned()

@@ -67,6 +67,7 @@ pub fn master(view: &MasterView) -> Value {
         master_wait,
         write_ack,
         product_sentinels,
+        product_servers,
         notification_script,
         client_reconfig_script,
         blocked,
@@ -95,6 +96,7 @@ pub fn master(view: &MasterView) -> Value {
     map.millis("master-wait-milliseconds", *master_wait);
     map.number("write-ack-replicas", write_ack);
     map.number("product-sentinels", product_sentinels);
+    map.text("product-servers", product_servers);
     if !blocked.is_empty() {
         let each = blocked.iter().map(|it| match it.server.as_str() {
             "" => it.reason.clone(),
@@ -249,6 +251,7 @@ mod tests {
             master_wait: Duration::ZERO,
             write_ack: 0,
             product_sentinels: 0,
+            product_servers: String::new(),
             notification_script: None,
             client_reconfig_script: None,
             blocked: Vec::new(),

@@ -43,6 +43,51 @@ async fn a_master_that_lost_its_disk_in_a_power_cut_returns_as_a_replica() {
     assert_eq!(master.call("DBSIZE").await, Value::Int(1));
 }
 
+/// Empties the disk of the master, starts it, and waits until it refuses to open because of the
+/// replica.
+async fn empty_master_waits(group: &mut Group) {
+    let [master, replica] = &mut group.servers;
+    master.kill();
+    fs::remove_dir_all(master.dir.path().join("state")).unwrap();
+    master.launch();
+    let reason = format!("codis_server::ask: {} ", replica.addr());
+    until(&reason, async || master.log().contains(&reason)).await;
+}
+
+#[tokio::test]
+async fn an_empty_master_waits_for_a_replica_when_the_sentinels_monitor_nothing() {
+    let mut group = saved_group().await;
+    for sentinel in &group.sentinels {
+        let remove = ["SENTINEL", "REMOVE", GROUP];
+        call(&sentinel.addr(), &remove).await.unwrap();
+    }
+    empty_master_waits(&mut group).await;
+    assert_eq!(group.servers[1].call("DBSIZE").await, Value::Int(1));
+}
+
+#[tokio::test]
+async fn an_empty_master_waits_for_a_replica_that_only_the_record_has() {
+    let mut group = saved_group().await;
+    group.servers[1].kill();
+    let servers = group.servers.each_ref().map(Server::addr).join(",");
+    until("the master has lost its replica", async || {
+        let info = group.servers[0].call("INFO replication").await;
+        format!("{info:?}").contains("connected_slaves:0")
+    })
+    .await;
+    for sentinel in &group.sentinels {
+        let set = ["SENTINEL", "SET", GROUP, "product-servers", &servers];
+        call(&sentinel.addr(), &set).await.unwrap();
+        let reset = ["SENTINEL", "RESET", GROUP];
+        call(&sentinel.addr(), &reset).await.unwrap();
+    }
+    empty_master_waits(&mut group).await;
+    let [master, replica] = &mut group.servers;
+    replica.launch();
+    assert_eq!(master.first_role().await, "slave", "{}", master.log());
+    assert_eq!(replica.call("DBSIZE").await, Value::Int(1));
+}
+
 #[tokio::test]
 async fn the_files_of_a_replaced_master_are_set_aside() {
     let mut group = saved_group().await;
@@ -58,6 +103,26 @@ async fn the_files_of_a_replaced_master_are_set_aside() {
         old.kill();
     }
     assert_eq!(fs::read(state.join("set-aside/1/dump.rdb")).unwrap(), saved);
+}
+
+#[tokio::test]
+async fn the_files_of_a_master_that_is_demoted_while_it_runs_are_set_aside() {
+    let group = saved_group().await;
+    let [old, new] = &group.servers;
+    let state = old.dir.path().join("state");
+    let saved = fs::read(state.join("dump.rdb")).unwrap();
+    let has_saved = |path| fs::read(state.join(path)).is_ok_and(|bytes| bytes == saved);
+    until("they are held", async || {
+        has_saved(".master-files/dump.rdb")
+    })
+    .await;
+    let set = ["SENTINEL", "FAILOVER", GROUP];
+    let is_ordered = async || call(&group.sentinels[0].addr(), &set).await.is_ok();
+    until("a failover begins", is_ordered).await;
+    until("it is in sync", async || old.is_in_sync().await).await;
+    new.call("SET other v").await;
+    old.save().await;
+    until("they are kept", async || has_saved("set-aside/1/dump.rdb")).await;
 }
 
 /// The files that a server writes without any key are no data.

@@ -131,6 +131,17 @@ fn last_copy() -> Vec<Script> {
             ],
         ),
         script(
+            "freeze-with-stale-replica",
+            "the replication link drops packets for 10 s; the master freezes until it is replaced",
+            0,
+            &[
+                cut(Partition::replication(1, Drop)),
+                Pause(secs(10)),
+                Inject(Fault::Freeze(master(1))),
+                Expect(Replaced(1), secs(50)),
+            ],
+        ),
+        script(
             "preferred-replica-behind",
             "of two replicas the one with the better priority is behind when the master dies",
             1,

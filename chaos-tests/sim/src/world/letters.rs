@@ -299,7 +299,7 @@ fn lease(
     for (name, claim) in &mut claims {
         match (sabotage, *claim, machine.current(name)) {
             (Sabotage::AnyEpoch, Claim::Applied(_), Some((own, _))) => *claim = Claim::Applied(own),
-            (Sabotage::AnyRevision, Claim::Table(epoch, _), _) => *claim = Claim::Applied(epoch),
+            (Sabotage::AnyRevision, Claim::Table(epoch, ..), _) => *claim = Claim::Applied(epoch),
             _ => {}
         }
     }

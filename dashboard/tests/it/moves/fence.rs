@@ -112,6 +112,45 @@ async fn a_proxy_that_misses_a_move_serves_nothing_from_the_old_owner() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_proxy_that_misses_two_new_sentinels_gets_no_lease() {
+    let stage = Stage::new("").await;
+    stage.shim.make(Net::Dark).await;
+    let mut added = Vec::new();
+    for _ in 0..2 {
+        let sentinel = stage.bed.sentinel(&neighbour("codis-sentinel")).await;
+        let add = format!("sentinels/add/X/{}", sentinel.addr);
+        stage.board.put(&add).await;
+        added.push(sentinel);
+    }
+    stage.answers(&["SET", "k", "2"], "no lease").await;
+    stage.shim.make(Net::Well).await;
+    stage.answers(&["SET", "k", "3"], "ok").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_sentinel_is_added_while_a_silent_majority_is_on_record() {
+    let mut stage = Stage::new("").await;
+    for sentinel in &mut stage.sentinels[1..] {
+        sentinel.process.kill();
+    }
+    until("the dashboard misses them", async || {
+        let polled = stage.board.stats().await.sentinels.stats;
+        polled.values().filter(|it| it.error.is_some()).count() == 2
+    })
+    .await;
+    let new = stage.bed.sentinel(&neighbour("codis-sentinel")).await;
+    let add = format!("sentinels/add/X/{}", new.addr);
+    let refusal = stage.board.refused(&add).await;
+    assert!(refusal.contains("--sentinel-del --addr="), "{refusal}");
+    for sentinel in &stage.sentinels[1..] {
+        let remove = format!("sentinels/del/X/{}/1", sentinel.addr);
+        stage.board.put(&remove).await;
+    }
+    stage.board.put(&add).await;
+    stage.answers(&["SET", "k", "2"], "ok").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn slots_assign_ends_the_leases_of_a_proxy_that_misses_it() {
     let stage = Stage::new("").await;
     stage.shim.make(Net::Dark).await;

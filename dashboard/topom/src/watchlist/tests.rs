@@ -9,6 +9,7 @@ fn wanted(group: u32, epoch: u64) -> Wanted {
         ip: "10.0.0.1".to_owned(),
         port: 6379,
         also: BTreeSet::new(),
+        replicas: BTreeSet::new(),
         epoch: Epoch(epoch),
     }
 }

@@ -27,8 +27,8 @@ impl Peer {
         for (name, claim) in claims {
             let (kind, epoch) = match claim {
                 Claim::Applied(epoch) => ("APPLIED", epoch),
-                Claim::Table(epoch, revision) => {
-                    let value = format!("{epoch}/{revision}");
+                Claim::Table(epoch, revision, sentinels) => {
+                    let value = format!("{epoch}/{revision}/{sentinels}");
                     command.arg("TABLE").arg(name).arg(value);
                     continue;
                 }

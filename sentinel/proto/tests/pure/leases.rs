@@ -286,7 +286,7 @@ fn a_lost_connection_of_a_proxy_is_a_reason_to_look_and_no_vote() {
 }
 
 fn claim_at(world: &mut World, holder: &str, revision: &str) -> Verdict {
-    let claim = Claim::Table(Epoch::ZERO, revision.parse().unwrap());
+    let claim = Claim::Table(Epoch::ZERO, revision.parse().unwrap(), 3);
     world.lease(0, holder, claim).verdict
 }
 

@@ -9,7 +9,7 @@ use super::{Context, Outcome};
 
 const SYNTAX: &str = "ERR syntax error: SENTINEL LEASE <holder> <number> \
                       [APPLIED|FENCED|WROTE|LOST <name> <epoch>] \
-                      [TABLE <name> <epoch>/<revision>] ...";
+                      [TABLE <name> <epoch>/<revision>/<sentinels>] ...";
 const FENCE_SYNTAX: &str = "ERR syntax error: SENTINEL FENCE <name> <epoch> <term>.<count>";
 /// A holder is named by a token or an address.
 const HOLDER_BYTES_MAX: usize = 256;
@@ -47,8 +47,10 @@ fn claim(words: &[String]) -> Option<(String, Claim)> {
         return None;
     };
     if kind.eq_ignore_ascii_case("table") {
-        let (epoch, revision) = epoch.split_once('/')?;
-        let claim = Claim::Table(Epoch(epoch.parse().ok()?), revision.parse().ok()?);
+        let (epoch, rest) = epoch.split_once('/')?;
+        let (revision, sentinels) = rest.split_once('/')?;
+        let epoch = Epoch(epoch.parse().ok()?);
+        let claim = Claim::Table(epoch, revision.parse().ok()?, sentinels.parse().ok()?);
         return Some((name.clone(), claim));
     }
     let epoch = Epoch(epoch.parse().ok()?);
@@ -87,8 +89,8 @@ mod tests {
             claim(&words("FENCED demo-1 8")),
             Some(("demo-1".to_owned(), Claim::Fenced(Epoch(8))))
         );
-        let table = Claim::Table(Epoch(7), "2.15".parse().unwrap());
-        assert_eq!(claim(&words("TABLE demo-1 7/2.15")).unwrap().1, table);
+        let table = Claim::Table(Epoch(7), "2.15".parse().unwrap(), 3);
+        assert_eq!(claim(&words("TABLE demo-1 7/2.15/3")).unwrap().1, table);
         for wrong in [
             "TABLE demo-1 7",
             "APPLIED demo-1",

@@ -86,7 +86,7 @@ IS-MASTER-DOWN-BY-ADDR <ip> <port> <current-epoch> <id>
     Whether this sentinel sees the master down; with an id, a request for its vote.
 LEASE <holder> <number> [APPLIED|FENCED <name> <epoch>] ...
     For proxies: asks for leave to write to masters at these epochs, or gives it back below them.
-    TABLE <name> <epoch>/<revision> is APPLIED with the revision of the slot table.
+    TABLE <name> <epoch>/<revision>/<sentinels> is APPLIED with what the proxy routes by.
 MASTER <name>
     The state of a master.
 MASTERS

@@ -121,6 +121,7 @@ impl Draft {
             "lease-floor" => settings.lease_floor.raise(revision()?),
             "master-wait-milliseconds" => settings.master_wait = span()?,
             "product-sentinels" => settings.product_sentinels = count()?,
+            "product-servers" => settings.product_servers = value.parse().map_err(|_| bad())?,
             "write-ack-replicas" => settings.write_ack = count()?,
             "master-lost-data-failover" => {
                 settings.lost_data_failover = yes_no(value).map_err(|_| bad())?;

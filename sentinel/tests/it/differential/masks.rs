@@ -28,6 +28,7 @@ const OWN_FIELDS: &[&str] = &[
     "lease-floor",
     "master-wait-milliseconds",
     "product-sentinels",
+    "product-servers",
     "promotion-refused",
     "refused-after-milliseconds",
     "write-ack-replicas",

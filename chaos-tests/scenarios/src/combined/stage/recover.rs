@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::time::{Duration, Instant};
 
+use codis_cluster::Cluster;
 use codis_cluster::control::Control;
-use codis_cluster::layout::Role;
+use codis_cluster::layout::{Member, Role};
 use codis_core::api::Problem;
 use codis_harness::query;
 
@@ -55,6 +56,7 @@ impl Stage<'_> {
         }
         if !checker::gaps(&history, &lists).iter().all(verdict::is_tail) {
             self.facts.reported = reported_losses(self.cluster.control()).await;
+            self.facts.set_aside = groups_set_aside(self.cluster).await;
         }
         let verdict = verdict::judge(script, self.facts, &history, &lists);
         Ok(Verdict {
@@ -114,7 +116,7 @@ impl Stage<'_> {
         None
     }
 
-    /// Notes which masters were lost, and which files were set aside.
+    /// Notes which masters were lost, and which processes panicked.
     async fn inspect(&mut self) {
         let records = self.topology().await;
         for (group, run) in &self.first_runs {
@@ -137,12 +139,27 @@ impl Stage<'_> {
                 let switches = log.matches("+switch-master").count();
                 self.facts.failovers = self.facts.failovers.max(switches);
             }
-            if let Role::Redis { group } = member.role
-                && planner.data_dir(member).join("set-aside").exists()
-            {
-                self.facts.set_aside.insert(group);
-            }
         }
+    }
+}
+
+/// The groups with files that were set aside, as soon as there is one.
+async fn groups_set_aside(cluster: &Cluster) -> BTreeSet<u32> {
+    let deadline = Instant::now() + REPORT_MAX;
+    let group_of = |member: &Member| match member.role {
+        Role::Redis { group } => {
+            let sets = cluster.planner().data_dir(member).join("set-aside");
+            sets.exists().then_some(group)
+        }
+        _ => None,
+    };
+    loop {
+        let members = cluster.layout().members.iter();
+        let groups: BTreeSet<_> = members.filter_map(group_of).collect();
+        if !groups.is_empty() || Instant::now() >= deadline {
+            return groups;
+        }
+        tokio::time::sleep(POLL).await;
     }
 }
 

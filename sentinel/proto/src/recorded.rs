@@ -1,0 +1,66 @@
+//! The servers that a dashboard has on record for a group.
+//!
+//! A sentinel learns replicas from their master. So after a reset or a lost state it does not know
+//! a replica that is down, nor any while the master is down. Such a replica may have the last copy.
+
+use std::fmt;
+use std::str::FromStr;
+
+use codis_core::addr::Addr;
+
+use crate::core::Core;
+use crate::master::{INSTANCES_MAX, Master};
+use crate::schedule::Who;
+
+/// Addresses, written with commas between them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ServerList(Vec<Addr>);
+
+impl FromStr for ServerList {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let addrs = text.split(',').filter(|addr| !addr.is_empty());
+        let addrs: Result<Vec<Addr>, _> = addrs.map(str::parse).collect();
+        let addrs = addrs.ok().filter(|addrs| addrs.len() <= INSTANCES_MAX);
+        let invalid = || format!("`{text}`: must be at most {INSTANCES_MAX} addresses with commas");
+        addrs.map(Self).ok_or_else(invalid)
+    }
+}
+
+impl fmt::Display for ServerList {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let addrs: Vec<String> = self.0.iter().map(Addr::to_string).collect();
+        f.write_str(&addrs.join(","))
+    }
+}
+
+impl Master {
+    /// Returns the replicas on record that we do not monitor. If we know as many as the record
+    /// has, they are taken for the same servers under other addresses.
+    pub(crate) fn unmonitored(&self, core: &Core) -> Vec<Addr> {
+        let recorded = &self.settings.product_servers.0;
+        if recorded.len() <= self.replicas.len() + 1 {
+            return Vec::new();
+        }
+        let is_unknown = |addr: &&Addr| {
+            let known = self.known(core, addr);
+            known != *self.addr() && !self.replicas.contains_key(&known)
+        };
+        recorded.iter().filter(is_unknown).cloned().collect()
+    }
+
+    /// Monitors the replicas on record if the master is down and has named none. They are also
+    /// where the other sentinels are found.
+    pub(crate) fn fall_back_on_record(&mut self, core: &mut Core) {
+        if self.server.node.s_down.is_none() || !self.replicas.is_empty() {
+            return;
+        }
+        for addr in self.unmonitored(core) {
+            if self.add_replica(core, &addr) {
+                self.tell_of(core, "+slave", &Who::Replica(addr));
+                core.disk.want();
+            }
+        }
+    }
+}

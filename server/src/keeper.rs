@@ -1,0 +1,77 @@
+//! A process beside the server that sets its files aside when it is demoted while it runs.
+//!
+//! A master that was frozen or cut off is reconfigured without a restart. Its full sync then
+//! replaces files that may be the only copy of acknowledged writes.
+
+use std::convert::Infallible;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+use std::{env, thread};
+
+use anyhow::{Context as _, ensure};
+use codis_runtime::telemetry;
+use rustix::process::{Signal, set_parent_process_death_signal};
+
+use crate::data::DataFiles;
+use crate::decide::Role;
+use crate::operator::Operator;
+use crate::state::State;
+
+/// The first argument of the keeper. The process id of the server and its state directory follow.
+pub(crate) const FLAG: &str = "--keep-files-of";
+/// How often the files are checked.
+const PERIOD: Duration = Duration::from_secs(1);
+
+/// Starts the keeper of the server that this process becomes.
+pub(crate) fn spawn(state_dir: &Path) -> anyhow::Result<()> {
+    let start = || {
+        let mut command = Command::new(env::current_exe()?);
+        command.arg(FLAG).arg(std::process::id().to_string());
+        command.arg(state_dir).env_clear();
+        command.stdin(Stdio::null()).stdout(Stdio::null()).spawn()
+    };
+    let keeper = start().context("start the process that keeps the data files")?;
+    // It ends with this process.
+    drop(keeper);
+    Ok(())
+}
+
+/// Runs until the server ends.
+pub(crate) fn run(server: &str, state_dir: &Path) -> anyhow::Result<Infallible> {
+    let _log = telemetry::init(telemetry::Options::default())?;
+    set_parent_process_death_signal(Some(Signal::KILL))?;
+    let parent = std::os::unix::process::parent_id();
+    ensure!(parent.to_string() == server, "the server has ended");
+    let operator = Operator::read(&State::open(state_dir)?.file(), "")?;
+    DataFiles::find(&operator, state_dir)?.release()?;
+    let mut failures = 0_u32;
+    loop {
+        match check(&operator, state_dir) {
+            Ok(()) => failures = 0,
+            Err(error) => {
+                failures = failures.saturating_add(1);
+                // One check can fail because the server replaces a file at that moment.
+                if failures == 2 {
+                    tracing::warn!(
+                        "the data files cannot be set aside after a failover: {error:#}"
+                    );
+                }
+            }
+        }
+        thread::sleep(PERIOD);
+    }
+}
+
+fn check(operator: &Operator, state_dir: &Path) -> anyhow::Result<()> {
+    let is_master = || {
+        let saved = State::open(state_dir).and_then(|state| state.before(operator));
+        saved.is_ok_and(|saved| saved.role == Role::Master)
+    };
+    let held = DataFiles::find(operator, state_dir)?.hold(is_master);
+    if let Some(set) = held.context("link them")? {
+        let set = set.display();
+        tracing::info!("the files that this server had as master are kept in {set}");
+    }
+    Ok(())
+}
