@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use codis_core::api::{
-    Blocked, GroupSection, Overview, ProxySection, SentinelSection, SentinelStats, ServerStats,
-    SlotRange, Stats,
+    Blocked, GroupSection, Overview, ProxyReport, ProxySection, SentinelSection, SentinelStats,
+    ServerStats, SlotRange, Stats,
 };
 use codis_core::model::SlotMapping;
 use codis_runtime::build;
@@ -49,7 +49,7 @@ pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -
         },
         proxy: ProxySection {
             models: proxies,
-            stats: context.polls.proxies(),
+            stats: proxy_reports(context),
         },
         slot_action: mover::section(context),
         sentinels: SentinelSection {
@@ -67,6 +67,17 @@ pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -
     };
     stats.problems = problems::judge(&stats, &product);
     stats
+}
+
+/// The last poll of each proxy, with the error of one that answers but does not accept slots.
+fn proxy_reports(context: &Context) -> BTreeMap<String, ProxyReport> {
+    let (mut reports, shown) = (context.polls.proxies(), context.state.shown());
+    for (token, report) in reports.iter_mut().filter(|(_, it)| it.stats.is_some()) {
+        let state = shown.proxies.get(token);
+        let failing = state.and_then(|state| state.status.failing.clone());
+        report.slots_error = failing.unwrap_or_default();
+    }
+    reports
 }
 
 /// The groups whose master could not be replaced now, with the reasons.

@@ -55,7 +55,27 @@ async fn add(dashboard: &Dashboard, options: &Options) -> anyhow::Result<Answer>
 /// `--promote-server`; with `--force` also over a master that does not answer.
 async fn promote(dashboard: &Dashboard, options: &Options) -> anyhow::Result<Answer> {
     let parameters = [&gid(options)?, options.needed("addr")?];
-    put_forced(dashboard, options, "group/promote", &parameters).await
+    let outcome = put_forced(dashboard, options, "group/promote", &parameters).await;
+    // The text is that of Codis, and does not say that the promotion took place.
+    if let Err(error) = &outcome
+        && format!("{error:#}").ends_with("resync slots failed")
+        && is_master(dashboard, parameters[1]).await
+    {
+        return outcome.context(
+            "the server was promoted, but a proxy has not confirmed the new master \
+             (codis-admin --proxy-status)",
+        );
+    }
+    outcome
+}
+
+/// Whether the dashboard lists `addr` as the master of a group.
+async fn is_master(dashboard: &Dashboard, addr: &str) -> bool {
+    dashboard.stats().await.is_ok_and(|stats| {
+        let groups = stats.group.models.iter();
+        let mut masters = groups.filter_map(|group| group.servers.first());
+        masters.any(|master| master.addr == addr)
+    })
 }
 
 /// A call that `--force` changes.

@@ -36,6 +36,18 @@ pub fn notes<'a>(problems: impl Iterator<Item = &'a Problem> + Clone) -> String 
     notes
 }
 
+/// Returns a line for each proxy that has an error, given the address and the error of all.
+pub fn slots_errors<'a>(proxies: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+    let failing = proxies.filter(|(_, error)| !error.is_empty());
+    let lines: String = failing
+        .map(|(addr, error)| format!("  proxy {addr}: {error}\n"))
+        .collect();
+    if lines.is_empty() {
+        return lines;
+    }
+    format!("\nNot accepting slots:\n{lines}")
+}
+
 /// Returns the names of the first groups, and the number of the others.
 pub fn group_names(groups: &[u32]) -> Vec<String> {
     let named = groups.iter().take(GROUPS_NAMED_MAX);

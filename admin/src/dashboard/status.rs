@@ -26,6 +26,9 @@ struct ProxyLine {
     /// How long it has not answered; only while it does not.
     #[serde(skip_serializing_if = "Option::is_none")]
     age_ms: Option<u64>,
+    /// Why it does not accept slots although it answers.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    slots_error: String,
     /// The problems of this proxy, and those that affect all proxies.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     problems: Vec<Problem>,
@@ -68,7 +71,9 @@ pub async fn proxies(dashboard: &Dashboard) -> anyhow::Result<Answer> {
         let common = shown.clone().filter(|it| it.proxy.is_empty());
         line.problems.extend(common.cloned());
     }
-    Answer::lines_and_notes(proxy_table(&lines), problems::notes(shown), &lines)
+    let errors = lines.iter().map(|it| (&*it.admin_addr, &*it.slots_error));
+    let notes = problems::notes(shown) + &problems::slots_errors(errors);
+    Answer::lines_and_notes(proxy_table(&lines), notes, &lines)
 }
 
 /// `--group-status`.
@@ -179,6 +184,11 @@ fn proxy_lines(section: &ProxySection) -> Vec<ProxyLine> {
                 .stats
                 .get(&proxy.token)
                 .and_then(|report| report.age_ms),
+            slots_error: section
+                .stats
+                .get(&proxy.token)
+                .map(|report| report.slots_error.clone())
+                .unwrap_or_default(),
             problems: Vec::new(),
         })
         .collect()
@@ -350,6 +360,7 @@ mod tests {
             admin_addr: "127.0.0.1:20811".to_owned(),
             proxy_addr: "127.0.0.1:20911".to_owned(),
             age_ms: None,
+            slots_error: String::new(),
             problems: Vec::new(),
         };
         let row = "[ ] proxy-1 [T] 596b48bfa881fcf4cd737eec94144be2 [A] 127.0.0.1:20811 \

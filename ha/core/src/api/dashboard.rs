@@ -138,6 +138,9 @@ pub struct ProxyReport {
     /// Its last good answer; only while it does not answer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last: Option<Box<ProxyReport>>,
+    /// Why the last attempt to send or compare its slots failed; only while it answers polls.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub slots_error: String,
 }
 
 /// Migration settings and progress.
