@@ -170,14 +170,15 @@ groups:
         annotations:
           summary: 'Proxy {{ $labels.proxy }} of {{ $labels.product }} has not confirmed the newest slots.'
           description: >-
-            Its clients may be sent to a server that no longer has their keys, and no slot can move.
-            `codis-admin --proxy-status` shows the error; `codis-admin --reinit-proxy --addr={{ $labels.proxy }}`
-            sends everything again, and a restart of codis-proxy does too.
+            Its clients may get errors, and slot moves may wait for it. `codis-admin --proxy-status` shows
+            the error. Fix the cause; the dashboard retries, and
+            `codis-admin --reinit-proxy --addr={{ $labels.proxy }}` sends all slots at once.
 
       - alert: CodisProxyOldMaster
-        # Sentinels and dashboard both send a new master within a second.
+        # Sentinels and dashboard both send a new master within a second. A proxy that has missed the
+        # first failover of a group has no epoch for it, which counts as 0.
         expr: |
-          codis_proxy_group_epoch
+          (codis_proxy_group_epoch or codis_proxy_group_lease * 0)
           < on (product, group) group_left () max by (product, group) (codis_dashboard_group_epoch)
         for: 1m
         labels: {severity: page}
@@ -242,8 +243,8 @@ groups:
         annotations:
           summary: 'The proxy on {{ $labels.node }} follows no sentinel of {{ $labels.product }}.'
           description: >-
-            After a failover it gets the new master only from the dashboard, and later.
-            `curl {{ $labels.node }}:11080/ready` has the reason.
+            After a failover it gets the new master only from the dashboard, and later. The reason is in
+            its log, and under `sentinels.unfollowed` in `curl {{ $labels.node }}:11080/proxy/stats`.
 
       - alert: CodisOneCopy
         # Also when the link only drops packets, which the replica does not notice for a minute.
@@ -265,8 +266,8 @@ groups:
         annotations:
           summary: 'The slot fence does not cover {{ $value }} proxies of {{ $labels.product }}.'
           description: >-
-            A slot move waits while one of them is unreachable. Upgrade the proxies that
-            `codis-admin --proxy-status` names.
+            A slot move waits while one of them is unreachable. `codis-admin --proxy-status` names them.
+            Upgrade them; a proxy of this version is listed if it cannot write its `ha_cache`.
 
       - alert: CodisReplicaNotLinked
         # The first copy of a large server takes minutes.
@@ -329,8 +330,9 @@ groups:
           summary: 'A script of the sentinel on {{ $labels.node }} fails.'
           description: >-
             Notifications of {{ $labels.product }} may not arrive. On {{ $labels.node }}:
-            `redis-cli -p 26379 SENTINEL PENDING-SCRIPTS` lists those that wait, and
-            `grep script /var/log/codis/codis-sentinel.log` shows the exit codes.
+            `redis-cli -p 26379 SENTINEL PENDING-SCRIPTS` lists those that wait for a retry, and
+            `grep script /var/log/codis/codis-sentinel.log` shows signal and exit code of those that
+            are not retried.
 
       - alert: CodisSentinelCannotWrite
         expr: codis_sentinel_disk_refuses == 1

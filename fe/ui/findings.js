@@ -29,6 +29,8 @@ const [ERRORS_SOME, ERRORS_MOST] = [0.1, 0.5];
 export const COUNTED_S = 20;
 /** Reasons against a failover that are the same for each group. */
 const FOR_ALL = ["no-sentinels", "too-few-sentinels"];
+/** Reasons for which the sentinels promote a replica now only with `--force`. */
+const NEED_FORCE = ["needs-force", "waiting-for-master"];
 /** Fewer requests say nothing. */
 const REQUESTS_MIN = 5;
 
@@ -131,7 +133,7 @@ function groupProblems(group, blocked, watch, add) {
       admin: `--group-add --gid=${gid} --addr=${group.ha_elsewhere}` });
   }
   const heirs = replicas.filter((server) => server.level === "good" && !server.link_wrong);
-  masterProblems(group, master, heirs, watch, add);
+  masterProblems(group, master, blocked, watch, add);
   const spare = { heirs: heirs.length, masterFails: master.level !== "good" };
   const told = replicas.map((server) => replicaProblems(name, link, master, server, spare, add));
   if (owns && replicas.length === 0 && master.level === "good") {
@@ -152,17 +154,14 @@ function groupProblems(group, blocked, watch, add) {
   }
 }
 
-/** @param {any} group @param {any} master @param {any[]} heirs @param {any} watch @param {Add} add */
-function masterProblems(group, master, heirs, watch, add) {
+/** @param {any} group @param {any} master @param {any[]} blocked @param {any} watch @param {Add} add */
+function masterProblems(group, master, blocked, watch, add) {
   const link = `groups/${group.id}`;
   const who = `group-${group.id}: master ${master.addr}`;
   const hurt = group.slots ? `Requests for its ${several(group.slots, "slot")} wait or fail.` : "It owns no slots: clients are not affected.";
   if (master.level !== "good") {
-    const [heir] = group.servers.filter((server) => server.index > 0 && server.level === "good");
-    const next = heir && watch.able ? "The sentinels replace it within seconds; if they do not, promote a replica."
-      : heir ? "The sentinels cannot replace it: promote a replica, or restart it." : "No replica answers: restart it.";
-    const admin = heir ? `--promote-server --gid=${group.id} --addr=${heir.addr}` : undefined;
-    add({ level: master.level, code: "master-down", link, text: `${who} is ${trouble(master)}`, effect: hurt, next, admin });
+    add({ level: master.level, code: "master-down", link, text: `${who} is ${trouble(master)}`, effect: hurt,
+      ...replacement(group, blocked, watch) });
   } else if (master.link_wrong) {
     add({ level: "bad", code: "master-follows", link, text: `${who} follows ${master.link}`,
       effect: "It refuses writes.", next: "Make it a master again, or promote the server that it follows.",
@@ -177,6 +176,24 @@ function masterProblems(group, master, heirs, watch, add) {
       admin: "--sentinel-resync" });
   }
   if (master.level === "good") healthProblems(who, link, master, add);
+}
+
+/** The next step for a master that is down. @param {any} group @param {any[]} blocked @param {any} watch */
+function replacement(group, blocked, watch) {
+  const promote = (addr) => `--promote-server --gid=${group.id} --addr=${addr}`;
+  const heir = group.servers.find((server) => server.index > 0 && server.level === "good");
+  if (!heir) return { next: "No replica answers: restart it." };
+  if (watch.all.length && !watch.able) {
+    return { next: "Too few sentinels answer to promote a replica: start them, or restart the master.", admin: "--group-status" };
+  }
+  const lossy = blocked.find(({ reason }) => NEED_FORCE.includes(reason));
+  if (lossy) {
+    return { next: `Replica ${lossy.server} may lack data: restart the master, or accept the loss and promote the replica.`,
+      admin: `${promote(lossy.server)} --force` };
+  }
+  const next = watch.able ? "The sentinels replace it within seconds; if they do not, promote a replica."
+    : "There are no sentinels to replace it: promote a replica, or restart it.";
+  return { next, admin: promote(heir.addr) };
 }
 
 /** What keeps a server that answers from its work. @param {any} server @param {Add} add */
@@ -317,7 +334,7 @@ function deafness(name, proxy, add) {
   const { servers = [], unfollowed = {} } = proxy.figures.sentinels ?? {};
   const reasons = servers.map((addr) => unfollowed[addr]);
   if (servers.length === 0 || !reasons.every(Boolean)) return;
-  const isLocked = reasons.some((reason) => /NOAUTH|WRONGPASS|NOPERM/.test(reason));
+  const isLocked = reasons.some((reason) => /NOAUTH|WRONGPASS|NOPERM|authentication failed/.test(reason));
   add({ level: "warn", code: "proxy-unfollowing", link: "proxies", object: proxy.token, text: `${name} follows no sentinel: ${reasons[0]}`,
     effect: "While no dashboard runs, it does not switch to a new master.",
     next: isLocked ? "Set sentinel_auth_pass (and sentinel_auth_user) in its proxy.toml." : "Check whether it can reach the sentinels." });

@@ -199,7 +199,8 @@ fn of_proxy(stats: &Stats, figures: &ProxyStats) -> Vec<Problem> {
     }
     let mut reports = stats.proxy.stats.values().flat_map(|it| &it.stats);
     if !figures.fenced && reports.any(|it| !it.sentinels.leases.is_empty()) {
-        let text = "a slot move waits for this proxy while it is unreachable: upgrade it";
+        let text = "a slot move waits for this proxy while it is unreachable: upgrade it, or \
+                    check in its log that it can write its ha_cache";
         problems.push(Problem::new(Problem::NOT_FENCED, "old-proxy", 0, text));
     }
     problems

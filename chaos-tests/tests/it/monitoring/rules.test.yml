@@ -136,6 +136,9 @@ tests:
       - {series: 'codis_proxy_group_epoch{product="p", node="n5", group="1"}', values: '3x11 4x69'}
       - {series: 'codis_proxy_group_lease{product="p", node="n4", group="1"}', values: '1x30 0x50'}
       - {series: 'codis_proxy_group_lease{product="p", node="n5", group="1"}', values: '1x38 0 1x41'}
+      # It has missed the first failover of this group, so it has no epoch.
+      - {series: 'codis_dashboard_group_epoch{product="p", node="n6", group="2"}', values: '1x80'}
+      - {series: 'codis_proxy_group_lease{product="p", node="n4", group="2"}', values: '1x80'}
       - {series: 'codis_proxy_sentinels{product="p", node="n4"}', values: '3x80'}
       - {series: 'codis_proxy_sentinels_followed{product="p", node="n4"}', values: '0x80'}
       - {series: 'codis_proxy_sentinels{product="p", node="n5"}', values: '0x80'}
@@ -146,6 +149,7 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="CodisProxyBehind", alertstate="firing", severity="page", product="p", proxy="a:11080"}', value: 1}
           - {labels: 'ALERTS{alertname="CodisProxyOldMaster", alertstate="firing", severity="page", product="p", node="n4", group="1"}', value: 1}
+          - {labels: 'ALERTS{alertname="CodisProxyOldMaster", alertstate="firing", severity="page", product="p", node="n4", group="2"}', value: 1}
           - {labels: 'ALERTS{alertname="CodisWritesStopped", alertstate="firing", severity="page", product="p", node="n4", group="1"}', value: 1}
           - {labels: 'ALERTS{alertname="CodisProxyWithoutSentinels", alertstate="firing", severity="warn", product="p", node="n4"}', value: 1}
 

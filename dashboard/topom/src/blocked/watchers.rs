@@ -21,8 +21,8 @@ pub(super) fn judge(seen: &ObservedProduct<'_>, group: &Group) -> Vec<Blocked> {
             "",
             "the product has no sentinels, and no codis-ha that promotes polls this dashboard \
              (codis-ha of Codis 3.2 is not recognised): if a master fails, its group is down until \
-             you promote a replica (codis-admin --promote-server); add three sentinels \
-             (codis-admin --sentinel-add), or run codis-ha",
+             you promote a replica (codis-admin --promote-server --gid=GROUP --addr=REPLICA); add \
+             three sentinels (codis-admin --sentinel-add --addr=SENTINEL), or run codis-ha",
         )];
     }
     // One that was not asked yet may be all that is missing.
@@ -83,12 +83,13 @@ fn needed<'a>(on_record: usize, watching: impl Iterator<Item = &'a MasterFields>
 fn too_few(needed: usize, alive: &[&String], dead: &[&String]) -> Blocked {
     let names: Vec<&str> = dead.iter().map(|addr| addr.as_str()).collect();
     let next = if dead.is_empty() {
-        "add sentinels (codis-admin --sentinel-add), or lower sentinel_quorum in dashboard.toml"
+        "add sentinels (codis-admin --sentinel-add --addr=SENTINEL), or lower sentinel_quorum in \
+         dashboard.toml"
             .to_owned()
     } else {
         format!(
             "start those that do not answer ({}), or remove those that are gone (codis-admin \
-             --sentinel-del --force)",
+             --sentinel-del --addr=SENTINEL --force)",
             names.join(", ")
         )
     };
