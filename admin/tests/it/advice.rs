@@ -1,62 +1,41 @@
-//! The status says why writes fail, and the commands in its messages and in alerts repair that.
+//! The status says why writes fail, and the commands in messages, alerts and on the web page help.
+//!
+//! Each test creates a situation with real daemons, takes the command from the text that an
+//! operator would read, and runs it.
 
-use std::process::{Command, Output};
+mod force;
+mod operator;
+mod proxies;
+mod relay;
+mod sentinels;
+mod servers;
+
+use std::path::Path;
 
 use codis_bed::process::Signal;
-use codis_bed::product::{Bed, Dashboard, figure, neighbour, redis_call, until};
+use codis_bed::product::{Bed, figure, neighbour, until};
 
-use super::tool::{admin_with, stderr, stdout};
+use super::tool::{stderr, stdout};
+use operator::{
+    alerts, commands, follow_alert, notes_with, run, until_figure, until_gone, until_writes,
+};
 
-const RULES: &str = include_str!("../../../conf/prometheus/codis.rules.yml");
-
-/// Waits until `--group-status` mentions `text`, and returns its notes.
-async fn notes_with(board: &Dashboard, text: &str) -> String {
-    let mut notes = String::new();
-    until(text, async || {
-        notes = stderr(&admin_with(&board.addr, &["--group-status"]));
-        notes.contains(text)
-    })
-    .await;
-    notes
-}
-
-async fn until_gone(board: &Dashboard, text: &str) {
-    until(&format!("{text} is gone"), async || {
-        !stderr(&admin_with(&board.addr, &["--group-status"])).contains(text)
-    })
-    .await;
-}
-
-/// Returns the commands in `text` that start with `start` and end at a bracket or a backtick.
-fn commands<'a>(text: &'a str, start: &str) -> Vec<&'a str> {
-    let tails = text.match_indices(start).map(|(at, _)| &text[at..]);
-    let found: Vec<_> = tails.filter_map(|it| it.split([')', '`']).next()).collect();
-    assert!(!found.is_empty(), "no {start} in {text}");
-    found
-}
-
-/// Runs a command, which must succeed, after filling in its placeholders.
-fn run(board: &Dashboard, command: &str, values: &[(&str, &str)]) -> Output {
-    let fill = |text: String, (name, value): &(&str, &str)| text.replace(name, value);
-    let command = values.iter().fold(command.to_owned(), fill);
-    let words: Vec<&str> = command.split_whitespace().collect();
-    let output = match words[0] {
-        "codis-admin" => admin_with(&board.addr, &words[1..]),
-        program => Command::new(program).args(&words[1..]).output().unwrap(),
-    };
-    assert!(!stdout(&output).starts_with("ERR"), "{command}: {output:?}");
-    output
-}
-
-/// Runs each `codis-admin` and `redis-cli` command of an alert.
-fn follow_alert(board: &Dashboard, name: &str, values: &[(&str, &str)]) {
-    let mut alerts = RULES.split("- alert: ");
-    let alert = alerts.find(|it| it.lines().next() == Some(name)).unwrap();
-    let (_, description) = alert.split_once("description:").unwrap();
-    let quoted = description.split('`').skip(1).step_by(2);
-    let is_ours = |it: &&str| it.starts_with("codis-admin") || it.starts_with("redis-cli");
-    let ran = quoted.filter(is_ours).map(|it| run(board, it, values));
-    assert!(ran.count() > 0, "{name} has no command");
+/// Tests pass the name of an alert to `Alert` or `follow_alert`, which fail unless all of its
+/// commands are run.
+#[test]
+fn each_alert_with_a_command_is_followed_by_a_test() {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/advice");
+    let files = std::fs::read_dir(&folder).unwrap();
+    let files = files.map(|entry| entry.unwrap().path());
+    let files = files.chain([folder.with_extension("rs")]);
+    let sources: String = files
+        .map(|file| std::fs::read_to_string(file).unwrap())
+        .collect();
+    let mut alerts = alerts();
+    alerts.retain(|_, commands| !commands.is_empty());
+    assert!(!alerts.is_empty());
+    alerts.retain(|name, _| !sources.contains(&format!("\"{name}\"")));
+    assert!(alerts.is_empty(), "no test runs {alerts:#?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -140,22 +119,28 @@ async fn removing_lost_sentinels_as_advised_restores_writes() {
     })
     .await;
     sentinels[1..].iter_mut().for_each(|it| it.process.kill());
-    let notes = notes_with(&board, "no lease: 1 of 3 sentinels answer").await;
+    until_figure(&admin, "codis_proxy_ready", 0.0).await;
+    notes_with(&board, "no lease: 1 of 3 sentinels answer").await;
     let status = run(&board, "codis-admin --proxy-status", &[]);
     assert!(stdout(&status).starts_with("[!]"), "{status:?}");
     assert!(stderr(&status).contains("Writes are failing"), "{status:?}");
-    assert_eq!(figure(&admin, "codis_proxy_ready").await, Some(0.0));
     let port = sentinels[0].addr.rsplit(':').next().unwrap();
     let values = [("26379", port), ("{{ $labels.product }}", "demo")];
     follow_alert(&board, "CodisNoQuorum", &values);
-    let line = notes.lines().find(|it| it.contains("no lease")).unwrap();
-    for command in commands(line, "codis-admin") {
-        run(&board, command, &[]);
+    let ready = [("{{ $labels.node }}:11080", admin.as_str())];
+    for alert in ["CodisRequestsFail", "CodisProxyNotReady"] {
+        until("the proxy names the cause", async || {
+            follow_alert(&board, alert, &ready).contains("reaches 1 of 3 sentinels")
+        })
+        .await;
     }
-    until("writes succeed", async || {
-        redis_call(&data, &["SET", "k", "v"]).await.is_ok()
-    })
-    .await;
+    until_figure(&admin, "codis_proxy_group_lease{group=\"1\"}", 0.0).await;
+    let first = [("SENTINEL", sentinels[1].addr.as_str())];
+    follow_alert(&board, "CodisWritesStopped", &first);
+    let notes = notes_with(&board, "no lease: 1 of 2 sentinels answer").await;
+    let line = notes.lines().find(|it| it.contains("no lease")).unwrap();
+    run(&board, commands(line, "codis-admin")[0], &[]);
+    until_writes(&data, "k").await;
     until_gone(&board, "Writes are failing").await;
 }
 

@@ -1,0 +1,212 @@
+//! `--promote-server --force`, where the sentinels refuse to promote a replica that lacks data.
+
+use std::io::Write as _;
+use std::process::Command;
+
+use codis_bed::process::Signal;
+use codis_bed::product::{
+    Bed, Dashboard, Process, Redis, figure, free_port, neighbour, redis_call, until,
+};
+use codis_core::slot::SlotId;
+
+use super::operator::{
+    Alert, advised, attempt, commands, follow_alert, notes_with, page_with, run, shown,
+    until_figure, until_writes,
+};
+use super::relay::RelayedProxy;
+use crate::tool::refusal;
+
+/// Stops a replica and closes its link, so that it misses the writes that follow.
+async fn disconnect(board: &Dashboard, master: &Redis, replica: &Redis) {
+    replica.process.signal(Signal::STOP);
+    let cut = ["CLIENT", "KILL", "TYPE", "replica"];
+    master.call(&cut).await.unwrap();
+    let value = "x".repeat(100_000);
+    // With `proxy_write_ack` the master refuses it until another replica has reconnected.
+    until("the master takes a write", async || {
+        master.call(&["SET", "lost", &value]).await.is_ok()
+    })
+    .await;
+    let port = replica.addr.rsplit(':').next().unwrap();
+    // This takes seconds, in which they also read the offset of the master.
+    until("the sentinels see the replica as down", async || {
+        let seen = board.stats().await.sentinels.stats.into_values();
+        let groups = seen.flat_map(|it| it.sentinel.into_values());
+        let replicas = groups.flat_map(|it| it.slaves);
+        let down = replicas.filter(|it| it["port"] == port && it["flags"].contains("s_down"));
+        down.count() == 3
+    })
+    .await;
+}
+
+async fn until_replicated(servers: &[Redis]) {
+    servers[0].call(&["SET", "old", "v"]).await.unwrap();
+    for replica in &servers[1..] {
+        until("the replica has data", async || {
+            replica.info("db0").await.is_some()
+        })
+        .await;
+    }
+}
+
+/// Checks that `replica` is the master of `group`, and that the status reports a loss.
+async fn assert_promoted(board: &Dashboard, group: u32, old: &Redis, replica: &Redis) {
+    assert_eq!(replica.info("role").await.unwrap(), "master");
+    assert_eq!(board.order(group).await[0], replica.addr);
+    notes_with(board, &format!("the failover from {} lost", old.addr)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn force_promotes_a_replica_that_lacks_an_acknowledged_write() {
+    let mut bed = Bed::with_settings("proxy_write_ack = 1\n");
+    bed.proxy_settings = "proxy_write_ack = 1\n".to_owned();
+    let board = bed.dashboard().await;
+    let mut servers = bed.replicated(2).await;
+    until_replicated(&servers).await;
+    board.fill_group(1, &servers).await;
+    board.give(0..=1023, 1).await;
+    let _sentinels = bed.sentinels(&neighbour("codis-sentinel"), &board, 2).await;
+    let (_proxy, admin, data) = bed.proxy().await;
+    board.put(&format!("proxy/create/X/{admin}")).await;
+    disconnect(&board, &servers[0], &servers[1]).await;
+    until_writes(&data, "acknowledged").await;
+
+    servers[2].process.kill();
+    let refused = redis_call(&data, &["SET", "k", "v"]).await.unwrap_err();
+    assert_eq!(refused.code(), Some("NOREPLICAS"), "{refused}");
+    notes_with(&board, "has 0 replicas in sync").await;
+    let status = follow_alert(&board, "CodisWritesNotReplicated", &[]);
+    assert!(status.starts_with("[!] group-1"), "{status}");
+    assert!(status.contains("too few to confirm writes"), "{status}");
+
+    servers[0].process.kill();
+    servers[1].process.signal(Signal::CONT);
+    let reason = format!("server-[{}] is not promoted", servers[1].addr);
+    notes_with(&board, &reason).await;
+    let mut alert = Alert::new("CodisMasterDown");
+    let status = alert.run(&board, "--group-status", &[]);
+    assert!(status.contains(&reason), "{status}");
+    let values = [("{{ $labels.group }}", "1"), ("REPLICA", &servers[1].addr)];
+    alert.run(&board, "--force", &values);
+    assert_promoted(&board, 1, &servers[0], &servers[1]).await;
+    let bytes = figure(&board.addr, "codis_dashboard_group_lost_bytes{group=\"1\"}").await;
+    assert!(bytes >= Some(100_000.0), "{bytes:?}");
+
+    // The new master needs a replica to confirm writes.
+    notes_with(&board, "start or add replicas").await;
+    let spare = bed.redis().await;
+    let values = [("{{ $labels.group }}", "1"), ("SERVER", &spare.addr)];
+    follow_alert(&board, "CodisNoReplica", &values);
+    until_writes(&data, "k").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn force_promotes_an_empty_replica_and_ends_the_wait_for_a_master() {
+    let password = "sentinel_auth_pass = \"secret\"\n";
+    let mut bed = Bed::with_settings(&format!("sentinel_master_wait = \"10m\"\n{password}"));
+    bed.proxy_settings = password.to_owned();
+    let board = bed.dashboard().await;
+    let mut groups = [bed.replicated(1).await, bed.replicated(1).await];
+    for (id, servers) in (1..).zip(&groups) {
+        until_replicated(servers).await;
+        board.fill_group(id, servers).await;
+    }
+    let slot = SlotId::of_key(b"second").get();
+    board.give(0..=1023, 1).await;
+    board.give(slot..=slot, 2).await;
+    let _sentinels = sentinels_with_password(&bed, &board).await;
+    let (_proxy, admin, data) = bed.proxy().await;
+    board.put(&format!("proxy/create/X/{admin}")).await;
+    let [behind, empty] = &mut groups;
+    disconnect(&board, &behind[0], &behind[1]).await;
+
+    behind[0].process.kill();
+    behind[1].process.signal(Signal::CONT);
+    empty[1].process.kill();
+    empty[0].process.kill();
+    let config = bed.redis_dir(&empty[1]).join("redis.conf");
+    let mut config = std::fs::File::options().append(true).open(config).unwrap();
+    writeln!(config, "replicaof {}", empty[0].addr.replace(':', " ")).unwrap();
+    // A full sync has left a snapshot.
+    let _ = std::fs::remove_file(bed.redis_dir(&empty[1]).join("dump.rdb"));
+    bed.redis_again(&mut empty[1]).await;
+
+    let reason = format!("server-[{}] is not promoted", empty[1].addr);
+    run(&board, &advised(&board, &reason).await[0], &[]);
+    assert_promoted(&board, 2, &empty[0], &empty[1]).await;
+    until_writes(&data, "second").await;
+
+    let command = &advised(&board, "is promoted after sentinel_master_wait").await[0];
+    let flags = command.strip_prefix("codis-admin ").unwrap();
+    let on_page = page_with(&board, "master-down", flags);
+    let cut_off = cut_off_proxy(&mut bed, &board).await;
+    let warning = refusal(&attempt(&board, &on_page, &[]));
+    assert!(warning.contains("the server was promoted"), "{warning}");
+    assert_promoted(&board, 1, &behind[0], &behind[1]).await;
+    until_writes(&data, "first").await;
+    old_master(&board, &cut_off, commands(&warning, "codis-admin --")[0]).await;
+}
+
+/// The proxy has missed a promotion in group 1, whose error advised `command`.
+async fn old_master(board: &Dashboard, cut_off: &RelayedProxy, command: &str) {
+    let named = format!("Not accepting slots:\n  proxy {}", cut_off.relay.addr);
+    until(&named, async || shown(board, command, &[]).contains(&named)).await;
+    let old = figure(&cut_off.admin, "codis_proxy_group_epoch{group=\"1\"}").await;
+    let new = figure(&board.addr, "codis_dashboard_group_epoch{group=\"1\"}").await;
+    assert!(old < new, "{old:?}, {new:?}");
+    until_figure(&cut_off.admin, "codis_proxy_group_lease{group=\"1\"}", 0.0).await;
+    until_figure(&cut_off.admin, "codis_proxy_sentinels_followed", 0.0).await;
+    let ready = [("{{ $labels.node }}:11080", cut_off.admin.as_str())];
+    let stats = follow_alert(board, "CodisProxyWithoutSentinels", &ready);
+    assert!(stats.contains("authentication failed"), "{stats}");
+    until("/ready names the old master", async || {
+        follow_alert(board, "CodisProxyOldMaster", &ready).contains("no connection to master")
+    })
+    .await;
+}
+
+/// Starts a proxy that will miss the next failover: the sentinels reject its password, and no slots
+/// from the dashboard arrive.
+async fn cut_off_proxy(bed: &mut Bed, board: &Dashboard) -> RelayedProxy {
+    bed.proxy_settings = "sentinel_auth_pass = \"typo\"\n".into();
+    let proxy = RelayedProxy::start(bed).await;
+    board
+        .put(&format!("proxy/create/X/{}", proxy.relay.addr))
+        .await;
+    until_figure(&proxy.admin, "codis_proxy_sentinels", 3.0).await;
+    proxy.relay.reject(&["fillslots"]);
+    proxy
+}
+
+/// Starts three sentinels, and waits until they have found each other and the replica of each of
+/// two groups.
+async fn sentinels_with_password(bed: &Bed, board: &Dashboard) -> Vec<Process> {
+    let mut sentinels = Vec::new();
+    for _ in 0..3 {
+        let port = free_port();
+        let dir = bed.path(&format!("sentinel-{port}"));
+        std::fs::create_dir(&dir).unwrap();
+        let config = format!("bind 127.0.0.1\nport {port}\nrequirepass secret\n");
+        std::fs::write(dir.join("sentinel.conf"), config).unwrap();
+        let mut command = Command::new(neighbour("codis-sentinel"));
+        command.arg(dir.join("sentinel.conf")).current_dir(&dir);
+        sentinels.push(Process::start(command, &dir.join("log")));
+        let add = format!("sentinels/add/X/127.0.0.1:{port}");
+        until("the sentinel is added", async || {
+            board.try_put(&add, "").await.status == 200
+        })
+        .await;
+    }
+    until("the sentinels are ready", async || {
+        let seen = board.stats().await.sentinels.stats.into_values();
+        let groups = seen.flat_map(|it| it.sentinel.into_values());
+        let groups = groups.filter(|it| it.master["num-other-sentinels"] == "2");
+        let replicas = groups.flat_map(|it| it.slaves);
+        replicas
+            .filter(|it| it["master-link-status"] == "ok")
+            .count()
+            == 6
+    })
+    .await;
+    sentinels
+}

@@ -1,0 +1,190 @@
+//! What an operator does: reads the status, an alert or the web page, and runs the command in it.
+
+use std::collections::BTreeMap;
+use std::process::{Command, Output};
+
+use codis_bed::product::{Dashboard, PRODUCT, figure, redis_call, until};
+use codis_bed::wait::WAIT_MAX;
+
+use crate::tool::{admin_with, stderr, stdout};
+
+const RULES: &str = include_str!("../../../../conf/prometheus/codis.rules.yml");
+/// These need a booted system with the units installed, so they are not run here.
+const NEED_SYSTEMD: [&str; 2] = ["systemctl ", "journalctl "];
+/// Parts of commands that belong to an installed system. A test must replace them with its own.
+const INSTALLED: [&str; 4] = ["{{", ":11080", "26379", "/var/"];
+
+/// Polls the dashboard with the code of the web page, and prints the command of a finding.
+const PAGE: &str = r#"
+const [ui, dashboard, product, code, text, limit] = process.argv.slice(1);
+const { problems } = await import(`${ui}/findings.js`);
+const { adminLine } = await import(`${ui}/actions.js`);
+for (const end = Date.now() + Number(limit); ; await new Promise((go) => setTimeout(go, 250))) {
+  const stats = await (await fetch(`http://${dashboard}/topom/stats`)).json();
+  const all = problems(stats, product, {});
+  const command = (it) => (it.admin ? adminLine(dashboard, it.admin) : it.shell ?? "");
+  const found = all.find((it) => it.code === code && command(it).includes(text));
+  if (found) {
+    console.log(command(found));
+    process.exit(0);
+  }
+  if (Date.now() > end) throw new Error(`no ${code} in ${JSON.stringify(all, null, 1)}`);
+}
+"#;
+
+/// Placeholders and their values.
+pub type Values<'a> = &'a [(&'a str, &'a str)];
+
+/// The commands of an alert that have not been run yet. None may be left when it is dropped.
+pub struct Alert(Vec<String>);
+
+impl Alert {
+    pub fn new(name: &str) -> Self {
+        let commands = alerts().remove(name).unwrap();
+        assert!(!commands.is_empty(), "{name} has no command");
+        Self(commands)
+    }
+
+    /// Runs the first remaining command that contains `word`; returns stdout and stderr.
+    pub fn run(&mut self, board: &Dashboard, word: &str, values: Values<'_>) -> String {
+        let at = self.0.iter().position(|it| it.contains(word));
+        let command = self
+            .0
+            .remove(at.unwrap_or_else(|| panic!("no {word} in {:?}", self.0)));
+        for part in INSTALLED.iter().filter(|part| command.contains(*part)) {
+            let is_replaced = values.iter().any(|(name, _)| name.contains(part));
+            assert!(is_replaced, "no value for {part} in {command}");
+        }
+        shown(board, &command, values)
+    }
+
+    /// Repeats the first remaining command that contains `word` until its output has `text`.
+    pub async fn until_shows(&mut self, board: &Dashboard, word: &str, text: &str) {
+        let command = self.0.iter().find(|it| it.contains(word)).unwrap();
+        until(text, async || shown(board, command, &[]).contains(text)).await;
+        self.run(board, word, &[]);
+    }
+}
+
+impl Drop for Alert {
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            assert!(self.0.is_empty(), "not run: {:?}", self.0);
+        }
+    }
+}
+
+/// Returns the commands in the description of each alert.
+pub fn alerts() -> BTreeMap<&'static str, Vec<String>> {
+    let parse = |alert: &'static str| {
+        let (_, description) = alert.split_once("description:").unwrap();
+        let quoted = description.split('`').skip(1).step_by(2);
+        let commands = quoted
+            .map(|it| it.split_whitespace().collect::<Vec<_>>().join(" "))
+            .filter(|it| it.contains(' ') && !NEED_SYSTEMD.iter().any(|p| it.starts_with(p)));
+        (alert.lines().next().unwrap(), commands.collect())
+    };
+    RULES.split("- alert: ").skip(1).map(parse).collect()
+}
+
+/// Runs all commands of an alert in order; returns their output.
+pub fn follow_alert(board: &Dashboard, name: &str, values: Values<'_>) -> String {
+    let mut alert = Alert::new(name);
+    let count = alert.0.len();
+    (0..count).map(|_| alert.run(board, "", values)).collect()
+}
+
+/// Waits until the web page has a finding with `code`, and returns its command.
+pub fn page(board: &Dashboard, code: &str) -> String {
+    page_with(board, code, "")
+}
+
+/// The same for a finding whose command contains `text`.
+pub fn page_with(board: &Dashboard, code: &str, text: &str) -> String {
+    let ui = concat!(env!("CARGO_MANIFEST_DIR"), "/../fe/ui");
+    let limit = WAIT_MAX.as_millis().to_string();
+    let mut node = Command::new("node");
+    node.args(["--input-type=module", "--eval", PAGE, "--"]);
+    let output = node
+        .args([ui, &board.addr, PRODUCT, code, text, &limit])
+        .output();
+    stdout(&output.expect("node is installed (scripts/setup)"))
+}
+
+/// Runs the command of a finding of the web page; returns its output.
+pub fn follow_page(board: &Dashboard, code: &str, values: Values<'_>) -> String {
+    shown(board, &page(board, code), values)
+}
+
+/// Waits until `--group-status` mentions `text`, and returns its notes.
+pub async fn notes_with(board: &Dashboard, text: &str) -> String {
+    let mut notes = String::new();
+    until(text, async || {
+        notes = stderr(&admin_with(&board.addr, &["--group-status"]));
+        notes.contains(text)
+    })
+    .await;
+    notes
+}
+
+/// Waits until a note of `--group-status` mentions `text`, and returns the commands in that line.
+pub async fn advised(board: &Dashboard, text: &str) -> Vec<String> {
+    let notes = notes_with(board, text).await;
+    let line = notes.lines().find(|line| line.contains(text)).unwrap();
+    let found = commands(line, "codis-admin --").into_iter();
+    found.map(str::to_owned).collect()
+}
+
+pub async fn until_gone(board: &Dashboard, text: &str) {
+    until(&format!("{text} is gone"), async || {
+        !stderr(&admin_with(&board.addr, &["--group-status"])).contains(text)
+    })
+    .await;
+}
+
+pub async fn until_figure(addr: &str, series: &str, value: f64) {
+    until(series, async || figure(addr, series).await == Some(value)).await;
+}
+
+/// Waits until a write of `key` through the proxy at `data` succeeds.
+pub async fn until_writes(data: &str, key: &str) {
+    until("writes succeed", async || {
+        redis_call(data, &["SET", key, "v"]).await.is_ok()
+    })
+    .await;
+}
+
+/// Returns the commands in `text` that start with `start` and end at a bracket or a backtick.
+pub fn commands<'a>(text: &'a str, start: &str) -> Vec<&'a str> {
+    let tails = text.match_indices(start).map(|(at, _)| &text[at..]);
+    let found: Vec<_> = tails.filter_map(|it| it.split([')', '`']).next()).collect();
+    assert!(!found.is_empty(), "no {start} in {text}");
+    found
+}
+
+/// Runs a command, which must succeed, after filling in its placeholders.
+pub fn run(board: &Dashboard, command: &str, values: Values<'_>) -> Output {
+    let output = attempt(board, command, values);
+    assert!(output.status.success(), "{command}: {output:?}");
+    assert!(!stdout(&output).starts_with("ERR"), "{command}: {output:?}");
+    output
+}
+
+/// Like [`run`], but returns stdout and stderr as one text.
+pub fn shown(board: &Dashboard, command: &str, values: Values<'_>) -> String {
+    let output = run(board, command, values);
+    stdout(&output) + &stderr(&output)
+}
+
+/// Runs a command that may fail.
+pub fn attempt(board: &Dashboard, command: &str, values: Values<'_>) -> Output {
+    let fill = |text: String, (name, value): &(&str, &str)| text.replace(name, value);
+    let command = values.iter().fold(command.to_owned(), fill);
+    let words: Vec<&str> = command.split_whitespace().collect();
+    if words[0] == "codis-admin" {
+        return admin_with(&board.addr, &words[1..]);
+    }
+    let mut program = Command::new(words[0]);
+    program.args(&words[1..]).env("no_proxy", "*");
+    program.output().unwrap()
+}

@@ -1,0 +1,156 @@
+//! Advice about sentinels: missing ones, wrong monitors, failing scripts and disks.
+
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
+
+use codis_bed::product::{Bed, Dashboard, Process, Redis, free_port, neighbour, until};
+
+use super::operator::{
+    advised, attempt, follow_alert, follow_page, notes_with, page, run, until_gone,
+};
+use super::relay::Relay;
+use crate::tool::refusal;
+
+const BLOCKED: &str = "No replica would take over";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn advice_about_sentinels_works() {
+    let bed = Bed::new();
+    let board = bed.dashboard().await;
+    let mut servers = bed.replicated(1).await;
+    board.fill_group(1, &servers).await;
+    board.give(0..=1023, 1).await;
+    let (mut sentinels, mut relays) = (Vec::new(), Vec::new());
+    for _ in 0..3 {
+        let sentinel = bed.sentinel(&neighbour("codis-sentinel")).await;
+        relays.push(Relay::before(&sentinel.addr).await);
+        sentinels.push(sentinel);
+    }
+
+    let advice = advised(&board, "the product has no sentinels").await;
+    servers[0].process.kill();
+    run(
+        &board,
+        &advice[0],
+        &[("REPLICA", &servers[1].addr), ("GROUP", "1")],
+    );
+    assert_eq!(servers[1].info("role").await.unwrap(), "master");
+    bed.redis_again(&mut servers[0]).await;
+    follow_page(&board, "replica-strays", &[]);
+    until_gone(&board, "One more fault").await;
+
+    relays[0].reject(&["MONITOR"]);
+    run(&board, &advice[1], &[("SENTINEL", &relays[0].addr)]);
+    let resync = &advised(&board, "does not monitor the group").await[0];
+    assert!(page(&board, "sentinels-out-of-sync").contains("--sentinel-resync"));
+    let refused = refusal(&attempt(&board, resync, &[]));
+    assert!(refused.contains(&relays[0].addr), "{refused}");
+    relays[0].reject(&[]);
+    run(&board, resync, &[]);
+    assert_monitor(&sentinels[0], &servers[1]).await;
+
+    let add = &advised(&board, "but only 1 answer").await[0];
+    run(&board, add, &[("SENTINEL", &relays[1].addr)]);
+    follow_page(
+        &board,
+        "no-spare-sentinel",
+        &[("HOST:26379", &relays[2].addr)],
+    );
+    run(&board, resync, &[]);
+    until_gone(&board, BLOCKED).await;
+
+    wrong_monitors(&bed, &board, &sentinels, &relays).await;
+    for sentinel in &sentinels {
+        assert_monitor(sentinel, &servers[1]).await;
+    }
+    until_gone(&board, BLOCKED).await;
+
+    sentinels[1..].iter_mut().for_each(|it| it.process.kill());
+    notes_with(&board, "but only 1 answer").await;
+    servers[1].process.kill();
+    // Without a majority no promotion works, so the page must not advise one.
+    let force = "codis-admin --promote-server --gid=1 --addr=REPLICA --force";
+    refusal(&attempt(&board, force, &[("REPLICA", &servers[0].addr)]));
+    let status = follow_page(&board, "master-down", &[]);
+    assert!(status.contains("--sentinel-del"), "{status}");
+    let remove = &advised(&board, "but only 1 answer").await[0];
+    for relay in &relays[1..] {
+        run(&board, remove, &[("SENTINEL", &relay.addr)]);
+    }
+    notes_with(&board, "add sentinels").await;
+}
+
+async fn assert_monitor(sentinel: &Redis, master: &Redis) {
+    let monitor = sentinel.info("master0").await.unwrap();
+    assert!(monitor.contains(&master.addr), "{monitor}");
+}
+
+/// Two sentinels were pointed at other servers by hand.
+async fn wrong_monitors(bed: &Bed, board: &Dashboard, sentinels: &[Redis], relays: &[Relay]) {
+    let mut strangers = Vec::new();
+    for (sentinel, relay) in sentinels.iter().zip(relays).skip(1) {
+        let stranger = bed.redis().await;
+        let (host, port) = stranger.addr.split_once(':').unwrap();
+        relay.reject(&["MONITOR", "REMOVE"]);
+        sentinel
+            .call(&["SENTINEL", "REMOVE", "demo-1"])
+            .await
+            .unwrap();
+        let monitor = ["SENTINEL", "MONITOR", "demo-1", host, port, "2"];
+        sentinel.call(&monitor).await.unwrap();
+        strangers.push(stranger);
+    }
+    let resync = &advised(board, "can't agree that it is down").await[0];
+    relays.iter().for_each(|relay| relay.reject(&[]));
+    run(board, resync, &[]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn alerts_about_scripts_and_the_disk_of_a_sentinel_show_the_cause() {
+    let bed = Bed::new();
+    let (board, server, port) = (bed.dashboard().await, bed.redis().await, free_port());
+    let mut config = format!("bind 127.0.0.1\nport {port}\n");
+    for (name, code) in [("retries", 1), ("fails", 2)] {
+        let script = bed.path(name);
+        std::fs::write(&script, format!("#!/bin/sh\nexit {code}\n")).unwrap();
+        std::fs::set_permissions(&script, std::fs::Permissions::from_mode(0o755)).unwrap();
+        let (master, script) = (server.addr.replace(':', " "), script.display());
+        config += &format!("sentinel monitor {name} {master} 2\n");
+        config += &format!("sentinel notification-script {name} {script}\n");
+    }
+    let (file, state, log) = (
+        bed.path("sentinel.conf"),
+        bed.path("state"),
+        bed.path("log"),
+    );
+    std::fs::write(&file, config).unwrap();
+    std::fs::create_dir(&state).unwrap();
+    let mut command = Command::new(neighbour("codis-sentinel"));
+    command.arg(file).arg("--state-dir").arg(&state);
+    command.arg("--logfile").arg(&log).current_dir(bed.path(""));
+    let sentinel = Redis {
+        process: Process::start(command, &bed.path("stderr")),
+        addr: format!("127.0.0.1:{port}"),
+    };
+    let has_logged = |text| std::fs::read_to_string(&log).is_ok_and(|log| log.contains(text));
+    until("a script fails", async || has_logged("-script-error")).await;
+    let (port, folder) = (port.to_string(), bed.path(""));
+    let values = [
+        ("26379", port.as_str()),
+        ("/var/log/codis/codis-sentinel.log", log.to_str().unwrap()),
+        ("/var/lib/codis", folder.to_str().unwrap()),
+    ];
+    let scripts = follow_alert(&board, "CodisScriptFails", &values);
+    assert!(scripts.contains("/retries\n"), "{scripts}");
+    assert!(scripts.contains("/fails 0 2"), "{scripts}");
+
+    std::fs::rename(&state, bed.path("gone")).unwrap();
+    sentinel
+        .call(&["SENTINEL", "FLUSHCONFIG"])
+        .await
+        .unwrap_err();
+    until("it cannot write", async || has_logged("not able to save")).await;
+    assert_eq!(sentinel.info("sentinel_disk_refuses").await.unwrap(), "1");
+    let disk = follow_alert(&board, "CodisSentinelCannotWrite", &values);
+    assert!(disk.contains("No such file or directory"), "{disk}");
+}
