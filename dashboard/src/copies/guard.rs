@@ -176,7 +176,8 @@ impl Records for Guard {
             Lack::Replica(addr, lag) => format!(
                 "waiting for the replicas of {master}: {addr} {lag}; start it or repair its link, \
                  attach it with `codis-admin --sync-action --create --addr={addr}`, or continue \
-                 without it with `codis-admin --group-del --gid={group} --addr={addr}`"
+                 without it with `codis-admin --group-del --gid={group} --addr={addr}` (writes \
+                 fail if the group then has fewer replicas than proxy_write_ack)"
             ),
         }
     }

@@ -51,8 +51,13 @@ pub fn judge(seen: &ObservedProduct<'_>) -> BTreeMap<String, Vec<Blocked>> {
             for one in told {
                 if !reasons.iter().any(|known| known.reason == one.reason) {
                     let server = seen.on_record(&one.server).to_owned();
+                    let text = match server.as_str() {
+                        "" => one.text.clone(),
+                        server => format!("server-[{server}]: {}", one.text),
+                    };
                     reasons.push(Blocked {
                         server,
+                        text,
                         ..one.clone()
                     });
                 }

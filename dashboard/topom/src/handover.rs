@@ -86,7 +86,7 @@ pub enum Failure {
     /// The order was taken and the pair did not come.
     #[error(
         "the sentinels accepted the order but server-[{server}] did not become master within {} s; \
-         check SENTINEL MASTERS there, and promote again",
+         see what blocks it (codis-admin --group-status), and promote again",
         within.as_secs()
     )]
     TimedOut {

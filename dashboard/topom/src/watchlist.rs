@@ -395,6 +395,7 @@ impl Watchlist {
             .chain(options.settings(fields))
             .chain(wanted.servers(fields).map(|servers| (SERVERS, servers)))
             .filter(|(option, value)| field(option) != value)
+            .chain(options.recount(fields))
             .collect();
         if !differs.is_empty() {
             plan.orders.push(Order::Set {

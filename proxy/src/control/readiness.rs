@@ -6,6 +6,7 @@
 pub mod judge;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -90,12 +91,18 @@ impl Control {
         let (now, masters, leases) = (self.uptime(), self.masters(), self.leases.words());
         let reads_need_lease = self.settings().ha_read_lease;
         let mut findings = self.judge().judge(now, &masters, &leases, reads_need_lease);
+        let has_cause = !findings.is_empty();
+        let clients = self.shared.alive.load(Ordering::Relaxed);
+        findings.extend(judge::full(clients, self.settings().proxy_max_clients));
         let refusals = self.shared.refusals.since(now.before(REFUSAL_SHOWN));
         for (address, refusal) in refusals {
             let group = masters.iter().find(|(_, master)| **master == address);
             let (group, text) = match group {
                 Some((group, _)) => (*group, format!("master {address} {}", refusal.text())),
-                None if refusal == Refusal::SlotLocked => (0, refusal.text().to_owned()),
+                // Slots are also held during an election, and then the cause is listed already.
+                None if refusal == Refusal::SlotLocked && !has_cause => {
+                    (0, refusal.text().to_owned())
+                }
                 None => continue,
             };
             findings.push(finding(refusal.reason(), group, text, &[]));

@@ -73,6 +73,20 @@ fn a_group_that_is_down_for_all_is_reported_and_the_proxy_stays_ready() {
 }
 
 #[test]
+fn a_proxy_that_refuses_new_clients_is_not_ready() {
+    let server = Server::start(&[]);
+    let mut settings = settings();
+    settings.proxy_max_clients = 1;
+    let fixture = Fixture::online(settings, &[&server]);
+    let client = fixture.client();
+    wait_for("it is full", || {
+        says(&fixture, "/ready", 503, "proxy_max_clients")
+    });
+    drop(client);
+    wait_for("it has room", || says(&fixture, "/ready", 200, "ready"));
+}
+
+#[test]
 fn a_full_master_is_reported() {
     let server = Server::start(&["--maxmemory", "1"]);
     let fixture = Fixture::online(settings(), &[&server]);

@@ -69,7 +69,7 @@ impl Master {
         let down = self.node(who).is_some_and(|node| node.s_down.is_some());
         let may = match who {
             Who::Master => false,
-            Who::Replica(addr) => !self.is_listed(core, addr),
+            Who::Replica(addr) => !self.is_listed(core, addr) && !self.is_recorded(core, who),
             Who::Peer(_) => {
                 let enough = self.voters() > self.quorum as usize;
                 enough && self.may_change_voters(core)

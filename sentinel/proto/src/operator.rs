@@ -102,6 +102,12 @@ impl Machine {
             if before.master_wait != master.settings.master_wait {
                 master.touch_servers(&mut self.core);
             }
+            if changes
+                .iter()
+                .any(|it| it.starts_with("product-sentinels "))
+            {
+                master.recount(&mut self.core);
+            }
             for change in changes {
                 let payload = format!("{} {change}", master.inst(&Who::Master));
                 master.tell(&mut self.core, "+set", payload);
@@ -181,7 +187,7 @@ impl Machine {
         self.settle();
     }
 
-    /// Resets the named masters: forgets replicas and sentinels.
+    /// Resets the named masters: forgets sentinels, and replicas that are not on record.
     pub fn reset(&mut self, now: Time, names: &[String]) {
         self.enter(now);
         for name in names {
@@ -359,7 +365,9 @@ impl Master {
 
     fn reset(&mut self, core: &mut crate::core::Core) {
         for who in self.everybody() {
-            self.forget(core, &who);
+            if !self.is_recorded(core, &who) {
+                self.forget(core, &who);
+            }
         }
         if let Some(link) = core.links.get_mut(&self.server.node.link) {
             link.down.clear();

@@ -1,4 +1,4 @@
-//! The servers that a dashboard has on record for a group.
+//! The servers and the number of sentinels that a dashboard has on record for a group.
 //!
 //! A sentinel learns replicas from their master. So after a reset or a lost state it does not know
 //! a replica that is down, nor any while the master is down. Such a replica may have the last copy.
@@ -48,6 +48,27 @@ impl Master {
             known != *self.addr() && !self.replicas.contains_key(&known)
         };
         recorded.iter().filter(is_unknown).cloned().collect()
+    }
+
+    /// Returns true if it is a replica on record, which is never forgotten.
+    pub(crate) fn is_recorded(&self, core: &Core, who: &Who) -> bool {
+        let mut recorded = self.settings.product_servers.0.iter();
+        matches!(who, Who::Replica(addr) if recorded.any(|it| self.known(core, it) == *addr))
+    }
+
+    /// Forgets sentinels that are down until no more are left than a dashboard has just counted.
+    /// While the master is up, the dashboard does that with a reset.
+    pub(crate) fn recount(&mut self, core: &mut Core) {
+        let recorded = self.settings.product_sentinels as usize;
+        if recorded == 0 || self.server.node.s_down.is_none() {
+            return;
+        }
+        let down = self.peers.iter().filter(|(_, it)| it.node.s_down.is_some());
+        let down: Vec<Who> = down.map(|(id, _)| Who::Peer(id.clone())).collect();
+        for who in down.iter().take(self.voters().saturating_sub(recorded)) {
+            self.tell_of(core, "-sentinel", who);
+            self.forget(core, who);
+        }
     }
 
     /// Monitors the replicas on record if the master is down and has named none. They are also

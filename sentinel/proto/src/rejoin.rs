@@ -36,7 +36,9 @@ impl Master {
         let is_late = |peer: &&Peer| peer.last_hello.as_ref().is_some_and(|it| it.at >= settled);
         let late = self.peers.values().filter(is_late).count();
         let alone = self.peers.is_empty() && self.quorum == 1;
-        if late < self.voters().saturating_sub(self.votes_needed()) + 1 && !alone {
+        // Of those that we know: the higher majority of a longer record must not lower the count.
+        let needed = (self.voters() / 2 + 1).max(self.quorum as usize);
+        if late < self.voters().saturating_sub(needed) + 1 && !alone {
             return None;
         }
         self.forgot_votes = false;

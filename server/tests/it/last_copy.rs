@@ -76,10 +76,10 @@ async fn an_empty_master_waits_for_a_replica_that_only_the_record_has() {
     })
     .await;
     for sentinel in &group.sentinels {
-        let set = ["SENTINEL", "SET", GROUP, "product-servers", &servers];
-        call(&sentinel.addr(), &set).await.unwrap();
         let reset = ["SENTINEL", "RESET", GROUP];
         call(&sentinel.addr(), &reset).await.unwrap();
+        let set = ["SENTINEL", "SET", GROUP, "product-servers", &servers];
+        call(&sentinel.addr(), &set).await.unwrap();
     }
     empty_master_waits(&mut group).await;
     let [master, replica] = &mut group.servers;

@@ -151,6 +151,26 @@ async fn no_sentinel_is_added_while_a_silent_majority_is_on_record() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_master_that_is_lost_with_two_sentinels_is_replaced_after_they_are() {
+    let bed = Bed::with_settings("sentinel_master_wait = \"1s\"\n");
+    let (board, program) = (bed.dashboard().await, neighbour("codis-sentinel"));
+    let mut servers = bed.replicated(1).await;
+    board.fill_group(1, &servers).await;
+    let mut sentinels = bed.sentinels(&program, &board, 1).await;
+    servers[0].process.kill();
+    sentinels[1..].iter_mut().for_each(|it| it.process.kill());
+    for lost in &sentinels[1..] {
+        board.put(&format!("sentinels/del/X/{}/1", lost.addr)).await;
+    }
+    let new = bed.sentinel(&program).await;
+    board.put(&format!("sentinels/add/X/{}", new.addr)).await;
+    until("the replica is promoted", async || {
+        board.order(1).await[0] == servers[1].addr
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn slots_assign_ends_the_leases_of_a_proxy_that_misses_it() {
     let stage = Stage::new("").await;
     stage.shim.make(Net::Dark).await;

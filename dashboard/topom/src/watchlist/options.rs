@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use super::{Fields, LEASE, MASTER_WAIT, REFUSED_AFTER, WRITE_ACK};
 
+const SENTINELS: &str = "product-sentinels";
+
 /// The settings of every monitor.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Options {
@@ -49,11 +51,21 @@ impl Options {
             (LEASE, self.lease.as_millis()),
             (MASTER_WAIT, self.master_wait.as_millis()),
             (WRITE_ACK, u128::from(self.write_ack)),
-            ("product-sentinels", self.sentinels as u128),
+            (SENTINELS, self.sentinels as u128),
         ];
         let listed = own.into_iter().filter(|it| fields.contains_key(it.0));
         let all = all.into_iter().chain(listed);
         all.map(|(option, value)| (option, value.to_string()))
+    }
+
+    /// Repeats the number of sentinels to one that counts more while the master is down. It then
+    /// forgets those that are down, whose votes it would wait for.
+    pub(super) fn recount(&self, fields: &Fields) -> Option<(&'static str, String)> {
+        let count = fields.get(SENTINELS)?;
+        let others: usize = fields.get("num-other-sentinels")?.parse().ok()?;
+        let is_down = fields.get("flags")?.split(',').any(|flag| flag == "s_down");
+        let is_set = self.sentinels > 0 && *count == self.sentinels.to_string();
+        (is_set && is_down && others >= self.sentinels).then(|| (SENTINELS, count.clone()))
     }
 }
 

@@ -196,6 +196,13 @@ fn unreachable(group: u32, failure: &Failure, view: Option<View>, is_cut_off: bo
     finding("master-unreachable", group, text, refuses)
 }
 
+/// Returns a finding if the proxy refuses new clients.
+pub fn full(clients: usize, max: usize) -> Option<Finding> {
+    let text =
+        || format!("new clients are refused: raise proxy_max_clients ({max}), or add a proxy");
+    (clients >= max).then(|| finding("proxy-full", 0, text(), BOTH))
+}
+
 /// Creates a finding that says that writes fail.
 pub fn finding(reason: &str, group: u32, text: String, refuses: &'static [Traffic]) -> Finding {
     let problem = Problem::new(Problem::WRITES_FAIL, reason, group, text);
