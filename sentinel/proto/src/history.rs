@@ -292,7 +292,8 @@ impl Master {
             return;
         };
         if done.record.to.as_ref() == Some(&self.server.node.shown) {
-            done.record.loss.get_or_insert_default().bytes = loss.bytes;
+            let known = done.record.loss.get_or_insert_default();
+            known.bytes = loss.bytes.or(known.bytes);
             done.tell(core);
         }
         core.history.done.insert(self.id, done);

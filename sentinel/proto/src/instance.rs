@@ -146,7 +146,7 @@ pub(crate) enum Reconf {
     InProgress(Time),
     /// In step with the new master.
     Done,
-    /// Not part of it: the old master.
+    /// Not part of it: a replaced master, which is converted when its INFO arrives.
     Exempt,
 }
 
@@ -169,6 +169,8 @@ pub(crate) struct Replica {
     /// What it last said of its data before it took up another history, and when its link to the
     /// master was up last then.
     pub(crate) data_before: Option<(Time, Data)>,
+    /// Of a replaced master: the data of its successor at the first INFO after the switch.
+    pub(crate) successor: Option<Data>,
     pub(crate) lag: Lag,
 }
 
@@ -184,6 +186,7 @@ impl Replica {
             failed_until: None,
             failed_with: None,
             data_before: None,
+            successor: None,
             lag: Lag::default(),
         }
     }

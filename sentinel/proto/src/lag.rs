@@ -5,7 +5,7 @@
 //! compared with the samples. The result is stored, because after a power cut neither the master
 //! nor an append-only file has the offsets. [`crate::loss`] draws the consequences.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use codis_core::addr::Addr;
@@ -167,6 +167,20 @@ impl Master {
             let is_known = !replica.lag.history.is_empty();
             (has_synced && is_known).then_some(offset.max(master.offset))
         }
+    }
+
+    /// The replicas that never synced with the master's present run, if that run may have
+    /// acknowledged writes without them. They lack those writes, however short the run was.
+    pub(crate) fn unsynced(&self) -> BTreeSet<Addr> {
+        let may_have_acked = self.measures_lag()
+            && self.settings.write_ack == 0
+            && !self.samples.offsets.is_empty()
+            && self.lost_data().is_none();
+        let is_unsynced =
+            |it: &Replica| it.lag.reached.is_none() && self.stream_offset(it).is_none();
+        let replicas = self.replicas.iter();
+        let unsynced = replicas.filter(|(_, it)| may_have_acked && is_unsynced(it));
+        unsynced.map(|(addr, _)| addr.clone()).collect()
     }
 
     /// Starts again for a new master. The old one is behind if it was down.

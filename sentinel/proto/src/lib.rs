@@ -44,6 +44,7 @@ mod stall;
 mod switch;
 mod topology;
 mod unfit;
+mod unreplicated;
 mod views;
 mod vote;
 mod writes;

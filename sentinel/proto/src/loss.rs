@@ -7,7 +7,6 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use codis_core::addr::Addr;
 use codis_core::history::Loss;
 use codis_core::time::Time;
 
@@ -22,9 +21,6 @@ use crate::unfit::{self, Unfit};
 /// The master's last report is no evidence if it precedes O_DOWN by more than down-after and this:
 /// the master may have taken writes while this sentinel could not reach it.
 const SAMPLE_SLACK: Duration = Duration::from_secs(3);
-
-/// More than one hello takes in a replication stream.
-const HELLO_BYTES: u64 = 200;
 
 /// How much of the master's data a replica has. The one with the most data sorts first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -91,7 +87,8 @@ impl Master {
     pub(crate) fn loss(&self, core: &Core, replica: &Replica) -> Option<Loss> {
         if self.measures_lag() && self.lost_data().is_some() {
             let bytes = Some(replica.lag.bytes).filter(|bytes| *bytes > 0);
-            return bytes.map(|_| Loss { bytes, keys: None });
+            let may_lose = bytes.is_some() || self.has_missed_last_run();
+            return may_lose.then_some(Loss { bytes, keys: None });
         }
         if !self.guards_data() || self.follows(&replica.server.node.addr) {
             return None;
@@ -122,38 +119,6 @@ impl Master {
             !master.data.history.is_empty() && own.data.history_before == master.data.history
         });
         self.measures_lag() && continues
-    }
-
-    /// A replaced master is about to copy its successor. Reports the writes that it took while no
-    /// sentinel could sample it. With `write_ack` no client has had them acknowledged.
-    pub(crate) fn report_unreplicated(&self, core: &mut Core, addr: &Addr) {
-        let (Some(old), Some((_, new))) = (self.replicas.get(addr), &self.server.info) else {
-            return;
-        };
-        let (Some(info), Some((heard, _))) = (old.info(), &old.server.deposed) else {
-            return;
-        };
-        let (had, has) = (&info.data, &new.data);
-        let is_predecessor = !had.history.is_empty() && had.history == has.history_before;
-        let rounds = core
-            .age(*heard)
-            .div_duration_f64(core.timing.publish_period);
-        let hellos = HELLO_BYTES as f64 * self.voters() as f64 * rounds.ceil();
-        let bytes = had.offset.saturating_sub(has.offset_before);
-        let is_promised = self.measures_lag() && self.settings.write_ack == 0;
-        if is_promised && is_predecessor && bytes as f64 > hellos {
-            let loss = Loss {
-                bytes: Some(bytes),
-                keys: None,
-            };
-            let (inst, master) = (self.inst(&Who::Master), &self.server.node.shown);
-            self.tell(
-                core,
-                "+failover-loss",
-                format!("{inst} #{master} lacks {loss}"),
-            );
-            self.note_loss(core, loss);
-        }
     }
 
     /// Why a replica may not replace a master that is up.

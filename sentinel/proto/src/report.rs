@@ -127,6 +127,7 @@ impl Master {
         if *who == Who::Master {
             self.note_trouble(core.awake(), &info);
             self.meet_replicas(core, &info.replicas);
+            self.note_successor(&info);
         }
         let now = core.now;
         let follows = info.master.as_ref().map(|addr| self.known(core, addr));

@@ -6,6 +6,7 @@
 //! verdict is given anew with each INFO: it falls when no replica that could be promoted has more
 //! than the master any longer.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -51,6 +52,8 @@ pub(crate) struct Restart {
     histories: Vec<String>,
     /// The keys without expiry that the run before last reported.
     keys_before: Option<u64>,
+    /// The replicas that never synced with the run before.
+    unsynced: BTreeSet<Addr>,
     /// When the new run was first seen. Only what replicas say from then on is final: the run
     /// before can send them nothing any more.
     seen: Time,
@@ -83,6 +86,13 @@ impl Master {
     pub(crate) fn lost_data(&self) -> Option<Time> {
         let verdict = self.restart.as_ref()?.verdict.as_ref();
         verdict.map(|(since, _)| *since)
+    }
+
+    /// Whether this sentinel never saw the run before the restart. Its stored lags may then be
+    /// older than that run's last writes.
+    pub(crate) fn has_missed_last_run(&self) -> bool {
+        let restart = self.restart.as_ref();
+        restart.is_some_and(|it| it.histories.is_empty() && it.keys_before.is_none())
     }
 
     /// Whether the new run is still loading: its INFO is wanted often.
@@ -132,6 +142,7 @@ impl Master {
         if !self.server.info.as_ref().is_some_and(was_heard) {
             return;
         }
+        let unsynced = self.unsynced();
         self.settle_lags();
         let before = self
             .server
@@ -155,6 +166,7 @@ impl Master {
         self.restart = Some(Restart {
             histories,
             keys_before,
+            unsynced,
             seen: core.now,
             alive,
             ready: None,
@@ -173,6 +185,7 @@ impl Master {
             self.restart = Some(Restart {
                 histories: Vec::new(),
                 keys_before: None,
+                unsynced: BTreeSet::new(),
                 seen: core.now,
                 alive: core.now,
                 ready: None,
@@ -271,7 +284,8 @@ impl Master {
         let (restart, mut open) = (restart.clone(), Vec::new());
         let (master, mut lacks, mut gone) = (restart.fullest(&info.data), None, None);
         let is_emptied = master.keys == Some(0) && restart.keys_before != Some(0);
-        for (addr, replica) in &self.replicas {
+        let replicas = self.replicas.iter();
+        for (addr, replica) in replicas.filter(|(addr, _)| !restart.outdates(addr, &master)) {
             let told = replica.server.info.as_ref();
             let fresh = told.filter(|(at, _)| *at >= restart.seen);
             let usable = self.is_usable(core, replica);
@@ -448,6 +462,13 @@ impl Restart {
             keys: data.keys.max(self.keys_max),
             ..data.clone()
         }
+    }
+
+    /// Whether a replica's data is older than the master's, whatever it has more: it missed the run
+    /// before, and the master has as many keys as that run had.
+    fn outdates(&self, replica: &Addr, master: &Data) -> bool {
+        let is_kept = |(had, has)| had > 0 && has >= had;
+        self.unsynced.contains(replica) && self.keys_before.zip(master.keys).is_some_and(is_kept)
     }
 
     /// Whether a replica whose link was up then had all that the master had: it is not older data

@@ -86,6 +86,7 @@ impl Master {
 
     fn restart_replica(&mut self, core: &mut Core, addr: &Addr, is_old_master: bool) {
         let user = self.user(Who::Replica(addr.clone()));
+        let is_exempt = is_old_master || self.may_have_unreplicated(addr);
         if let Some(replica) = self.replicas.get_mut(addr) {
             if is_old_master {
                 replica.server.change_role(core, Role::Replica);
@@ -97,7 +98,7 @@ impl Master {
                 link.down.remove(&user);
             }
             replica.reconf_retried = false;
-            replica.reconf = if is_old_master {
+            replica.reconf = if is_exempt {
                 Reconf::Exempt
             } else {
                 Reconf::Waiting

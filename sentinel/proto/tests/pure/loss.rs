@@ -122,6 +122,7 @@ fn a_master_that_returns_from_a_power_cut_with_fewer_keys_is_replaced() {
         (back.data.keys, back.trouble) = (keys, "uptime_in_seconds:0\r\n".into());
         world.run(ms(3000));
         assert!(world.all_say(&server(master)), "{}", world.log());
+        assert_eq!(world.count("+failover-loss"), usize::from(master == 2));
     }
 }
 
@@ -154,6 +155,69 @@ fn writes_of_a_master_that_was_cut_off_are_reported_when_it_returns() {
         });
         let loss = world.failovers.iter().find_map(|it| it.2.loss?.bytes);
         assert_eq!(loss, is_reported.then_some(written), "{}", world.log());
+    }
+}
+
+/// Server 1 is cut off and replaced by server 2.
+fn isolate_master(servers: u8) -> World {
+    let mut world = guarded(servers, 0);
+    world.servers.get_mut(&server(1)).unwrap().frozen = true;
+    world.until(ms(2000), "a switch", |world| world.all_say(&server(2)));
+    world.run(ms(500));
+    world
+}
+
+/// Server 1 returns with 50,000 more bytes. Returns true if they are reported before it follows.
+fn is_return_reported(world: &mut World) -> bool {
+    let old = world.servers.get_mut(&server(1)).unwrap();
+    (old.frozen, old.offset) = (false, old.offset + 50_000);
+    world.until(ms(40_000), "it follows", |world| {
+        world.servers[&server(1)].master.is_some()
+    });
+    world.log().contains("lacks at least 50000 bytes")
+}
+
+#[test]
+fn sentinels_that_restarted_report_the_writes_of_a_master_that_was_cut_off() {
+    let mut world = isolate_master(2);
+    (0..3).for_each(|n| world.crash(n));
+    (0..3).for_each(|n| world.restart(n, 2));
+    assert!(is_return_reported(&mut world), "{}", world.log());
+}
+
+#[test]
+fn the_writes_of_a_master_whose_successor_never_synced_with_it_are_reported() {
+    let mut world = isolate_master(2);
+    let old = &mut world.servers.get_mut(&server(1)).unwrap().data;
+    old.history_before = std::mem::replace(&mut old.history, "sibling".into());
+    old.offset_before = 1000;
+    assert!(is_return_reported(&mut world), "{}", world.log());
+}
+
+#[test]
+fn the_writes_of_a_master_that_was_cut_off_are_reported_after_a_second_failover() {
+    let mut world = isolate_master(3);
+    let (now, machine) = (world.now, &mut world.sentinels[0].machine);
+    machine.failover(now, NAME, Some(server(3))).unwrap();
+    world.until(ms(5000), "a switch", |world| world.all_say(&server(3)));
+    assert!(is_return_reported(&mut world), "{}", world.log());
+}
+
+/// The master was accepted with 60 keys and may have taken writes. Only a further loss counts.
+#[test]
+fn a_replica_that_missed_a_run_of_the_master_replaces_it_only_if_it_lost_keys() {
+    for (keys, master) in [(60, 1), (30, 2)] {
+        let mut world = guarded(2, 0);
+        power_cut(&mut world, 100);
+        for (run, keys) in [("second", 60), ("third", keys)] {
+            world.kill(1);
+            world.revive(1);
+            let back = world.servers.get_mut(&server(1)).unwrap();
+            (back.data.keys, back.has_offsets) = (keys, false);
+            (back.run_id, back.data.history) = (run.into(), run.into());
+            world.run(ms(1200));
+        }
+        assert!(world.all_say(&server(master)), "{}", world.log());
     }
 }
 

@@ -1,0 +1,102 @@
+//! Writes that a master took while no sentinel could reach it.
+//!
+//! They are unknown when it is replaced. If its process returns, its replication stream is compared
+//! with that of its successor before it is reconfigured, and the surplus is reported as a loss.
+//! Hellos are part of the stream, so a surplus that they could explain is not reported.
+
+use codis_core::addr::Addr;
+use codis_core::history::Loss;
+
+use crate::core::Core;
+use crate::info::{Data, Info, Role};
+use crate::instance::Replica;
+use crate::master::Master;
+use crate::schedule::Who;
+
+/// More than one hello takes in a replication stream.
+const HELLO_BYTES: u64 = 200;
+
+impl Master {
+    /// With `write_ack` no client has had such writes acknowledged.
+    const fn reports_unreplicated(&self) -> bool {
+        self.measures_lag() && self.settings.write_ack == 0
+    }
+
+    /// Whether a replica last reported the role of a master, and so must not be reconfigured before
+    /// its present INFO has been compared.
+    pub(crate) fn may_have_unreplicated(&self, addr: &Addr) -> bool {
+        let info = self.replicas.get(addr).and_then(Replica::info);
+        self.reports_unreplicated() && info.is_some_and(|info| info.role == Role::Master)
+    }
+
+    /// Keeps the first INFO of a new master for the one that it replaced. A restart or another
+    /// failover erases the offset at which their streams diverge.
+    pub(crate) fn note_successor(&mut self, info: &Info) {
+        if info.role == Role::Master && !info.loading {
+            let replaced = self.replicas.iter_mut();
+            for (_, replica) in replaced.filter(|(addr, _)| self.former.contains(addr)) {
+                replica.successor.get_or_insert_with(|| info.data.clone());
+            }
+        }
+    }
+
+    /// Reports the writes that a replaced master is about to discard.
+    pub(crate) fn report_unreplicated(&self, core: &mut Core, addr: &Addr) {
+        let loss = self.unreplicated(core, addr);
+        if let Some(loss) = loss.filter(|_| self.reports_unreplicated()) {
+            let (inst, master) = (self.inst(&Who::Master), &self.server.node.shown);
+            let payload = format!("{inst} #{master} lacks {loss}");
+            self.tell(core, "+failover-loss", payload);
+            self.note_loss(core, loss);
+        }
+    }
+
+    fn unreplicated(&self, core: &Core, addr: &Addr) -> Option<Loss> {
+        let old = self.replicas.get(addr)?;
+        let (had, has) = (&old.info()?.data, &self.server.info.as_ref()?.1.data);
+        if had.history.is_empty() {
+            return None;
+        }
+        let was_master = self.former.contains(addr);
+        let mut successors = [has].into_iter().chain(&old.successor);
+        let shared = successors.find_map(|new| shared_offset(had, new, was_master));
+        // Without a shared offset the size is unknown, but growth since the last INFO shows a loss.
+        let from = match (shared, &old.server.deposed) {
+            (Some(offset), _) => offset,
+            (None, Some((_, last))) if was_master && last.history == had.history => last.offset,
+            (None, None) if was_master => 0,
+            (None, _) => return None,
+        };
+        let bytes = had.offset.saturating_sub(from);
+        (bytes > self.hello_bytes(core, old)).then(|| Loss {
+            bytes: shared.map(|_| bytes),
+            keys: None,
+        })
+    }
+
+    /// The most that hellos can have added to the stream of a replaced master. A sentinel that
+    /// never saw it as master counts from down-after before it listed it as a replica.
+    fn hello_bytes(&self, core: &Core, old: &Replica) -> u64 {
+        let span = match &old.server.deposed {
+            Some((heard, _)) => core.age(*heard),
+            None => (core.age(old.follows_since)).saturating_add(self.settings.down_after),
+        };
+        let rounds = span.div_duration_f64(core.timing.publish_period).ceil() as u64;
+        rounds.saturating_mul(HELLO_BYTES * self.voters() as u64)
+    }
+}
+
+/// The offset up to which `new` has the stream of `old`. None if their histories are unrelated.
+fn shared_offset(old: &Data, new: &Data, was_master: bool) -> Option<u64> {
+    if old.history == new.history_before {
+        Some(new.offset_before)
+    } else if old.history_before.is_empty() {
+        None
+    } else if old.history_before == new.history_before {
+        // Both were promoted from one stream: `new` never synced with `old`.
+        Some(old.offset_before.min(new.offset_before))
+    } else {
+        // `new` was master before `old`, and was elected again without ever following it.
+        (was_master && old.history_before == new.history).then_some(old.offset_before)
+    }
+}
