@@ -35,6 +35,8 @@ pub struct Keyspace {
     had: BTreeMap<Key, u64>,
     /// The newest version of each key in files that were set aside.
     aside: BTreeMap<Key, u64>,
+    /// The newest version of each key that a power cut or an emptied disk has destroyed.
+    destroyed: BTreeMap<Key, u64>,
 }
 
 impl Keyspace {
@@ -50,7 +52,17 @@ impl Keyspace {
 
     /// The newest version of a key on the disk, including the files that were set aside.
     pub fn on_disk(&self, key: Key) -> Option<u64> {
-        self.get(key).max(self.aside.get(&key).copied())
+        self.get(key).max(self.aside(key))
+    }
+
+    /// The newest version of a key in the files that were set aside.
+    pub fn aside(&self, key: Key) -> Option<u64> {
+        self.aside.get(&key).copied()
+    }
+
+    /// The newest version of a key that a fault has destroyed on this server.
+    pub fn destroyed(&self, key: Key) -> Option<u64> {
+        self.destroyed.get(&key).copied()
     }
 
     /// When its files were last written.
@@ -133,12 +145,17 @@ impl Keyspace {
     pub fn lose_after(&mut self, synced: Moment) {
         while let Some(change) = self.backlog.pop_if(|change| change.at > synced) {
             self.put(change.key, change.before);
+            if let Some(value) = change.value {
+                raise(&mut self.destroyed, change.key, value);
+            }
         }
     }
 
     /// Empties the disk.
     pub fn erase(&mut self) {
-        self.keys.clear();
+        for (key, value) in std::mem::take(&mut self.keys) {
+            raise(&mut self.destroyed, key, value);
+        }
         self.aside.clear();
         self.backlog.clear();
     }

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use codis_sentinel_proto::event::Event;
-use codis_sentinel_proto::{Effect, Reply};
+use codis_sentinel_proto::{Effect, PingReply, Reply};
 
 use super::{Happening, Sabotage, World, log};
 use crate::check::Rule;
@@ -15,7 +15,7 @@ use crate::check::history::Write;
 use crate::keyspace::Key;
 use crate::moment::Moment;
 use crate::net::ConnId;
-use crate::node::Node;
+use crate::node::{Life, Node};
 use crate::plan::SLOTS;
 
 /// The span of writes that a change of the master may lose without a report.
@@ -31,6 +31,8 @@ pub(super) struct Group {
     /// When the last acknowledged write was executed.
     wrote_at: Moment,
     reported_at: Option<Moment>,
+    /// When all its servers were last without power.
+    dark_at: Option<Moment>,
     /// The last large loss.
     lost: Option<Lost>,
 }
@@ -51,6 +53,7 @@ impl Group {
             master,
             wrote_at: Moment(0),
             reported_at: None,
+            dark_at: None,
             lost: None,
         }
     }
@@ -97,10 +100,13 @@ impl World {
     /// Notes that a sentinel has received an answer to PING.
     pub(super) fn note_pong(&mut self, who: usize, conn: ConnId, reply: &Reply) {
         if self.plan.is_product()
-            && matches!(reply, Reply::Ping(_))
+            && let Reply::Ping(answer) = reply
             && let Some(node) = self.conns.get(&conn).and_then(|it| self.node_of(it.server))
         {
             self.nodes[node].heard.insert(who, self.now);
+            if *answer != PingReply::Loading {
+                self.nodes[node].heard_loaded.insert(who, self.now);
+            }
         }
     }
 
@@ -141,7 +147,11 @@ impl World {
         };
         self.stats.large_losses += 1;
         let patience = self.plan.down_after.mul_f32(0.9);
-        let heard = self.nodes[old].heard.values();
+        // A master that died while it was loading has not returned: it may do so forever.
+        let heard = match &self.nodes[old] {
+            member if member.node.life == Life::Dead => member.heard_loaded.values(),
+            member => member.heard.values(),
+        };
         let heard = heard.filter(|at| self.now.since(**at) < patience).count();
         let is_ordered = (0..self.sentinels.len()).any(|who| self.safety.is_forced(who));
         let has_it = self.nodes[old].node.keys.get(oldest.key) >= Some(oldest.value);
@@ -227,7 +237,9 @@ impl World {
                     .iter()
                     .any(|one| one.node.keys.get(it.key) >= Some(it.value))
         };
-        let oldest = *lost.iter().filter(survives).min_by_key(|write| write.at)?;
+        let counted = lost.iter().filter(survives);
+        let counted = counted.filter(|write| !self.was_unsynced(master, write));
+        let oldest = *counted.min_by_key(|write| write.at)?;
         let span = self.groups[group].wrote_at.since(oldest.at);
         let text = format!(
             "the master n{} lacks {} acknowledged writes of {span:?}, first {oldest:?}",
@@ -237,6 +249,25 @@ impl World {
         log!(self, "{text}");
         self.stats.small_losses -= u64::from(span > LAST_MOMENTS);
         (span > LAST_MOMENTS).then_some((oldest, text))
+    }
+
+    /// Notes the groups whose servers are all without power.
+    pub(super) fn note_power_cut(&mut self) {
+        for group in 0..self.groups.len() {
+            let mut nodes = self.plan.nodes_of(group);
+            if nodes.all(|node| self.net.off[self.plan.node_host(node)]) {
+                self.groups[group].dark_at = Some(self.now);
+            }
+        }
+    }
+
+    /// Whether `node` had a write, and lost it with the last second before a power cut of its whole
+    /// group.
+    fn was_unsynced(&self, node: usize, write: &Write) -> bool {
+        let member = &self.nodes[node];
+        self.groups[member.node.group].dark_at >= Some(write.at)
+            && !member.boot.was_erased
+            && member.node.keys.destroyed(write.key) >= Some(write.value)
     }
 
     /// Whether another group than `owner` still has a write of a slot that has flipped.
@@ -254,13 +285,28 @@ impl World {
             self.demand_report(group);
         }
         let keys = self.nodes[node].node.keys.keys();
-        let doomed = keys.filter(|key| self.is_last_copy(node, *key)).min();
+        let is_doomed = |key: &Key| self.is_last_copy(node, *key) && !self.is_saved(node, *key);
+        let doomed = keys.filter(is_doomed).min();
         if let Some(key) = doomed.filter(|_| self.plan.is_product()) {
             let (node, master) = (node + 1, master + 1);
             let text =
                 format!("n{node} has the last copy of {key:?}, and loads the data of n{master}");
             self.fail(Rule::LastCopy, text);
         }
+    }
+
+    /// Whether `node` has a key that a move left behind in files that no full sync overwrites.
+    fn is_saved(&self, node: usize, key: Key) -> bool {
+        let server = &self.nodes[node].node;
+        server.group != self.owner_of(key.0) && server.keys.aside(key) >= server.keys.get(key)
+    }
+
+    /// Whether a fault has destroyed the acknowledged version of a key at its owner, and the slot
+    /// has not flipped. An unfinished copy has never served the key, and cannot restore it.
+    fn is_lost_at_source(&self, key: Key) -> bool {
+        let acked = self.history.last_acked(key).map(|write| write.value);
+        let mut servers = self.nodes[self.plan.nodes_of(self.owner_of(key.0))].iter();
+        self.store.mark(key.0).is_none() && servers.any(|it| it.node.keys.destroyed(key) >= acked)
     }
 
     /// Whether no other server has the acknowledged version of a key that `node` has.
@@ -286,7 +332,8 @@ impl World {
             .filter(|it| it.node.keys.had(key) >= version)
             .count();
         let is_early = received < 2 && self.store.mark(key.0).is_some();
-        if self.plan.is_product() && (is_early || self.is_last_copy(node, key)) {
+        let is_last = self.is_last_copy(node, key) && !self.is_lost_at_source(key);
+        if self.plan.is_product() && (is_early || is_last) {
             let text = format!(
                 "{key:?} is swept from n{}; {received} servers of its owner have received it",
                 node + 1

@@ -124,6 +124,8 @@ struct Member {
     boot: boot::Boot,
     /// When each sentinel last received its answer to PING.
     heard: BTreeMap<usize, Moment>,
+    /// The same without the answers `-LOADING`.
+    heard_loaded: BTreeMap<usize, Moment>,
 }
 
 /// A sentinel: what decides in it, its shell and its disk.

@@ -74,6 +74,7 @@ impl World {
                 for site in (0..SITES).filter(|site| sites >> site & 1 == 1) {
                     self.cut_power(site, erased == Some(site), down);
                 }
+                self.note_power_cut();
             }
             _ => {}
         }

@@ -1,6 +1,7 @@
 //! The Redis servers: the commands of sentinels, and pub/sub.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_sentinel_proto::hello::Hello;
@@ -39,6 +40,8 @@ impl World {
                         .map(|node| &self.nodes[node].node)
                         .filter(|it| it.link_up());
                     info.confirmed = online.map(|it| (it.addr.clone(), it.confirmed)).collect();
+                    let uptime = now.since(self.nodes[node].node.started);
+                    info.uptime = Some(Duration::from_secs(uptime.as_secs()));
                 }
                 if self.sabotage == Sabotage::HideData {
                     info.data = Data::default();

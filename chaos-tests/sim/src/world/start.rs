@@ -214,6 +214,7 @@ fn nodes(plan: &Plan, rng: &mut Rng) -> Vec<Member> {
                 jobs: Vec::new(),
                 boot: boot::Boot::new((index == 0).then(|| shape.name.clone())),
                 heard: BTreeMap::new(),
+                heard_loaded: BTreeMap::new(),
             });
         }
     }
