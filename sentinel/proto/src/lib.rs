@@ -45,6 +45,7 @@ mod stall;
 mod switch;
 mod topology;
 mod unfit;
+mod unreplicated;
 mod views;
 mod vote;
 mod writes;
