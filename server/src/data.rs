@@ -137,7 +137,7 @@ impl DataFiles {
     /// The file system refuses.
     pub fn hold(&self, is_master: impl Fn() -> bool) -> io::Result<Option<PathBuf>> {
         let held = self.dir.join(HELD);
-        if self.is_linked_in(&held) || !(held.exists() || is_master()) {
+        if self.is_linked_in(&held) || !(held.exists() || self.has_data() && is_master()) {
             return Ok(None);
         }
         let next = held.with_extension("new");

@@ -174,7 +174,7 @@ impl Judge {
         } else {
             format!(
                 "no lease: the proxy reaches {answering} of {all} sentinels and needs a majority; \
-                 start them, or repair the network"
+                 start them, repair the network, or check sentinel_auth_pass"
             )
         };
         let refuses = if stops_reads { BOTH } else { &[Traffic::All] };
