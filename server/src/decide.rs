@@ -15,6 +15,10 @@ use codis_core::topology::Topology;
 /// The flag of a group whose master is being replaced.
 pub(crate) const FAILING_OVER: &str = "failover_in_progress";
 
+/// The flag of a group whose replica has all acknowledged writes. A master that starts cannot show
+/// that it has them too, so it waits to be replaced.
+const REPLICA_HAS_ACKS: &str = "replica_has_acks";
+
 /// What a server is in its group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -45,7 +49,7 @@ pub struct Group {
     pub epoch: Option<Epoch>,
     /// The other servers.
     pub replicas: Vec<Addr>,
-    /// A failover is in progress.
+    /// A failover is in progress, or will be once the master is found to be down.
     pub failing_over: bool,
     /// How many sentinels monitor the group, if this one knows.
     pub voters: Option<usize>,
@@ -56,8 +60,9 @@ pub struct Group {
 impl From<Topology> for Group {
     fn from(record: Topology) -> Self {
         let replicas = record.replicas.into_iter().map(|one| one.addr);
+        let is_due = |flag: &String| flag == FAILING_OVER || flag == REPLICA_HAS_ACKS;
         Self {
-            failing_over: record.flags.iter().any(|flag| flag == FAILING_OVER),
+            failing_over: record.flags.iter().any(is_due),
             name: record.name,
             master: record.master,
             epoch: Some(record.epoch),

@@ -201,6 +201,18 @@ impl Master {
         })
     }
 
+    /// Returns true if a replica has every acknowledged write in memory and could be promoted
+    /// without an operator. A master that restarts may have lost some, so it yields.
+    pub(crate) fn has_heir(&self, core: &Core) -> bool {
+        let is_heir = |replica: &Replica| {
+            let mut refusals = self.refusals(core, replica).into_iter();
+            replica.lag.is_in_sync()
+                && self.stream_offset(replica).is_some()
+                && refusals.all(|it| it.word == unfit::WAITING)
+        };
+        self.measures_lag() && self.settings.write_ack > 0 && self.replicas.values().any(is_heir)
+    }
+
     /// Whether the offsets of several replicas decide which has the acknowledged writes.
     pub(crate) fn compares_acks(&self) -> bool {
         self.guards_data() && self.settings.write_ack > 0 && self.replicas.len() > 1

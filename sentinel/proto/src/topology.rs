@@ -67,6 +67,11 @@ impl Master {
         if self.reported_refusal().is_some() {
             flags.push("write_refused");
         }
+        // A healthy master has no flag but `master`.
+        let node = &self.server.node;
+        if (node.s_down.is_some() || !core.link_is_up(node.link)) && self.has_heir(core) {
+            flags.push("replica_has_acks");
+        }
         flags
     }
 

@@ -88,6 +88,27 @@ async fn an_empty_master_waits_for_a_replica_that_only_the_record_has() {
     assert_eq!(replica.call("DBSIZE").await, Value::Int(1));
 }
 
+/// The master has all keys, but a power cut has left it with an older value.
+#[tokio::test]
+async fn a_restarted_master_yields_to_a_replica_that_acknowledged_its_writes() {
+    let mut group = saved_group().await;
+    for sentinel in &group.sentinels {
+        let addr = sentinel.addr();
+        let set = ["SENTINEL", "SET", GROUP, "write-ack-replicas", "1"];
+        call(&addr, &set).await.unwrap();
+    }
+    let [master, replica] = &mut group.servers;
+    master.call("SET k newer").await;
+    let newer = Value::BulkString(b"newer".to_vec());
+    until("it has arrived", async || {
+        replica.call("GET k").await == newer
+    })
+    .await;
+    master.kill();
+    assert_eq!(master.start().await, "slave", "{}", master.log());
+    assert_eq!(replica.call("GET k").await, newer);
+}
+
 #[tokio::test]
 async fn the_files_of_a_replaced_master_are_set_aside() {
     let mut group = saved_group().await;

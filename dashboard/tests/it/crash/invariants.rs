@@ -35,7 +35,7 @@ impl Stage {
     pub async fn check(&mut self) {
         let stats = self.now().await;
         self.one_owner_a_slot(&stats);
-        self.nothing_is_left(&stats).await;
+        self.nothing_is_left().await;
         self.each_group_has_one_master().await;
         self.proxy_holds_what_is_wanted().await;
         self.sentinels_agree().await;
@@ -72,7 +72,7 @@ impl Stage {
     }
 
     /// No half of a step is on record, and none in the dashboard's memory.
-    async fn nothing_is_left(&self, stats: &Stats) {
+    async fn nothing_is_left(&self) {
         let product = &self.bed.product;
         let mark = self
             .records
@@ -86,10 +86,10 @@ impl Stage {
             let actions: codis_core::records::SlotActions = json::decode(&text).unwrap();
             assert!(actions.cancelled.is_empty(), "{}: {cancelled}", self.at);
         }
-        assert_eq!(stats.slot_action.executor, 0, "{}", self.at);
-        self.until("no slot action has any progress", async || {
-            let stats = self.stats().await;
-            stats.is_some_and(|stats| stats.slot_action.slots.is_empty())
+        // The calls that clean up after a move follow its last record.
+        self.until("no slot action has progress or a call", async || {
+            let action = self.stats().await.map(|stats| stats.slot_action);
+            action.is_some_and(|action| action.slots.is_empty() && action.executor == 0)
         })
         .await;
     }
