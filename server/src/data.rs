@@ -62,6 +62,39 @@ impl DataFiles {
         })
     }
 
+    /// Makes the snapshot the first append-only file if there is none yet. The server would
+    /// otherwise start empty, and overwrite the snapshot with its next save.
+    ///
+    /// # Errors
+    /// The snapshot cannot be copied.
+    pub fn adopt_snapshot(&mut self, operator: &Operator) -> anyhow::Result<()> {
+        let value = |name, default| operator.value(&[name]).unwrap_or(default);
+        let snapshot = self.dir.join(value("dbfilename", "dump.rdb"));
+        if !self.is_appended || !self.files.is_empty() || !snapshot.is_file() {
+            return Ok(());
+        }
+        // Every version loads a single append-only file that begins with a snapshot.
+        let name = PathBuf::from(value("appendfilename", "appendonly.aof"));
+        let (file, partial) = (self.dir.join(&name), self.dir.join(".snapshot.partial"));
+        let copy = || {
+            let mut copied = File::create(&partial)?;
+            io::copy(&mut File::open(&snapshot)?, &mut copied)?;
+            copied.sync_all()?;
+            fs::rename(&partial, &file)
+        };
+        let (from, to) = (snapshot.display(), file.display());
+        let copied = copy().inspect_err(|_| drop(fs::remove_file(&partial)));
+        copied.with_context(|| {
+            format!(
+                "copy {from} to {to}, since `appendonly yes` loads no snapshot: free some disk \
+                 space, or move the snapshot away to start without its data"
+            )
+        })?;
+        tracing::info!("there is no append-only file: {from} is copied to {to} and loaded");
+        self.files.push(name);
+        Ok(())
+    }
+
     /// Whether the server will load any keys or commands.
     pub fn has_data(&self) -> bool {
         let is_manifest = |file: &&PathBuf| file.extension().is_some_and(|it| it == "manifest");

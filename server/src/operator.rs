@@ -16,6 +16,8 @@ use crate::endpoint::Endpoint;
 
 /// `include` inside `include`, at most.
 const INCLUDE_DEPTH_MAX: usize = 16;
+/// The names of the setting that makes a server a replica.
+const ROLE: [&str; 2] = ["replicaof", "slaveof"];
 /// What stands for the options of the command line in errors.
 const COMMAND_LINE: &str = "command line";
 
@@ -197,13 +199,41 @@ impl Operator {
 
     /// Whether the file has a role, which that of this start must replace.
     pub fn has_role(&self) -> bool {
-        self.line(&["replicaof", "slaveof"]).is_some()
+        self.line(&ROLE).is_some()
     }
 
     /// `dir`, and where it is set.
     pub fn dir(&self) -> Option<(&Path, String)> {
         let line = self.line(&["dir"])?;
         Some((Path::new(line.values().first()?), line.place()))
+    }
+
+    /// The settings for a start in `role`. Redis must not read the `replicaof` of a server that is
+    /// a master by now: a later `slaveof no one` clears only the host, and the server would copy
+    /// whatever listens on that port of its own host.
+    pub(crate) fn lines_for(&self, role: &Role) -> String {
+        if *role != Role::Master || !self.has_role() {
+            return self.to_lines();
+        }
+        let is_role = |line: &&Line| line.words.first().is_some_and(|it| ROLE.contains(&&**it));
+        let kept = self.lines.iter().filter(|line| !is_role(line));
+        let kept: String = kept.map(|line| format!("{}\n", line.text)).collect();
+        let file = self.file.display();
+        format!("# The text of {file} stands here without its replicaof.\n{kept}")
+    }
+
+    /// Checks that [`Self::lines_for`] can pass on every line unchanged.
+    pub(crate) fn check_copy(&self, role: &Role) -> anyhow::Result<()> {
+        let is_damaged = |line: &&Line| line.text.contains(char::REPLACEMENT_CHARACTER);
+        match (self.lines.iter().find(is_damaged), self.line(&ROLE)) {
+            (Some(line), Some(follows)) if *role == Role::Master => bail!(
+                "{} is not UTF-8, so the file cannot be passed on without its replicaof: this \
+                 server is a master now, so remove {}",
+                line.place(),
+                follows.place()
+            ),
+            _ => Ok(()),
+        }
     }
 
     /// The settings as lines that Redis reads: the file by `include`, and the command line.

@@ -9,7 +9,7 @@ use std::path::{Component, Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use codis_core::addr::Addr;
 use codis_runtime::peer::Login;
 use codis_runtime::secret::Secret;
@@ -78,8 +78,14 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let question = question()?;
     let dir = state_dir(arguments.state_dir.as_deref(), &operator)?;
     let state = State::open(&dir)?;
+    let is_generated = state.file().canonicalize().ok() == operator.file.canonicalize().ok();
+    ensure!(
+        !is_generated,
+        "{} is written at each start: name your own settings file instead",
+        operator.file.display()
+    );
     let permit = dir.join(START_EMPTY);
-    let files = DataFiles::find(&operator, &dir)?;
+    let mut files = DataFiles::find(&operator, &dir)?;
     files.trim_unwritten()?;
     let before = state.before(&operator)?;
     let (role, group) = match question {
@@ -97,7 +103,10 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
                 login: &state.login(&operator),
             };
             let settled = runtime.block_on(settle(&question, &starting));
-            let kept = runtime.block_on(keep_files(&files, &starting, &settled.0));
+            // Only now: a snapshot may be old, so a replica with data must be preferred to it.
+            let kept = files
+                .adopt_snapshot(&operator)
+                .and_then(|()| runtime.block_on(keep_files(&files, &starting, &settled.0)));
             // A name lookup may go on; the server ends it.
             runtime.shutdown_background();
             kept?;
@@ -108,9 +117,11 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
                 "starts as {}, its last role: {SENTINELS} is not set",
                 before.role
             );
+            files.adopt_snapshot(&operator)?;
             (before.role, before.master_of)
         }
     };
+    operator.check_copy(&role)?;
     if permit.exists() {
         std::fs::remove_file(&permit).with_context(|| format!("remove {}", permit.display()))?;
     }
@@ -127,7 +138,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
 
 /// Sets the files aside if a master that may lack some of their data is about to replace them.
 async fn keep_files(files: &DataFiles, server: &Starting<'_>, role: &Role) -> anyhow::Result<()> {
-    let (Role::ReplicaOf(master), true) = (role, server.has_data) else {
+    let (Role::ReplicaOf(master), true) = (role, files.has_data()) else {
         return Ok(());
     };
     let probed = match server.before.role == *role {

@@ -10,7 +10,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use codis_core::lex::{quote, split_text};
 use codis_runtime::config::read_text;
 use codis_runtime::peer::Login;
@@ -20,6 +20,10 @@ use crate::operator::Operator;
 
 /// The name of the file in the state directory.
 const FILE: &str = "redis.conf";
+/// Its name where [`FILE`] was written by somebody else.
+const FILE_BESIDE: &str = "codis-redis.conf";
+/// How the file begins; Redis keeps comments.
+const HEADER: &str = "# codis-server-start writes this file";
 /// Begins a comment with a note for the next start; Redis keeps comments.
 const NOTE: &str = "#: ";
 /// The note that names the group whose master the server was.
@@ -63,6 +67,7 @@ impl Kept {
 #[derive(Debug)]
 pub struct State {
     dir: PathBuf,
+    file: PathBuf,
     /// The lines of the last `redis.conf`, notes included; none before the first start.
     last: Option<Vec<Vec<String>>>,
 }
@@ -76,7 +81,7 @@ impl State {
         let mut builder = DirBuilder::new();
         let made = builder.recursive(true).mode(0o750).create(dir);
         made.with_context(|| format!("make the state directory {}", dir.display()))?;
-        let file = dir.join(FILE);
+        let file = choose_file(dir)?;
         let last = match fs::exists(&file) {
             Ok(false) => None,
             _ => {
@@ -98,6 +103,7 @@ impl State {
         };
         Ok(Self {
             dir: dir.to_owned(),
+            file,
             // A file without a setting is none that a server started with.
             last: last.filter(|lines: &Vec<_>| !lines.is_empty()),
         })
@@ -105,7 +111,7 @@ impl State {
 
     /// The file that the server reads.
     pub fn file(&self) -> PathBuf {
-        self.dir.join(FILE)
+        self.file.clone()
     }
 
     /// The values behind the first words of the last line that begins with them.
@@ -178,7 +184,7 @@ impl State {
     ) -> String {
         let file = operator.file.display();
         let mut text = format!(
-            "# codis-server-start writes this file at each start, and the server while it runs.\n\
+            "{HEADER} at each start, and the server while it runs.\n\
              # To change a setting, edit {file} and restart the server.\n"
         );
         let mut settings = String::new();
@@ -198,7 +204,7 @@ impl State {
         if let (Role::Master, Some(group)) = (role, group) {
             text += &format!("{NOTE}{MASTER_OF} {}\n", quote(group));
         }
-        text += &operator.to_lines();
+        text += &operator.lines_for(role);
         if operator.dir().is_none_or(|(dir, _)| dir.is_relative()) {
             text += &format!("dir {}\n", quote(&self.dir.to_string_lossy()));
         }
@@ -206,12 +212,8 @@ impl State {
             text += "supervised systemd\n";
         }
         text += &settings;
-        match role {
-            Role::ReplicaOf(master) => {
-                text += &format!("slaveof {} {}\n", quote(master.host()), master.port());
-            }
-            Role::Master if operator.has_role() => text += "slaveof no one\n",
-            Role::Master => {}
+        if let Role::ReplicaOf(master) = role {
+            text += &format!("slaveof {} {}\n", quote(master.host()), master.port());
         }
         text
     }
@@ -222,7 +224,7 @@ impl State {
     /// The system refuses; the file is as it was.
     pub fn write(&self, text: &str) -> anyhow::Result<()> {
         let file = self.file();
-        let fresh = self.dir.join(format!("{FILE}.new"));
+        let fresh = file.with_extension("conf.new");
         let write = || -> io::Result<()> {
             // It is left over from a crash, or does not exist.
             let _ = fs::remove_file(&fresh);
@@ -242,6 +244,26 @@ impl State {
             format!("write {file}: its directory must belong to the user of the server")
         })
     }
+}
+
+/// Returns the path of the generated file. It never replaces a file of the operator.
+fn choose_file(dir: &Path) -> anyhow::Result<PathBuf> {
+    let (usual, beside) = (dir.join(FILE), dir.join(FILE_BESIDE));
+    // An old server that rewrites its file in place can leave it empty, or all NUL.
+    let is_foreign = |file: &Path| {
+        let text = fs::read(file).unwrap_or_default();
+        text.iter().any(|byte| *byte != 0) && !String::from_utf8_lossy(&text).contains(HEADER)
+    };
+    if !beside.exists() && !is_foreign(&usual) {
+        return Ok(usual);
+    }
+    ensure!(
+        !is_foreign(&beside),
+        "{} was not written by codis-server-start, which needs this name: rename it, or choose \
+         another directory with --state-dir",
+        beside.display()
+    );
+    Ok(beside)
 }
 
 #[cfg(test)]

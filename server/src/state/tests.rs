@@ -77,13 +77,13 @@ fn the_saved_role_goes_before_that_of_the_operators_file() {
     assert!(!first.is_saved);
     assert_eq!(first.role.to_string(), "replica of 10.0.0.9:1");
     let started = place.start("replicaof 10.0.0.9 1\n");
-    assert_eq!(started.last().unwrap(), "slaveof no one");
+    assert!(!started.iter().any(|line| line.contains("10.0.0.9")));
     let saved = place.before();
     assert_eq!(
         (saved.role, saved.master_of.as_deref()),
         (Role::Master, Some("g"))
     );
-    place.rewrite("\nslaveof no one", "\nreplicaof 10.0.0.8 2");
+    place.rewrite("\nslave-priority", "\nreplicaof 10.0.0.8 2\nslave-priority");
     assert_eq!(place.before().role.to_string(), "replica of 10.0.0.8:2");
     // Promoted again, the server drops the line.
     place.rewrite("\nreplicaof 10.0.0.8 2", "");

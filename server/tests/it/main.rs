@@ -4,6 +4,7 @@
 
 mod bed;
 mod failovers;
+mod files;
 mod last_copy;
 mod settings;
 mod systemd;

@@ -1,0 +1,81 @@
+//! The operator's files, as they lie where a stock server ran before.
+
+use std::fs;
+use std::net::TcpListener;
+use std::process::Command;
+use std::time::Duration;
+
+use codis_bed::process::{Process, peer};
+use codis_bed::redis::call;
+use codis_bed::wait::until;
+use redis::Value;
+
+use super::bed::Server;
+
+async fn has_key(server: &Server) {
+    let is_loaded = async || call(&server.addr(), &["EXISTS", "k"]).await == Ok(Value::Int(1));
+    until("the key is loaded", is_loaded).await;
+}
+
+#[tokio::test]
+async fn a_redis_conf_beside_the_data_is_only_read() {
+    let mut server = Server::new("dir ./\n");
+    let (dir, text) = (server.dir.path(), fs::read(server.file()).unwrap());
+    fs::write(dir.join("redis.conf"), &text).unwrap();
+    let command = |file: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_codis-server-start"));
+        command
+            .arg(file)
+            .current_dir(dir)
+            .env_remove("CODIS_SENTINELS");
+        command.env_remove("STATE_DIRECTORY");
+        command
+    };
+    for role in ["master", "slave"] {
+        server.process = Some(Process::start(command("./redis.conf"), &dir.join("log")));
+        assert_eq!(server.first_role().await, role);
+        server.call("REPLICAOF 127.0.0.1 1").await;
+        server.call("CONFIG REWRITE").await;
+        server.process.take().unwrap().kill();
+        assert_eq!(fs::read(dir.join("redis.conf")).unwrap(), text);
+    }
+    let refused = command("./codis-redis.conf").output().unwrap();
+    let error = String::from_utf8_lossy(&refused.stderr);
+    assert!(error.contains("name your own settings file"), "{error}");
+}
+
+#[tokio::test]
+async fn a_promoted_server_does_not_connect_to_the_port_of_its_first_master() {
+    let neighbour = TcpListener::bind("127.0.0.1:0").unwrap();
+    neighbour.set_nonblocking(true).unwrap();
+    let port = neighbour.local_addr().unwrap().port();
+    let mut server = Server::new(&format!("replicaof 127.0.0.2 {port}\nmaxmemory 3mb\n"));
+    assert_eq!(server.start().await, "slave");
+    server.call("REPLICAOF NO ONE").await;
+    server.call("CONFIG REWRITE").await;
+    server.kill();
+    assert_eq!(server.start().await, "master");
+    assert_eq!(server.setting("maxmemory").await, "3145728");
+    // A replica connects once a second.
+    tokio::time::sleep(Duration::from_millis(1500)).await;
+    assert!(neighbour.accept().is_err(), "{}", server.log());
+}
+
+#[tokio::test]
+async fn a_snapshot_is_loaded_when_the_append_only_file_is_switched_on() {
+    let others = ["redis-6.2", "valkey-9"].into_iter().filter_map(peer);
+    for program in others.chain(["redis-server".into()]) {
+        let mut server = Server::new("");
+        server.set("CODIS_SERVER_PROGRAM", program.display());
+        server.start().await;
+        server.call("SET k v").await;
+        server.save().await;
+        server.edit("appendonly yes\nappendfsync always\n");
+        for count in 1..=2 {
+            server.kill();
+            server.start().await;
+            has_key(&server).await;
+            assert_eq!(server.call("INCR starts").await, Value::Int(count));
+        }
+    }
+}
