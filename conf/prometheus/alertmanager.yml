@@ -9,7 +9,8 @@ route:
   group_interval: 5m
   repeat_interval: 24h
   routes:
-    - matchers: ['severity="page"']
+    # The rules say `page`; codis-alert says `critical` or `error`.
+    - matchers: ['severity=~"page|critical|error"']
       receiver: page
       repeat_interval: 4h
 

@@ -1,6 +1,7 @@
 """Sends messages by mail, webhook, Slack, PagerDuty and Alertmanager."""
 
 import datetime
+import hashlib
 import json
 import re
 import smtplib
@@ -11,6 +12,7 @@ import threading
 import urllib.error
 import urllib.request
 from email.message import EmailMessage
+from email.utils import parsedate_to_datetime
 
 # For one answer, and for all receivers together: a sentinel kills a script after 60 s.
 TIMEOUT = 8
@@ -83,7 +85,22 @@ def title(items):
     return f"{len(items)} messages" + (f" about {', '.join(groups[:5])}" if groups else "")
 
 
+def tls_context(settings: dict) -> ssl.SSLContext:
+    """Verifies servers with `ca_file`, or else with the authorities of the system."""
+    context = ssl.create_default_context(cafile=settings["ca_file"] or None)
+    # Python 3.13 turned this on. It rejects private authorities that state no key usage.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
+
+
 # Mail
+
+
+def message_id(items: list) -> str:
+    """Returns the same ID for the same items, so that mail programs merge a repeated message."""
+    content = json.dumps([[item["key"], item["status"], item["time"]] for item in items])
+    host = re.sub(r"[^A-Za-z0-9.-]", "-", socket.gethostname())
+    return f"<{hashlib.sha256(content.encode()).hexdigest()[:32]}@{host}>"
 
 
 def mail(settings, _receiver, items, now):
@@ -94,6 +111,7 @@ def mail(settings, _receiver, items, now):
     to = [one for one in re.split(r"[\s,;]+", settings["mail_to"]) if one]
     message["To"] = ", ".join(to)
     message["Date"] = datetime.datetime.now(datetime.timezone.utc)
+    message["Message-ID"] = message_id(items)
     message["Auto-Submitted"] = "auto-generated"
     message.set_content("\n\n".join(sentences(items, now)) + f"\n\n-- \n{socket.gethostname()}\n")
     program = settings["mail_sendmail"]
@@ -125,7 +143,7 @@ def smtp(settings, message):
     port, user = int(port), settings["mail_smtp_user"]
     usual = {465: "tls", 25: "starttls" if user else "none"}
     security = settings["mail_smtp_security"] or usual.get(port, "starttls")
-    context = ssl.create_default_context(cafile=settings["ca_file"] or None)
+    context = tls_context(settings)
     try:
         if security == "tls":
             server = smtplib.SMTP_SSL(host.strip("[]"), port, timeout=TIMEOUT, context=context)
@@ -136,7 +154,7 @@ def smtp(settings, message):
                 server.starttls(context=context)
             if user:
                 server.login(user, settings["mail_smtp_password"])
-            server.send_message(message)
+            refused = server.send_message(message)
     except smtplib.SMTPRecipientsRefused as error:
         answers = error.recipients.values()
         text = "; ".join(answer.decode("utf-8", "replace") for _, answer in answers)
@@ -147,6 +165,11 @@ def smtp(settings, message):
         raise Failed(f"{error.smtp_code} {text}", error.smtp_code < 500) from error
     except smtplib.SMTPNotSupportedError as error:
         raise Failed(f"{error}; see mail_smtp_security", False) from error
+    if refused:
+        text = "; ".join(f"{to}: {code} {answer.decode('utf-8', 'replace')}"
+                         for to, (code, answer) in refused.items())
+        again = any(code < 500 for code, _ in refused.values())
+        raise Failed(f"some recipients refused: {text}", again)
 
 
 # HTTP
@@ -160,19 +183,20 @@ class NoRedirect(urllib.request.HTTPRedirectHandler):
 
 
 def post(settings, url, body, authorization="", proxy=""):
-    """Sends JSON."""
+    """Sends JSON, and returns the Date header of the answer."""
     headers = {"Content-Type": "application/json", "User-Agent": "codis-alert"}
     if authorization:
         headers["Authorization"] = authorization
     data = json.dumps(body).encode("ascii")
     request = urllib.request.Request(url, data, headers)
-    context = ssl.create_default_context(cafile=settings["ca_file"] or None)
+    context = tls_context(settings)
     opener = urllib.request.build_opener(
         NoRedirect, urllib.request.HTTPSHandler(context=context),
         urllib.request.ProxyHandler({"http": proxy, "https": proxy} if proxy else {}))
     try:
         with opener.open(request, timeout=TIMEOUT) as answer:
             answer.read(4096)
+            return answer.headers.get("Date", "")
     except urllib.error.HTTPError as error:
         text = error.read(300).decode("utf-8", "replace").strip()
         again = error.code >= 500 or error.code in (408, 425, 429)
@@ -238,7 +262,17 @@ def alertmanager(settings, receiver, items, now):
         })
     url = receiver.split()[1].rstrip("/")
     url += "" if url.endswith("/api/v2/alerts") else "/api/v2/alerts"
-    post(settings, url, alerts, settings["alertmanager_authorization"])
+    date = post(settings, url, alerts, settings["alertmanager_authorization"])
+    # Alertmanager ignores an end that lies in its own future, so those are sent again in its time.
+    try:
+        its_now = stamp(parsedate_to_datetime(date).timestamp())
+    except (TypeError, ValueError):
+        return
+    early = [{**alert, "startsAt": min(alert["startsAt"], its_now), "endsAt": its_now}
+             for item, alert in zip(items, alerts)
+             if item["status"] == "end" and alert["endsAt"] > its_now]
+    if early:
+        post(settings, url, early, settings["alertmanager_authorization"])
 
 
 SENDERS = {"mail": mail, "webhook": webhook, "slack": slack, "pagerduty": pagerduty,

@@ -44,6 +44,20 @@ fn settings_are_valid_and_alerts_fire_when_they_should() {
     );
 }
 
+/// The severities are those of the rules, and those of codis-alert.
+#[test]
+fn urgent_alerts_of_both_paths_reach_the_pager() {
+    let file = format!("--config.file={}", path("prometheus/alertmanager.yml"));
+    let urgent = ["page", "critical", "error"].map(|severity| (severity, "page"));
+    let others = ["warn", "warning"].map(|severity| (severity, "warn"));
+    for (severity, receiver) in urgent.into_iter().chain(others) {
+        let expected = format!("--verify.receivers={receiver}");
+        let label = format!("severity={severity}");
+        let words = ["config", "routes", "test", &file, &expected, &label];
+        check("amtool", &words);
+    }
+}
+
 /// `promtool` leaves out what a text asks for and the alert does not have.
 #[test]
 fn each_alert_is_tested_and_its_text_uses_labels_that_it_has() {

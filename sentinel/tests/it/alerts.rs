@@ -239,9 +239,18 @@ fn an_event_is_passed_on_as_it_is_if_the_sentinel_cannot_be_read() {
 /// Which sentinel sends, and what is merged: see `alerts/rules.py`.
 #[test]
 fn one_sentinel_sends_and_storms_are_merged() {
-    let rules = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/alerts/rules.py");
+    run_python("rules.py");
+}
+
+#[test]
+fn senders_cope_with_clocks_refused_recipients_and_private_authorities() {
+    run_python("senders.py");
+}
+
+fn run_python(name: &str) {
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/alerts");
     let output = Command::new("/usr/bin/python3")
-        .arg(rules)
+        .arg(tests.join(name))
         .arg(hook().parent().unwrap())
         .output()
         .unwrap();
