@@ -8,20 +8,19 @@
 
 - name: Slots
   hosts: dashboards[0]
+  roles: [codis]
   tasks:
     - name: Read which slots would move
-      ansible.builtin.command: codis-admin --rebalance
-      environment: "{{ codis_environment }}"
+      codis_run: {cmd: codis-admin --rebalance --output=json, reads_only: true, env: "{{ codis_environment }}"}
       register: rebalance
-      changed_when: false
-      check_mode: false
 
-    - name: Show them
+    - name: Count them
       ansible.builtin.debug:
-        var: rebalance.stdout_lines
+        msg: "{{ rebalance.stdout | from_json | length }} slots move"
 
     - name: Move them while clients go on
-      ansible.builtin.command: codis-admin --rebalance --confirm --wait
-      environment: "{{ codis_environment }}"
-      when: "'=>' in rebalance.stdout"
-      changed_when: true
+      codis_run: {cmd: codis-admin --rebalance --confirm --wait, env: "{{ codis_environment }}"}
+      when: rebalance.stdout | from_json | length > 0
+
+- name: Check that the product serves
+  ansible.builtin.import_playbook: verify.yml

@@ -1,50 +1,76 @@
-# Saves the records of the product and the data of each group to a folder of this machine.
+# Saves the records of the product and the data of each group to a dated folder of this machine.
 #
 #   ansible-playbook backup.yml [-e backup_folder=...]
-- name: Records
+- name: Back up
   hosts: dashboards[0]
   vars_files: [vars/backup.yml]
+  roles: [codis]
   tasks:
+    - name: Check that the dashboard answers
+      codis_groups: {require: nothing, seconds: 10, env: "{{ codis_environment }}"}
+
     - name: Make the folder
       ansible.builtin.file:
         path: "{{ backup_folder }}"
         state: directory
         mode: "0700"
-      register: backup_made
       delegate_to: localhost
+      become: false
 
-    - name: Read the records
-      ansible.builtin.command: >-
-        codis-admin --config-dump --product={{ codis_product }}
-        --{{ codis_coordinator }}={{ codis_coordinator_addresses }}
-      register: backup_records
-      changed_when: false
-      check_mode: false
+    - name: Name where the backup would be
+      ansible.builtin.debug:
+        var: backup_folder
+      changed_when: true
+      when: ansible_check_mode
 
-    - name: Save them
-      ansible.builtin.copy:
-        content: "{{ backup_records.stdout }}"
-        dest: "{{ backup_folder }}/records.json"
-        mode: "0600"
-      delegate_to: localhost
-      # A check cannot write into a folder that is not there.
-      when: not ansible_check_mode or backup_made is not changed
+    - name: Save the records and the data
+      when: not ansible_check_mode
+      block:
+        - name: Make a folder for the incomplete backup
+          ansible.builtin.tempfile: {state: directory, path: "{{ backup_folder }}", prefix: .incomplete-}
+          register: backup_incomplete
+          delegate_to: localhost
+          become: false
 
-    - name: Read the slots and groups
-      ansible.builtin.command: codis-admin --list-group
-      environment: "{{ codis_environment }}"
-      register: backup_groups
-      changed_when: false
-      check_mode: false
+        - name: Make a temporary folder
+          ansible.builtin.tempfile: {state: directory, path: "{{ backup_temporary }}"}
+          register: backup_remote
 
-# Redis sends its data as a file, as it does to a new replica: nothing is written on the server.
-- name: Data of each group
-  hosts: dashboards[0]
-  vars_files: [vars/backup.yml]
-  tasks:
-    - name: Save the data of each group from its last server, a replica if it has one
-      ansible.builtin.include_tasks: tasks/backup-group.yml
-      loop: "{{ backup_groups.stdout | from_json }}"
-      loop_control:
-        loop_var: backup_group
-        label: "{{ backup_group.id }}"
+        - name: Take the snapshots while slot migrations are suspended
+          codis_backup:
+            folder: "{{ backup_remote.path }}"
+            product: "{{ codis_product }}"
+            coordinator: --{{ codis_coordinator }}={{ codis_coordinator_addresses }}
+            env: "{{ codis_environment }}"
+          register: backup_taken
+
+        - name: Fetch them
+          ansible.builtin.fetch:
+            src: "{{ backup_remote.path }}/{{ item }}"
+            dest: "{{ backup_incomplete.path }}/"
+            flat: true
+          loop: "{{ backup_taken.files }}"
+
+        - name: Verify the checksums, and give the backup its name
+          ansible.builtin.shell:
+            cmd: >-
+              sha256sum --check --quiet SHA256SUMS && sync -- * &&
+              mv --no-target-directory "$PWD" ../{{ backup_taken.name }} && sync ..
+            chdir: "{{ backup_incomplete.path }}"
+          changed_when: true
+          delegate_to: localhost
+          become: false
+
+        - name: Show where it is
+          ansible.builtin.debug:
+            msg: {backup: "{{ backup_folder }}/{{ backup_taken.name }}", sources: "{{ backup_taken.sources }}"}
+      always:
+        - name: Delete an incomplete backup
+          ansible.builtin.file: {path: "{{ backup_incomplete.path }}", state: absent}
+          delegate_to: localhost
+          become: false
+          when: backup_incomplete.path is defined
+
+        - name: Delete the temporary folder
+          ansible.builtin.file: {path: "{{ backup_remote.path }}", state: absent}
+          when: backup_remote.path is defined

@@ -10,19 +10,15 @@
 - name: Find the master
   hosts: dashboards[0]
   vars_files: [vars/drill.yml]
+  roles: [codis]
   tasks:
     - name: Check that all is well before
-      ansible.builtin.command: codis-admin --group-status
-      environment: "{{ codis_environment }}"
+      codis_groups: {require: healthy, seconds: 0, env: "{{ codis_environment }}"}
       register: drill_status
-      changed_when: false
-      check_mode: false
-      failed_when: drill_status.rc != 0 or drill_status.stdout is search('(?m)^\[[^ ]\]')
-        or drill_status.stderr | length > 0
 
     - name: Name the master
       ansible.builtin.set_fact:
-        drill_master: "{{ drill_status.stdout | regex_search('group-' ~ group ~ ' \\[0\\] (\\S+)', '\\1') | first }}"
+        drill_master: "{{ drill_servers[0] }}"
 
     - name: Copy the clients
       ansible.builtin.copy:
@@ -31,10 +27,10 @@
         mode: "0755"
 
     - name: Write through all proxies
-      ansible.builtin.command:
-        cmd: /var/cache/codis/load.py {{ drill_seconds }} {{ groups.proxies | map('extract', hostvars, 'codis_address')
+      codis_run:
+        cmd: /var/cache/codis/load.py {{ drill_seconds }} {{ groups.proxies | map('codis_address', hostvars)
           | map('regex_replace', '$', ':19000') | join(' ') }}
-      environment: {CODIS_SESSION_AUTH: "{{ codis_session_auth }}"}
+        env: {CODIS_SESSION_AUTH: "{{ codis_session_auth }}"}
       async: 300
       poll: 0
       register: drill_load
@@ -42,16 +38,15 @@
       when: not ansible_check_mode
 
     - name: Let a replica take over on purpose
-      ansible.builtin.command: codis-admin --promote-server --gid={{ group }} --addr={{ drill_replica }}
-      environment: "{{ codis_environment }}"
-      vars:
-        drill_replica: "{{ drill_status.stdout | regex_search('group-' ~ group ~ ' \\[1\\] (\\S+)', '\\1') | first }}"
-      changed_when: true
+      codis_run:
+        cmd: codis-admin --promote-server --gid={{ group }} --addr={{ drill_servers[1] }}
+        env: "{{ codis_environment }}"
       when: fault == 'switchover'
 
 - name: Break it
   hosts: servers
   vars_files: [vars/drill.yml]
+  roles: [codis]
   tasks:
     - name: Cause the fault
       ansible.builtin.shell: "{{ drill_faults[fault] }}" # noqa command-instead-of-shell
@@ -64,12 +59,13 @@
 - name: Result
   hosts: dashboards[0]
   vars_files: [vars/drill.yml]
+  roles: [codis]
   tasks:
     - name: Wait for the clients, which read everything back
       ansible.builtin.async_status:
         jid: "{{ drill_load.ansible_job_id }}"
       register: drill_end
-      until: drill_end.finished
+      until: drill_end is finished
       changed_when: false
       retries: 300
       delay: 1
@@ -90,11 +86,8 @@
       when: not ansible_check_mode
 
     - name: Wait until all is well again
-      ansible.builtin.command: codis-admin --group-status
-      environment: "{{ codis_environment }}"
-      register: drill_after
-      until: drill_after.rc == 0 and drill_after.stdout is not search('(?m)^\[[^ ]\]') and drill_after.stderr | length == 0
-      retries: 60
-      delay: 1
-      changed_when: false
+      codis_groups: {require: healthy, env: "{{ codis_environment }}"}
       when: not ansible_check_mode
+
+- name: Check that the product serves
+  ansible.builtin.import_playbook: verify.yml

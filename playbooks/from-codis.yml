@@ -27,6 +27,7 @@
         fail_msg: "{{ own_programs.stderr }}: move the old programs elsewhere, and change their units."
         quiet: true
   roles:
+    - role: codis
     - role: package
       package_names: "{{ ['codis-common', 'codis-admin']
         + (['codis-fe'] if inventory_hostname in groups.web | default([]) else [])
@@ -39,6 +40,7 @@
   hosts: dashboards[0]
   tags: always
   vars_files: [vars/backup.yml]
+  roles: [codis]
   tasks:
     - name: Check that all of the product works
       codis_works:
@@ -86,7 +88,7 @@
   serial: 1
   any_errors_fatal: true
   tags: fe
-  roles: [{role: takeover, takeover_program: codis-fe}]
+  roles: [codis, {role: takeover, takeover_program: codis-fe}]
 
 # That of Codis 3.2 removes a proxy that is away for two seconds, so it is replaced before the proxies
 # and returns after them.
@@ -95,53 +97,53 @@
   serial: 1
   any_errors_fatal: true
   tags: ha
-  roles: [{role: takeover, takeover_program: codis-ha}]
+  roles: [codis, {role: takeover, takeover_program: codis-ha}]
 
 - name: Dashboard
   hosts: "{{ 'all:!all' if direction | default('forth') == 'back' else 'dashboards' }}"
   serial: 1
   any_errors_fatal: true
   tags: dashboard
-  roles: [{role: takeover, takeover_program: codis-dashboard}]
+  roles: [codis, {role: takeover, takeover_program: codis-dashboard}]
 
 - name: Proxies
   hosts: "{{ 'all:!all' if direction | default('forth') == 'back' else 'proxies' }}"
   serial: 1
   any_errors_fatal: true
   tags: proxies
-  roles: [{role: takeover, takeover_program: codis-proxy}]
+  roles: [codis, {role: takeover, takeover_program: codis-proxy}]
 
 - name: Sentinels
   hosts: sentinels
   serial: 1
   any_errors_fatal: true
   tags: sentinels
-  roles: [{role: takeover, takeover_program: codis-sentinel}]
+  roles: [codis, {role: takeover, takeover_program: codis-sentinel}]
 
 - name: Proxies, back
   hosts: "{{ 'proxies' if direction | default('forth') == 'back' else 'all:!all' }}"
   serial: 1
   any_errors_fatal: true
   tags: proxies
-  roles: [{role: takeover, takeover_program: codis-proxy}]
+  roles: [codis, {role: takeover, takeover_program: codis-proxy}]
 
 - name: Dashboard, back
   hosts: "{{ 'dashboards' if direction | default('forth') == 'back' else 'all:!all' }}"
   serial: 1
   any_errors_fatal: true
   tags: dashboard
-  roles: [{role: takeover, takeover_program: codis-dashboard}]
+  roles: [codis, {role: takeover, takeover_program: codis-dashboard}]
 
 - name: Failover without sentinels, back
   hosts: "{{ 'ha' if direction | default('forth') == 'back' else 'all:!all' }}"
   serial: 1
   any_errors_fatal: true
   tags: ha
-  roles: [{role: takeover, takeover_program: codis-ha}]
+  roles: [codis, {role: takeover, takeover_program: codis-ha}]
 
 - name: Web page, back
   hosts: "{{ 'web' if direction | default('forth') == 'back' else 'all:!all' }}"
   serial: 1
   any_errors_fatal: true
   tags: fe
-  roles: [{role: takeover, takeover_program: codis-fe}]
+  roles: [codis, {role: takeover, takeover_program: codis-fe}]

@@ -8,19 +8,26 @@
 # docs/moving-from-twemproxy.md first.
 - name: Check that all of the product works
   hosts: dashboards[0]
+  roles: [codis]
   tasks:
     - name: Ask dashboard, proxies and sentinels
       codis_works:
         dashboards: "{{ codis_dashboard_addresses }}"
         session_auth: "{{ codis_session_auth }}"
         sentinel_auth: "{{ codis_sentinel_auth }}"
+        admin_auth: "{{ codis_admin_auth }}"
         seconds: 10
-      environment: "{{ codis_environment }}"
+
+    - name: Install redis-cli
+      ansible.builtin.include_role: {name: package, tasks_from: debian}
+      vars:
+        package_debian: [redis-tools]
 
 - name: Move each server
   hosts: twemproxies
   any_errors_fatal: true
   vars_files: [vars/twemproxy.yml]
+  roles: [codis]
   tasks:
     - name: Read the settings of twemproxy
       ansible.builtin.slurp:
@@ -30,19 +37,22 @@
     - name: Check that the pool can be moved
       ansible.builtin.assert:
         that:
-          - pool.redis | default(false)
-          - not pool.auto_eject_hosts | default(false)
+          - pool.redis | default('') == 'true'
+          - pool.auto_eject_hosts | default('') != 'true'
           - pool.sentinels is not defined
-          - pool.redis_auth | default('') == codis_session_auth
-          - pool.servers | select('match', '(127\.|localhost|/)') | length == 0
+          - pool.redis_auth | default('') == codis_session_auth | codis_text
+          - pool.servers | select('match', '(127[.]|localhost|/)') | list | length == 0
         fail_msg: "The pool {{ twemproxy_pool }} needs `redis: true`, no `auto_eject_hosts`, no `sentinels`,
           the password of the product's proxies (codis_session_auth) as `redis_auth`, and servers with
           addresses that other hosts can reach."
         quiet: true
       vars:
-        pool: "{{ (twemproxy_file.content | b64decode | from_yaml)[twemproxy_pool] }}"
+        pool: "{{ (twemproxy_file.content | b64decode | codis_twemproxy_pools)[twemproxy_pool] }}"
 
     - name: Move one server after the other
       ansible.builtin.include_tasks: tasks/from-twemproxy.yml
       loop: "{{ twemproxy_servers }}"
       loop_control: {loop_var: twemproxy_server}
+
+- name: Check that the product serves
+  ansible.builtin.import_playbook: verify.yml

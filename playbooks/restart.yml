@@ -2,6 +2,7 @@
 # notice nothing: sentinels, replicas, masters after a switchover, dashboards, proxies.
 - name: Find the processes
   hosts: servers:sentinels:proxies:dashboards:web
+  roles: [codis]
   tasks:
     - name: Compare processes with programs and settings
       codis_stale:
@@ -15,6 +16,7 @@
 - name: Sentinels
   hosts: sentinels
   serial: 1
+  roles: [codis]
   tasks:
     - name: Restart the sentinel
       ansible.builtin.include_role: {name: restart, tasks_from: service}
@@ -23,6 +25,7 @@
 - name: Replicas
   hosts: servers
   serial: 1
+  roles: [codis]
   tasks:
     - name: Restart each replica
       ansible.builtin.include_role: {name: restart, tasks_from: server}
@@ -33,6 +36,7 @@
 - name: Masters
   hosts: servers
   serial: 1
+  roles: [codis]
   tasks:
     - name: Restart each server that was a master
       ansible.builtin.include_role: {name: restart, tasks_from: server}
@@ -43,6 +47,7 @@
 - name: Dashboards that stand by
   hosts: dashboards
   serial: 1
+  roles: [codis]
   tasks:
     - name: Restart the dashboard
       ansible.builtin.include_role: {name: restart, tasks_from: dashboard}
@@ -51,6 +56,7 @@
 - name: The dashboard that leads
   hosts: dashboards
   serial: 1
+  roles: [codis]
   tasks:
     - name: Restart the dashboard
       ansible.builtin.include_role: {name: restart, tasks_from: dashboard}
@@ -59,6 +65,7 @@
 - name: Proxies
   hosts: proxies
   serial: 1
+  roles: [codis]
   tasks:
     - name: Restart the proxy, whose sockets stay open
       ansible.builtin.include_role: {name: restart, tasks_from: service}
@@ -66,7 +73,11 @@
 
 - name: Web page
   hosts: web
+  roles: [codis]
   tasks:
     - name: Restart the web page
       ansible.builtin.include_role: {name: restart, tasks_from: service}
       vars: {restart_unit: codis-fe, restart_port: 18090}
+
+- name: Check that the product serves
+  ansible.builtin.import_playbook: verify.yml

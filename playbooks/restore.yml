@@ -2,9 +2,12 @@
 #
 #   ansible-playbook restore.yml -e what=records    the coordinators lost the records, the servers live
 #   ansible-playbook restore.yml -e what=data       into a new product, of any layout, that site.yml made
+#
+# It uses the newest backup in `backup_folder`, which may also name one backup.
 - name: Check what to restore
   hosts: dashboards[0]
   vars_files: [vars/backup.yml]
+  roles: [codis]
   tasks:
     - name: Check the arguments
       ansible.builtin.assert:
@@ -12,63 +15,37 @@
         fail_msg: "run it with -e what=records or -e what=data"
         quiet: true
 
-- name: Stop the dashboards, which would overwrite the records
+    - name: Find the backup and verify its checksums
+      codis_backup_find: {path: "{{ backup_folder }}", what: "{{ what }}"}
+      register: restore_backup
+      delegate_to: localhost
+      become: false
+
+    - name: Show which backup is used
+      ansible.builtin.debug:
+        var: restore_backup.folder
+
+- name: Records
   hosts: dashboards
+  vars:
+    restore_file: "{{ hostvars[groups.dashboards[0]].restore_backup.folder }}/records.json"
+    restore_store: --{{ codis_coordinator }}={{ codis_coordinator_addresses }}
+  roles: [codis]
   tasks:
-    - name: Stop the dashboard
-      ansible.builtin.systemd:
-        name: codis-dashboard
-        state: stopped
+    - name: Restore the records
+      ansible.builtin.include_tasks: tasks/restore-records.yml
       when: what == 'records'
 
-- name: Restore
+- name: Data
   hosts: servers[0]
   vars_files: [vars/backup.yml]
+  vars:
+    restore_source: "{{ hostvars[groups.dashboards[0]].restore_backup }}"
+  roles: [codis]
   tasks:
-    - name: Make a temporary folder
-      ansible.builtin.tempfile:
-        state: directory
-      register: restore_folder
-      changed_when: false
-      when: not ansible_check_mode
-
-    - name: Copy the backup
-      ansible.builtin.copy:
-        src: "{{ item }}"
-        dest: "{{ restore_folder.path | default('-') }}/"
-        mode: "0600"
-      loop: "{{ query('ansible.builtin.fileglob', backup_folder ~ '/' ~ ('records.json' if what == 'records' else 'group-*.rdb')) }}"
-      loop_control: {label: "{{ item | basename }}"}
-      register: restore_files
-      when: not ansible_check_mode
-
-    - name: Write the records
-      ansible.builtin.command: >-
-        codis-admin --config-restore={{ restore_folder.path | default('-') }}/records.json --confirm
-        --product={{ codis_product }} --{{ codis_coordinator }}={{ codis_coordinator_addresses }}
-      changed_when: true
-      when: what == 'records'
-
-    - name: Copy the keys to the groups that have their slots
-      ansible.builtin.command: codis-admin --import --cut-over --from={{ item.dest }}
-      environment: "{{ codis_environment }}"
-      loop: "{{ restore_files.results | default([]) }}"
-      loop_control: {label: "{{ item.dest | default('') | basename }}"}
-      changed_when: true
+    - name: Restore the data
+      ansible.builtin.include_tasks: tasks/restore-data.yml
       when: what == 'data'
 
-    - name: Delete the temporary folder
-      ansible.builtin.file:
-        path: "{{ restore_folder.path | default('-') }}"
-        state: absent
-      changed_when: false
-      when: not ansible_check_mode
-
-- name: Start the dashboards
-  hosts: dashboards
-  tasks:
-    - name: Start the dashboard
-      ansible.builtin.systemd:
-        name: codis-dashboard
-        state: started
-      when: what == 'records'
+- name: Check that the product serves
+  ansible.builtin.import_playbook: verify.yml

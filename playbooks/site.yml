@@ -1,43 +1,89 @@
-# Brings all hosts to the state of the inventory and of group_vars/all.yml. Run again, it changes only
+# Brings all hosts to the state of the inventory and of its variables. Run again, it changes only
 # what differs; who is master is the decision of the sentinels, and stays as it is.
 #
 #   ansible-playbook site.yml [--check --diff]
+- name: Check before the first change
+  hosts: servers:sentinels:proxies:dashboards:web:coordinators:monitoring
+  roles: [codis]
+  tasks:
+    - name: Compare the passwords
+      ansible.builtin.import_tasks: tasks/compare-passwords.yml
+
+    - name: Check the addresses and passwords
+      ansible.builtin.import_tasks: tasks/check-site.yml
+
 - name: Programs
   hosts: servers:sentinels:proxies:dashboards:web
-  roles: [package]
+  roles: [codis, package]
 
 - name: Coordinators
   hosts: coordinators
-  roles: [{role: coordinator, when: not codis_is_bare | default(false)}]
+  roles: [codis, {role: coordinator, when: not codis_is_bare | default(false)}]
+
+# Servers and sentinels accept the old and the new password while their clients restart with the new
+# one. Their own files are written last, so a run that was interrupted is repeated from here.
+- name: New passwords for servers and sentinels
+  hosts: servers:sentinels
+  any_errors_fatal: true
+  roles: [codis]
+  tasks:
+    - name: Accept the new passwords too
+      codis_passwords: {step: accept, address: "{{ codis_address }}", wanted: "{{ codis_passwords }}"}
+      when: passwords_differ | default([]) | intersect(['codis_product_auth', 'codis_sentinel_auth']) | length > 0
+
+    - name: Replicate with the new password
+      codis_passwords: {step: replicate, address: "{{ codis_address }}", wanted: "{{ codis_passwords }}"}
+      when: "'codis_product_auth' in passwords_differ | default([])"
+
+# All at once, as they call each other. A proxy serves without them, but needs one to start.
+- name: New passwords for dashboards
+  hosts: dashboards
+  any_errors_fatal: true
+  roles: [codis]
+  tasks:
+    - name: Restart the dashboard with the new passwords
+      ansible.builtin.include_role: {name: restart, tasks_from: passwords}
+      vars: {restart_kind: dashboard, restart_port: 18080}
+      when: passwords_differ | default([]) | length > 0 and 'codis-dashboard' in passwords.units
+
+- name: New passwords for proxies
+  hosts: proxies
+  serial: 1
+  roles: [codis]
+  tasks:
+    - name: Restart the proxy with the new passwords
+      ansible.builtin.include_role: {name: restart, tasks_from: passwords}
+      vars: {restart_kind: proxy, restart_port: 11080}
+      when: passwords_differ | default([]) | length > 0 and 'codis-proxy' in passwords.units
 
 # Before the servers, which ask them for their role.
 - name: Sentinels
   hosts: sentinels
-  roles: [{role: sentinel, when: not codis_is_bare | default(false)}]
+  roles: [codis, {role: sentinel, when: not codis_is_bare | default(false)}]
 
 - name: Redis servers
   hosts: servers
-  roles: [{role: server, when: not codis_is_bare | default(false)}]
+  roles: [codis, {role: server, when: not codis_is_bare | default(false)}]
 
 - name: Dashboards
   hosts: dashboards
-  roles: [{role: dashboard, when: not codis_is_bare | default(false)}]
+  roles: [codis, {role: dashboard, when: not codis_is_bare | default(false)}]
 
 - name: Groups, slots and sentinels of the product
   hosts: dashboards[0]
-  roles: [{role: product, when: not codis_is_bare | default(false)}]
+  roles: [codis, {role: product, when: not codis_is_bare | default(false)}]
 
 - name: Proxies
   hosts: proxies
-  roles: [{role: proxy, when: not codis_is_bare | default(false)}]
+  roles: [codis, {role: proxy, when: not codis_is_bare | default(false)}]
 
 - name: Web page
   hosts: web
-  roles: [{role: fe, when: not codis_is_bare | default(false)}]
+  roles: [codis, {role: fe, when: not codis_is_bare | default(false)}]
 
 - name: Monitoring
   hosts: monitoring
-  roles: [{role: monitoring, when: not codis_is_bare | default(false)}]
+  roles: [codis, {role: monitoring, when: not codis_is_bare | default(false)}]
 
 - name: Processes that are older than their program or settings
   ansible.builtin.import_playbook: restart.yml

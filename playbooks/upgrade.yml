@@ -2,21 +2,31 @@
 # error: sentinels, replicas, masters after a switchover, dashboards, proxies.
 #
 #   make packages && ansible-playbook upgrade.yml [--check]
+- name: Check that the passwords are those of the product
+  hosts: servers:sentinels:proxies:dashboards:web
+  roles: [codis]
+  tasks:
+    - name: Compare the passwords
+      ansible.builtin.import_tasks: tasks/compare-passwords.yml
+
+    - name: Stop if they differ
+      ansible.builtin.assert:
+        that: passwords_differ | length == 0
+        fail_msg: "Nothing was changed. The product runs with another {{ passwords_differ | join(', ') }}:
+          restore the old value, or change it with site.yml first."
+        quiet: true
+      run_once: true
+
 - name: Check that the product can lose a process
   hosts: dashboards[0]
+  roles: [codis]
   tasks:
     - name: Ask for the state of all groups
-      ansible.builtin.command: codis-admin --group-status
-      environment: "{{ codis_environment }}"
-      register: upgrade_status
-      changed_when: false
-      check_mode: false
-      failed_when: upgrade_status.rc != 0 or upgrade_status.stdout is search('(?m)^\[[^ ]\]')
-        or 'No replica would take over' in upgrade_status.stderr
+      codis_groups: {require: failover, seconds: 10, env: "{{ codis_environment }}"}
 
 - name: Programs
   hosts: servers:sentinels:proxies:dashboards:web
-  roles: [package]
+  roles: [codis, package]
 
 - name: Processes that are older than their program or settings
   ansible.builtin.import_playbook: restart.yml

@@ -7,6 +7,7 @@ import socket
 import time
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.codis import describe
 
 DOCUMENTATION = r"""
 module: codis_works
@@ -26,6 +27,10 @@ options:
     default: ""
   sentinel_auth:
     description: Password of the sentinels.
+    type: str
+    default: ""
+  admin_auth:
+    description: Password of the dashboards.
     type: str
     default: ""
   seconds:
@@ -73,6 +78,8 @@ class Product:
         self.module = module
         self.notes = []
         os.environ["CODIS_DASHBOARD"] = module.params["dashboards"]
+        if module.params["admin_auth"]:
+            os.environ["CODIS_ADMIN_AUTH"] = module.params["admin_auth"]
 
     def admin(self, *arguments):
         """Output of codis-admin, or None with the error among the faults."""
@@ -80,8 +87,6 @@ class Product:
         if status:
             self.faults.append(error.strip())
             return None
-        if arguments == ("--group-status",):
-            self.notes = error.strip().splitlines()
         return output
 
     def check(self, address, auth, *command):
@@ -97,8 +102,10 @@ class Product:
     def find_faults(self):
         self.faults = []
         for table in ("--group-status", "--proxy-status"):
-            lines = (self.admin(table) or "").splitlines()
-            self.faults += [line for line in lines if line.startswith("[") and line[:3] != "[ ]"]
+            lines = json.loads(self.admin(table, "--output=json") or "[]")
+            self.faults += [describe(line) for line in lines if line["mark"] != " "]
+            if table == "--group-status":
+                self.notes = [describe(line) for line in lines if line.get("blocked") or line.get("problems")]
         output = self.admin("stats")
         if output is None:
             return self.faults
@@ -121,6 +128,7 @@ def main():
             "dashboards": {"type": "str", "required": True},
             "session_auth": {"type": "str", "default": "", "no_log": True},
             "sentinel_auth": {"type": "str", "default": "", "no_log": True},
+            "admin_auth": {"type": "str", "default": "", "no_log": True},
             "seconds": {"type": "int", "default": 60},
         },
         supports_check_mode=True,

@@ -8,18 +8,16 @@
 # twemproxy chooses a server by the names in its list, so the name stays, or becomes the old address.
 - name: Prepare settings with a codis-proxy in place of {{ twemproxy_server }}
   ansible.builtin.copy:
-    content: "{{ twemproxy_current.content | b64decode
-      | regex_replace(entry ~ '[ \\t]+([^\\s\"#]+)', '\\g<1>' ~ twemproxy_proxy ~ ':\\2 \\3')
-      | regex_replace(entry, '\\g<1>' ~ twemproxy_proxy ~ ':\\2 ' ~ twemproxy_server) }}"
+    content: "{{ twemproxy_current.content | b64decode | codis_twemproxy_replace(twemproxy_server, twemproxy_proxy) | string }}"
     dest: "{{ twemproxy_config }}.codis"
-    mode: "0644"
+    mode: "0600"
     validate: nutcracker --test-conf --conf-file=%s
-  vars:
-    entry: "(?m)^([ \\t]*-[ \\t]*\"?){{ twemproxy_server | regex_escape }}:([0-9]+)"
+  diff: false
 
 - name: Copy into the product, compare, and hold the writes of {{ twemproxy_server }}
-  ansible.builtin.script: from-twemproxy copy {{ twemproxy_server }}
-  environment: "{{ codis_environment | combine(twemproxy_environment) }}"
+  codis_run:
+    cmd: sh -c {{ twemproxy_script | quote }} from-twemproxy copy {{ twemproxy_server }}
+    env: "{{ codis_environment | combine(twemproxy_environment) }}"
   delegate_to: "{{ groups.dashboards[0] }}"
   run_once: true
   register: twemproxy_copy
@@ -35,8 +33,9 @@
   ignore_unreachable: true
 
 - name: End the writes of {{ twemproxy_server }}
-  ansible.builtin.script: from-twemproxy end {{ twemproxy_server }}
-  environment: "{{ twemproxy_environment }}"
+  codis_run:
+    cmd: sh -c {{ twemproxy_script | quote }} from-twemproxy end {{ twemproxy_server }}
+    env: "{{ twemproxy_environment }}"
   delegate_to: "{{ groups.dashboards[0] }}"
   run_once: true
 

@@ -35,7 +35,7 @@ def power(state, *hosts):
         subprocess.run([POWER, state, host], check=True)
 
 
-def playbook(name, *arguments, version="1.0", unreachable=()):
+def playbook(name, *arguments, version="1.0", unreachable=(), output=None):
     """Runs a playbook; gives the tasks that changed something, by host."""
     environment = os.environ | {
         # One connection serves all tasks, as it does by default.
@@ -53,6 +53,8 @@ def playbook(name, *arguments, version="1.0", unreachable=()):
         ],
         capture_output=True, text=True, check=False, env=environment, cwd=PLAYBOOKS,
     )
+    if output is not None:
+        output.append(done.stdout + done.stderr)
     recap = re.findall(
         r"^(\S+) +: ok=\d+ +changed=(\d+) +unreachable=(\d+) +failed=(\d+)", done.stdout, re.M
     )

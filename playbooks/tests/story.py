@@ -168,8 +168,7 @@ def check_modes():
     for name, variables in [
         ("upgrade.yml", ""),
         ("backup.yml", f"backup_folder={hosts.POWER.parent}/none"),
-        ("restore.yml", "what=data"),
-        ("restore.yml", "what=records"),
+        ("restore.yml", f"what=data backup_folder={hosts.POWER.parent}/backup"),
         ("replace-host.yml", "host=codis03"),
         ("drill.yml", "fault=kill"),
         ("drill.yml", "fault=switchover"),

@@ -8,7 +8,7 @@ drill_pause_max_ms: "{{ (codis_down_after | regex_replace('[^0-9.]', '') | float
 drill_result: "{{ drill_end.stdout | from_json }}"
 # What ends a fault is set up before it begins.
 drill_faults:
-  kill: systemctl kill --signal=KILL {{ drill_unit }}
+  kill: systemctl kill --kill-who=main --signal=KILL {{ drill_unit }}
   freeze: >-
     systemd-run --quiet --on-active=10 systemctl kill --signal=CONT {{ drill_unit }}
     && systemctl kill --signal=STOP {{ drill_unit }}
@@ -17,3 +17,5 @@ drill_faults:
     && nft 'table inet codis_drill {
     chain input { type filter hook input priority 0; iif lo accept; tcp dport 22 accept; drop; };
     chain output { type filter hook output priority 0; oif lo accept; tcp sport 22 accept; drop; }; }'
+# The servers of the group, the master first.
+drill_servers: "{{ drill_status.servers | selectattr('group', 'eq', group | int) | map(attribute='server') | list }}"

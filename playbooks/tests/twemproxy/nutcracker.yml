@@ -9,5 +9,5 @@ icd:
   servers:
    - 10.0.10.20:7001:1
    # Its successor has the same name.
-   - 10.0.10.20:7002:2 second
+   - '10.0.10.20:7002:2 second'
    - "10.0.10.20:7003:1"

@@ -1,9 +1,8 @@
 # Not started by the package: an etcd that started alone never joins the others.
 - name: Install the coordinator
-  ansible.builtin.apt:
-    name: "{{ coordinator.packages }}"
-    install_recommends: false
-    policy_rc_d: 101
+  ansible.builtin.include_role: {name: package, tasks_from: debian}
+  vars:
+    package_debian: "{{ coordinator.packages }}"
 
 - name: Write its settings
   ansible.builtin.template:
@@ -35,6 +34,23 @@
     mode: "0644"
   register: coordinator_unit
 
+- name: Write a unit that runs ZooKeeper in the foreground
+  ansible.builtin.copy:
+    src: zookeeper.service
+    dest: /etc/systemd/system/
+    mode: "0644"
+  register: coordinator_foreground
+  when: codis_coordinator == 'zookeeper'
+
+# systemd must stop a running process by the unit that started it, so before the reload.
+- name: Change to that unit, one member at a time # noqa command-instead-of-module no-handler
+  ansible.builtin.shell: |
+    systemctl stop zookeeper && systemctl daemon-reload && systemctl enable --now zookeeper &&
+        timeout 60 bash -c 'until : 2>/dev/null <>/dev/tcp/127.0.0.1/2181; do sleep 0.5; done'
+  throttle: 1
+  changed_when: true
+  when: coordinator_foreground is changed
+
 - name: Let a new member join the others at its first start
   ansible.builtin.command: systemctl set-environment ETCD_INITIAL_CLUSTER_STATE=existing # noqa command-instead-of-module
   changed_when: false
@@ -59,7 +75,7 @@
     name: "{{ coordinator.service }}"
     state: restarted
   throttle: 1
-  when: coordinator_settings is changed and coordinator_started is not changed
+  when: coordinator_settings is changed and coordinator_started is not changed and coordinator_foreground is not changed
 
 - name: Wait until it accepts connections
   ansible.builtin.wait_for:

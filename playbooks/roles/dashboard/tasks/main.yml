@@ -1,19 +1,5 @@
-- name: Write the settings
-  ansible.builtin.template:
-    src: dashboard.toml.j2
-    dest: /etc/codis/dashboard.toml
-    owner: root
-    group: codis
-    mode: "0640"
-    validate: codis-dashboard --config=%s --check-config
-
-- name: Write the options
-  ansible.builtin.copy:
-    dest: /etc/default/codis-dashboard
-    content: |
-      # Written by the playbook `site.yml`.
-      OPTIONS="--host-admin={{ codis_address }}:18080"
-    mode: "0644"
+- name: Write the files
+  ansible.builtin.import_tasks: settings.yml
 
 - name: Start the dashboard
   ansible.builtin.systemd:

@@ -5,6 +5,7 @@
     owner: root
     group: codis
     mode: "0640"
+  diff: false
 
 - name: Start the web page
   ansible.builtin.systemd:

@@ -1,8 +1,7 @@
 - name: Install Prometheus and Alertmanager
-  ansible.builtin.apt:
-    name: [prometheus, prometheus-alertmanager]
-    install_recommends: false
-    policy_rc_d: 101
+  ansible.builtin.include_role: {name: package, tasks_from: debian}
+  vars:
+    package_debian: [prometheus, prometheus-alertmanager]
 
 - name: Write which programs are scraped
   ansible.builtin.template:
@@ -11,6 +10,7 @@
     owner: root
     group: prometheus
     mode: "0640"
+  diff: false
   register: monitoring_scrapes
 
 - name: Write the alert rules
@@ -27,6 +27,7 @@
     owner: root
     group: prometheus
     mode: "0640"
+  diff: false
   register: monitoring_receivers
 
 - name: Start them

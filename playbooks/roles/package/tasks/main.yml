@@ -22,23 +22,19 @@
     quiet: true
   when: codis_packages | length > 0
 
+- name: Install what the programs need
+  ansible.builtin.include_tasks: debian.yml
+  vars:
+    package_debian: "{{ package_needed }}"
+  when: package_needed | length > 0
+
 - name: Install
   when: package_missing | length > 0
   block:
-    # Debian's package starts a server of its own on port 6379.
-    - name: Install the Redis server without starting one
+    - name: Update the package lists
       ansible.builtin.apt:
-        name: redis-server
-        install_recommends: false
-        policy_rc_d: 101
-      register: package_redis
-      when: inventory_hostname in groups.servers
-
-    - name: Disable the service of the package
-      ansible.builtin.systemd:
-        name: redis-server
-        enabled: false
-      when: package_redis is changed and not ansible_check_mode
+        update_cache: true
+      when: codis_packages | length == 0 and not ansible_check_mode
 
     - name: Make a folder for the packages
       ansible.builtin.file:
@@ -58,13 +54,17 @@
       when: not ansible_check_mode
 
     # All at once, as they need each other in the same version: the module takes one file.
-    - name: Install the packages # noqa command-instead-of-module
-      ansible.builtin.command:
-        cmd: >-
-          apt-get install --yes --quiet --no-install-recommends --allow-downgrades
-          --option Dpkg::Options::=--force-confold
-          {{ package_files | map('basename') | map('regex_replace', '^', '/var/cache/codis/') | join(' ')
-             or package_names | join(' ') }}
+    # Packages of version 0.1.0 stop the services when they replace others.
+    - name: Install the packages
+      ansible.builtin.shell: |
+        set -o pipefail
+        running=$(systemctl list-units --plain --no-legend --state=active 'codis-*.service' 'codis-*.socket' | cut -d ' ' -f 1)
+        apt-get install --yes --quiet --no-install-recommends --allow-downgrades --option Dpkg::Options::=--force-confold {{
+          package_files | map('basename') | map('regex_replace', '^', '/var/cache/codis/') | join(' ') or package_names | join(' ') }}
+        status=$?
+        [ -z "$running" ] || systemctl start $running || status=$?
+        exit $status
+      args: {executable: /bin/bash}
       environment: {DEBIAN_FRONTEND: noninteractive}
       changed_when: true
 

@@ -9,3 +9,5 @@ package_names: "{{ ['codis-common', 'codis-admin']
 package_files: "{{ query('ansible.builtin.fileglob', codis_packages ~ '/codis-*.deb')
   | select('search', '/(' ~ package_names | join('|') ~ ')_[^/]*$') | sort if codis_packages else [] }}"
 package_wanted: "{{ package_files | map('basename') | map('regex_replace', '_[^_]*$', '') | sort }}"
+package_needed: "{{ (['redis-server'] if 'codis-server' in package_names else [])
+  + (codis_extra_packages if package_names | intersect(['codis-server', 'codis-sentinel']) else []) }}"

@@ -1,20 +1,5 @@
-- name: Write the settings
-  ansible.builtin.template:
-    src: proxy.toml.j2
-    dest: /etc/codis/proxy.toml
-    owner: root
-    group: codis
-    mode: "0640"
-    validate: codis-proxy --config=%s --check-config
-
-- name: Write the options
-  ansible.builtin.copy:
-    dest: /etc/default/codis-proxy
-    content: |
-      # Written by the playbook `site.yml`.
-      OPTIONS="--dashboard={{ codis_dashboard_addresses }} --host-proxy={{ codis_address
-      }}:19000 --host-admin={{ codis_address }}:11080"
-    mode: "0644"
+- name: Write the files
+  ansible.builtin.import_tasks: settings.yml
 
 - name: Start the proxy
   ansible.builtin.systemd:

@@ -5,8 +5,8 @@
       ansible.builtin.uri:
         url: http://{{ codis_address }}:18080/topom/leader
         url_username: codis
-        url_password: "{{ codis_admin_auth }}"
-        force_basic_auth: "{{ codis_admin_auth | length > 0 }}"
+        url_password: "{{ codis_admin_auth | codis_text | string }}"
+        force_basic_auth: "{{ codis_admin_auth | codis_text | length > 0 }}"
       register: restart_leads
       check_mode: false
 

@@ -1,10 +1,11 @@
 # Restarts one Redis server if it has the role `restart_role`. A master first hands over to a replica.
 - name: Read the role
-  ansible.builtin.command: redis-cli -h {{ codis_address }} -p {{ restart_unit.split('@')[1] }} info replication
-  environment: "{{ codis_environment }}"
+  codis_run:
+    cmd: redis-cli -h {{ codis_address }} -p {{ restart_unit.split('@')[1] }} info replication
+    reads_only: true
+    env: "{{ codis_environment }}"
   register: restart_replication
-  changed_when: false
-  check_mode: false
+  failed_when: "'role:' not in restart_replication.stdout | default('') and not ansible_check_mode"
 
 - name: Restart {{ restart_unit }}
   when: "'role:' ~ restart_role in restart_replication.stdout"
@@ -12,35 +13,26 @@
     restart_address: "{{ codis_address }}:{{ restart_unit.split('@')[1] }}"
   block:
     - name: Wait until all groups are in step
-      ansible.builtin.command: codis-admin --group-status
-      environment: "{{ codis_environment }}"
+      codis_groups:
+        require: "{{ 'nothing' if ansible_check_mode else 'sync' }}"
+        seconds: "{{ 0 if ansible_check_mode else 60 }}"
+        env: "{{ codis_environment }}"
       register: restart_status
-      until: restart_status.rc == 0 and restart_status.stdout is not search('(?m)^\[[^ ]\]')
-      retries: 60
-      delay: 1
-      changed_when: false
-      when: not ansible_check_mode
-
-    - name: Find the replicas that can take over
-      ansible.builtin.command: codis-admin --list-group
-      environment: "{{ codis_environment }}"
-      register: restart_groups
-      changed_when: false
-      check_mode: false
+      failed_when: restart_status is failed and not ansible_check_mode
 
     - name: Hand over to a replica
-      ansible.builtin.command: >-
-        codis-admin --promote-server --gid={{ restart_group.id }} --addr={{ restart_others[0] }}
-      environment: "{{ codis_environment }}"
+      codis_run:
+        cmd: codis-admin --promote-server --gid={{ restart_group[0] }} --addr={{ restart_others[0] }}
+        env: "{{ codis_environment }}"
       vars:
-        restart_group: "{{ restart_groups.stdout | from_json
-          | selectattr('servers', 'search', \"'\" ~ restart_address ~ \"'\") | first }}"
-        restart_others: "{{ restart_group.servers | map(attribute='server') | difference([restart_address]) }}"
+        restart_servers: "{{ restart_status.servers | default([]) }}"
+        restart_group: "{{ restart_servers | selectattr('server', 'eq', restart_address) | map(attribute='group') | list }}"
+        restart_others: "{{ restart_servers | selectattr('group', 'in', restart_group)
+          | map(attribute='server') | reject('eq', restart_address) | list }}"
       register: restart_promotion
       until: restart_promotion.rc == 0
       retries: 5
       delay: 2
-      changed_when: true
       when: restart_role == 'master' and restart_others | length > 0
 
     - name: Restart it
@@ -49,13 +41,14 @@
         state: restarted
 
     - name: Wait until it has the data of its master
-      ansible.builtin.command: redis-cli -h {{ codis_address }} -p {{ restart_unit.split('@')[1] }} info replication
-      environment: "{{ codis_environment }}"
+      codis_run:
+        cmd: redis-cli -h {{ codis_address }} -p {{ restart_unit.split('@')[1] }} info replication
+        reads_only: true
+        env: "{{ codis_environment }}"
       register: restart_link
       until: "'master_link_status:up' in restart_link.stdout or 'role:master' in restart_link.stdout"
       retries: 600
       delay: 1
-      changed_when: false
       when: not ansible_check_mode
 
     - name: Leave it alone from now on

@@ -1,5 +1,5 @@
 - name: Restart {{ restart_unit }}
-  when: restart_unit in codis_stale_units
+  when: restart_always | default(false) or restart_unit in codis_stale_units
   block:
     - name: Restart it
       ansible.builtin.systemd:

@@ -5,6 +5,7 @@
     owner: root
     group: codis
     mode: "0640"
+  diff: false
 
 - name: Write who gets messages
   ansible.builtin.template:
@@ -13,6 +14,7 @@
     owner: root
     group: codis
     mode: "0640"
+  diff: false
   when: codis_alerts | length > 0
 
 - name: Start the sentinel

@@ -5,6 +5,7 @@
     owner: root
     group: codis
     mode: "0640"
+  diff: false
 
 - name: Make the folder of the settings
   ansible.builtin.file:
@@ -21,6 +22,7 @@
     owner: root
     group: codis
     mode: "0640"
+  diff: false
   loop: "{{ server_ports }}"
   loop_control: {loop_var: server_port}
 

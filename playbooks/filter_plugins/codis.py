@@ -1,0 +1,136 @@
+"""Filters that find the addresses of hosts, and quote values for the format of each file."""
+
+from __future__ import annotations
+
+import functools
+import ipaddress
+import json
+import re
+import socket
+from collections.abc import Callable, Mapping
+from typing import Any
+
+import yaml  # type: ignore[import-untyped, unused-ignore]
+from ansible.errors import AnsibleFilterError
+
+PLAIN = re.compile(r"[\w.,:/@+=-]*", re.ASCII)
+TWEMPROXY_ENTRY = re.compile(r"(\S+):(\d+)(?:\s+(.*))?")
+
+
+def text(value: Any) -> str:
+    """Converts a password to a string: YAML reads digits as a number, and nothing as null."""
+    return "" if value is None else str(value)
+
+
+def is_ip(value: str) -> bool:
+    try:
+        ipaddress.ip_address(value)
+    except ValueError:
+        return False
+    return True
+
+
+@functools.cache
+def resolve(name: str) -> str:
+    """Returns the IP address of a name, or the name if it has none that other hosts could use."""
+    if is_ip(name):
+        return name
+    try:
+        found = socket.gethostbyname(name)
+    except OSError:
+        return name
+    return name if found.startswith("127.") else found
+
+
+def address(host: str, hostvars: Mapping[str, Any]) -> str:
+    """Returns the address of a host. `hostvars` does not contain role defaults."""
+    variables = hostvars[host]
+    return str(variables.get("codis_address") or resolve(str(variables.get("ansible_host", host))))
+
+
+def redis_word(value: Any) -> str:
+    """Quotes one argument for redis.conf or sentinel.conf."""
+    escaped = re.sub(r'["\\]', r"\\\g<0>", text(value))
+    return '"' + re.sub(r"[\x00-\x1f\x7f]", lambda match: f"\\x{ord(match[0]):02x}", escaped) + '"'
+
+
+def redis_arguments(value: Any, name: str) -> str:
+    """Formats the value of a setting. A string may have several arguments, unless it is a password."""
+    if isinstance(value, bool):
+        return "yes" if value else "no"
+    words = text(value)
+    is_password = name in ("requirepass", "masterauth") and not re.fullmatch(r"""(["']).*\1""", words)
+    return redis_word(words) if not words or (is_password and not PLAIN.fullmatch(words)) else words
+
+
+def redis_lines(settings: Mapping[str, Any]) -> list[str]:
+    """Formats settings; a list repeats its setting."""
+    return [
+        f"{name} {redis_arguments(item, name)}"
+        for name, value in settings.items()
+        for item in (value if isinstance(value, list) else [value])
+    ]
+
+
+def toml_value(value: Any, name: str) -> str:
+    """Formats a setting for TOML; the result is valid YAML too."""
+    if name.endswith(("_auth", "_auth_pass")):
+        value = text(value)
+    return json.dumps(value, ensure_ascii=False, default=str)
+
+
+def environment_value(value: Any) -> str:
+    """Quotes a value for an EnvironmentFile of systemd."""
+    words = text(value)
+    return words if PLAIN.fullmatch(words) else '"' + re.sub(r'["\\$`]', r"\\\g<0>", words) + '"'
+
+
+def alert_value(value: Any, may_be_quoted: bool = False) -> str:
+    """Quotes a value for alerts.conf, which has no escapes."""
+    words = text(value)
+    if may_be_quoted and re.fullmatch(r"""(["']).*\1""", words):
+        return words
+    if not re.search(r"""^[\s"'#;\u201c\u2018]|\s[#;]|\s$""", words):
+        return words
+    for quote in "\"'":
+        if quote not in words:
+            return quote + words + quote
+    raise AnsibleFilterError("alerts.conf cannot hold a value that needs quotes and contains both \" and '")
+
+
+def twemproxy_pools(source: str) -> Any:
+    """Reads nutcracker.yml as twemproxy does: each scalar is a string."""
+    return yaml.load(str(source), Loader=yaml.BaseLoader)
+
+
+def twemproxy_replace(source: str, server: str, proxy: str) -> str:
+    """Replaces a server in all pools, and keeps the rest of the file, comments included."""
+    source = str(source)
+    edits = {}
+    for _, pool in yaml.compose(source, Loader=yaml.BaseLoader).value:
+        for node in (node for key, value in pool.value if key.value == "servers" for node in value.value):
+            entry = TWEMPROXY_ENTRY.fullmatch(node.value)
+            if entry and entry[1] == server:
+                # twemproxy hashes the name of a server. Without one it hashes the address.
+                name = entry[3] or server
+                edits[node.start_mark.index, node.end_mark.index] = json.dumps(f"{proxy}:{entry[2]} {name}")
+    for (start, end), replacement in sorted(edits.items(), reverse=True):
+        source = source[:start] + replacement + source[end:]
+    return source
+
+
+class FilterModule:
+    def filters(self) -> dict[str, Callable[..., Any]]:
+        return {
+            "codis_address": address,
+            "codis_alert_value": alert_value,
+            "codis_environment_value": environment_value,
+            "codis_is_ip": is_ip,
+            "codis_redis_arguments": redis_arguments,
+            "codis_redis_lines": redis_lines,
+            "codis_redis_word": redis_word,
+            "codis_text": text,
+            "codis_toml_value": toml_value,
+            "codis_twemproxy_pools": twemproxy_pools,
+            "codis_twemproxy_replace": twemproxy_replace,
+        }

@@ -1,0 +1,72 @@
+#!/usr/bin/python3
+"""Finds a backup on this host and verifies its checksums."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+from ansible.module_utils.basic import AnsibleModule
+
+DOCUMENTATION = r"""
+module: codis_backup_find
+short_description: Finds a backup on this host and verifies its checksums
+description:
+  - Returns the C(folder) of the backup and the C(files) that a restore needs.
+options:
+  path: {description: A backup or a folder of dated backups. The newest one is used., type: path, required: true}
+  what: {description: What is to be restored., type: str, choices: [records, data], default: data}
+"""
+
+DATED = "[0-9][0-9][0-9][0-9]-[0-9][0-9]-[0-9][0-9]T[0-9][0-9][0-9][0-9][0-9][0-9]Z"
+
+
+def needed_files(folder: Path, what: str, is_dated: bool) -> list[str]:
+    if what == "records":
+        return ["records.json"]
+    if is_dated:
+        slots = json.loads((folder / "slots.json").read_text())
+        return ["slots.json", *sorted({f"group-{group}.rdb" for groups in slots for group in groups})]
+    names = {file.name for file in folder.glob("group-*.rdb")}
+    if (folder / "records.json").exists():
+        groups = json.loads((folder / "records.json").read_text()).get("group") or []
+        names |= {f"group-{group['id']}.rdb" for group in groups if group.get("servers")}
+    return sorted(names)
+
+
+def find(module: Any) -> None:
+    path = Path(module.params["path"]).resolve()
+    folder = max(path.glob(DATED), default=path)
+    is_dated = folder.match(DATED) or (folder / "slots.json").exists() or (folder / "SHA256SUMS").exists()
+    names = needed_files(folder, module.params["what"], is_dated)
+    if not names:
+        raise ValueError("it has no file group-N.rdb")
+    if missing := [name for name in names if not (folder / name).is_file()]:
+        raise ValueError(f"{', '.join(missing)} not found")
+    if is_dated:
+        lines = (folder / "SHA256SUMS").read_text().splitlines()
+        sums = {line[66:]: line[:64] for line in lines}
+        if damaged := [name for name in names if module.sha256(str(folder / name)) != sums.get(name)]:
+            raise ValueError(f"wrong checksum of {', '.join(damaged)} in {folder}")
+    else:
+        module.warn(f"{folder} has no checksums")
+    module.exit_json(changed=False, folder=str(folder), files=names)
+
+
+def main() -> None:
+    module = AnsibleModule(
+        argument_spec={
+            "path": {"type": "path", "required": True},
+            "what": {"type": "str", "choices": ["records", "data"], "default": "data"},
+        },
+        supports_check_mode=True,
+    )
+    try:
+        find(module)
+    except (OSError, ValueError) as error:
+        module.fail_json(msg=f"no usable backup in {module.params['path']}: {error}")
+
+
+if __name__ == "__main__":
+    main()

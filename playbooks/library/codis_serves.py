@@ -1,0 +1,113 @@
+#!/usr/bin/python3
+"""Waits until the processes of this host serve the product."""
+
+from __future__ import annotations
+
+import itertools
+from contextlib import closing
+from typing import Any
+
+from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.codis import (
+    SECRET,
+    SECRET_ENVIRONMENT,
+    Admin,
+    Redis,
+    describe,
+    slot_of,
+    take_secrets,
+    wait_for,
+)
+
+DOCUMENTATION = r"""
+module: codis_serves
+short_description: Waits until the processes of this host serve the product
+description:
+  - Enabled units must run, all masters must accept writes, and the servers of this host must be in sync.
+  - Its proxy must reach each group, and its sentinel must have a quorum for each.
+options:
+  address: {description: The address of this host., type: str, required: true}
+  units: {description: The units of this host., type: list, elements: str, required: true}
+  session_auth: {description: Password of the proxy., type: str, default: ''}
+  sentinel_auth: {description: Password of the sentinel., type: str, default: ''}
+  seconds: {description: Fail after this time., type: int, default: 60}
+  env: {description: Variables for codis-admin., type: dict, default: {}}
+"""
+
+
+def key_in(slot: int) -> bytes:
+    keys = (b"codis-verify:%d" % number for number in itertools.count())
+    return next(key for key in keys if slot_of(key) == slot)
+
+
+class Host:
+    def __init__(self, module: Any) -> None:
+        self.module = module
+        self.secrets = take_secrets(module)
+        self.admin = Admin(module, self.secrets["env"])
+        self.units: list[str] = module.params["units"]
+
+    def owns(self, address: str) -> bool:
+        return bool(address.rpartition(":")[0] == self.module.params["address"])
+
+    def stopped_units(self) -> list[str]:
+        command = ["systemctl", "show", "--property=Id,UnitFileState,ActiveState", *self.units]
+        blocks = self.module.run_command(command, check_rc=True)[1].strip().split("\n\n")
+        units = [dict(line.split("=", 1) for line in block.splitlines()) for block in blocks]
+        return [
+            f"{unit['Id']} is {unit['ActiveState']}: see journalctl -u {unit['Id']} and /var/log/codis"
+            for unit in units
+            if unit.get("UnitFileState") == "enabled" and unit["ActiveState"] != "active"
+        ]
+
+    def proxy_faults(self) -> list[str]:
+        lines = [line for line in self.admin("--proxy-status") if self.owns(line["admin_addr"])]
+        if not lines:
+            return ["the dashboard does not list the proxy of this host"]
+        slots = {slot["backend_addr"]: slot["id"] for slot in self.admin("--slots-status") if slot.get("backend_addr")}
+        if not slots:
+            return ["no slot has a group"]
+        for line in lines:
+            with closing(Redis(line["proxy_addr"], self.secrets["session_auth"])) as proxy:
+                for slot in slots.values():
+                    proxy.call("EXISTS", key_in(slot))
+        return [describe(line) for line in lines if line["mark"] != " "]
+
+    def check_sentinel(self, groups: set[int]) -> None:
+        overview = self.admin()
+        for address in filter(self.owns, overview["stats"]["sentinels"]["model"].get("servers") or []):
+            with closing(Redis(address, self.secrets["sentinel_auth"])) as sentinel:
+                for group in groups:
+                    sentinel.call("SENTINEL", "CKQUORUM", f"{overview['model']['product_name']}-{group}")
+
+    def find_faults(self) -> list[str]:
+        if self.units and (faults := self.stopped_units()):
+            return faults
+        servers = self.admin("--group-status")
+        relevant = [line for line in servers if line["index"] == 0 or self.owns(line["server"])]
+        faults = [describe(line) for line in relevant if line["mark"] != " "]
+        if "codis-proxy" in self.units:
+            faults += self.proxy_faults()
+        if "codis-sentinel" in self.units:
+            self.check_sentinel({line["group"] for line in servers})
+        return faults
+
+
+def main() -> None:
+    module = AnsibleModule(
+        argument_spec={
+            "address": {"type": "str", "required": True},
+            "units": {"type": "list", "elements": "str", "required": True},
+            "session_auth": SECRET,
+            "sentinel_auth": SECRET,
+            "seconds": {"type": "int", "default": 60},
+            "env": SECRET_ENVIRONMENT,
+        },
+        supports_check_mode=True,
+    )
+    wait_for(module, "the product does not serve", Host(module).find_faults)
+    module.exit_json(changed=False)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,128 @@
+"""What the modules share: secrets, codis-admin, and a Redis client."""
+
+from __future__ import annotations
+
+import binascii
+import json
+import socket
+import time
+from collections.abc import Callable
+from typing import Any
+
+SLOTS = 1024
+SECRET_ENVIRONMENT = {"type": "dict", "default": {}, "no_log": True}
+SECRET = {"type": "str", "default": "", "no_log": True}
+
+
+class CodisError(Exception):
+    """A command failed or was refused."""
+
+
+def take_secrets(module: Any) -> dict[str, Any]:
+    """Removes the `no_log` parameters from a module and returns them.
+
+    Ansible masks each occurrence of such a value in a result. That corrupts results if a password is
+    also part of an address or a name, so masking is turned off: callers must return no secret.
+    """
+    names = [name for name, spec in module.argument_spec.items() if spec.get("no_log")]
+    secrets = {name: module.params.pop(name) for name in names}
+    module.no_log_values.clear()
+    return secrets
+
+
+def text_values(values: dict[str, Any]) -> dict[str, str]:
+    """Converts values to strings, since YAML reads a password of digits as a number."""
+    return {name: "" if value is None else str(value) for name, value in values.items()}
+
+
+class Admin:
+    """Runs codis-admin with passwords in its environment."""
+
+    def __init__(self, module: Any, environment: dict[str, Any]) -> None:
+        self.module = module
+        self.environment = text_values(environment)
+
+    def __call__(self, *arguments: str) -> Any:
+        status, output, error = self.module.run_command(
+            ["codis-admin", *arguments, "--output=json"],
+            environ_update=self.environment,
+            expand_user_and_vars=False,
+        )
+        if status:
+            raise CodisError(f"codis-admin {' '.join(arguments)}: {error.strip()}")
+        return json.loads(output)
+
+
+class Redis:
+    """A connection to a server, a sentinel or a proxy: HOST:PORT, or the path of a socket."""
+
+    def __init__(self, address: str, password: str = "", timeout: float = 5) -> None:
+        self.address = address
+        if address.startswith("/"):
+            self.socket = socket.socket(socket.AF_UNIX)
+            self.socket.settimeout(timeout)
+            self.socket.connect(address)
+        else:
+            host, _, port = address.rpartition(":")
+            self.socket = socket.create_connection((host.strip("[]"), int(port)), timeout)
+        self.stream = self.socket.makefile("rb")
+        if password:
+            self.call("AUTH", password)
+
+    def close(self) -> None:
+        self.stream.close()
+        self.socket.close()
+
+    def send(self, *words: str | bytes) -> None:
+        parts = [word.encode() if isinstance(word, str) else word for word in words]
+        body = b"".join(b"$%d\r\n%s\r\n" % (len(part), part) for part in parts)
+        self.socket.sendall(b"*%d\r\n%s" % (len(parts), body))
+
+    def call(self, *words: str | bytes) -> Any:
+        self.send(*words)
+        return self.reply()
+
+    def line(self) -> bytes:
+        line = self.stream.readline()
+        if not line.endswith(b"\n"):
+            raise CodisError(f"{self.address} closed the connection")
+        if line.startswith(b"-"):
+            # The reply to an unknown command quotes its arguments, which may be a password.
+            reason = line[1:].decode(errors="replace").split(", with args")[0].strip()
+            raise CodisError(f"{self.address}: {reason}")
+        return line.rstrip(b"\r\n")
+
+    def reply(self) -> Any:
+        line = self.line()
+        kind, rest = line[:1], line[1:]
+        if kind == b"*":
+            return [self.reply() for _ in range(int(rest))]
+        if kind == b"$":
+            return None if int(rest) < 0 else self.stream.read(int(rest) + 2)[:-2]
+        return int(rest) if kind == b":" else rest
+
+
+def slot_of(key: bytes) -> int:
+    tag, closed, _ = key.partition(b"{")[2].partition(b"}")
+    return binascii.crc32(tag if closed else key) % SLOTS
+
+
+def wait_for(module: Any, what: str, find_faults: Callable[[], list[str]]) -> None:
+    """Polls until there are no faults, and fails the module after its parameter `seconds`."""
+    deadline = time.monotonic() + module.params["seconds"]
+    while True:
+        try:
+            faults = find_faults()
+        except (CodisError, OSError) as error:
+            faults = [str(error)]
+        if not faults:
+            return
+        if time.monotonic() >= deadline:
+            module.fail_json(msg=what, faults=faults)
+        time.sleep(0.5)
+
+
+def describe(line: dict[str, Any]) -> str:
+    """Describes a line of `--group-status` or `--proxy-status`."""
+    notes = [note["text"] for note in line.get("problems", []) + line.get("blocked", [])]
+    return "; ".join([f"[{line['mark']}] {line.get('server') or line['admin_addr']}", *notes])

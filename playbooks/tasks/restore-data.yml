@@ -1,0 +1,43 @@
+- name: Check that all groups are in sync
+  codis_groups: {env: "{{ codis_environment }}"}
+
+- name: Name what would be imported
+  ansible.builtin.debug:
+    var: restore_source.files
+  changed_when: true
+  when: ansible_check_mode
+
+- name: Import the backup
+  when: not ansible_check_mode
+  block:
+    - name: Make a temporary folder
+      ansible.builtin.tempfile: {state: directory, path: "{{ backup_temporary }}"}
+      register: restore_folder
+      changed_when: false
+
+    - name: Copy the backup
+      ansible.builtin.copy:
+        src: "{{ restore_source.folder }}/{{ item }}"
+        dest: "{{ restore_folder.path }}/"
+        mode: "0600"
+      diff: false
+      loop: "{{ restore_source.files }}"
+
+    - name: Check that each snapshot loads, and drop the leftovers of slot migrations
+      codis_backup_load: {folder: "{{ restore_folder.path }}"}
+      register: restore_loaded
+
+    - name: Copy the keys to the groups that have their slots, and compare them
+      codis_run:
+        cmd: codis-admin --import --cut-over --from={{ restore_folder.path }}/{{ item }}
+        env: "{{ codis_environment }}"
+      loop: "{{ restore_loaded.counts | list }}"
+
+    - name: Show the number of restored keys
+      ansible.builtin.debug:
+        var: restore_loaded.counts
+  always:
+    - name: Delete the temporary folder
+      ansible.builtin.file: {path: "{{ restore_folder.path }}", state: absent}
+      changed_when: false
+      when: restore_folder.path is defined

@@ -1,0 +1,125 @@
+#!/usr/bin/python3
+"""Tests of templates, filters and scripts that need no booted host."""
+
+import json
+import os
+import runpy
+import shutil
+import subprocess
+import tempfile
+import tomllib
+import unittest
+from pathlib import Path
+
+import yaml
+
+PLAYBOOKS = Path(__file__).resolve().parent.parent
+ROOT = PLAYBOOKS.parent
+FILTERS = runpy.run_path(str(PLAYBOOKS / "filter_plugins/codis.py"))
+AWKWARD = 'a "b\\n #$c \N{KEY}'
+
+
+def run(*command, **options):
+    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False, **options)
+    if done.returncode:
+        raise AssertionError(done.stdout + done.stderr)
+    return done.stdout
+
+
+class Templates(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.folder = folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
+        for name in ("roles", "filter_plugins", "group_vars", "ansible.cfg"):
+            (folder / name).symlink_to(PLAYBOOKS / name)
+        (folder / "inventory/group_vars").mkdir(parents=True)
+        shutil.copy(PLAYBOOKS / "inventory/hosts.yml", folder / "inventory")
+        (folder / "inventory/group_vars/all.yml").write_text(yaml.safe_dump({
+            "codis_product": "own",
+            "codis_product_auth": AWKWARD,
+            "codis_sentinel_auth": AWKWARD,
+            "codis_session_auth": 123456,
+            "codis_coordinator_auth": "user:a b",
+            "codis_server_settings": {"appendonly": True, "save": ["9 1", "3 5"], "logfile": ""},
+        }))
+        files = {"server": "server.conf", "proxy": "proxy.toml", "dashboard": "dashboard.toml",
+                 "fe": "defaults", "sentinel": "alerts.conf"}
+        rendered = {role: f"{{{{ lookup('template', 'roles/{role}/templates/{name}.j2') }}}}" for role, name in files.items()}
+        (folder / "play.yml").write_text(yaml.safe_dump([{
+            "hosts": "codis01", "connection": "local", "roles": ["codis"], "vars": {"server_port": 6379},
+            "tasks": [{"debug": {"msg": rendered}}],
+        }]))
+        environment = os.environ | {"ANSIBLE_CALLBACK_RESULT_FORMAT": "json"}
+        output = run("ansible-playbook", "play.yml", cwd=folder, env=environment)
+        cls.files = json.JSONDecoder().raw_decode(output.partition("[codis01] => ")[2])[0]["msg"]
+
+    def test_variables_of_the_inventory_override_the_defaults(self):
+        self.assertEqual(tomllib.loads(self.files["proxy"])["product_name"], "own")
+
+    def test_passwords_are_toml_strings(self):
+        settings = tomllib.loads(self.files["proxy"])
+        self.assertEqual((settings["product_auth"], settings["session_auth"]), (AWKWARD, "123456"))
+
+    def test_redis_settings_are_quoted(self):
+        lines = self.files["server"].splitlines()
+        for line in ('requirepass "a \\"b\\\\n #$c \N{KEY}"', "appendonly yes", "save 9 1", "save 3 5", 'logfile ""'):
+            self.assertIn(line, lines)
+
+    def test_codis_alert_reads_the_password(self):
+        parse = runpy.run_path(str(ROOT / "conf/scripts/alert_settings.py"))["parse"]
+        self.assertEqual(parse(self.files["sentinel"])[0]["sentinel_password"], AWKWARD)
+
+    def test_the_coordinator_login_reaches_its_clients(self):
+        self.assertEqual(tomllib.loads(self.files["dashboard"])["coordinator_auth"], "user:a b")
+        self.assertIn('CODIS_ETCD_AUTH="user:a b"', self.files["fe"])
+
+
+class Twemproxy(unittest.TestCase):
+    def test_each_style_of_entry_is_replaced(self):
+        for servers in ("\n  - 'h:1:2 one'", '\n  - "h:1:2 one" # note', "\n  - h:1:2 one", " [h:1:2 one]"):
+            source = FILTERS["twemproxy_replace"](f"# kept\np:\n  servers:{servers}\n", "h:1", "proxy:9")
+            self.assertEqual(yaml.safe_load(source)["p"]["servers"], ["proxy:9:2 one"])
+            self.assertIn("# kept", source)
+
+    def test_an_entry_without_a_name_keeps_its_hash(self):
+        source = FILTERS["twemproxy_replace"]("p:\n  servers: [h:1:1, h:11:1]\n", "h:1", "proxy:9")
+        self.assertEqual(yaml.safe_load(source)["p"]["servers"], ["proxy:9:1 h:1", "h:11:1"])
+
+    def test_a_password_of_digits_is_a_string(self):
+        self.assertEqual(FILTERS["twemproxy_pools"]("p: {redis_auth: 0123}")["p"]["redis_auth"], "0123")
+
+
+class Source(unittest.TestCase):
+    def test_the_version_rises_with_each_commit_and_edit(self):
+        folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        (folder / "scripts").mkdir()
+        shutil.copy(ROOT / "scripts/package", folder / "scripts")
+        (folder / "Cargo.toml").write_text('version = "0.1.0"\n')
+        environment = {"PATH": os.environ["PATH"]}
+        versions = []
+
+        def note_version():
+            versions.append(run(folder / "scripts/package", "version", env=environment).strip())
+
+        def git(*arguments):
+            run("git", "-c", "user.name=test", "-c", "user.email=test@localhost", *arguments, cwd=folder, env=environment)
+
+        note_version()
+        git("init")
+        git("add", ".")
+        for number in range(2):
+            git("commit", "--all", "--message=test")
+            note_version()
+            (folder / "Cargo.toml").write_text(f'version = "0.1.0"\n# {number}\n')
+            note_version()
+        self.assertEqual(versions[0], "0.1.0")
+        for index in range(1, len(versions)):
+            run("dpkg", "--compare-versions", versions[index - 1], "lt", versions[index])
+
+    def test_the_license_is_that_of_cargo(self):
+        name = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["license"]
+        self.assertTrue((ROOT / "LICENSE").read_text().startswith(f"{name} License"))
+
+
+if __name__ == "__main__":
+    unittest.main()
