@@ -125,6 +125,8 @@ pub struct Settings {
     pub migration_bytes_per_second: ByteSize,
     /// A server with at most this much memory may fork for a snapshot of its slots; 0 for none.
     pub migration_snapshot_max_memory: ByteSize,
+    /// Whether the target of a slot may evict keys to make room for it.
+    pub migration_allow_eviction: bool,
     /// The file of the audit log; empty for none.
     pub audit_log: String,
     /// The size at which the file of the audit log is rotated.
@@ -168,6 +170,7 @@ impl Default for Settings {
             migration_keys_per_second: 0,
             migration_bytes_per_second: ByteSize::from_bytes(0),
             migration_snapshot_max_memory: ByteSize::from_mib(1024),
+            migration_allow_eviction: false,
             audit_log: String::new(),
             audit_log_max_bytes: ByteSize::from_mib(16),
         }
@@ -326,6 +329,8 @@ impl Settings {
             bytes,
             ByteSize::from_bytes(0)..,
         );
+        let may_evict = &mut self.migration_allow_eviction;
+        d.boolean("migration_allow_eviction", may_evict);
         d.text("audit_log", &mut self.audit_log, anything);
         d.bytes(
             "audit_log_max_bytes",

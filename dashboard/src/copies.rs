@@ -5,6 +5,7 @@
 
 mod copying;
 mod guard;
+mod stops;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -99,6 +100,9 @@ impl Copies {
     }
 
     async fn follow(&self, call: u64, copy: &SlotCopy) -> Result<(), String> {
+        if let Some(why) = self.guard.stops.reason(&copy.target) {
+            return Err(why);
+        }
         let mut why = OVER.to_owned();
         let queued = self.leaving(&copy.source);
         // An idle task may end at this moment; then a new one is started.
@@ -115,6 +119,7 @@ impl Copies {
             };
             match asked.answer().await {
                 Ok(()) => return Ok(()),
+                Err(Failure::Stopped(obstacle)) => return Err(stops::describe(&obstacle)),
                 Err(failure) => why = failure.to_string(),
             }
             if why != OVER {
@@ -154,6 +159,7 @@ impl Copies {
             }
             Err(Failure::Late(why)) => Outcome::Failed(why),
             Err(Failure::Lost(why)) => Outcome::Lost(why),
+            Err(Failure::Stopped(obstacle)) => Outcome::Lost(stops::describe(&obstacle)),
         }
     }
 
@@ -239,6 +245,9 @@ impl Copies {
             match Carrier::begin(route, name, pace, progress).await {
                 Ok(mut carrier) => {
                     carrier.confirm_by(guard);
+                    if context.settings.migration_allow_eviction {
+                        carrier.allow_eviction();
+                    }
                     note(&ended, &carrier.run(&mut received).await);
                 }
                 Err(error) => note(&ended, &Err(error)),

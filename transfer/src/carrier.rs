@@ -4,6 +4,7 @@
 //! in the order of the log. So the targets always have the copied keys as the source had them at
 //! one offset.
 
+mod admit;
 mod catch_up;
 mod orders;
 mod pass;
@@ -28,7 +29,7 @@ use crate::manifest::Manifest;
 use crate::pace::Pace;
 use crate::progress::Progress;
 use crate::read::{Aspect, Keys, PendingRead, Read};
-use crate::request::{Request, Route};
+use crate::request::{Failure, Request, Route};
 use crate::sweep;
 use crate::target::Target;
 use crate::witness::{Records, Witness};
@@ -61,12 +62,16 @@ pub struct Carrier {
     master: Link,
     /// Followed from the first pass on.
     log: Option<Log>,
+    /// Nothing writes to the source, so its log is not followed.
+    is_idle: bool,
     targets: Vec<Target>,
+    /// Targets may evict keys to make room.
+    may_evict: bool,
     ledger: Ledger,
     /// The ledger has keys of slots that are not followed any more.
     has_left: bool,
     /// Slots whose copies were lost with their target, and why.
-    lost: BTreeMap<SlotId, String>,
+    lost: BTreeMap<SlotId, Failure>,
     pending: VecDeque<PendingRead>,
     todo: VecDeque<Read>,
     manifest: Option<Arc<Manifest>>,
@@ -119,6 +124,8 @@ impl Carrier {
             selected: 0,
             master,
             log: None,
+            is_idle: false,
+            may_evict: false,
             route,
             name,
             targets: Vec::new(),
@@ -153,6 +160,17 @@ impl Carrier {
     /// [`Request::Copy`] then waits for no replica: the caller does, with a [`Witness`].
     pub fn confirm_by(&mut self, records: Arc<dyn Records>) {
         self.records = Some((records, Witness::new(self.route.target_login.clone())));
+    }
+
+    /// Lets targets evict keys to make room, as a full cache does all the time.
+    pub const fn allow_eviction(&mut self) {
+        self.may_evict = true;
+    }
+
+    /// Copies a source that refuses replication commands, by a scan alone. The caller must verify
+    /// that the source took no write until the copy is complete, and allow no snapshot.
+    pub const fn assume_idle(&mut self) {
+        self.is_idle = true;
     }
 
     /// Handles requests until no slot is followed, or the channel is closed.
@@ -242,7 +260,9 @@ impl Carrier {
     /// The next read, if any. While clients wait for the slots in `held`, other slots are not read.
     fn next_read(&mut self, held: Option<&BTreeSet<SlotId>>) -> Option<Read> {
         // A value that is read before the log is followed would not stay in sync.
-        self.log.as_ref()?;
+        if self.log.is_none() && !self.is_idle {
+            return None;
+        }
         let is_due = self.pace.may_scan();
         let is_next = |read: &Read| match held {
             Some(held) => read.concerns(held),

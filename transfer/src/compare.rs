@@ -201,6 +201,17 @@ async fn content(link: &mut Link, key: &[u8], is_large: bool) -> Result<(Vec<Val
     Ok((in_order(kind.as_str().unwrap_or_default(), value), left))
 }
 
+/// Rewrites the scores among members and scores: Redis 7.0 prints 0.1 as 0.10000000000000001.
+fn with_exact_scores(mut elements: Vec<Value>) -> Vec<Value> {
+    for score in elements.iter_mut().skip(1).step_by(2) {
+        if let Some(number) = score.as_str().and_then(|it| it.parse::<f64>().ok()) {
+            // The addition turns -0 into 0, as some encodings do.
+            *score = Value::bulk((number + 0.0).to_string());
+        }
+    }
+    elements
+}
+
 /// Sorts the members of a set and the pairs of a hash.
 fn in_order(kind: &str, value: Value) -> Vec<Value> {
     let Value::Array(Some(elements)) = value else {
@@ -209,6 +220,7 @@ fn in_order(kind: &str, value: Value) -> Vec<Value> {
     let step = match kind {
         "hash" => 2,
         "set" => 1,
+        "zset" => return with_exact_scores(elements),
         _ => return elements,
     };
     let mut parts: Vec<&[Value]> = elements.chunks(step).collect();

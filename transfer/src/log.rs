@@ -15,13 +15,13 @@ use codis_runtime::peer::{Error, Login};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::link::{ANSWER_MAX, Link, broken, field, limits, timed_out};
+use crate::link::{ANSWER_MAX, Link, broken, field, limits, refused, timed_out};
 
 /// A server closes the connection of a replica that is silent for `repl-timeout`. The offset is
 /// always 0, so that `WAIT` never counts this connection as a replica with the data.
 const ALIVE: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$3\r\nACK\r\n$1\r\n0\r\n";
 /// The channel of the message that shows the database of the log.
-const CHANNEL: &str = "codis-transfer:database-0";
+pub const CHANNEL: &str = "codis-transfer:database-0";
 /// The initial size of the input buffer.
 const INPUT_BYTES: usize = 256 * 1024;
 
@@ -260,6 +260,7 @@ pub async fn fill(log: Option<&mut Log>) -> Result<(), Error> {
 /// is closed at once, which ends the snapshot; with diskless replication it leaves no file.
 async fn begin(link: &mut Link, login: &Login) -> Result<(), Error> {
     const LOOKS: u32 = 200;
+    const REFUSAL_MAX: Duration = Duration::from_millis(100);
     if is_kept(&link.info("replication").await?) {
         return Ok(());
     }
@@ -272,6 +273,10 @@ async fn begin(link: &mut Link, login: &Login) -> Result<(), Error> {
             return Ok(());
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    // A refusal of `PSYNC` explains why.
+    if let Ok(Ok(reply)) = tokio::time::timeout(REFUSAL_MAX, replica.receive()).await {
+        refused(reply)?;
     }
     Err(broken(link.addr(), &"the server keeps no replication log"))
 }

@@ -45,6 +45,8 @@ pub fn of<A: Args + ?Sized>(args: &A) -> Meaning {
         }
         // Servers before Redis 5 may log the script instead of its commands.
         b"EVAL" | b"EVALSHA" | b"FCALL" => return UNKNOWN,
+        // `BY` and `GET` read keys that no argument names, and that the target may lack.
+        b"SORT" => return UNKNOWN,
         _ => {}
     }
     let Ok(command) = lookup(&name) else {

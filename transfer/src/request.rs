@@ -4,8 +4,10 @@ use std::fmt;
 
 use bytes::Bytes;
 use codis_core::slot::SlotId;
-use codis_runtime::peer::Login;
+use codis_runtime::peer::{Error, Login};
 use tokio::sync::oneshot;
+
+use crate::obstacle::Obstacle;
 
 /// A request to a carrier.
 #[derive(Debug)]
@@ -61,12 +63,23 @@ pub enum Failure {
     Late(String),
     /// The slots have no copy: they must be copied from the start.
     Lost(String),
+    /// The slots have no copy, and another one would fail in the same way.
+    Stopped(Obstacle),
+}
+
+impl Failure {
+    /// Classifies an error of `server` that ended a copy.
+    pub fn of(server: &str, error: &Error) -> Self {
+        Obstacle::of(server, error).map_or_else(|| Self::Lost(error.to_string()), Self::Stopped)
+    }
 }
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::Late(why) | Self::Lost(why)) = self;
-        f.write_str(why)
+        match self {
+            Self::Late(why) | Self::Lost(why) => f.write_str(why),
+            Self::Stopped(obstacle) => obstacle.fmt(f),
+        }
     }
 }
 

@@ -41,11 +41,16 @@ pub fn databases_in(info: &str) -> Vec<(u32, bool)> {
 
 /// The number of keys in all databases, by the text of `INFO`.
 pub fn keys(info: &str) -> u64 {
+    keys_by_database(info).values().sum()
+}
+
+/// The number of keys in each database that has any, by the text of `INFO`.
+pub fn keys_by_database(info: &str) -> BTreeMap<u32, u64> {
     let keys = |line: &str| {
-        let (_, figures) = line.strip_prefix("db")?.split_once(":keys=")?;
-        figures.split(',').next()?.parse::<u64>().ok()
+        let (db, figures) = line.strip_prefix("db")?.split_once(":keys=")?;
+        Some((db.parse().ok()?, figures.split(',').next()?.parse().ok()?))
     };
-    info.lines().filter_map(keys).sum()
+    info.lines().filter_map(keys).collect()
 }
 
 /// Scans all keys of a server once. Returns the number of keys in each of `slots`.

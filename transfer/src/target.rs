@@ -7,6 +7,8 @@ use codis_runtime::peer::{Error, Login};
 use crate::features::Features;
 use crate::fence::Name;
 use crate::link::{Link, broken, field};
+use crate::obstacle::Obstacle;
+use crate::preflight::{Memory, count_databases};
 use crate::replicas;
 use crate::request::Failure;
 use crate::witness::{self, Records, Witness};
@@ -15,6 +17,9 @@ use crate::witness::{self, Records, Witness};
 const AWAITED_MAX: usize = 4096;
 /// Bytes that are collected before they are sent.
 const SENT_TOGETHER: usize = 64 * 1024;
+/// The memory of a server with a limit is checked after this fraction of its free bytes is written:
+/// a value takes several times more memory than it takes bytes in a command.
+const CHECKED_FRACTION: u64 = 8;
 
 /// A part of a command.
 #[derive(Clone, Copy, Debug)]
@@ -40,26 +45,37 @@ pub struct Target {
     pub features: Features,
     link: Link,
     run_id: String,
-    failure: Option<String>,
+    failure: Option<Failure>,
+    /// The number of its databases.
+    databases: u32,
     db: u32,
     /// Commands without an answer, and how many of them are sent.
     awaited: usize,
     sent: usize,
-    /// `evicted_keys` of the server when the connection was opened.
-    evicted: u64,
+    /// `evicted_keys` of the server when the connection was opened; `None` if it may evict.
+    evicted: Option<u64>,
+    /// The bytes that may be queued before the memory is checked again.
+    unchecked: u64,
 }
 
 impl Target {
     /// Connects under a name, and closes connections that ended processes left.
-    pub async fn open(addr: &str, login: &Login, name: &Name) -> Result<Self, Error> {
+    pub async fn open(
+        addr: &str,
+        login: &Login,
+        name: &Name,
+        may_evict: bool,
+    ) -> Result<Self, Error> {
         let mut link = Link::open(addr, login).await?;
         name.take(&mut link).await?;
-        let evicted = evicted(&mut link).await?;
         let info = link.info("default").await?;
+        let evicted = Some(evicted(addr, &info)?).filter(|_| !may_evict);
         let run_id = field(&info, "run_id").ok_or_else(|| broken(addr, &"INFO has no run_id"))?;
         Ok(Self {
             features: Features::of(&info),
             run_id: run_id.to_owned(),
+            databases: count_databases(&mut link).await?,
+            unchecked: unchecked(&info),
             link,
             failure: None,
             db: 0,
@@ -75,8 +91,8 @@ impl Target {
     }
 
     /// Why its copies are lost, if they are.
-    pub fn failure(&self) -> Option<&str> {
-        self.failure.as_deref()
+    pub const fn failure(&self) -> Option<&Failure> {
+        self.failure.as_ref()
     }
 
     /// Queues a command for a database.
@@ -110,18 +126,29 @@ impl Target {
         if self.failure.is_some() {
             return;
         }
+        if db >= self.databases {
+            // The commands behind a refused `SELECT` would run in the previous database.
+            let target = self.addr().to_owned();
+            return self.fail(Failure::Stopped(Obstacle::NoDatabase { target, db }));
+        }
         if self.db != db {
             self.db = db;
             self.link.push(&["SELECT", &db.to_string()]);
             self.awaited += 1;
         }
+        let before = self.link.output().len();
         write(self.link.output());
+        let written = self.link.output().len() - before;
+        self.unchecked = self.unchecked.saturating_sub(written as u64);
         self.awaited += 1;
     }
 
     /// Sends what is queued if there is enough of it, or if `all` is set. Limits the commands in
     /// flight.
     pub async fn send(&mut self, all: bool) {
+        if self.unchecked == 0 {
+            return self.check_memory().await;
+        }
         let is_ahead = self.awaited > AWAITED_MAX;
         if is_ahead || all || self.link.output().len() >= SENT_TOGETHER {
             let answers = if is_ahead {
@@ -136,8 +163,7 @@ impl Target {
     /// Sends what is queued when the server has executed what was sent before.
     pub async fn send_when_idle(&mut self) {
         if self.failure.is_none() {
-            let answered = self.expect(self.sent).await;
-            self.note(answered);
+            self.expect(self.sent).await;
         }
         self.send(true).await;
     }
@@ -153,32 +179,35 @@ impl Target {
             return;
         }
         self.sent = self.awaited;
-        let exchanged = match self.link.flush().await {
+        match self.link.flush().await {
             Ok(()) => self.expect(answers).await,
-            Err(error) => Err(error),
-        };
-        self.note(exchanged);
+            Err(error) => self.note(Err(error)),
+        }
     }
 
     fn note(&mut self, outcome: Result<(), Error>) {
         if let Err(error) = outcome {
-            self.failure = Some(error.to_string());
-            self.link.output().clear();
+            self.fail(Failure::Lost(error.to_string()));
         }
     }
 
-    async fn expect(&mut self, replies: usize) -> Result<(), Error> {
+    fn fail(&mut self, failure: Failure) {
+        self.failure = Some(failure);
+        self.link.output().clear();
+    }
+
+    async fn expect(&mut self, replies: usize) {
         let taken = self.link.expect(replies).await;
         self.awaited -= replies;
         self.sent -= replies;
         // The copy has a gap, and the remaining answers are unread: the connection is unusable.
-        taken.map_err(|error| match error {
-            Error::Refused(why) if why.contains("DUMP payload version") => {
-                broken(self.addr(), &"it is too old for the data of the source")
-            }
-            Error::Refused(why) => broken(self.addr(), &format_args!("it refused a key: {why}")),
-            other => other,
-        })
+        let Err(Error::Refused(why)) = taken else {
+            return self.note(taken);
+        };
+        self.fail(match Obstacle::of_write(self.addr(), &why) {
+            Some(obstacle) => Failure::Stopped(obstacle),
+            None => Failure::Lost(format!("{}: it refused a key: {why}", self.addr())),
+        });
     }
 
     /// Whether a replica lacks the log up to `goal`; see [`replicas::have_reached`].
@@ -201,15 +230,15 @@ impl Target {
         records: &dyn Records,
     ) -> Result<Mark, Failure> {
         self.check_memory().await;
-        if let Some(why) = &self.failure {
-            return Err(Failure::Lost(why.clone()));
+        if let Some(failure) = &self.failure {
+            return Err(failure.clone());
         }
         let confirmed = match witness::report(&mut self.link, &self.run_id).await {
             Ok(report) => witness.complete((self.addr(), report), records).await,
             Err(error) => Err(Failure::Lost(error.to_string())),
         };
-        if let Err(Failure::Lost(why)) = &confirmed {
-            self.failure = Some(why.clone());
+        if let Err(failure @ Failure::Lost(_)) = &confirmed {
+            self.failure = Some(failure.clone());
         }
         confirmed
     }
@@ -217,15 +246,15 @@ impl Target {
     /// Waits until the server and its replicas have executed all commands.
     pub async fn replicate(&mut self) -> Result<(), Failure> {
         self.check_memory().await;
-        if let Some(why) = &self.failure {
-            return Err(Failure::Lost(why.clone()));
+        if let Some(failure) = &self.failure {
+            return Err(failure.clone());
         }
         match replicas::replicate(&mut self.link).await {
             Err(Error::Refused(why)) => Err(Failure::Late(why)),
             outcome => {
-                let outcome = outcome.map_err(|error| error.to_string());
+                let outcome = outcome.map_err(|error| Failure::Lost(error.to_string()));
                 self.failure = outcome.clone().err();
-                outcome.map_err(Failure::Lost)
+                outcome
             }
         }
     }
@@ -240,18 +269,24 @@ impl Target {
     }
 
     async fn compare_evicted(&mut self) -> Result<(), Error> {
-        if evicted(&mut self.link).await? > self.evicted {
-            return Err(Error::Refused(format!(
-                "{} evicts keys: its memory is full (maxmemory)",
-                self.addr()
-            )));
+        let info = self.link.info("default").await?;
+        self.unchecked = unchecked(&info);
+        let now = evicted(self.addr(), &info)?;
+        if self.evicted.is_some_and(|before| now > before) {
+            let obstacle = Obstacle::Evicted(self.addr().to_owned());
+            self.fail(Failure::Stopped(obstacle));
         }
         Ok(())
     }
 }
 
-async fn evicted(link: &mut Link) -> Result<u64, Error> {
-    let info = link.info("stats").await?;
-    let evicted = field(&info, "evicted_keys").and_then(|keys| keys.parse().ok());
-    evicted.ok_or_else(|| broken(link.addr(), &"INFO has no evicted_keys"))
+fn evicted(addr: &str, info: &str) -> Result<u64, Error> {
+    let evicted = field(info, "evicted_keys").and_then(|keys| keys.parse().ok());
+    evicted.ok_or_else(|| broken(addr, &"INFO has no evicted_keys"))
+}
+
+/// Returns the bytes that may be written to a server before its memory is checked again.
+fn unchecked(info: &str) -> u64 {
+    let free = Memory::of(info).free().unwrap_or(u64::MAX);
+    (free / CHECKED_FRACTION).max(SENT_TOGETHER as u64)
 }

@@ -10,6 +10,7 @@ use codis_core::slot::SlotId;
 use codis_runtime::peer::{Error, Login};
 
 use crate::link::{Link, broken, field};
+use crate::obstacle::Obstacle;
 use crate::request::Failure;
 
 /// How long replicas may take to reach a mark. Clients of held slots wait that long.
@@ -26,6 +27,8 @@ pub trait Records: Debug + Send + Sync {
     fn completed(&self, slots: &[SlotId], mark: &Mark);
     /// Describes why the group of a master lacks a copy, and what to do.
     fn explain(&self, master: &str, lack: &Lack) -> String;
+    /// Receives the obstacle that ended running copies at a target, even if no request waits.
+    fn stopped(&self, _target: &str, _obstacle: &Obstacle) {}
 }
 
 /// Connections to the servers that are asked, each with its run id. Cancel-safe.

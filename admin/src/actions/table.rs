@@ -116,7 +116,7 @@ pub static ACTIONS: &[Action] = &[
     dashboard("rebalance").may(&["confirm", "by", "wait"]),
     dashboard("import")
         .needs(&["from"])
-        .may(&["from-auth", "auth", "cut-over"]),
+        .may(&["from-auth", "auth", "cut-over", "dry-run"]),
     dashboard("verify")
         .needs(&["from"])
         .may(&["from-auth", "auth"]),

@@ -38,15 +38,15 @@ const VALUES: &[(&str, Option<char>, &str, &str)] = &[
         "from",
         None,
         "SOURCE",
-        "with --import and --verify: servers separated by commas, a node of a Redis Cluster, or an \
-         RDB file",
+        "with --import and --verify: servers (HOST:PORT or redis://USER:PASSWORD@HOST:PORT), a \
+         node of a Redis Cluster, or RDB and append-only files, separated by commas",
     ),
     (
         "from-auth",
         None,
         "AUTH",
-        "password of the servers in --from; visible in `ps`: prefer CODIS_FROM_AUTH in the \
-         environment, or CODIS_FROM_AUTH_FILE with the path of a file",
+        "PASSWORD or USER:PASSWORD of the servers in --from; visible in `ps`: prefer \
+         CODIS_FROM_AUTH in the environment, or CODIS_FROM_AUTH_FILE with the path of a file",
     ),
     ("datacenter", None, "NAME", "data center of the server"),
     (
@@ -204,6 +204,10 @@ const SWITCHES: &[(&str, &str)] = &[
     (
         "cut-over",
         "with --import: stop writes at the source as soon as everything is copied",
+    ),
+    (
+        "dry-run",
+        "with --import: check the source and the product, report, and change nothing",
     ),
     (
         "verify",

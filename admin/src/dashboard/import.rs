@@ -3,11 +3,17 @@
 //! The data is copied while clients use the source, and their writes are followed. The cut-over
 //! pauses writes at the source, copies the last changes, and compares the data. Keys are written to
 //! the masters of the product directly, so a failover or a migration restarts the import.
+//!
+//! Nothing is written before the preflight has passed, and the sources stay paused only after the
+//! comparison has.
 
+mod confirm;
+mod files;
+mod preflight;
 mod running;
 mod sources;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -18,12 +24,11 @@ use codis_core::model::ActionState;
 use codis_core::slot::{SLOTS, SlotId};
 use codis_runtime::peer::Login;
 use codis_runtime::secret::Secret;
-use codis_transfer::{Comparison, Manifest, Names, Progress, compare};
-use futures_util::future::{BoxFuture, FutureExt as _, select_all};
+use codis_transfer::{Comparison, Manifest, Names, Obstacle, Progress, Route, compare};
+use futures_util::future::{FutureExt as _, select_all};
 use running::Running;
 use serde_json::json;
-use sources::Source;
-use tokio::sync::oneshot;
+use sources::{Source, Writes};
 use tokio::task::JoinSet;
 
 use super::Dashboard;
@@ -35,6 +40,8 @@ use crate::progress::Bar;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// How long writes at the source are paused: the time to switch clients to the proxies.
 const PAUSE: Duration = Duration::from_secs(300);
+/// How often the pause is renewed during the comparison.
+const RENEW_EVERY: Duration = Duration::from_secs(60);
 /// The value of every n-th key is compared.
 const COMPARE_EVERY: u64 = 100;
 /// How often the import is started.
@@ -45,39 +52,48 @@ type Masters = BTreeMap<SlotId, String>;
 
 /// Imports data, and compares it.
 pub async fn run(dashboard: &Dashboard, options: &Options) -> anyhow::Result<Answer> {
-    let logins = Logins::read(options)?;
-    let sources = sources::open(options.needed("from")?, &logins.source).await?;
-    check(&sources, &logins, &masters(dashboard).await?).await?;
+    let (mut sources, product) = open(options).await?;
+    let first = masters(dashboard).await?;
+    preflight::check_roles(&sources, &product, &first).await?;
+    let is_asked = !options.has("cut-over") && !sources.iter().all(Source::is_file);
+    ensure!(
+        !is_asked || options.has("dry-run") || std::io::stdin().is_terminal(),
+        "the import ends with a cut-over that pauses writes at the source, and there is no \
+         terminal to confirm it: add --cut-over, or run it at a terminal; nothing was changed"
+    );
+    let found = preflight::run(&mut sources, &product, &first).await?;
+    ensure!(
+        found.obstacles.is_empty(),
+        "the preflight failed, and nothing was changed:\n{}{}",
+        found.text,
+        found.obstacles.join("\n")
+    );
+    if options.has("dry-run") {
+        return Answer::lines(found.text, &found.servers);
+    }
+    if !options.json() {
+        eprint!("{}", found.text);
+    }
     // No other import has these names. Each try kills the connections of the one before.
     let began = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let names = format!("import-{}-{}", std::process::id(), began.as_nanos());
     let manifest = |_| tempfile::tempfile().map(|file| Arc::new(Manifest::new(file)));
     let manifests: Result<_, _> = sources.iter().map(manifest).collect();
-    let is_asked = !options.has("cut-over") && std::io::stdin().is_terminal();
-    let mut import = Import {
+    let import = Import {
         dashboard,
-        logins: &logins,
+        product: &product,
         sources: &sources,
         names: Names::new(&names, ""),
         manifests: manifests.context("create a file for the names of copied keys; see TMPDIR")?,
-        enter: is_asked.then(|| enter().boxed()),
+        is_asked,
     };
     let mut tries = 0;
     loop {
         let masters = masters(dashboard).await?;
         tries += 1;
         match import.attempt(&masters).await {
-            Ok(()) => {
-                eprintln!(
-                    "codis-admin: the product has all data: point clients to its proxies within \
-                     {} s; comparing",
-                    PAUSE.as_secs()
-                );
-                return report(&sources, &logins, &masters).await;
-            }
-            Err(error) if tries == TRIES_MAX || error.is::<sources::Changed>() => {
-                return Err(error);
-            }
+            Ok(answer) => return Ok(answer),
+            Err(error) if tries == TRIES_MAX || is_permanent(&error) => return Err(error),
             Err(error) => eprintln!("codis-admin: {error:#}; beginning anew"),
         }
         tokio::time::sleep(LOOK_EVERY).await;
@@ -86,50 +102,29 @@ pub async fn run(dashboard: &Dashboard, options: &Options) -> anyhow::Result<Ans
 
 /// `--verify`: only compares.
 pub async fn verify(dashboard: &Dashboard, options: &Options) -> anyhow::Result<Answer> {
-    let logins = Logins::read(options)?;
-    let sources = sources::open(options.needed("from")?, &logins.source).await?;
-    report(&sources, &logins, &masters(dashboard).await?).await
+    let (sources, product) = open(options).await?;
+    report(&sources, &product, &masters(dashboard).await?).await
 }
 
-/// Refuses servers of the product, under any address, and replicas: to pause a replica does not
-/// stop the writes at its master.
-async fn check(sources: &[Source], logins: &Logins, masters: &Masters) -> anyhow::Result<()> {
-    let mut own = BTreeMap::new();
-    for addr in masters.values().collect::<BTreeSet<_>>() {
-        let info = sources::info(addr, &logins.product).await?;
-        own.extend(info.get("run_id").map(|id| (id.clone(), addr)));
-    }
-    for Source { addr, .. } in sources {
-        let info = sources::info(addr, &logins.source).await?;
-        if let Some(server) = info.get("run_id").and_then(|id| own.get(id)) {
-            bail!("{addr} is a server of this product: {server}");
-        }
-        let field = |name: &str| info.get(name).map_or("?", String::as_str);
-        ensure!(
-            field("role") == "master",
-            "{addr} is a replica: name its master, {}:{}",
-            field("master_host"),
-            field("master_port")
-        );
-    }
-    Ok(())
+/// Returns the sources, and the login of the product's servers.
+async fn open(options: &Options) -> anyhow::Result<(Vec<Source>, Login)> {
+    let auth = Secret::of("CODIS_FROM_AUTH").read(options.text("from-auth"))?;
+    let product = Secret::PRODUCT.read(options.text("auth"))?;
+    let sources = sources::open(options.needed("from")?, &auth.unwrap_or_default()).await?;
+    Ok((sources, Login::with_password(&product.unwrap_or_default())))
 }
 
-#[derive(Clone)]
-struct Logins {
-    source: Login,
-    product: Login,
-}
+/// The context of an error after which the import is not retried.
+#[derive(Debug, thiserror::Error)]
+#[error("the import is incomplete: keep the clients at the source, which takes writes")]
+struct Incomplete;
 
-impl Logins {
-    fn read(options: &Options) -> anyhow::Result<Self> {
-        let source = Secret::of("CODIS_FROM_AUTH").read(options.text("from-auth"))?;
-        let product = Secret::PRODUCT.read(options.text("auth"))?;
-        Ok(Self {
-            source: Login::with_password(&source.unwrap_or_default()),
-            product: Login::with_password(&product.unwrap_or_default()),
-        })
-    }
+fn is_permanent(error: &anyhow::Error) -> bool {
+    let is_denied = |error| Obstacle::of("", error).is_some();
+    error.is::<Incomplete>()
+        || error.is::<Obstacle>()
+        || error.is::<sources::Changed>()
+        || error.downcast_ref().is_some_and(is_denied)
 }
 
 /// The master of each slot. Fails if a slot has none, or migrates.
@@ -160,45 +155,53 @@ fn masters_in(stats: &Stats) -> anyhow::Result<Masters> {
 /// What all tries of an import share.
 struct Import<'a> {
     dashboard: &'a Dashboard,
-    logins: &'a Logins,
+    product: &'a Login,
     sources: &'a [Source],
     names: Names,
     /// One for each source.
     manifests: Vec<Arc<Manifest>>,
-    /// Completes at the next Enter. It outlives a failed try, as its thread still reads the line.
-    enter: Option<BoxFuture<'static, ()>>,
+    /// The cut-over needs a confirmation at the terminal.
+    is_asked: bool,
 }
 
+/// A source that cannot be paused, and its write counters at the cut-over.
+type Unpaused<'a> = (&'a Source, Writes);
+
 impl Import<'_> {
-    async fn attempt(&mut self, masters: &Masters) -> anyhow::Result<()> {
+    async fn attempt(&self, masters: &Masters) -> anyhow::Result<Answer> {
         self.check_sources().await?;
         let mut running = self.copy(masters).await?;
-        if let Some(line) = &mut self.enter {
-            eprintln!(
-                "codis-admin: everything is copied, and what clients write is followed. Press \
-                 Enter to cut over: the source then takes no writes for {} s",
+        if self.is_asked {
+            let question = format!(
+                "everything is copied, and what clients write is followed. Press Enter to cut \
+                 over: the source then takes no writes for {} s",
                 PAUSE.as_secs()
             );
             let ended = select_all(running.iter_mut().map(|it| it.ended().boxed()));
             tokio::select! {
-                () = &mut *line => *line = enter().boxed(),
-                (why, ..) = ended => bail!(why),
+                answer = confirm::ask(&question) => answer.context(Incomplete)?,
+                (failure, ..) = ended => return Err(running::error(failure)),
                 changed = watch(self.dashboard, masters, || {}) => return Err(changed),
             }
         }
-        let over = self.cut_over(&mut running, masters).await;
-        if over.is_err() {
-            // Clients can write to the source while the import starts again.
-            for source in self.sources {
-                source.resume(&self.logins.source).await;
+        // A sentinel may have been down, or not yet configured, during the preflight.
+        for source in self.sources {
+            if let Some(obstacle) = source.watched_by(source.sentinels().await?) {
+                bail!(obstacle);
             }
         }
-        over
+        let outcome = self.cut_over(running, masters).await;
+        if outcome.is_err() {
+            for source in self.sources {
+                source.resume().await;
+            }
+        }
+        outcome
     }
 
     async fn check_sources(&self) -> anyhow::Result<()> {
         for source in self.sources {
-            source.check(&self.logins.source).await?;
+            source.check().await?;
         }
         Ok(())
     }
@@ -206,15 +209,20 @@ impl Import<'_> {
     /// Copies all sources side by side, until all are in sync.
     async fn copy(&self, masters: &Masters) -> anyhow::Result<Vec<Running>> {
         let progress = Arc::new(Progress::default());
-        let keys = sources::keys(self.sources, &self.logins.source).await?;
+        let keys = sources::keys(self.sources).await?;
         let bar = Bar::new("keys copied", keys);
         let mut copies = JoinSet::new();
         for (source, manifest) in self.sources.iter().zip(&self.manifests) {
             let shown = (progress.clone(), self.names.hold());
-            let source = (source.addr.clone(), manifest.clone());
+            let route = Route {
+                master: source.addr.clone(),
+                replica: None,
+                login: source.login.clone(),
+                target_login: self.product.clone(),
+            };
             copies.spawn(Running::copy(
-                source,
-                self.logins.clone(),
+                (route, source.must_be_idle()),
+                manifest.clone(),
                 shown,
                 masters.clone(),
             ));
@@ -237,26 +245,72 @@ impl Import<'_> {
         }
     }
 
-    async fn cut_over(&self, running: &mut [Running], masters: &Masters) -> anyhow::Result<()> {
-        for source in self.sources {
-            source.pause(&self.logins.source, PAUSE).await?;
-        }
-        for copy in running {
+    /// Pauses the sources, copies their last changes, and compares.
+    async fn cut_over(&self, running: Vec<Running>, masters: &Masters) -> anyhow::Result<Answer> {
+        let unpaused = self.pause().await?;
+        for mut copy in running {
             copy.complete().await?;
         }
         self.check_sources().await?;
-        compare_masters(&self.dashboard.fresh_stats().await?, masters)
+        compare_masters(&self.dashboard.fresh_stats().await?, masters)?;
+        let verified = self.verify(&unpaused, masters).await;
+        let answer = verified.context(Incomplete)?;
+        for (source, _) in unpaused {
+            let addr = &source.addr;
+            eprintln!("codis-admin: {addr} can't pause its clients: their next writes are lost");
+        }
+        if !self.sources.iter().all(Source::is_file) {
+            eprintln!(
+                "codis-admin: the product has all data: point clients to its proxies within {} s",
+                PAUSE.as_secs()
+            );
+        }
+        Ok(answer)
     }
-}
 
-/// Waits for the Enter key. The thread that reads it ends with the process.
-async fn enter() {
-    let (sender, line) = oneshot::channel();
-    std::thread::spawn(move || {
-        let _read = std::io::stdin().read_line(&mut String::new());
-        let _gone = sender.send(());
-    });
-    let _ended = line.await;
+    /// Starts or renews the pause. Returns the sources that refuse it.
+    async fn pause(&self) -> anyhow::Result<Vec<Unpaused<'_>>> {
+        let mut unpaused = Vec::new();
+        for source in self.sources {
+            if !source.pause(PAUSE).await? {
+                unpaused.push((source, source.writes().await?));
+            }
+        }
+        Ok(unpaused)
+    }
+
+    /// Compares the data, and checks that no source took a write that the copy lacks.
+    async fn verify(&self, unpaused: &[Unpaused<'_>], masters: &Masters) -> anyhow::Result<Answer> {
+        let renew = async {
+            loop {
+                tokio::time::sleep(RENEW_EVERY).await;
+                if let Err(error) = self.pause().await {
+                    return error;
+                }
+            }
+        };
+        let compared = tokio::select! {
+            compared = report(self.sources, self.product, masters) => compared,
+            error = renew => return Err(error),
+        };
+        // A late write is the cause of any difference, so it is reported first.
+        for source in self.sources {
+            source.check_idle().await?;
+        }
+        for (source, before) in unpaused {
+            ensure!(
+                source.writes().await?.changes <= before.changes,
+                "{} can't pause its clients, and took writes after the cut-over: stop the clients \
+                 that write, and import again",
+                source.addr
+            );
+        }
+        let answer = compared?;
+        self.check_sources().await?;
+        // The time to switch the clients starts now.
+        self.pause().await?;
+        Ok(answer)
+    }
 }
 
 /// Checks the masters until they change.
@@ -283,8 +337,11 @@ fn compare_masters(stats: &Stats, masters: &Masters) -> anyhow::Result<()> {
 }
 
 /// Compares all sources with the product.
-async fn report(sources: &[Source], logins: &Logins, masters: &Masters) -> anyhow::Result<Answer> {
-    let all = sources::keys(sources, &logins.source).await?;
+async fn report(sources: &[Source], product: &Login, masters: &Masters) -> anyhow::Result<Answer> {
+    if let Some(collisions) = preflight::collisions(sources).await? {
+        bail!(collisions);
+    }
+    let all = sources::keys(sources).await?;
     let bar = Bar::new("keys compared", all);
     let (mut lines, mut values, mut is_same) = (String::new(), Vec::new(), true);
     let mut before = 0;
@@ -292,19 +349,19 @@ async fn report(sources: &[Source], logins: &Logins, masters: &Masters) -> anyho
         let show = |found: &Comparison| {
             bar.at(before + usize::try_from(found.keys).unwrap_or(usize::MAX));
         };
-        let (from, to) = ((&*source.addr, &logins.source), (masters, &logins.product));
+        let (from, to) = (source.server(), (masters, product));
         let found = compare(from, to, COMPARE_EVERY, show).await?;
         before += usize::try_from(found.keys).unwrap_or(usize::MAX);
         is_same &= found.found == found.keys && found.different == 0;
         lines.push_str(&format!(
             "{}: {} of {} keys are in the product; {} values compared, {} differ\n",
-            source.addr, found.found, found.keys, found.compared, found.different
+            source.name, found.found, found.keys, found.compared, found.different
         ));
         for key in &found.named {
             lines.push_str(&format!("  {key}\n"));
         }
         values.push(json!({
-            "source": source.addr, "keys": found.keys, "found": found.found,
+            "source": source.name, "keys": found.keys, "found": found.found,
             "compared": found.compared, "different": found.different, "examples": found.named,
         }));
     }

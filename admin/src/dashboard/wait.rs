@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use codis_core::api::Stats;
 use codis_core::model::ActionState;
-use codis_transfer::OVERTAKEN;
+use codis_transfer::{OVERTAKEN, STOPPED};
 
 use super::Dashboard;
 use crate::progress::Bar;
@@ -47,6 +47,9 @@ pub async fn until_moved(dashboard: &Dashboard, wanted: &BTreeMap<u16, u32>) -> 
                 }
                 for slot in &stats.slot_action.slots {
                     let fails = wanted.contains_key(&slot.id) && !slot.error.is_empty();
+                    if fails && slot.error.contains(STOPPED) {
+                        bail!("slot {} stays queued: {}", slot.id, slot.error);
+                    }
                     if fails && reasons.insert(slot.error.clone()) {
                         bar.note(&format!("slot {} is tried again: {}", slot.id, slot.error));
                     }

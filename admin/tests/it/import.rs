@@ -1,5 +1,9 @@
 //! Data of other servers comes into a product while their clients write.
 
+mod files;
+mod moves;
+mod safety;
+
 use std::time::Duration;
 
 use codis_bed::plain::{Server, Text as _, free_port, wait_for};

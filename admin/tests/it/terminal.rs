@@ -46,7 +46,11 @@ impl Terminal {
     }
 
     pub fn enter(&mut self) {
-        self.child.stdin.as_mut().unwrap().write_all(b"\n").unwrap();
+        self.press(b"\n");
+    }
+
+    pub fn press(&mut self, keys: &[u8]) {
+        self.child.stdin.as_mut().unwrap().write_all(keys).unwrap();
     }
 }
 

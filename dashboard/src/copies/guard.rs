@@ -9,10 +9,11 @@ use std::time::{Duration, Instant};
 use codis_core::copy::{Lack, Mark};
 use codis_core::slot::SlotId;
 use codis_runtime::peer::Login;
-use codis_transfer::{Records, Witness};
+use codis_transfer::{Obstacle, Records, Witness};
 use tokio::sync::Notify;
 
 use super::lock;
+use super::stops::Stops;
 use crate::context::Context;
 
 /// The pause between two checks of a group.
@@ -28,6 +29,7 @@ pub struct Guard {
     confirmed: Notify,
     /// The marks of completed slots, until their calls take them.
     marks: Mutex<BTreeMap<u16, Mark>>,
+    pub stops: Arc<Stops>,
 }
 
 impl Guard {
@@ -38,6 +40,7 @@ impl Guard {
             checked: Mutex::default(),
             confirmed: Notify::new(),
             marks: Mutex::default(),
+            stops: Arc::default(),
         }
     }
 
@@ -163,6 +166,10 @@ impl Records for Guard {
 
     fn completed(&self, slots: &[SlotId], mark: &Mark) {
         lock(&self.marks).extend(slots.iter().map(|slot| (slot.get(), mark.clone())));
+    }
+
+    fn stopped(&self, target: &str, obstacle: &Obstacle) {
+        self.stops.add(&self.context, target, obstacle);
     }
 
     fn explain(&self, master: &str, lack: &Lack) -> String {

@@ -66,7 +66,7 @@ impl Carrier {
         let target = match self.target(addr).await {
             Ok(target) => target,
             Err(error) => {
-                let _gone = done.send(Err(Failure::Lost(error.to_string())));
+                let _gone = done.send(Err(Failure::of(addr, &error)));
                 return;
             }
         };
@@ -94,7 +94,7 @@ impl Carrier {
     /// Why one of these slots has no copy.
     fn why_lost(&self, slots: &[SlotId]) -> Failure {
         let why = slots.iter().find_map(|slot| self.lost.get(slot)).cloned();
-        Failure::Lost(why.unwrap_or_else(|| "the slot has no copy, and is copied anew".to_owned()))
+        why.unwrap_or_else(|| Failure::Lost("the slot has no copy; restarting".to_owned()))
     }
 
     /// Forgets the keys of slots that are not followed any more, before one of them is again. That
@@ -105,7 +105,7 @@ impl Carrier {
         }
     }
 
-    fn unfollow(&mut self, slots: &[SlotId]) {
+    pub(super) fn unfollow(&mut self, slots: &[SlotId]) {
         for slot in slots {
             self.ledger.routes.set(*slot, None);
             self.next.slots.set(*slot, false);
@@ -152,11 +152,19 @@ impl Carrier {
         let routes = &self.ledger.routes;
         let failure = |slot: SlotId| {
             let why = self.targets[routes.get(slot)?].failure()?;
-            Some((slot, why.to_owned()))
+            Some((slot, why.clone()))
         };
         let lost: Vec<_> = SlotId::all().filter_map(failure).collect();
         if lost.is_empty() {
             return;
+        }
+        for (number, target) in self.targets.iter().enumerate() {
+            if let (Some(Failure::Stopped(obstacle)), Some((records, _))) =
+                (target.failure(), &self.records)
+                && lost.iter().any(|(it, _)| routes.get(*it) == Some(number))
+            {
+                records.stopped(target.addr(), obstacle);
+            }
         }
         let slots: Vec<SlotId> = lost.iter().map(|(slot, _)| *slot).collect();
         self.lost.extend(lost);
@@ -174,7 +182,7 @@ impl Carrier {
         }
         self.unfollow_failed_targets();
         let login = &self.route.target_login;
-        let target = Target::open(addr, login, &self.name).await?;
+        let target = Target::open(addr, login, &self.name, self.may_evict).await?;
         let source = (self.source.addr(), &self.route.login);
         functions::copy(source, (addr, login)).await?;
         self.ledger.reads_first |= !target.features.has_pxat;
@@ -199,12 +207,10 @@ impl Carrier {
         slots: &BTreeSet<SlotId>,
     ) -> Result<BTreeMap<usize, Failure>, Error> {
         let position = Position::of(&mut self.master).await?;
-        if self
-            .log
-            .as_ref()
-            .is_none_or(|log| log.position().id != position.id)
-        {
-            return Err(broken(&self.route.master, &"it has another log by now"));
+        let followed = self.log.as_ref().map(|log| &log.position().id);
+        if !self.is_idle && followed != Some(&position.id) {
+            let why = "its replication history changed during the copy";
+            return Err(broken(&self.route.master, &why));
         }
         // A former master keeps its own log until it has synchronised with the new one.
         let info = self.master.info("replication").await?;

@@ -127,6 +127,11 @@ impl Carrier {
         }
         self.finish_reads().await?;
         let info = self.source.info("default").await?;
+        self.check_targets(&info).await;
+        if self.next.slots.is_empty() {
+            self.next = Pass::default();
+            return Ok(());
+        }
         // A master without replicas forks to start its log. If that is the fork of the snapshot,
         // its clients wait once.
         let starts_log = field(&info, "role") == Some("master") && !log::is_kept(&info);
@@ -156,7 +161,7 @@ impl Carrier {
 
     /// Follows the log from its current end, unless it is followed already.
     async fn follow_log(&mut self) -> Result<(), Error> {
-        if self.log.is_none() {
+        if self.log.is_none() && !self.is_idle {
             let mut log = Log::follow(self.source.addr(), &self.route.login).await?;
             if !self.features.is_cluster {
                 log.find_database(&mut self.master).await?;

@@ -222,6 +222,26 @@ async fn a_write_during_a_read_counts_once() {
     compare(&source, &target).await;
 }
 
+/// The weights and values of `SORT` are in slots that stay.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_result_of_a_sort_is_copied_and_not_recomputed() {
+    let (source, target) = (Server::start(&[]), Server::start(&[]));
+    let (running, slots) = (start(&source).await, vec![SlotId::of_key(b"a")]);
+    running.copy(&target, slots.clone()).await;
+    source.run(&["MSET", "w_x", "2", "w_y", "1"]);
+    source.run(&["RPUSH", "{a}list", "x", "y"]);
+    source.run(&["RPUSH", "{a}sorted", "old"]);
+    until("both are in sync", async || {
+        target.run(&["EXISTS", "{a}list", "{a}sorted"]).text() == "2"
+    })
+    .await;
+    let sort = "SORT {a}list BY w_* GET w_* STORE {a}sorted";
+    source.run(&sort.split(' ').collect::<Vec<_>>());
+    running.complete(slots).await;
+    let sorted = target.run(&["LRANGE", "{a}sorted", "0", "-1"]);
+    assert_eq!(sorted.text(), "1 2");
+}
+
 /// How often a server has executed a command.
 pub fn calls(server: &Server, command: &str) -> u32 {
     let stats = server.run(&["INFO", "commandstats"]).text();

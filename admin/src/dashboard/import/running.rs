@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, anyhow};
+use anyhow::anyhow;
 use codis_core::slot::{SLOTS, SlotId};
 use codis_transfer::{
     Carrier, Done, Failure, Limits, Manifest, Name, Pace, Progress, Request, Route,
@@ -12,7 +12,7 @@ use codis_transfer::{
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
-use super::{Logins, Masters};
+use super::Masters;
 
 /// How long replicas of the product may take to receive the last changes.
 const LATE_MAX: Duration = Duration::from_secs(30);
@@ -20,7 +20,7 @@ const LATE_MAX: Duration = Duration::from_secs(30);
 /// A copy, which ends with this value.
 pub struct Running {
     requests: mpsc::Sender<Request>,
-    ended: JoinHandle<Result<(), String>>,
+    ended: JoinHandle<Result<(), Failure>>,
 }
 
 impl Drop for Running {
@@ -33,26 +33,25 @@ impl Drop for Running {
 impl Running {
     /// Copies all slots of a source. Returns when the copy is in sync.
     pub async fn copy(
-        (source, manifest): (String, Arc<Manifest>),
-        logins: Logins,
+        (route, is_idle): (Route, bool),
+        manifest: Arc<Manifest>,
         (progress, name): (Arc<Progress>, Name),
         masters: Masters,
     ) -> anyhow::Result<Self> {
-        let route = Route {
-            master: source.clone(),
-            replica: None,
-            login: logins.source.clone(),
-            target_login: logins.product,
-        };
+        let (source, login) = (route.master.clone(), route.login.clone());
         let pace = Pace::new(Limits::default);
         let carrier = Carrier::begin(route, name, pace, progress).await;
-        let mut carrier = carrier.with_context(|| format!("follow {source}"))?;
+        let mut carrier = carrier.map_err(|why| error(Failure::of(&source, &why)))?;
+        if is_idle {
+            carrier.assume_idle();
+        }
         let earlier_tries = manifest.end();
         carrier.list_keys_in(manifest.clone());
         let (requests, mut received) = mpsc::channel(SLOTS);
+        let server = source.clone();
         let ended = tokio::spawn(async move {
             let outcome = carrier.run(&mut received).await;
-            outcome.map_err(|error| error.to_string())
+            outcome.map_err(|error| Failure::of(&server, &error))
         });
         let mut running = Self { requests, ended };
         let mut slots: BTreeMap<String, Vec<SlotId>> = BTreeMap::new();
@@ -72,9 +71,9 @@ impl Running {
         }
         for answer in answers {
             let copied = running.answer(answer).await;
-            copied.map_err(|failure| anyhow!("{failure}"))?;
+            copied.map_err(error)?;
         }
-        let source = (source.as_str(), &logins.source);
+        let source = (source.as_str(), &login);
         manifest
             .prune(earlier_tries, source, &running.requests)
             .await?;
@@ -93,14 +92,14 @@ impl Running {
         if let Ok(outcome) = answer.await {
             return outcome;
         }
-        Err(Failure::Lost(self.ended().await))
+        Err(self.ended().await)
     }
 
     /// Waits until the copy fails, and returns the reason.
-    pub async fn ended(&mut self) -> String {
+    pub async fn ended(&mut self) -> Failure {
         match (&mut self.ended).await {
             Ok(Err(why)) => why,
-            Ok(Ok(())) | Err(_) => "the copy ended".to_owned(),
+            Ok(Ok(())) | Err(_) => Failure::Lost("the copy ended".to_owned()),
         }
     }
 
@@ -113,9 +112,17 @@ impl Running {
             match self.answer(answer).await {
                 Ok(()) => return Ok(()),
                 Err(Failure::Late(_)) if Instant::now() < deadline => {}
-                Err(failure) => return Err(anyhow!("{failure}")),
+                Err(failure) => return Err(error(failure)),
             }
         }
+    }
+}
+
+/// Converts a failure. An obstacle keeps its type, so that the import is not retried.
+pub fn error(failure: Failure) -> anyhow::Error {
+    match failure {
+        Failure::Stopped(obstacle) => obstacle.into(),
+        Failure::Late(why) | Failure::Lost(why) => anyhow!(why),
     }
 }
 

@@ -1,38 +1,39 @@
-//! The sources of an import: servers, all masters of a Redis Cluster, or an RDB file.
+//! The sources of an import: servers, all masters of a Redis Cluster, or files.
 
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use codis_runtime::peer::{Error, Fields, Login, Peer};
+use codis_transfer::Obstacle;
 use redis::Value;
 
+use super::files::{self, Loaded};
+
 const ANSWER_MAX: Duration = Duration::from_secs(5);
-/// How long loading a file may take.
-const LOAD_MAX: Duration = Duration::from_secs(3600);
 
 /// A server whose data is imported.
 #[derive(Debug)]
 pub struct Source {
     pub addr: String,
+    /// The address, or the path of a file.
+    pub name: String,
+    pub login: Login,
     /// What [`identity`] was at the start.
     identity: String,
-    /// The process that serves a file. It is killed with this value.
+    /// The write counters at the start, if the writes of the server cannot be followed.
+    idle_since: Option<Writes>,
+    /// The process that serves a file.
     loaded: Option<Loaded>,
 }
 
-#[derive(Debug)]
-struct Loaded {
-    process: Child,
-    _folder: tempfile::TempDir,
-}
-
-impl Drop for Loaded {
-    fn drop(&mut self) {
-        let _ended = self.process.kill();
-        let _status = self.process.wait();
-    }
+/// Counters of a server that show whether it took writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Writes {
+    /// Changes since the last snapshot.
+    pub changes: u64,
+    /// The time of that snapshot.
+    saved: u64,
 }
 
 /// A source may have lost keys, or passed them to a server that is not followed. Another try would
@@ -45,54 +46,116 @@ impl Drop for Loaded {
 pub struct Changed(String);
 
 impl Source {
-    async fn new(addr: String, login: &Login, loaded: Option<Loaded>) -> anyhow::Result<Self> {
-        let identity = identity(&addr, login).await?;
+    async fn new(addr: String, login: Login) -> anyhow::Result<Self> {
         Ok(Self {
+            identity: identity(&addr, &login).await?,
+            name: addr.clone(),
             addr,
-            identity,
-            loaded,
+            login,
+            idle_since: None,
+            loaded: None,
         })
     }
 
+    async fn of_file(path: &str) -> anyhow::Result<Self> {
+        let loaded = files::load(Path::new(path)).await?;
+        let mut source = Self::new(loaded.addr.clone(), Login::default()).await?;
+        (source.name, source.loaded) = (path.to_owned(), Some(loaded));
+        Ok(source)
+    }
+
+    pub fn server(&self) -> (&str, &Login) {
+        (&self.addr, &self.login)
+    }
+
+    pub const fn is_file(&self) -> bool {
+        self.loaded.is_some()
+    }
+
+    /// Returns true if the source is copied without following its writes.
+    pub const fn must_be_idle(&self) -> bool {
+        self.idle_since.is_some()
+    }
+
+    /// Makes [`Self::check_idle`] fail after any write from now on.
+    pub async fn require_idle(&mut self) -> anyhow::Result<()> {
+        self.idle_since = Some(self.writes().await?);
+        Ok(())
+    }
+
+    /// Fails if a source that must be idle may have taken a write.
+    pub async fn check_idle(&self) -> anyhow::Result<()> {
+        if let Some(before) = self.idle_since {
+            ensure!(
+                self.writes().await? == before,
+                "{} took writes or saved a snapshot during the import, and refuses the commands \
+                 that follow writes: stop its clients and import again, or import a backup of it",
+                self.addr
+            );
+        }
+        Ok(())
+    }
+
+    pub async fn writes(&self) -> anyhow::Result<Writes> {
+        let info = info(&self.addr, &self.login).await?;
+        let number = |name: &str| {
+            let number = info.get(name).and_then(|it| it.parse().ok());
+            number.with_context(|| {
+                let addr = &self.addr;
+                format!("INFO of {addr} has no {name} to detect writes by: import a backup of it")
+            })
+        };
+        Ok(Writes {
+            changes: number("rdb_changes_since_last_save")?,
+            saved: number("rdb_last_save_time")?,
+        })
+    }
+
+    /// Returns the sentinels that watch the server.
+    pub async fn sentinels(&self) -> anyhow::Result<Vec<String>> {
+        Ok(codis_transfer::sentinels(&self.addr, &self.login).await?)
+    }
+
+    /// Returns the obstacle that these sentinels are, if there are any.
+    pub fn watched_by(&self, sentinels: Vec<String>) -> Option<Obstacle> {
+        let server = self.addr.clone();
+        (!sentinels.is_empty()).then_some(Obstacle::Watched { server, sentinels })
+    }
+
     /// Fails with [`Changed`] if the server is not the one that it was at the start.
-    pub async fn check(&self, login: &Login) -> anyhow::Result<()> {
-        let is_same = identity(&self.addr, login).await? == self.identity;
+    pub async fn check(&self) -> anyhow::Result<()> {
+        let is_same = identity(&self.addr, &self.login).await? == self.identity;
         ensure!(is_same, Changed(self.addr.clone()));
         Ok(())
     }
 
     /// Ends the pause. If that fails, the pause ends by its timeout.
-    pub async fn resume(&self, login: &Login) {
-        if self.loaded.is_none()
-            && let Ok(mut peer) = Peer::connect_as(&self.addr, login, ANSWER_MAX).await
+    pub async fn resume(&self) {
+        if let Err(error) = self.client_command(&["UNPAUSE"]).await
+            && !error.is_refusal()
         {
-            let mut resume = redis::cmd("CLIENT");
-            let _resumed = peer.call::<Value>(resume.arg("UNPAUSE")).await;
+            eprintln!("codis-admin: {error}; its writes may be paused: run `CLIENT UNPAUSE` there");
         }
     }
 
-    /// Pauses writes at the server. Redis before 6.2 does not support it.
-    pub async fn pause(&self, login: &Login, span: Duration) -> anyhow::Result<()> {
-        if self.loaded.is_some() {
-            return Ok(());
-        }
-        let mut peer = Peer::connect_as(&self.addr, login, ANSWER_MAX).await?;
-        let mut pause = redis::cmd("CLIENT");
-        pause
-            .arg("PAUSE")
-            .arg(span.as_millis().to_string())
-            .arg("WRITE");
-        match peer.call::<Value>(&pause).await {
-            Ok(_) => Ok(()),
-            Err(Error::Refused(_)) => {
-                eprintln!(
-                    "codis-admin: {} can't pause its clients: what they write from now on is lost",
-                    self.addr
-                );
-                Ok(())
-            }
+    /// Pauses writes at the server. Returns false if it refuses, as Redis before 6.2 does.
+    pub async fn pause(&self, span: Duration) -> anyhow::Result<bool> {
+        let millis = span.as_millis().to_string();
+        match self.client_command(&["PAUSE", &millis, "WRITE"]).await {
+            Ok(()) => Ok(true),
+            Err(Error::Refused(why)) if !why.contains("max number") => Ok(false),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Sends a `CLIENT` command, unless the source is a file, which has no clients.
+    async fn client_command(&self, words: &[&str]) -> Result<(), Error> {
+        if self.is_file() {
+            return Ok(());
+        }
+        let mut peer = Peer::connect_as(&self.addr, &self.login, ANSWER_MAX).await?;
+        let mut command = redis::cmd("CLIENT");
+        peer.call::<Value>(command.arg(words)).await.map(drop)
     }
 }
 
@@ -116,36 +179,110 @@ async fn identity(addr: &str, login: &Login) -> anyhow::Result<String> {
     Ok([field("run_id"), field("role"), slots.unwrap_or_default()].join(" "))
 }
 
-/// The servers in `from`: an RDB file, or addresses separated by commas.
-pub async fn open(from: &str, login: &Login) -> anyhow::Result<Vec<Source>> {
-    if Path::new(from).is_file() {
-        return Ok(vec![load(Path::new(from)).await?]);
+/// Opens the sources in `from`: a path, or addresses, URLs and paths separated by commas.
+pub async fn open(from: &str, auth: &str) -> anyhow::Result<Vec<Source>> {
+    if Path::new(from).exists() {
+        return Ok(vec![Source::of_file(from).await?]);
     }
-    let mut sources = Vec::new();
-    for addr in from
-        .split(',')
-        .map(str::trim)
-        .filter(|addr| !addr.is_empty())
-    {
-        let mut peer = Peer::connect_as(addr, login, ANSWER_MAX).await;
-        let peer = peer.as_mut().map_err(|error| error.clone());
-        let peer = peer.with_context(|| format!("read from {addr}"))?;
-        let info = peer.info().await?;
+    let mut sources: Vec<Source> = Vec::new();
+    for item in from.split(',').map(str::trim).filter(|it| !it.is_empty()) {
+        if Path::new(item).exists() {
+            sources.push(Source::of_file(item).await?);
+            continue;
+        }
+        let (addr, logins) = locate(item, auth)?;
+        let connected = connect(&addr, logins).await;
+        let (mut peer, info, login) = connected.with_context(|| format!("read from {addr}"))?;
         let is = |name: &str, value: &str| info.get(name).is_some_and(|it| it == value);
-        ensure!(!is("redis_mode", "sentinel"), "{addr} is a sentinel");
+        ensure!(
+            !is("redis_mode", "sentinel") && !is("server_mode", "sentinel"),
+            "{addr} is a sentinel: name the master"
+        );
         let found = if is("cluster_enabled", "1") {
-            cluster(peer, addr).await?
+            cluster(&mut peer, &addr).await?
         } else {
-            vec![addr.to_owned()]
+            vec![addr]
         };
         for addr in found {
-            if sources.iter().all(|source: &Source| source.addr != addr) {
-                sources.push(Source::new(addr, login, None).await?);
+            let source = Source::new(addr, login.clone()).await?;
+            // One server may be listed under two addresses.
+            let is_same = |it: &Source| {
+                let has_run_id = !source.identity.starts_with(' ');
+                it.addr == source.addr || (has_run_id && it.identity == source.identity)
+            };
+            if !sources.iter().any(is_same) {
+                sources.push(source);
             }
         }
     }
     ensure!(!sources.is_empty(), "--from names no server and no file");
     Ok(sources)
+}
+
+/// Returns the address in an item of `--from`, and the logins to try there.
+fn locate(item: &str, auth: &str) -> anyhow::Result<(String, Vec<Login>)> {
+    let login = |user: &str, password: &str| Login {
+        user: user.to_owned(),
+        password: password.to_owned(),
+    };
+    // A password may have a colon too.
+    let mut logins = vec![Login::with_password(auth)];
+    logins.extend(auth.split_once(':').map(|(user, it)| login(user, it)));
+    let Some((scheme, rest)) = item.split_once("://") else {
+        ensure!(
+            item.contains(':') && !item.contains('/'),
+            "{item} is neither an existing file nor HOST:PORT"
+        );
+        return Ok((item.to_owned(), logins));
+    };
+    ensure!(
+        matches!(scheme, "redis" | "valkey"),
+        "{scheme}:// is not supported: use redis://, through a local tunnel if the source needs TLS"
+    );
+    let (credentials, place) = rest.rsplit_once('@').unwrap_or(("", rest));
+    let (host, db) = place.split_once('/').unwrap_or((place, ""));
+    if !matches!(db, "" | "0") {
+        bail!("an import copies all databases of {host}: remove /{db} from the URL");
+    }
+    match credentials.split_once(':') {
+        Some((user, password)) => logins = vec![login(&decode(user), &decode(password))],
+        None if credentials.is_empty() => {}
+        None if auth.is_empty() => logins = vec![Login::with_password(&decode(credentials))],
+        None => logins = vec![login(&decode(credentials), auth)],
+    }
+    let has_port = host.contains(':') && !host.ends_with(']');
+    let port = if has_port { "" } else { ":6379" };
+    Ok((format!("{host}{port}"), logins))
+}
+
+/// Decodes the `%XX` escapes of a URL.
+fn decode(text: &str) -> String {
+    let mut parts = text.split('%');
+    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
+    for part in parts {
+        match part.get(..2).and_then(|it| u8::from_str_radix(it, 16).ok()) {
+            Some(byte) => bytes.extend([byte].into_iter().chain(part.bytes().skip(2))),
+            None => bytes.extend([b'%'].into_iter().chain(part.bytes())),
+        }
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
+/// Connects with the first login that the server accepts.
+async fn connect(addr: &str, logins: Vec<Login>) -> anyhow::Result<(Peer, Fields, Login)> {
+    let mut refusal = String::new();
+    for login in logins {
+        let attempt = async {
+            let mut peer = Peer::connect_as(addr, &login, ANSWER_MAX).await?;
+            peer.info().await.map(|info| (peer, info))
+        };
+        match attempt.await {
+            Ok((peer, info)) => return Ok((peer, info, login)),
+            Err(Error::WrongPassword { reason, .. }) => refusal = reason,
+            Err(error) => return Err(error.into()),
+        }
+    }
+    bail!("{refusal}: set CODIS_FROM_AUTH or --from-auth to PASSWORD or USER:PASSWORD")
 }
 
 /// The masters of a Redis Cluster.
@@ -173,62 +310,11 @@ async fn cluster(peer: &mut Peer, addr: &str) -> anyhow::Result<Vec<String>> {
     Ok(masters)
 }
 
-/// Starts a server that loads a file: it reads all versions of the format up to its own.
-async fn load(file: &Path) -> anyhow::Result<Source> {
-    let folder = tempfile::tempdir()?;
-    let link = folder.path().join("dump.rdb");
-    std::os::unix::fs::symlink(file.canonicalize()?, &link)?;
-    let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
-    let port = listener.local_addr()?.port();
-    drop(listener);
-    let mut command = Command::new("redis-server");
-    command
-        .args(["--bind", "127.0.0.1", "--port", &port.to_string()])
-        .args(["--save", "", "--appendonly", "no", "--dir"])
-        .arg(folder.path())
-        .stdin(Stdio::null())
-        .stdout(Stdio::null());
-    let process = command
-        .spawn()
-        .context("start redis-server to load the file")?;
-    let mut loaded = Loaded {
-        process,
-        _folder: folder,
-    };
-    let addr = format!("127.0.0.1:{port}");
-    let deadline = Instant::now() + LOAD_MAX;
-    while !is_loaded(&addr).await {
-        if let Some(status) = loaded.process.try_wait()? {
-            bail!(
-                "redis-server can't load {} ({status}): the file is damaged, or of a newer version",
-                file.display()
-            );
-        }
-        ensure!(
-            Instant::now() < deadline,
-            "{} is not loaded in time",
-            file.display()
-        );
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    Source::new(addr, &Login::default(), Some(loaded)).await
-}
-
-async fn is_loaded(addr: &str) -> bool {
-    match Peer::connect(addr, "", ANSWER_MAX).await {
-        Ok(mut peer) => peer
-            .info()
-            .await
-            .is_ok_and(|info: Fields| info.get("loading").is_some_and(|it| it == "0")),
-        Err(_) => false,
-    }
-}
-
 /// The number of keys of all sources.
-pub async fn keys(sources: &[Source], login: &Login) -> anyhow::Result<usize> {
+pub async fn keys(sources: &[Source]) -> anyhow::Result<usize> {
     let mut keys = 0;
     for source in sources {
-        let info = info(&source.addr, login).await?;
+        let info = info(&source.addr, &source.login).await?;
         let dbs = info.iter().filter(|(name, _)| name.starts_with("db"));
         let of = |text: &str| {
             text.strip_prefix("keys=")?

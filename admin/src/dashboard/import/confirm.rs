@@ -1,0 +1,34 @@
+//! The confirmation of a cut-over at a terminal.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+
+const POLL: Duration = Duration::from_millis(50);
+
+/// Asks a question, and waits for Enter. Lines typed before the question do not count. Cancel-safe.
+pub async fn ask(question: &str) -> anyhow::Result<()> {
+    while read()?.is_some() {}
+    eprintln!("codis-admin: {question}");
+    while !read()?.is_some_and(|input| input.contains(&b'\n')) {
+        tokio::time::sleep(POLL).await;
+    }
+    Ok(())
+}
+
+/// Returns the input that has arrived, without waiting. The end of the input is an error.
+fn read() -> anyhow::Result<Option<Vec<u8>>> {
+    const UNCONFIRMED: &str = "the terminal was closed before the cut-over was confirmed; the \
+                               source still takes writes: import again, or use --cut-over";
+    let stdin = std::io::stdin();
+    let mut watched = [PollFd::new(&stdin, PollFlags::IN)];
+    if poll(&mut watched, Some(&Timespec::default())).unwrap_or(0) == 0 {
+        return Ok(None);
+    }
+    let mut input = [0; 1024];
+    match rustix::io::read(&stdin, &mut input[..]).context(UNCONFIRMED)? {
+        0 => bail!(UNCONFIRMED),
+        len => Ok(Some(input[..len].to_vec())),
+    }
+}

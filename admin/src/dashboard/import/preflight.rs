@@ -1,0 +1,133 @@
+//! Checks the sources and the product before an import writes anything.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+
+use anyhow::{bail, ensure};
+use codis_core::slot::SlotId;
+use codis_runtime::peer::Login;
+use codis_transfer::{Obstacle, Survey, duplicates, needed_memory};
+use serde_json::{Value, json};
+
+use super::Masters;
+use super::sources::{self, Source};
+
+/// What the preflight found.
+#[derive(Default)]
+pub struct Report {
+    /// One line for each server.
+    pub text: String,
+    /// The same for `--output=json`.
+    pub servers: Vec<Value>,
+    /// Why the import cannot succeed.
+    pub obstacles: Vec<String>,
+}
+
+impl Report {
+    fn add(&mut self, role: &str, name: &str, survey: &Survey, note: &str) -> &mut Value {
+        let _infallible = writeln!(self.text, "{role} {name}: {survey}{note}");
+        let (number, memory) = (self.servers.len(), &survey.memory);
+        let refused = [&survey.denied[..], &survey.denied_to_follow].concat();
+        self.servers.push(json!({
+            "role": role, "server": name, "version": survey.version,
+            "databases": survey.databases, "keys": survey.keys, "used_memory": memory.used,
+            "maxmemory": memory.limit, "maxmemory_policy": memory.policy,
+            "refused_commands": refused,
+        }));
+        &mut self.servers[number]
+    }
+
+    fn refuse(&mut self, obstacles: impl IntoIterator<Item = Obstacle>) {
+        let texts = obstacles.into_iter().map(|it| it.to_string());
+        self.obstacles.extend(texts);
+    }
+}
+
+/// Refuses servers of the product, under any address, and replicas: to pause a replica does not
+/// stop the writes at its master.
+pub async fn check_roles(
+    sources: &[Source],
+    product: &Login,
+    masters: &Masters,
+) -> anyhow::Result<()> {
+    let mut own = BTreeMap::new();
+    for addr in masters.values().collect::<BTreeSet<_>>() {
+        let info = sources::info(addr, product).await?;
+        own.extend(info.get("run_id").map(|id| (id.clone(), addr)));
+    }
+    for Source { addr, login, .. } in sources {
+        let info = sources::info(addr, login).await?;
+        if let Some(server) = info.get("run_id").and_then(|id| own.get(id)) {
+            bail!("{addr} is a server of this product: {server}");
+        }
+        let field = |name: &str| info.get(name).map_or("?", String::as_str);
+        ensure!(
+            field("role") == "master",
+            "{addr} is a replica: name its master, {}:{}",
+            field("master_host"),
+            field("master_port")
+        );
+    }
+    Ok(())
+}
+
+/// Surveys all servers, and marks the sources whose writes cannot be followed.
+pub async fn run(
+    sources: &mut [Source],
+    product: &Login,
+    masters: &Masters,
+) -> anyhow::Result<Report> {
+    let (mut report, mut last_db) = (Report::default(), 0);
+    for source in &mut *sources {
+        let survey = Survey::of_source(&source.addr, &source.login).await?;
+        last_db = last_db.max(survey.keys.keys().last().copied().unwrap_or(0));
+        let sentinels = source.sentinels().await?;
+        let mut note = match &sentinels[..] {
+            [] => "; sentinels: none".to_owned(),
+            some => format!("; sentinels: {}", some.join(", ")),
+        };
+        if !survey.denied_to_follow.is_empty() {
+            source.require_idle().await?;
+            note.push_str("; its writes cannot be followed, so it must be idle");
+        }
+        report.add("source", &source.name, &survey, &note)["sentinels"] = json!(sentinels);
+        report.refuse(survey.obstacles());
+        report.refuse(source.watched_by(sentinels));
+    }
+    let is_readable = report.obstacles.is_empty();
+    for addr in masters.values().collect::<BTreeSet<_>>() {
+        let survey = Survey::of_target(addr, product).await?;
+        let (mut needed, mut note) = (0, String::new());
+        if is_readable && survey.memory.free().is_some() {
+            let is_wanted = |key: &[u8]| masters.get(&SlotId::of_key(key)) == Some(addr);
+            for source in &*sources {
+                needed += needed_memory(source.server(), (addr, product), is_wanted).await?;
+            }
+            note = format!("; receives about {} KiB", needed >> 10);
+        }
+        report.add("target", addr, &survey, &note);
+        report.refuse(survey.obstacles_as_target(last_db, needed));
+    }
+    if is_readable {
+        report.obstacles.extend(collisions(sources).await?);
+    }
+    Ok(report)
+}
+
+/// Describes the keys that several sources have, if there are any.
+pub async fn collisions(sources: &[Source]) -> anyhow::Result<Option<String>> {
+    let servers: Vec<_> = sources.iter().map(Source::server).collect();
+    let found = duplicates(&servers).await?;
+    let mut named = found.named.join("\n  ");
+    for source in sources.iter().filter(|it| it.is_file()) {
+        named = named.replace(&source.addr, &source.name);
+    }
+    Ok((found.count > 0).then(|| {
+        format!(
+            "{} keys are in more than one source, and the product can keep only one value of \
+             each: delete or rename the outdated ones, or import the sources one by one, the \
+             newest last\n  {named}",
+            found.count
+        )
+    }))
+}

@@ -1,0 +1,50 @@
+//! Runs the preflight on the targets of a pass, before the pass reads its first key.
+
+use std::collections::BTreeMap;
+
+use codis_core::slot::SlotId;
+use codis_runtime::peer::Error;
+
+use super::Carrier;
+use crate::obstacle::Obstacle;
+use crate::preflight::{Survey, needed_memory};
+use crate::request::Failure;
+use crate::sweep;
+
+impl Carrier {
+    /// Fails the requested slots whose target cannot take them. `info` is that of the source.
+    pub(super) async fn check_targets(&mut self, info: &str) {
+        let mut by_target: BTreeMap<usize, Vec<SlotId>> = BTreeMap::new();
+        for slot in SlotId::all().filter(|slot| self.next.slots.contains(*slot)) {
+            if let Some(number) = self.ledger.routes.get(slot) {
+                by_target.entry(number).or_default().push(slot);
+            }
+        }
+        let last_db = sweep::databases_in(info).last().map_or(0, |(db, _)| *db);
+        for (number, slots) in by_target {
+            let failure = match self.obstacle_at(number, last_db).await {
+                Ok(None) => continue,
+                Ok(Some(obstacle)) => Failure::Stopped(obstacle),
+                Err(error) => Failure::Lost(error.to_string()),
+            };
+            self.lost
+                .extend(slots.iter().map(|slot| (*slot, failure.clone())));
+            self.unfollow(&slots);
+        }
+    }
+
+    async fn obstacle_at(&self, number: usize, last_db: u32) -> Result<Option<Obstacle>, Error> {
+        let target = (self.targets[number].addr(), &self.route.target_login);
+        let survey = Survey::of_target(target.0, target.1).await?;
+        let may_overflow = self.may_evict && survey.memory.evicts();
+        let mut needed = 0;
+        if survey.memory.free().is_some() && !may_overflow {
+            let (slots, routes) = (&self.next.slots, &self.ledger.routes);
+            let is_wanted = |key: &[u8]| slots.has_key(key) && routes.of(key) == Some(number);
+            let source = (self.source.addr(), &self.route.login);
+            needed = needed_memory(source, target, is_wanted).await?;
+        }
+        let obstacles = survey.obstacles_as_target(last_db, needed);
+        Ok(obstacles.into_iter().next())
+    }
+}

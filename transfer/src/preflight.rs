@@ -1,0 +1,250 @@
+//! Checks the servers of a copy before its first write.
+//!
+//! Nothing here changes a server. Permissions are tested by queueing commands in a transaction that
+//! is discarded, and sizes are estimated from a sample of the keys.
+
+mod sentinels;
+mod size;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use codis_runtime::peer::{Error, Login};
+
+use crate::link::{Link, field};
+use crate::obstacle::{Obstacle, is_denial};
+use crate::{log, sweep};
+pub use sentinels::sentinels;
+pub use size::needed_memory;
+
+/// The commands without which no source can be read, and no target written.
+const READS: &[&[&str]] = &[
+    &["SCAN", "0"],
+    &["MGET", "k"],
+    &["DUMP", "k"],
+    &["PTTL", "k"],
+    &["TYPE", "k"],
+    &["EXISTS", "k"],
+];
+const WRITES: &[&[&str]] = &[
+    &["SET", "k", "v"],
+    &["MSET", "k", "v"],
+    &["RESTORE", "k", "0", "v"],
+    &["DEL", "k"],
+];
+/// The commands that follow the replication stream.
+const FOLLOWS: &[&[&str]] = &[
+    &["REPLCONF", "capa", "eof"],
+    &["PSYNC", "?", "-1"],
+    &["PUBLISH", log::CHANNEL, ""],
+];
+/// A server that answers `PING`, but no write within twice this time, is paused.
+const PAUSED_AFTER: Duration = Duration::from_millis(1500);
+/// Databases beyond this number are not looked for.
+const DATABASES_MAX: u32 = 1 << 20;
+
+/// The memory of a server.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Memory {
+    /// The bytes that count against `maxmemory`.
+    pub used: u64,
+    /// `maxmemory`; 0 without a limit.
+    pub limit: u64,
+    /// `maxmemory-policy`.
+    pub policy: String,
+}
+
+impl Memory {
+    /// Parses the text of `INFO`.
+    pub(crate) fn of(info: &str) -> Self {
+        let number = |name| field(info, name).and_then(|it| it.parse().ok());
+        let number = |name| number(name).unwrap_or(0_u64);
+        Self {
+            used: number("used_memory").saturating_sub(number("mem_not_counted_for_evict")),
+            limit: number("maxmemory"),
+            policy: field(info, "maxmemory_policy").unwrap_or("?").to_owned(),
+        }
+    }
+
+    /// Returns the bytes left below the limit, if there is one.
+    pub fn free(&self) -> Option<u64> {
+        (self.limit > 0).then(|| self.limit.saturating_sub(self.used))
+    }
+
+    /// Returns true if the server evicts keys when it is full.
+    pub fn evicts(&self) -> bool {
+        self.policy != "noeviction"
+    }
+}
+
+/// What the preflight knows about one server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Survey {
+    /// The address.
+    pub addr: String,
+    /// The program and its version, such as `Redis 7.0.15`.
+    pub version: String,
+    /// The number of databases that can be selected.
+    pub databases: u32,
+    /// The number of keys in each database that has any.
+    pub keys: BTreeMap<u32, u64>,
+    /// The memory.
+    pub memory: Memory,
+    /// Refused commands that the copy needs.
+    pub denied: Vec<&'static str>,
+    /// Refused commands that are needed to follow the writes of a source.
+    pub denied_to_follow: Vec<&'static str>,
+    /// Whether writes are paused at a source.
+    pub is_paused: bool,
+}
+
+impl Survey {
+    /// Surveys a server that is to be read.
+    ///
+    /// # Errors
+    /// The server cannot be reached, or refuses the login or `INFO`.
+    pub async fn of_source(addr: &str, login: &Login) -> Result<Self, Error> {
+        let (mut link, mut other) = (
+            Link::open(addr, login).await?,
+            Link::open(addr, login).await?,
+        );
+        let mut survey = Self::read(&mut link, READS).await?;
+        let follows = denied(&mut link, FOLLOWS);
+        let paused = async {
+            tokio::time::sleep(PAUSED_AFTER).await;
+            other.call(&["PING"]).await?;
+            tokio::time::sleep(PAUSED_AFTER).await;
+            Ok::<(), Error>(())
+        };
+        tokio::select! {
+            biased;
+            denied = follows => survey.denied_to_follow = denied?,
+            paused = paused => survey.is_paused = paused.map(|()| true)?,
+        }
+        Ok(survey)
+    }
+
+    /// Surveys a server that is to be written.
+    ///
+    /// # Errors
+    /// The server cannot be reached, or refuses the login or `INFO`.
+    pub async fn of_target(addr: &str, login: &Login) -> Result<Self, Error> {
+        Self::read(&mut Link::open(addr, login).await?, WRITES).await
+    }
+
+    async fn read(link: &mut Link, commands: &[&[&'static str]]) -> Result<Self, Error> {
+        let info = link.info("default").await?;
+        let version = match field(&info, "valkey_version") {
+            Some(version) => format!("Valkey {version}"),
+            None => format!("Redis {}", field(&info, "redis_version").unwrap_or("?")),
+        };
+        Ok(Self {
+            addr: link.addr().to_owned(),
+            version,
+            databases: count_databases(link).await?,
+            keys: sweep::keys_by_database(&info),
+            memory: Memory::of(&info),
+            denied: denied(link, commands).await?,
+            denied_to_follow: Vec::new(),
+            is_paused: false,
+        })
+    }
+
+    /// Returns the obstacles at this server that do not depend on any other server.
+    pub fn obstacles(&self) -> Vec<Obstacle> {
+        let denied = (!self.denied.is_empty()).then(|| Obstacle::Denied {
+            server: self.addr.clone(),
+            reason: self.denied.join(", "),
+        });
+        let paused = self.is_paused.then(|| Obstacle::Paused(self.addr.clone()));
+        denied.into_iter().chain(paused).collect()
+    }
+
+    /// Returns the obstacles to copying `needed` bytes into databases up to `last_db` here.
+    pub fn obstacles_as_target(&self, last_db: u32, needed: u64) -> Vec<Obstacle> {
+        let mut obstacles = self.obstacles();
+        if last_db >= self.databases {
+            obstacles.push(Obstacle::NoDatabase {
+                target: self.addr.clone(),
+                db: last_db,
+            });
+        }
+        if let Some(free) = self.memory.free().filter(|free| *free < needed) {
+            obstacles.push(Obstacle::NoRoom {
+                target: self.addr.clone(),
+                needed,
+                free,
+                evicts: self.memory.evicts(),
+            });
+        }
+        obstacles
+    }
+}
+
+impl fmt::Display for Survey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (version, databases) = (&self.version, self.databases);
+        write!(f, "{version}; {databases} databases")?;
+        for (db, keys) in &self.keys {
+            write!(f, ", {keys} keys in db{db}")?;
+        }
+        write!(f, "; {} KiB used, ", self.memory.used >> 10)?;
+        match self.memory.limit >> 10 {
+            0 => f.write_str("no maxmemory")?,
+            limit => write!(f, "maxmemory {limit} KiB")?,
+        }
+        let denied = [&self.denied[..], &self.denied_to_follow].concat();
+        let denied = if denied.is_empty() {
+            "none".to_owned()
+        } else {
+            denied.join(", ")
+        };
+        write!(f, ", {}; refused commands: {denied}", self.memory.policy)
+    }
+}
+
+/// Returns the names of the commands that a server refuses. None of them is executed.
+async fn denied(link: &mut Link, commands: &[&[&'static str]]) -> Result<Vec<&'static str>, Error> {
+    match link.call(&["MULTI"]).await {
+        // Without a transaction a refusal shows at the first use of the command.
+        Err(Error::Refused(_)) => return Ok(Vec::new()),
+        outcome => outcome?,
+    };
+    commands.iter().for_each(|command| link.push(command));
+    link.push(&["DISCARD"]);
+    link.flush().await?;
+    let mut denied = Vec::new();
+    for command in commands {
+        let reply = link.receive().await?;
+        // A user may be limited to keys that the probe does not match.
+        let is_of_key = |why: &str| why.contains("to access") && why.contains("key");
+        let why = reply.as_error().unwrap_or_default();
+        if is_denial(&why) && !is_of_key(&why) {
+            denied.push(command[0]);
+        }
+    }
+    link.receive().await?;
+    Ok(denied)
+}
+
+/// Returns the number of databases that this connection can select, and selects database 0.
+/// `CONFIG GET` may be disabled, and does not show an ACL that forbids `SELECT`.
+pub(crate) async fn count_databases(link: &mut Link) -> Result<u32, Error> {
+    let (mut present, mut absent) = (0, DATABASES_MAX);
+    // Most servers have 16.
+    let mut guesses = [15, 16].into_iter();
+    while present + 1 < absent {
+        let guess = guesses.find(|db| present < *db && *db < absent);
+        let db = guess.unwrap_or(u32::midpoint(present, absent));
+        match link.call(&["SELECT", &db.to_string()]).await {
+            Ok(_) => present = db,
+            Err(Error::Refused(why)) if why.starts_with("ERR") || is_denial(&why) => absent = db,
+            Err(error) => return Err(error),
+        }
+    }
+    if present > 0 {
+        link.call(&["SELECT", "0"]).await?;
+    }
+    Ok(absent)
+}

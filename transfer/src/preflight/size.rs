@@ -1,0 +1,82 @@
+//! Estimates the memory that the keys of a source will take at a target.
+
+use bytes::Bytes;
+use codis_runtime::peer::{Error, Login};
+
+use super::Memory;
+use crate::link::Link;
+use crate::scan::Page;
+use crate::sweep;
+
+/// Keys that are sampled in each database. `SCAN` returns them in the order of their hashes.
+const SAMPLE_KEYS: u64 = 10_000;
+const SCAN_COUNT: &str = "500";
+/// The bytes of a key in the hash tables of a server, which `MEMORY USAGE` leaves out.
+const TABLE_BYTES: u64 = 32;
+
+/// Returns the bytes by which a target grows when it receives the wanted keys of a source. Keys
+/// that the target already has count with the difference.
+///
+/// # Errors
+/// A server cannot be reached, or the source refuses `SCAN`.
+pub async fn needed_memory(
+    (source, login): (&str, &Login),
+    (target, target_login): (&str, &Login),
+    is_wanted: impl Fn(&[u8]) -> bool,
+) -> Result<u64, Error> {
+    let mut source = Link::open(source, login).await?;
+    let mut target = Link::open(target, target_login).await?;
+    let info = source.info("default").await?;
+    // For servers without `MEMORY USAGE`.
+    let average = Memory::of(&info).used / sweep::keys(&info).max(1);
+    let mut needed = 0_u64;
+    for (db, keys) in sweep::keys_by_database(&info) {
+        let select = ["SELECT", &db.to_string()];
+        if db > 0 {
+            source.call(&select).await?;
+            match target.call(&select).await {
+                // The missing database is an obstacle of its own.
+                Err(Error::Refused(_)) => continue,
+                outcome => outcome?,
+            };
+        }
+        let (mut cursor, mut seen, mut bytes) = ("0".to_owned(), 0_u64, 0_u64);
+        loop {
+            let page = Page::call(&mut source, (&cursor, SCAN_COUNT), &is_wanted).await?;
+            let here = sizes(&mut source, &page.keys, average).await?;
+            let there = sizes(&mut target, &page.keys, 0).await?;
+            let growth = here.iter().zip(there).map(|(a, b)| a.saturating_sub(b));
+            bytes += growth.sum::<u64>();
+            seen += page.found as u64;
+            cursor = page.cursor;
+            if cursor == "0" {
+                break;
+            }
+            if seen >= SAMPLE_KEYS {
+                let scaled = u128::from(bytes) * u128::from(keys) / u128::from(seen);
+                bytes = u64::try_from(scaled).unwrap_or(u64::MAX);
+                break;
+            }
+        }
+        needed = needed.saturating_add(bytes);
+    }
+    Ok(needed)
+}
+
+/// Returns the memory of each key: 0 if it is absent, and `unknown` if the server does not say.
+async fn sizes(link: &mut Link, keys: &[Bytes], unknown: u64) -> Result<Vec<u64>, Error> {
+    for key in keys {
+        link.push(&[&b"MEMORY"[..], b"USAGE", key]);
+    }
+    link.flush().await?;
+    let mut sizes = Vec::with_capacity(keys.len());
+    for _ in keys {
+        let reply = link.receive().await?;
+        sizes.push(match reply.as_int() {
+            Some(size) => size.unsigned_abs() + TABLE_BYTES,
+            None if reply.as_error().is_some() => unknown,
+            None => 0,
+        });
+    }
+    Ok(sizes)
+}
