@@ -33,7 +33,8 @@ fn playbooks_use_the_shipped_down_after() {
         value.unwrap().trim_matches('"').to_owned()
     };
     let shipped = value("conf/dashboard.toml", "sentinel_down_after = ");
-    let used = value("playbooks/group_vars/all.yml", "codis_down_after: ");
+    let defaults = "playbooks/roles/codis/defaults/main.yml";
+    let used = value(defaults, "codis_down_after: ");
     assert_eq!(used, shipped);
     let tested = value("playbooks/tests/story.py", "DOWN_AFTER_SECONDS = ");
     assert_eq!(tested.replace(".0", "s"), shipped);
