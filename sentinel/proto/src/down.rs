@@ -8,14 +8,19 @@
 //! the sentinels, none of which reached the master since, can make O_DOWN of it until down-after
 //! has passed. O_DOWN, the judgement of many: enough sentinels say S_DOWN about a master.
 
+use std::time::Duration;
+
 use codis_core::time::Time;
 
 use crate::core::Core;
 use crate::info::Role;
 use crate::input::Opinion;
-use crate::instance::{Node, Peer};
+use crate::instance::{Node, Peer, Replica};
 use crate::master::Master;
 use crate::schedule::{Key, Who, sooner};
+
+/// How long a restarted master may load its data while a replica could take over.
+const LOAD_MAX: Duration = Duration::from_secs(1);
 
 impl Master {
     /// Judges S_DOWN of one instance. When silence will have lasted long enough.
@@ -76,10 +81,21 @@ impl Master {
                     .then(|| server.role_since + settings.down_after + 2 * core.timing.info_period);
                 let lost_data = self.lost_data().filter(|_| settings.lost_data_failover);
                 let rebooted = server.rebooted.map(|at| at + settings.reboot_down_after);
-                let refuses = self.write_misfit_at(core);
+                let refuses = sooner(self.write_misfit_at(core), self.slow_load_at(core));
                 sooner(sooner(lost_data, refuses), sooner(wrong_role, rebooted))
             }
         }
+    }
+
+    /// When a restarted master has been loading for too long beside a replica that has all its
+    /// data. A replica that is behind is no reason: the master is about to return with more.
+    fn slow_load_at(&self, core: &Core) -> Option<Time> {
+        let since = self.loading_since().filter(|_| self.measures_lag())?;
+        let is_whole = |it: &Replica| {
+            it.lag.is_in_sync() && self.stream_offset(it).is_some() && self.is_usable(core, it)
+        };
+        let has_whole = self.replicas.values().any(is_whole);
+        has_whole.then(|| since + self.settings.down_after.min(LOAD_MAX))
     }
 
     fn set_s_down(&mut self, core: &mut Core, who: &Who) {

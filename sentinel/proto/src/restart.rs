@@ -101,6 +101,12 @@ impl Master {
         restart.is_some_and(|it| it.ready.is_none() && it.verdict.is_none())
     }
 
+    /// Since when the new run has been loading its data.
+    pub(crate) fn loading_since(&self) -> Option<Time> {
+        let restart = self.restart.as_ref().filter(|_| self.awaits_data())?;
+        Some(restart.seen)
+    }
+
     /// Looks at the connection to the master. When it is lost the replicas are asked what they
     /// have, so that it is known even if they lose it before the next question.
     pub(crate) fn note_presence(&mut self, core: &mut Core) {
@@ -360,7 +366,7 @@ impl Master {
     }
 
     /// Whether a replica could be promoted, as far as that does not change from moment to moment.
-    fn is_usable(&self, core: &Core, replica: &Replica) -> bool {
+    pub(crate) fn is_usable(&self, core: &Core, replica: &Replica) -> bool {
         let node = &replica.server.node;
         let failed = replica.failed_until.is_some_and(|until| core.now < until);
         let never = replica.info().is_some_and(|info| info.priority == 0);

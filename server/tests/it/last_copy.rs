@@ -88,6 +88,33 @@ async fn an_empty_master_waits_for_a_replica_that_only_the_record_has() {
     assert_eq!(replica.call("DBSIZE").await, Value::Int(1));
 }
 
+#[tokio::test]
+async fn a_master_that_loads_for_long_is_replaced() {
+    let mut group = saved_group().await;
+    for sentinel in &group.sentinels {
+        let addr = sentinel.addr();
+        // Its restart alone is no reason for a failover.
+        let set = [
+            "SENTINEL",
+            "SET",
+            GROUP,
+            "down-after-milliseconds",
+            "100000",
+        ];
+        call(&addr, &set).await.unwrap();
+    }
+    let [master, replica] = &mut group.servers;
+    let fill = "for i = 1, 20000 do redis.call('SET', 'key' .. i, i) end";
+    call(&master.addr(), &["EVAL", fill, "0"]).await.unwrap();
+    let has_all = async || replica.call("DBSIZE").await == Value::Int(20_001);
+    until("the keys have arrived", has_all).await;
+    master.save().await;
+    master.edit("key-load-delay 20000\nloading-process-events-interval-bytes 1024\n");
+    master.kill();
+    master.launch();
+    until("it is replaced", async || replica.role().await == "master").await;
+}
+
 /// The master has all keys, but a power cut has left it with an older value.
 #[tokio::test]
 async fn a_restarted_master_yields_to_a_replica_that_acknowledged_its_writes() {

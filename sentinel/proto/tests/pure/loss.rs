@@ -60,6 +60,22 @@ fn a_master_that_returns_in_time_is_not_replaced_by_a_stale_replica() {
 }
 
 #[test]
+fn a_master_that_loads_for_long_is_replaced_only_by_a_replica_in_sync() {
+    for (reached, master) in [(&[2][..], 2), (&[], 1)] {
+        let mut world = guarded(2, 0);
+        write(&mut world, reached);
+        world.restart_server(ms(100), ms(60_000), |back| {
+            (back.loading, back.offset) = (true, 0);
+        });
+        world.run(ms(2500));
+        assert!(world.all_say(&server(master)), "{}", world.log());
+        world.run(ms(20_000));
+        assert!(world.all_say(&server(master)), "{}", world.log());
+        assert_eq!(world.count("+failover-loss"), 0, "{}", world.log());
+    }
+}
+
+#[test]
 fn a_stale_replica_is_promoted_after_the_wait_and_the_loss_is_recorded() {
     let mut world = guarded(2, 0);
     write(&mut world, &[]);
