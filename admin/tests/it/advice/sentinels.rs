@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
-use codis_bed::product::{Bed, Dashboard, Process, Redis, free_port, neighbour, until};
+use codis_bed::product::{Bed, Process, Redis, free_port, neighbour, until};
 
 use super::operator::{
     advised, attempt, follow_alert, follow_page, notes_with, page, run, until_gone,
@@ -59,12 +59,6 @@ async fn advice_about_sentinels_works() {
     run(&board, resync, &[]);
     until_gone(&board, BLOCKED).await;
 
-    wrong_monitors(&bed, &board, &sentinels, &relays).await;
-    for sentinel in &sentinels {
-        assert_monitor(sentinel, &servers[1]).await;
-    }
-    until_gone(&board, BLOCKED).await;
-
     sentinels[1..].iter_mut().for_each(|it| it.process.kill());
     notes_with(&board, "but only 1 answer").await;
     servers[1].process.kill();
@@ -85,10 +79,25 @@ async fn assert_monitor(sentinel: &Redis, master: &Redis) {
     assert!(monitor.contains(&master.addr), "{monitor}");
 }
 
-/// Two sentinels were pointed at other servers by hand.
-async fn wrong_monitors(bed: &Bed, board: &Dashboard, sentinels: &[Redis], relays: &[Relay]) {
+/// No master has been elected yet. After an election the hellos of the third sentinel would
+/// correct the two that were pointed at other servers.
+#[tokio::test(flavor = "multi_thread")]
+async fn advice_about_sentinels_that_monitor_other_servers_works() {
+    let bed = Bed::new();
+    let board = bed.dashboard().await;
+    let servers = bed.replicated(1).await;
+    board.fill_group(1, &servers).await;
+    let (mut sentinels, mut relays) = (Vec::new(), Vec::new());
+    for _ in 0..3 {
+        let sentinel = bed.sentinel(&neighbour("codis-sentinel")).await;
+        let relay = Relay::before(&sentinel.addr).await;
+        board.put(&format!("sentinels/add/X/{}", relay.addr)).await;
+        relays.push(relay);
+        sentinels.push(sentinel);
+    }
+    board.put("sentinels/resync-all/X").await;
     let mut strangers = Vec::new();
-    for (sentinel, relay) in sentinels.iter().zip(relays).skip(1) {
+    for (sentinel, relay) in sentinels.iter().zip(&relays).skip(1) {
         let stranger = bed.redis().await;
         let (host, port) = stranger.addr.split_once(':').unwrap();
         relay.reject(&["MONITOR", "REMOVE"]);
@@ -100,9 +109,13 @@ async fn wrong_monitors(bed: &Bed, board: &Dashboard, sentinels: &[Redis], relay
         sentinel.call(&monitor).await.unwrap();
         strangers.push(stranger);
     }
-    let resync = &advised(board, "can't agree that it is down").await[0];
+    let resync = &advised(&board, "can't agree that it is down").await[0];
     relays.iter().for_each(|relay| relay.reject(&[]));
-    run(board, resync, &[]);
+    run(&board, resync, &[]);
+    for sentinel in &sentinels {
+        assert_monitor(sentinel, &servers[0]).await;
+    }
+    until_gone(&board, BLOCKED).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
