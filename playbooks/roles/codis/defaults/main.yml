@@ -31,7 +31,7 @@ codis_extra_packages: [logrotate]
 codis_down_after: 5s
 
 # Who gets a message after a failover: the settings of docs/alerts.md, such as `mail_to` or
-# `slack_url`. Empty: nobody. The sentinels then accept paths of scripts from the dashboard, so
+# `slack_url`. Empty: no messages. If set, sentinels accept paths of scripts from the dashboard, so
 # protect port 26379.
 codis_alerts: {}
 
