@@ -125,9 +125,12 @@ pub async fn settle(question: &Question, server: &Starting<'_>) -> Settled {
     }
 }
 
-/// Refuses the start if a server with data tries to follow this one.
+/// Refuses the start if a server with data tries to follow this one, or if that is unknown.
 async fn check_followers(server: &Starting<'_>) -> Option<Decision> {
-    let replicas = followers::find(server.endpoint.local()).await;
+    let replicas = match followers::find(server.endpoint.local()).await {
+        Ok(replicas) => replicas,
+        Err(why) => return Some(Decision::AskAgain(why)),
+    };
     let probed = probe_all(replicas.iter().collect(), server.login).await;
     emptied(&replicas, &probed).map(Decision::AskAgain)
 }

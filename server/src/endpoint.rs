@@ -17,6 +17,8 @@ pub struct Endpoint {
     /// Names or addresses; none stands for every address of this host.
     hosts: Vec<String>,
     port: u16,
+    /// Where it listens. Behind address translation that is not what it announces.
+    local: Vec<Addr>,
 }
 
 impl fmt::Display for Endpoint {
@@ -46,19 +48,28 @@ impl Endpoint {
         if !kept.iter().all(|host| is_loopback(host)) {
             kept.retain(|host| !is_loopback(host));
         }
+        let local = match kept.as_slice() {
+            [] => &["::", "0.0.0.0"],
+            hosts => hosts,
+        };
         Self {
+            local: local.iter().map(|host| Addr::new(*host, port)).collect(),
             hosts: kept.into_iter().map(str::to_owned).collect(),
             port,
         }
     }
 
-    /// The addresses at which the server is reached, for a listener.
-    pub(crate) fn local(&self) -> Vec<Addr> {
-        let at = |host: &str| Addr::new(host, self.port);
-        match self.hosts.as_slice() {
-            [] => vec![at("::"), at("0.0.0.0")],
-            hosts => hosts.iter().map(|host| at(host)).collect(),
-        }
+    /// Returns the same server as others know it by the host or port that it announces.
+    pub(crate) fn announced_as(self, host: Option<&str>, port: Option<u16>) -> Self {
+        let port = port.unwrap_or(self.port);
+        let hosts = host.map_or(self.hosts, |host| Self::new(&[host], port).hosts);
+        let local = self.local;
+        Self { hosts, port, local }
+    }
+
+    /// The addresses on which the server listens.
+    pub(crate) fn local(&self) -> &[Addr] {
+        &self.local
     }
 
     /// Those of `listed` that lead to this server.

@@ -19,16 +19,23 @@ const HANDSHAKE_MAX: usize = 4096;
 const NOT_OPEN: &[u8] = b"-NOAUTH this server is not open yet\r\n";
 
 /// Returns the replicas that try to follow any of these local addresses.
-pub(crate) async fn find(local: impl IntoIterator<Item = Addr>) -> BTreeSet<Addr> {
+///
+/// # Errors
+/// None of the addresses can be bound, so no replica could have been seen.
+pub(crate) async fn find(local: &[Addr]) -> Result<BTreeSet<Addr>, String> {
     let deadline = Instant::now() + LISTEN;
-    let mut listening = JoinSet::new();
+    let (mut listening, mut failures) = (JoinSet::new(), Vec::new());
     for addr in local {
-        // The server itself reports an address that cannot be bound.
-        if let Ok(listener) = TcpListener::bind((addr.host(), addr.port())).await {
-            listening.spawn(listen(listener, deadline));
+        match TcpListener::bind((addr.host(), addr.port())).await {
+            Ok(listener) => drop(listening.spawn(listen(listener, deadline))),
+            Err(error) => failures.push(format!("{addr}: {error}")),
         }
     }
-    listening.join_all().await.into_iter().flatten().collect()
+    if listening.is_empty() {
+        let failures = failures.join("; ");
+        return Err(format!("cannot listen for replicas ({failures})"));
+    }
+    Ok(listening.join_all().await.into_iter().flatten().collect())
 }
 
 async fn listen(listener: TcpListener, deadline: Instant) -> Vec<Addr> {

@@ -176,13 +176,11 @@ impl Operator {
             Some(_) => self.port(&["port"])?,
             None => Some(6379),
         };
-        let port = announced.or(tls).or(plain).unwrap_or_default();
-        if let Some(host) = self.value(&["replica-announce-ip", "slave-announce-ip"]) {
-            return Ok(Endpoint::new(&[host], port));
-        }
+        let host = self.value(&["replica-announce-ip", "slave-announce-ip"]);
         let hosts = self.line(&["bind"]).map(Line::values).unwrap_or_default();
         let hosts: Vec<&str> = hosts.iter().map(String::as_str).collect();
-        Ok(Endpoint::new(&hosts, port))
+        let bound = Endpoint::new(&hosts, tls.or(plain).unwrap_or_default());
+        Ok(bound.announced_as(host, announced))
     }
 
     /// The role in the file, for a server that was never started.

@@ -61,8 +61,17 @@ async fn an_empty_master_waits_for_a_replica_when_the_sentinels_monitor_nothing(
         let remove = ["SENTINEL", "REMOVE", GROUP];
         call(&sentinel.addr(), &remove).await.unwrap();
     }
+    // As behind address translation, the announced address is none of this host.
+    group.servers[0].edit("replica-announce-ip 198.51.100.1\n");
     empty_master_waits(&mut group).await;
     assert_eq!(group.servers[1].call("DBSIZE").await, Value::Int(1));
+
+    let master = &mut group.servers[0];
+    master.kill();
+    let _taken = std::net::TcpListener::bind(master.addr()).unwrap();
+    master.launch();
+    let reason = "cannot listen for replicas";
+    until(reason, async || master.log().contains(reason)).await;
 }
 
 #[tokio::test]
