@@ -91,9 +91,10 @@ groups:
           and max by (product, group) (codis_dashboard_problem{kind="data-lost"})
         labels: {severity: page}
         annotations:
-          summary: 'A failover of group {{ $labels.group }} of {{ $labels.product }} lost acknowledged writes, at least {{ $value | humanize1024 }}B.'
+          summary: 'Group {{ $labels.group }} of {{ $labels.product }} lost acknowledged writes{{ if $value }}, at least {{ $value | humanize1024 }}B{{ end }}.'
           description: >-
-            The new master was behind the old one. `codis-admin --failovers` has the time and the size.
+            A new master was behind the old one, or a master restarted with less data.
+            `codis-admin --group-status` has the size, and `codis-admin --failovers` the time of a failover.
 
       - alert: CodisWritesNotReplicated
         # Only where proxy_write_ack is set.

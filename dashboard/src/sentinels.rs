@@ -8,6 +8,7 @@ mod forget;
 mod listen;
 mod sync;
 mod unlisted;
+mod witnesses;
 
 pub use control::{add, quiet, remove, resync_all};
 pub use ensure::forget;

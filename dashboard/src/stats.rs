@@ -62,6 +62,7 @@ pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -
         },
     };
     let product = Product {
+        name: &context.settings.product_name,
         write_ack: context.settings.proxy_write_ack,
         losses: &context.polls.losses(),
     };

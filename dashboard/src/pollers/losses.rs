@@ -5,15 +5,13 @@ use std::time::{Duration, SystemTime};
 
 use codis_core::failovers::Failover;
 use codis_core::paths::monitored_group;
-use codis_topom::problems::LostWrites;
+use codis_topom::problems::{LOSS_SHOWN_FOR, LostWrites};
 
 use crate::context::Context;
 use crate::sentinels::failovers;
 
 /// How often the records are read.
 const EVERY: Duration = Duration::from_secs(3);
-/// For how long after the promotion a loss is part of the status. `--failovers` keeps showing it.
-const SHOWN_FOR: Duration = Duration::from_secs(15 * 60);
 
 /// Reads the records until the task is aborted.
 pub async fn poll(context: Arc<Context>) {
@@ -29,7 +27,7 @@ pub async fn poll(context: Arc<Context>) {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         recent.retain(|it| {
             let promoted = it.start_unix_ms.saturating_add(it.took_ms.unwrap_or(0));
-            now.saturating_sub(Duration::from_millis(promoted)) < SHOWN_FOR
+            now.saturating_sub(Duration::from_millis(promoted)) < LOSS_SHOWN_FOR
         });
         let lost = |failover: &Failover| {
             let loss = failover.loss.as_ref()?;

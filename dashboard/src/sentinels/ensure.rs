@@ -11,6 +11,7 @@ use codis_topom::dashboard::Input;
 use codis_topom::watchlist::{self, Leasing, Options, Order, Plan, Wanted, Watchlist};
 use redis::{Cmd, Value};
 
+use super::witnesses::adopt_newer_masters;
 use super::{address_for, epoch};
 use crate::config::Settings;
 use crate::context::Context;
@@ -72,6 +73,15 @@ impl SentinelSync {
         let run_id = info.get("run_id").map_or("", String::as_str);
         self.list.handle_connected(run_id);
         let mut seen = watchlist::of_product(&settings.product_name, peer.masters().await?);
+        let is_unmonitored = |one: &Wanted| !seen.contains_key(&one.name);
+        let newer;
+        let mut cluster = cluster;
+        if wanted.iter().any(is_unmonitored) && adopt_newer_masters(context, cluster).await? {
+            newer = context.state.cluster();
+            cluster = &newer;
+            wanted = self::wanted(context, cluster).await?;
+            by_other_names(context, cluster, &mut wanted);
+        }
         // Only a monitor that exists shows which options it has, so a new one needs a second pass.
         // Writes to its group wait for that.
         for _ in 0..2 {
@@ -143,10 +153,11 @@ pub async fn wanted(context: &Context, cluster: &Cluster) -> Result<Vec<Wanted>,
         let others = group.servers.iter().map(|server| &server.addr);
         let others = others.filter(|addr| *addr != cluster.master(group.id));
         for addr in others.filter_map(|addr| addr.parse::<Addr>().ok()) {
-            // A replica whose name does not resolve must not keep its master unmonitored.
-            if let Ok(ip) = address_for(&addr, &cluster.sentinel().servers).await {
-                replicas.insert(Addr::new(ip.as_str(), addr.port()).to_string());
-            }
+            // A replica whose name does not resolve must not keep its master unmonitored. It is
+            // listed by name, because it may have the last copy.
+            let ip = address_for(&addr, &cluster.sentinel().servers).await;
+            let host = ip.as_deref().unwrap_or(addr.host());
+            replicas.insert(Addr::new(host, addr.port()).to_string());
         }
         wanted.push(Wanted {
             replicas,

@@ -22,6 +22,7 @@ mod hung_all;
 mod joining;
 mod leadership;
 mod lock;
+mod lost_state;
 mod metrics;
 mod min_replicas;
 mod mixed;

@@ -11,6 +11,7 @@
 //! it (a crash between the two writes, or an original dashboard that ran in between), a pair that
 //! repeats the held one puts the record right.
 
+use codis_core::api::ProxySentinels;
 use codis_core::epoch::Epoch;
 use codis_core::mastership::Mastership;
 use codis_core::model::{ActionState, Group, Promoting};
@@ -196,4 +197,26 @@ pub fn claim_for(
         master: record.servers[place].addr.clone(),
         ..said.clone()
     })
+}
+
+/// Returns the masters that a proxy holds at a higher epoch than the records. `on_record` maps
+/// another address of a server to the one on record.
+pub fn held_by_proxy(
+    cluster: &Cluster,
+    held: &ProxySentinels,
+    on_record: impl Fn(&str) -> Option<String>,
+) -> Vec<Mastership> {
+    let claim = |(group, epoch): (&String, &Epoch)| {
+        let said = Mastership {
+            group: group.parse().ok()?,
+            epoch: *epoch,
+            master: on_record(held.masters.get(group)?)?,
+            run_id: String::new(),
+            source: "proxy".to_owned(),
+        };
+        let claim = claim_for(cluster, &said, |_| None).ok()?;
+        let is_other = claim.master != cluster.master(claim.group);
+        (is_other && claim.outranks(cluster.epoch(claim.group))).then_some(claim)
+    };
+    held.epochs.iter().filter_map(claim).collect()
 }

@@ -5,12 +5,16 @@
 //! peer that has not been polled yet is no reason.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use codis_core::api::{Problem, ProxyStats, ServerStats, Stats};
 use codis_core::model::Group;
+use codis_core::paths::monitor_name;
 
 /// A replica that has not acknowledged for so many seconds is not in sync. It does so each second.
 const ACK_AGE_MAX: u64 = 3;
+/// For how long a loss is part of the status.
+pub const LOSS_SHOWN_FOR: Duration = Duration::from_secs(15 * 60);
 
 /// A recent failover that lost writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +32,8 @@ pub struct LostWrites {
 /// What the judgement needs besides the statistics.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Product<'a> {
+    /// `product_name`.
+    pub name: &'a str,
     /// `proxy_write_ack`.
     pub write_ack: u8,
     /// Recent losses.
@@ -69,7 +75,22 @@ pub fn judge(stats: &Stats, product: &Product<'_>) -> Vec<Problem> {
         let text = format!("the failover from {} lost {}", loss.from, loss.size);
         Problem::new(Problem::DATA_LOST, "failover", loss.group, text)
     }));
+    let lost_in_restart = |group: &u32| restart_loss(stats, product.name, *group);
+    problems.extend(owners.iter().filter_map(lost_in_restart));
     problems
+}
+
+/// Returns the newest loss that a sentinel has seen in a recent restart of the group's master.
+fn restart_loss(stats: &Stats, product: &str, group: u32) -> Option<Problem> {
+    let name = monitor_name(product, group);
+    let monitors = stats.sentinels.stats.values();
+    let monitors = monitors.filter_map(|it| Some(&it.sentinel.get(&name)?.master));
+    let losses =
+        monitors.filter_map(|it| number(it, "restart-loss-time").zip(it.get("restart-loss")));
+    let (age, size) = losses.min()?;
+    let text = format!("the master lost data in a restart ({size}): restore it from a backup");
+    (Duration::from_millis(age) < LOSS_SHOWN_FOR)
+        .then(|| Problem::new(Problem::DATA_LOST, "restart", group, text))
 }
 
 fn info(polled: &ServerStats) -> Option<&Info> {
@@ -266,8 +287,11 @@ mod tests {
     }
 
     fn reasons(stats: &Stats, write_ack: u8) -> String {
-        let losses = &[];
-        let problems = judge(stats, &Product { write_ack, losses });
+        let product = Product {
+            write_ack,
+            ..Product::default()
+        };
+        let problems = judge(stats, &product);
         let reasons: Vec<String> = problems.into_iter().map(|it| it.reason).collect();
         reasons.join(" ")
     }

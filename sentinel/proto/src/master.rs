@@ -63,6 +63,8 @@ pub(crate) struct Master {
     pub(crate) writes: Writes,
     /// A restart of the master whose data is in question.
     pub(crate) restart: Option<Restart>,
+    /// The last loss in a restart that no promotion could undo: when it was found, and its size.
+    pub(crate) restart_loss: Option<(Time, String)>,
     /// The replica whose promotion an operator is forcing, until that attempt ends.
     pub(crate) forced_to: Option<Addr>,
     /// No candidacy before this moment.
@@ -126,6 +128,7 @@ impl Master {
             presence: Presence::default(),
             samples: Samples::default(),
             restart: None,
+            restart_loss: None,
             forced_to: None,
             writes: Writes::default(),
             passive_until: core.now,

@@ -4,6 +4,7 @@
 //! a replica that is down, nor any while the master is down. Such a replica may have the last copy.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::str::FromStr;
 
 use codis_core::addr::Addr;
@@ -77,7 +78,9 @@ impl Master {
         if self.server.node.s_down.is_none() || !self.replicas.is_empty() {
             return;
         }
-        for addr in self.unmonitored(core) {
+        // A name on record is one that the dashboard could not resolve.
+        let is_literal = |addr: &Addr| addr.host().parse::<IpAddr>().is_ok();
+        for addr in self.unmonitored(core).into_iter().filter(is_literal) {
             if self.add_replica(core, &addr) {
                 self.tell_of(core, "+slave", &Who::Replica(addr));
                 core.disk.want();

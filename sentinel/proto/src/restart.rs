@@ -17,10 +17,11 @@ use crate::core::Core;
 use crate::info::{Data, Info, Role};
 use crate::instance::Replica;
 use crate::master::Master;
-use crate::schedule::{Key, Who};
+use crate::schedule::Who;
 use crate::unfit::{self, Unfit};
 
 mod compare;
+mod report;
 
 use compare::{continues, follows_present_run, missing};
 
@@ -322,11 +323,8 @@ impl Master {
             let synced = |what| format!("{addr} {what}, and has since synced with it");
             gone = gone.or(before.map(synced));
         }
-        if let Some(keys) = restart
-            .keys_before
-            .filter(|_| is_emptied && self.measures_lag())
-        {
-            gone = gone.or_else(|| Some(format!("it had {keys} keys and restarted with none")));
+        if self.measures_lag() {
+            gone = gone.or_else(|| restart.shrinkage(&master, self.replicas.is_empty()));
         }
         for addr in &open {
             let info = |replica: &Replica| replica.server.info_command;
@@ -371,54 +369,6 @@ impl Master {
         let failed = replica.failed_until.is_some_and(|until| core.now < until);
         let never = replica.info().is_some_and(|info| info.priority == 0);
         node.s_down.is_none() && core.link_is_up(node.link) && !failed && !never
-    }
-
-    fn lacks(&mut self, core: &mut Core, what: String) {
-        let now = core.now;
-        let Some(restart) = &mut self.restart else {
-            return;
-        };
-        if let Some((_, text)) = &mut restart.verdict {
-            *text = what;
-            return;
-        }
-        restart.told = true;
-        restart.verdict = Some((now, what.clone()));
-        let payload = format!("{} #{what}", self.inst(&Who::Master));
-        self.tell(core, "+master-lost-data", payload);
-        core.touch(Key::Node(self.id, Who::Master));
-    }
-
-    /// What the master lost is lost: it is told once, and the master followed.
-    fn gone(&mut self, core: &mut Core, what: &str) {
-        if self.restart.as_ref().is_some_and(|it| !it.told) {
-            let payload = format!("{} #{what}", self.inst(&Who::Master));
-            self.tell(core, "+master-lost-data", payload);
-        }
-        let news = self
-            .restart
-            .as_ref()
-            .is_some_and(|it| !it.told || it.verdict.is_some());
-        if let Some(restart) = &mut self.restart {
-            restart.told = true;
-            restart.verdict = None;
-        }
-        if news {
-            self.tell_followed(core, what);
-        }
-    }
-
-    fn accept(&mut self, core: &mut Core, why: &str) {
-        let verdict = self.restart.as_mut().and_then(|it| it.verdict.take());
-        if verdict.is_some() {
-            self.tell_followed(core, why);
-        }
-    }
-
-    fn tell_followed(&self, core: &mut Core, why: &str) {
-        let payload = format!("{} #followed: {why}", self.inst(&Who::Master));
-        self.tell(core, "-master-lost-data", payload);
-        core.touch(Key::Node(self.id, Who::Master));
     }
 
     /// Why a replica is no way out of the loss of the master's data. A master that went silent
@@ -468,6 +418,14 @@ impl Restart {
             keys: data.keys.max(self.keys_max),
             ..data.clone()
         }
+    }
+
+    /// What the master lacks of its own last report. Without a replica to compare with, a loss of
+    /// more than half counts too: clients may have written again, or deleted some keys before.
+    fn shrinkage(&self, master: &Data, is_only_server: bool) -> Option<String> {
+        let (had, has) = self.keys_before.zip(master.keys)?;
+        let is_lost = has < had && (has == 0 || (is_only_server && has < had / 2));
+        is_lost.then(|| format!("it had {had} keys and restarted with {has}"))
     }
 
     /// Whether a replica's data is older than the master's, whatever it has more: it missed the run

@@ -31,6 +31,10 @@ impl Master {
         self.restart_lags(&old);
         self.forget_writes(core, refused);
         self.course = course;
+        if self.restart.is_some() {
+            // Other sentinels could promote the replica that has the data.
+            self.restart_loss = None;
+        }
         self.forget_restart(core);
         self.era += 1;
         self.o_down = None;

@@ -94,6 +94,8 @@ pub struct MasterView {
     pub client_reconfig_script: Option<String>,
     /// What would prevent a failover now.
     pub blocked: Vec<Blocked>,
+    /// The last loss in a restart that no promotion could undo: its age and its size.
+    pub restart_loss: Option<(Duration, String)>,
 }
 
 /// A replica.

@@ -43,6 +43,7 @@ impl Machine {
         instance.run_id.clone_from(&master.server.run_id);
         instance.flags = master.master_flags(&self.core);
         instance.o_down = master.o_down.map(|at| now.since(at));
+        let loss = master.restart_loss.as_ref();
         Some(MasterView {
             instance,
             role: role_view(&master.server, now),
@@ -64,6 +65,7 @@ impl Machine {
             notification_script: settings.notification_script.clone(),
             client_reconfig_script: settings.client_reconfig_script.clone(),
             blocked: master.obstacles.told.clone(),
+            restart_loss: loss.map(|(at, size)| (now.since(*at), size.clone())),
         })
     }
 

@@ -71,6 +71,7 @@ pub fn master(view: &MasterView) -> Value {
         notification_script,
         client_reconfig_script,
         blocked,
+        restart_loss,
         current: _,
     } = view;
     let mut map = Map::default();
@@ -103,6 +104,10 @@ pub fn master(view: &MasterView) -> Value {
             server => format!("{} {server}", it.reason),
         });
         map.text("failover-blocked", each.collect::<Vec<_>>().join(", "));
+    }
+    if let Some((age, size)) = restart_loss {
+        map.text("restart-loss", size);
+        map.millis("restart-loss-time", *age);
     }
     map.into()
 }
@@ -255,6 +260,7 @@ mod tests {
             notification_script: None,
             client_reconfig_script: None,
             blocked: Vec::new(),
+            restart_loss: None,
         };
         let value = master(&view);
         let fields = value.as_map().unwrap();

@@ -31,6 +31,8 @@ const OWN_FIELDS: &[&str] = &[
     "product-servers",
     "promotion-refused",
     "refused-after-milliseconds",
+    "restart-loss",
+    "restart-loss-time",
     "write-ack-replicas",
 ];
 
