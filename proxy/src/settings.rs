@@ -23,6 +23,9 @@ pub struct Settings {
     /// The password of clients; empty lets everybody in.
     #[serde(skip)]
     pub session_auth: String,
+    /// A second password of clients, accepted while `session_auth` is rotated; empty for none.
+    #[serde(skip)]
+    pub session_auth_previous: String,
     /// The user that this proxy is at the sentinels; empty for `default`.
     pub sentinel_auth_user: String,
     /// The password of the sentinels themselves; empty for none.
@@ -186,6 +189,7 @@ impl Default for Settings {
             product_name: "codis-demo".to_owned(),
             product_auth: String::new(),
             session_auth: String::new(),
+            session_auth_previous: String::new(),
             sentinel_auth_user: String::new(),
             sentinel_auth_pass: String::new(),
             admin_addr: "0.0.0.0:11080".to_owned(),
@@ -340,6 +344,7 @@ mod tests {
         let secret = [
             "product_auth",
             "session_auth",
+            "session_auth_previous",
             "sentinel_auth_pass",
             "admin_auth",
             "jodis_auth",

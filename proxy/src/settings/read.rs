@@ -94,6 +94,7 @@ impl Settings {
         let texts = [
             ("product_auth", &mut self.product_auth),
             ("session_auth", &mut self.session_auth),
+            ("session_auth_previous", &mut self.session_auth_previous),
             ("sentinel_auth_pass", &mut self.sentinel_auth_pass),
             ("admin_auth", &mut self.admin_auth),
             ("admin_hosts", &mut self.admin_hosts),

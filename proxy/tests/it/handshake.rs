@@ -101,6 +101,25 @@ fn hello_three_is_declined_and_the_session_goes_on() {
 }
 
 #[test]
+fn the_previous_password_is_accepted_only_while_it_is_set() {
+    let server = Server::start(&[]);
+    for previous in ["old", ""] {
+        let mut with = settings();
+        with.session_auth = "new".to_owned();
+        with.session_auth_previous = previous.to_owned();
+        let fixture = Fixture::online(with, &[&server]);
+        let mut client = fixture.client();
+        for password in ["new", "old", "", "other"] {
+            let is_right = password == "new" || (password == "old" && previous == "old");
+            for words in [&["AUTH", password][..], &["AUTH", "default", password]] {
+                assert_eq!(client.text(words) == "OK", is_right, "{words:?}");
+                assert_eq!(client.text(&["SET", "k", "v"]) == "OK", is_right);
+            }
+        }
+    }
+}
+
+#[test]
 fn passwords_are_taken_in_every_form() {
     let server = Server::start(&[]);
     let mut with = settings();

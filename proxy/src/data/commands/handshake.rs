@@ -20,11 +20,10 @@ impl Io {
     pub(crate) fn auth(&mut self) -> Bytes {
         match (self.arg(1), self.arg(2), self.arg(3)) {
             (Some(password), None, _) => {
-                let wanted = self.worker.settings().session_auth.as_bytes();
-                if wanted.is_empty() {
+                if self.worker.settings().session_auth.is_empty() {
                     return reply::error("ERR Client sent AUTH, but no password is set");
                 }
-                self.authenticated = is_same(password, wanted);
+                self.authenticated = self.accepts(password);
                 if self.authenticated {
                     reply::OK
                 } else {
@@ -36,18 +35,26 @@ impl Io {
         }
     }
 
+    /// Returns true for the password of clients, and for the previous one if that is set.
+    fn accepts(&self, password: &[u8]) -> bool {
+        let settings = self.worker.settings();
+        let previous = settings.session_auth_previous.as_bytes();
+        is_same(password, settings.session_auth.as_bytes())
+            | (!previous.is_empty() && is_same(password, previous))
+    }
+
     /// Takes the user from argument `index` and the password from the one behind it. Without a
     /// password of the proxy, any is right, as for a user of Redis that needs none.
     fn authenticate(&mut self, index: usize) -> Result<(), Bytes> {
         let user = self.arg(index).unwrap_or_default();
         let password = self.arg(index + 1).unwrap_or_default();
-        let wanted = self.worker.settings().session_auth.as_bytes();
-        let right = wanted.is_empty() || is_same(password, wanted);
+        let is_open = self.worker.settings().session_auth.is_empty();
+        let right = is_open || self.accepts(password);
         if user == b"default" && right {
             self.authenticated = true;
             return Ok(());
         }
-        self.authenticated = wanted.is_empty();
+        self.authenticated = is_open;
         Err(reply::error(WRONG_PASSWORD))
     }
 
