@@ -14,7 +14,7 @@ mod status;
 mod wait;
 
 use std::cell::Cell;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow};
 use codis_core::api::Stats;
@@ -30,6 +30,9 @@ use crate::verbose_client::{VerboseClient, is_locked};
 
 /// How long one dashboard may take to say who it is before the next is asked.
 const MEET_MAX: Duration = Duration::from_secs(5);
+/// How long `--reload` waits for a leader after a restore has ended the term of the last one.
+const NEW_TERM_MAX: Duration = Duration::from_secs(15);
+const NEW_TERM_POLL: Duration = Duration::from_millis(100);
 
 /// Dashboards of one product, of which one answered and took our secret.
 ///
@@ -52,7 +55,7 @@ pub async fn run(client: VerboseClient, invocation: &Invocation) -> anyhow::Resu
     match invocation.action.verb {
         "" => dashboard.overview(options).await,
         "shutdown" => dashboard.put("shutdown", &[]).await,
-        "reload" => dashboard.put("reload", &[]).await,
+        "reload" => dashboard.reload().await,
         "log-level" => {
             let level = options.needed("log-level")?;
             dashboard.put("loglevel", &[level]).await
@@ -164,6 +167,24 @@ impl Dashboard {
             format!("{call} {parameters}").trim_end().to_owned()
         })?;
         Ok(Answer::Done)
+    }
+
+    /// A restore raises the leader's term, so the first reload after it makes the leader step down.
+    /// The next leader reads the restored records.
+    async fn reload(&self) -> anyhow::Result<Answer> {
+        let mut outcome = self.put("reload", &[]).await;
+        let is_deposed = |error: &anyhow::Error| {
+            let text = format!("{error:#}");
+            text.contains("load leader failed") || text.contains("lost the leadership")
+        };
+        if outcome.as_ref().is_err_and(is_deposed) {
+            let deadline = Instant::now() + NEW_TERM_MAX;
+            while outcome.is_err() && Instant::now() < deadline {
+                tokio::time::sleep(NEW_TERM_POLL).await;
+                outcome = self.put("reload", &[]).await;
+            }
+        }
+        outcome
     }
 
     async fn stats(&self) -> anyhow::Result<Stats> {
