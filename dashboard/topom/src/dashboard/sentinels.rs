@@ -140,6 +140,10 @@ impl Sentinels {
     fn consider(&mut self, cx: &mut Context, said: &Mastership, is_majority: bool) {
         let cluster = cx.records.cluster().clone();
         let Some(claim) = self.claim(&cluster, said) else {
+            // A master outside its group cannot be adopted, but operators must see it.
+            if is_majority && !said.run_id.is_empty() && cluster.group(said.group).is_ok() {
+                self.masters.insert(said.group, said.master.clone());
+            }
             return;
         };
         let group = claim.group;
