@@ -177,14 +177,18 @@ impl Copies {
 
     /// Fails if a server has keys of a slot.
     pub async fn search(self: &Arc<Self>, slot: u16, server: &str) -> Result<(), String> {
-        match self.look_through(slot, server, Act::Count).await? {
-            0 => Ok(()),
-            found => Err(format!(
-                "server-[{server}] has {found} keys of slot-[{slot}] that no client can reach: if \
-                 they are the right ones, use slots-assign; else delete them, and the migration \
-                 starts"
-            )),
+        let found = self.look_through(slot, server, Act::Count).await?;
+        if found == 0 {
+            return Ok(());
         }
+        let cluster = self.context.state.cluster();
+        let group = cluster.find_server(server).map_or(0, |(it, _)| it.id);
+        Err(format!(
+            "server-[{server}] has {found} keys of slot-[{slot}] that no client can reach: delete \
+             them, and the migration starts; or, to serve them instead of the owner's keys, run \
+             `codis-admin --slot-action --cancel --sid={slot}` and then `codis-admin \
+             --slots-assign --beg={slot} --end={slot} --gid={group} --confirm`"
+        ))
     }
 
     /// Deletes the keys of a slot at a server that does not serve it.
