@@ -175,7 +175,7 @@ function masterProblems(group, master, blocked, watch, add) {
       effect: "Writes may go to a server that is not the master any more.", next: "If this persists, SYNC the sentinels.",
       admin: "--sentinel-resync" });
   }
-  if (master.level === "good") healthProblems(who, link, master, add);
+  if (master.level === "good") healthProblems(group.id, who, link, master, add);
 }
 
 /** The next step for a master that is down. @param {any} group @param {any[]} blocked @param {any} watch */
@@ -197,7 +197,7 @@ function replacement(group, blocked, watch) {
 }
 
 /** What keeps a server that answers from its work. @param {any} server @param {Add} add */
-function healthProblems(who, link, server, add) {
+function healthProblems(gid, who, link, server, add) {
   const { addr, info } = server;
   const figure = (name) => Number(info[name] ?? 0);
   const [used, most, machine] = [figure("used_memory"), figure("maxmemory"), figure("total_system_memory")];
@@ -209,7 +209,7 @@ function healthProblems(who, link, server, add) {
   } else if (machine && figure("used_memory_rss") >= FULL_SHARE * machine) {
     add({ level: "bad", code: "memory-full", link, text: `${who} uses all memory of its machine: ${bytes(machine)}`,
       effect: "The kernel may kill it at any time.", next: "Move slots to other groups, or set a limit.",
-      admin: "--rebalance --by=memory --confirm" });
+      admin: `--slot-action --create-some --gid-from=${gid} --gid-to=GROUP --num-slots=COUNT` });
   }
   const failed = ["rdb_last_bgsave_status", "aof_last_write_status", "aof_last_bgrewrite_status"]
     .filter((name) => (info[name] ?? "ok") !== "ok");
