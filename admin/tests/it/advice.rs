@@ -4,9 +4,14 @@
 //! operator would read, and runs it.
 
 mod force;
+mod groups;
+mod monitors;
+mod moves;
 mod operator;
 mod proxies;
+mod refusals;
 mod relay;
+mod restore;
 mod sentinels;
 mod servers;
 

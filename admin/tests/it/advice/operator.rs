@@ -5,8 +5,9 @@ use std::process::{Command, Output};
 
 use codis_bed::product::{Dashboard, PRODUCT, figure, redis_call, until};
 use codis_bed::wait::WAIT_MAX;
+use codis_core::model::SlotAction;
 
-use crate::tool::{admin_with, stderr, stdout};
+use crate::tool::{admin_with, refusal, stderr, stdout};
 
 const RULES: &str = include_str!("../../../../conf/prometheus/codis.rules.yml");
 /// These need a booted system with the units installed, so they are not run here.
@@ -14,15 +15,17 @@ const NEED_SYSTEMD: [&str; 2] = ["systemctl ", "journalctl "];
 /// Parts of commands that belong to an installed system. A test must replace them with its own.
 const INSTALLED: [&str; 4] = ["{{", ":11080", "26379", "/var/"];
 
-/// Polls the dashboard with the code of the web page, and prints the command of a finding.
+/// Polls the dashboard with the code of the web page, and prints the command of a finding, or its
+/// next step if it has no command.
 const PAGE: &str = r#"
-const [ui, dashboard, product, code, text, limit] = process.argv.slice(1);
+const [ui, dashboard, product, code, text, edit, limit] = process.argv.slice(1);
 const { problems } = await import(`${ui}/findings.js`);
 const { adminLine } = await import(`${ui}/actions.js`);
 for (const end = Date.now() + Number(limit); ; await new Promise((go) => setTimeout(go, 250))) {
   const stats = await (await fetch(`http://${dashboard}/topom/stats`)).json();
+  new Function("stats", edit)(stats);
   const all = problems(stats, product, {});
-  const command = (it) => (it.admin ? adminLine(dashboard, it.admin) : it.shell ?? "");
+  const command = (it) => (it.admin ? adminLine(dashboard, it.admin) : it.shell ?? it.next);
   const found = all.find((it) => it.code === code && command(it).includes(text));
   if (found) {
     console.log(command(found));
@@ -101,12 +104,18 @@ pub fn page(board: &Dashboard, code: &str) -> String {
 
 /// The same for a finding whose command contains `text`.
 pub fn page_with(board: &Dashboard, code: &str, text: &str) -> String {
+    edited_page(board, code, text, "")
+}
+
+/// The same after the JavaScript in `edit` has changed the dashboard's `stats`. This is for figures
+/// that a test cannot cause, such as a machine without free memory.
+pub fn edited_page(board: &Dashboard, code: &str, text: &str, edit: &str) -> String {
     let ui = concat!(env!("CARGO_MANIFEST_DIR"), "/../fe/ui");
     let limit = WAIT_MAX.as_millis().to_string();
     let mut node = Command::new("node");
     node.args(["--input-type=module", "--eval", PAGE, "--"]);
     let output = node
-        .args([ui, &board.addr, PRODUCT, code, text, &limit])
+        .args([ui, &board.addr, PRODUCT, code, text, edit, &limit])
         .output();
     stdout(&output.expect("node is installed (scripts/setup)"))
 }
@@ -174,6 +183,41 @@ pub fn run(board: &Dashboard, command: &str, values: Values<'_>) -> Output {
 pub fn shown(board: &Dashboard, command: &str, values: Values<'_>) -> String {
     let output = run(board, command, values);
     stdout(&output) + &stderr(&output)
+}
+
+/// Runs a command that must be refused for `cause`, and returns the message.
+pub fn refused(board: &Dashboard, command: &str, cause: &str) -> String {
+    let message = refusal(&attempt(board, command, &[]));
+    assert!(message.contains(cause), "{message}");
+    message
+}
+
+/// Returns the flag that follows `words` in `text`.
+pub fn flag_after<'a>(text: &'a str, words: &str) -> &'a str {
+    let (_, rest) = text.split_once(words).expect(text);
+    let mut flags = rest.split(|it: char| it != '-' && !it.is_ascii_lowercase());
+    flags.next().filter(|it| it.starts_with("--")).expect(text)
+}
+
+/// Waits until the error of a moving slot contains `text`, and returns it.
+pub async fn slot_error(board: &Dashboard, slot: u16, text: &str) -> String {
+    let mut error = String::new();
+    until(text, async || {
+        let mut slots = board.stats().await.slot_action.slots.into_iter();
+        error = slots.find(|it| it.id == slot).unwrap_or_default().error;
+        error.contains(text)
+    })
+    .await;
+    error
+}
+
+/// Waits until `group` owns `slot`, and the slot has no action.
+pub async fn until_served_by(board: &Dashboard, slot: u16, group: u32) {
+    until("the move has ended", async || {
+        let slot = &board.stats().await.slots[usize::from(slot)];
+        slot.group_id == group && slot.action == SlotAction::default()
+    })
+    .await;
 }
 
 /// Runs a command that may fail.

@@ -40,9 +40,12 @@ async fn advice_about_sentinels_works() {
     until_gone(&board, "One more fault").await;
 
     relays[0].reject(&["MONITOR"]);
+    let add = page(&board, "no-sentinels").replace("HOST:26379", "SENTINEL");
+    assert_same(&add, &advice[1]);
     run(&board, &advice[1], &[("SENTINEL", &relays[0].addr)]);
     let resync = &advised(&board, "does not monitor the group").await[0];
-    assert!(page(&board, "sentinels-out-of-sync").contains("--sentinel-resync"));
+    assert_same(&page(&board, "sentinels-out-of-sync"), resync);
+    assert_same(&page(&board, "not-monitored"), resync);
     let refused = refusal(&attempt(&board, resync, &[]));
     assert!(refused.contains(&relays[0].addr), "{refused}");
     relays[0].reject(&[]);
@@ -72,6 +75,13 @@ async fn advice_about_sentinels_works() {
         run(&board, remove, &[("SENTINEL", &relay.addr)]);
     }
     notes_with(&board, "add sentinels").await;
+}
+
+/// Checks that the web page advises the same command as the status.
+fn assert_same(on_page: &str, in_status: &str) {
+    let words = on_page.split_whitespace();
+    let words = words.filter(|word| !word.starts_with("--dashboard="));
+    assert_eq!(words.collect::<Vec<_>>().join(" "), in_status.trim());
 }
 
 async fn assert_monitor(sentinel: &Redis, master: &Redis) {
@@ -110,6 +120,7 @@ async fn advice_about_sentinels_that_monitor_other_servers_works() {
         strangers.push(stranger);
     }
     let resync = &advised(&board, "can't agree that it is down").await[0];
+    assert_same(&page(&board, "sentinel-differs"), resync);
     relays.iter().for_each(|relay| relay.reject(&[]));
     run(&board, resync, &[]);
     for sentinel in &sentinels {

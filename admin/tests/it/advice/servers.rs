@@ -1,11 +1,11 @@
 //! Advice about servers and slot moves, in a product that is set up as the web page says.
 
 use codis_bed::product::{Bed, Dashboard, Redis, figure, redis_call, until};
-use codis_core::model::SlotAction;
 use codis_core::slot::SlotId;
 
 use super::operator::{
-    Alert, commands, follow_alert, follow_page, page, run, until_gone, until_writes,
+    Alert, commands, follow_alert, follow_page, page, run, slot_error, until_gone, until_served_by,
+    until_writes,
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -124,37 +124,17 @@ async fn advice_about_stuck_moves_works() {
     run(&board, suspend, &[]);
     start(first).await;
     follow_page(&board, "slots-move", &[]);
-    let error = stuck(&board, first).await;
+    let error = slot_error(&board, first, "waiting for the replicas").await;
     run(&board, commands(&error, "codis-admin --sync")[0], &[]);
     until_served_by(&board, first, 2).await;
     assert_has(&target[1], "a").await;
 
     target[1].process.kill();
     start(second).await;
-    let error = stuck(&board, second).await;
+    let error = slot_error(&board, second, "waiting for the replicas").await;
     run(&board, commands(&error, "codis-admin --group-del")[0], &[]);
     until_served_by(&board, second, 2).await;
     assert_has(&target[0], "b").await;
-}
-
-/// Waits until the move of `slot` waits for a replica, and returns its error.
-async fn stuck(board: &Dashboard, slot: u16) -> String {
-    let mut error = String::new();
-    until("the move waits for a replica", async || {
-        let mut slots = board.stats().await.slot_action.slots.into_iter();
-        error = slots.find(|it| it.id == slot).unwrap_or_default().error;
-        error.contains("waiting for the replicas")
-    })
-    .await;
-    error
-}
-
-async fn until_served_by(board: &Dashboard, slot: u16, group: u32) {
-    until("the move has ended", async || {
-        let slot = &board.stats().await.slots[usize::from(slot)];
-        slot.group_id == group && slot.action == SlotAction::default()
-    })
-    .await;
 }
 
 async fn assert_has(server: &Redis, key: &str) {

@@ -1,0 +1,145 @@
+//! Advice about sentinels that are lost, reject a password, or disagree with the dashboard.
+
+use std::process::Command;
+
+use codis_bed::product::{Bed, Process, Redis, free_port, neighbour, redis_call, until};
+
+use super::operator::{
+    attempt, commands, follow_page, notes_with, page, page_with, refused, run, shown, until_figure,
+    until_writes,
+};
+use super::relay::Relay;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn adding_the_master_of_the_sentinels_to_its_group_restores_writes() {
+    let bed = Bed::new();
+    let board = bed.dashboard().await;
+    let servers = bed.replicated(1).await;
+    // The dashboard would set its priority to 0, because it is not in the group.
+    let deny = ["ACL", "SETUSER", "default", "-config|set"];
+    servers[1].call(&deny).await.unwrap();
+    board.fill_group(1, &servers[..1]).await;
+    board.give(0..=1023, 1).await;
+    let sentinels = bed.sentinels(&neighbour("codis-sentinel"), &board, 1).await;
+    let (_proxy, admin, data) = bed.proxy().await;
+    board.put(&format!("proxy/create/X/{admin}")).await;
+    until("the failover starts", async || {
+        let order = ["SENTINEL", "FAILOVER", "demo-1"];
+        sentinels[0].call(&order).await.is_ok()
+    })
+    .await;
+
+    follow_page(&board, "master-elsewhere", &[]);
+    until("the dashboard adopts the master", async || {
+        board.order(1).await[0] == servers[1].addr
+    })
+    .await;
+    until_writes(&data, "k").await;
+    let found = servers[1].call(&["EXISTS", "k"]).await.unwrap();
+    assert_eq!(found, redis::Value::Int(1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn advice_about_replacing_lost_sentinels_works() {
+    let bed = Bed::new();
+    let board = bed.dashboard().await;
+    let servers = [bed.redis().await];
+    board.fill_group(1, &servers).await;
+    board.give(0..=1023, 1).await;
+    let binary = neighbour("codis-sentinel");
+    let mut sentinels = bed.sentinels(&binary, &board, 0).await;
+    let (_proxy, admin, data) = bed.proxy().await;
+    board.put(&format!("proxy/create/X/{admin}")).await;
+    until_writes(&data, "k").await;
+
+    sentinels[2].process.kill();
+    let ping = page(&board, "sentinel-down");
+    assert!(!attempt(&board, &ping, &[]).status.success());
+    bed.restart_sentinel(&mut sentinels[2], &binary).await;
+    assert_eq!(shown(&board, &ping, &[]), "PONG\n");
+
+    sentinels[1..].iter_mut().for_each(|it| it.process.kill());
+    notes_with(&board, "but only 1 answer").await;
+    let spare = bed.sentinel(&binary).await;
+    let add = format!("codis-admin --sentinel-add --addr={}", spare.addr);
+    let message = refused(&board, &add, "may still grant leases");
+    run(&board, commands(&message, "codis-admin --")[0], &[]);
+    run(&board, &add, &[]);
+    until_figure(&admin, "codis_proxy_sentinels_followed", 2.0).await;
+    until_writes(&data, "k").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_commands_of_the_page_show_what_a_sentinel_sees() {
+    let bed = Bed::with_settings("sentinel_quorum = 1\n");
+    let board = bed.dashboard().await;
+    let servers = [bed.redis().await];
+    board.fill_group(1, &servers).await;
+    board.give(0..=1023, 1).await;
+    let binary = neighbour("codis-sentinel");
+    let first = bed.sentinel(&binary).await;
+    board.put(&format!("sentinels/add/X/{}", first.addr)).await;
+    board.put("sentinels/resync-all/X").await;
+
+    // The second one is lost before the first has found it.
+    let mut second = bed.sentinel(&binary).await;
+    let relay = Relay::before(&second.addr).await;
+    relay.reject(&["MONITOR"]);
+    board.put(&format!("sentinels/add/X/{}", relay.addr)).await;
+    second.process.kill();
+    let command = page_with(&board, "too-few-sentinels", "SENTINEL MASTERS");
+    let masters = shown(&board, &command, &[]);
+    assert!(masters.contains("num-other-sentinels\n0\n"), "{masters}");
+
+    // The dashboard polls with INFO.
+    let deny = ["ACL", "SETUSER", "default", "-ping"];
+    servers[0].call(&deny).await.unwrap();
+    let master = follow_page(&board, "master-down-there", &[]);
+    assert!(master.contains("s_down"), "{master}");
+}
+
+async fn sentinel_with_password(bed: &Bed, password: &str) -> Redis {
+    let port = free_port();
+    let dir = bed.path(&format!("sentinel-{port}"));
+    std::fs::create_dir(&dir).unwrap();
+    let config = format!("bind 127.0.0.1\nport {port}\nrequirepass {password}\n");
+    std::fs::write(dir.join("sentinel.conf"), config).unwrap();
+    let mut command = Command::new(neighbour("codis-sentinel"));
+    command.arg(dir.join("sentinel.conf")).current_dir(&dir);
+    let process = Process::start(command, &dir.join("log"));
+    let addr = format!("127.0.0.1:{port}");
+    until("the sentinel asks for its password", async || {
+        let answer = redis_call(&addr, &["PING"]).await;
+        answer.is_err_and(|error| error.code() == Some("NOAUTH"))
+    })
+    .await;
+    Redis { process, addr }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_settings_that_are_advised_for_a_rejected_password_work() {
+    let mut bed = Bed::with_settings("sentinel_auth_pass = \"secret\"\n");
+    let board = bed.dashboard().await;
+    let servers = [bed.redis().await];
+    board.fill_group(1, &servers).await;
+    board.give(0..=1023, 1).await;
+    let add = |it: &Redis| format!("codis-admin --sentinel-add --addr={}", it.addr);
+    let wrong = sentinel_with_password(&bed, "typo").await;
+    let advice = "set its requirepass to sentinel_auth_pass";
+    refused(&board, &add(&wrong), advice);
+    let sentinel = sentinel_with_password(&bed, "secret").await;
+    run(&board, &add(&sentinel), &[]);
+
+    let ports = (free_port(), free_port());
+    let admin = format!("127.0.0.1:{}", ports.0);
+    let mut proxy = bed.proxy_at(ports.0, ports.1, &[]).await;
+    board.put(&format!("proxy/create/X/{admin}")).await;
+    let advice = page_with(&board, "proxy-unfollowing", "proxy.toml");
+    let setting = advice.split(' ').nth(1).unwrap();
+    bed.proxy_settings = format!("{setting} = \"secret\"\n");
+    proxy.stop();
+    let flag = format!("--dashboard={}", board.addr);
+    let _proxy = bed.proxy_at(ports.0, ports.1, &[&flag]).await;
+    until_figure(&admin, "codis_proxy_sentinels_followed", 1.0).await;
+    until_writes(&format!("127.0.0.1:{}", ports.1), "k").await;
+}

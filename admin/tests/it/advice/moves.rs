@@ -1,0 +1,74 @@
+//! Advice about slot moves that cannot start, and about a machine that is out of memory.
+
+use codis_bed::product::{Bed, Dashboard, Redis, redis_call, until};
+use codis_core::slot::SlotId;
+use redis::Value;
+
+use super::operator::{commands, edited_page, refused, run, slot_error, until_served_by};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn advice_about_keys_and_memory_of_a_move_works() {
+    let bed = Bed::new();
+    let board = bed.dashboard().await;
+    let (source, target) = ([bed.redis().await], [bed.redis().await]);
+    board.fill_group(1, &source).await;
+    board.fill_group(2, &target).await;
+    board.give(0..=1023, 1).await;
+    let (_proxy, admin, data) = bed.proxy().await;
+    board.put(&format!("proxy/create/X/{admin}")).await;
+
+    full_machine(&board, &source[0]).await;
+    unreachable_keys(&board, &target[0], &data).await;
+    full_target(&board, &target[0], &data).await;
+}
+
+/// The master has no `maxmemory`; with a limit it would reach that first.
+async fn full_machine(board: &Dashboard, master: &Redis) {
+    let edit = format!(
+        "const info = stats.group.stats['{}']?.stats;
+         if (info) info.total_system_memory = info.used_memory_rss;",
+        master.addr
+    );
+    let command = edited_page(board, "memory-full", "", &edit);
+    run(board, &command, &[("GROUP", "2"), ("COUNT", "1")]);
+    until_served_by(board, 0, 2).await;
+}
+
+async fn unreachable_keys(board: &Dashboard, target: &Redis, data: &str) {
+    target.call(&["SET", "stray", "v"]).await.unwrap();
+    let slot = SlotId::of_key(b"stray").get();
+    board.put(&format!("slots/action/create/X/{slot}/2")).await;
+    let error = slot_error(board, slot, "that no client can reach").await;
+    for command in commands(&error, "codis-admin --") {
+        run(board, command, &[]);
+    }
+    until_served_by(board, slot, 2).await;
+    let found = redis_call(data, &["EXISTS", "stray"]).await.unwrap();
+    assert_eq!(found, Value::Int(1));
+}
+
+async fn full_target(board: &Dashboard, target: &Redis, data: &str) {
+    let value = "x".repeat(1 << 20);
+    for index in 0..16 {
+        let key = format!("{{large}}{index}");
+        redis_call(data, &["SET", &key, &value]).await.unwrap();
+    }
+    let limit = async |bytes| target.call(&["CONFIG", "SET", "maxmemory", bytes]).await;
+    limit("8mb").await.unwrap();
+    let slot = SlotId::of_key(b"large").get();
+    let start = format!("codis-admin --slot-action --create --sid={slot} --gid=2 --wait");
+    let message = refused(board, &start, "too little room");
+    run(board, commands(&message, "codis-admin --")[0], &[]);
+    until_served_by(board, slot, 1).await;
+
+    until("the error is gone", async || {
+        let slots = board.stats().await.slot_action.slots;
+        slots.iter().all(|it| it.error.is_empty())
+    })
+    .await;
+    limit("1gb").await.unwrap();
+    board.put(&format!("slots/action/create/X/{slot}/2")).await;
+    until_served_by(board, slot, 2).await;
+    let found = target.call(&["EXISTS", "{large}0"]).await.unwrap();
+    assert_eq!(found, Value::Int(1));
+}
