@@ -130,6 +130,29 @@ async fn advice_about_sentinels_that_monitor_other_servers_works() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn advice_about_a_sentinel_that_monitors_the_replica_works() {
+    let bed = Bed::new();
+    let board = bed.dashboard().await;
+    let servers = bed.replicated(1).await;
+    board.fill_group(1, &servers).await;
+    let sentinel = bed.sentinel(&neighbour("codis-sentinel")).await;
+    let relay = Relay::before(&sentinel.addr).await;
+    relay.reject(&["MONITOR", "REMOVE"]);
+    let (host, port) = servers[1].addr.split_once(':').unwrap();
+    // With a higher quorum the status would report too few sentinels instead.
+    let monitor = ["SENTINEL", "MONITOR", "demo-1", host, port, "1"];
+    sentinel.call(&monitor).await.unwrap();
+    board.put(&format!("sentinels/add/X/{}", relay.addr)).await;
+
+    let resync = &advised(&board, "but the records name").await[0];
+    assert_same(&page(&board, "not-the-master"), resync);
+    relay.reject(&[]);
+    run(&board, resync, &[]);
+    assert_monitor(&sentinel, &servers[0]).await;
+    until_gone(&board, "but the records name").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn alerts_about_scripts_and_the_disk_of_a_sentinel_show_the_cause() {
     let bed = Bed::new();
     let (board, server, port) = (bed.dashboard().await, bed.redis().await, free_port());
