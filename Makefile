@@ -10,6 +10,9 @@ PARTS ?= sim-long upgrade crashes kills drills drill-hosts
 # The last release.
 RELEASED = 8342883
 
+# `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
+build bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)
+
 .PHONY: help setup build packages install up drill drill-hosts bench bench-quick bench-dashboard bench-slots quorums sim check test test-long sim-long upgrade drills crashes kills fmt
 
 help:
