@@ -1,9 +1,11 @@
 # Saves the records of the product and the data of each group to a dated folder of this machine.
 #
 #   ansible-playbook backup.yml [-e backup_folder=...]
+- name: Check the inventory
+  ansible.builtin.import_playbook: check-inventory.yml
+
 - name: Back up
   hosts: dashboards[0]
-  vars_files: [vars/backup.yml]
   roles: [codis]
   tasks:
     - name: Check that the dashboard answers
@@ -11,7 +13,7 @@
 
     - name: Make the folder
       ansible.builtin.file:
-        path: "{{ backup_folder }}"
+        path: "{{ codis_backup_folder }}"
         state: directory
         mode: "0700"
       delegate_to: localhost
@@ -19,7 +21,7 @@
 
     - name: Name where the backup would be
       ansible.builtin.debug:
-        var: backup_folder
+        var: codis_backup_folder
       changed_when: true
       when: ansible_check_mode
 
@@ -27,7 +29,7 @@
       when: not ansible_check_mode
       block:
         - name: Make a folder for the incomplete backup
-          ansible.builtin.tempfile: {state: directory, path: "{{ backup_folder }}", prefix: .incomplete-}
+          ansible.builtin.tempfile: {state: directory, path: "{{ codis_backup_folder }}", prefix: .incomplete-}
           register: backup_incomplete
           delegate_to: localhost
           become: false
@@ -63,7 +65,7 @@
 
         - name: Show where it is
           ansible.builtin.debug:
-            msg: {backup: "{{ backup_folder }}/{{ backup_taken.name }}", sources: "{{ backup_taken.sources }}"}
+            msg: {backup: "{{ codis_backup_folder }}/{{ backup_taken.name }}", sources: "{{ backup_taken.sources }}"}
       always:
         - name: Delete an incomplete backup
           ansible.builtin.file: {path: "{{ backup_incomplete.path }}", state: absent}

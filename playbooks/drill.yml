@@ -16,9 +16,30 @@
       codis_groups: {require: healthy, seconds: 0, env: "{{ codis_environment }}"}
       register: drill_status
 
-    - name: Name the master
+    - name: Check the arguments
+      ansible.builtin.assert:
+        that:
+          - fault in ['kill', 'freeze', 'network', 'switchover']
+          - drill_servers | length > 1
+          - drill_servers[0].split(':')[0] in drill_addresses
+          - ansible_limit is not defined
+        fail_msg: Nothing was changed. `fault` must be kill, freeze, network or switchover, and `group` a group with
+          a replica on hosts of the inventory. Do not use --limit.
+        quiet: true
+
+    - name: Name the master and its host
       ansible.builtin.set_fact:
         drill_master: "{{ drill_servers[0] }}"
+        drill_host: "{{ groups.servers[drill_addresses.index(drill_servers[0].split(':')[0])] }}"
+
+    - name: Install nftables on the host of the master
+      ansible.builtin.include_role:
+        name: package
+        tasks_from: debian
+        apply: {delegate_to: "{{ drill_host }}"}
+      vars:
+        package_debian: [nftables]
+      when: fault == 'network'
 
     - name: Copy the clients
       ansible.builtin.copy:

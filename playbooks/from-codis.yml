@@ -7,6 +7,9 @@
 #   ansible-playbook from-codis.yml -e direction=back           the old programs again, in reverse order
 #
 # docs/moving-from-codis.md says what the inventory needs.
+- name: Check the inventory
+  ansible.builtin.import_playbook: check-inventory.yml
+
 - name: New programs, beside the old ones
   hosts: web:ha:dashboards:proxies:sentinels
   tags: always
@@ -39,7 +42,6 @@
 - name: Before the first change
   hosts: dashboards[0]
   tags: always
-  vars_files: [vars/backup.yml]
   roles: [codis]
   tasks:
     - name: Check that all of the product works
@@ -70,18 +72,21 @@
 
     - name: Make a folder for them on this machine
       ansible.builtin.file:
-        path: "{{ backup_folder }}"
+        path: "{{ codis_backup_folder }}"
         state: directory
         mode: "0700"
       delegate_to: localhost
+      become: false
 
     - name: Save them, if that was not done before
       ansible.builtin.copy:
         content: "{{ records.stdout | default('') }}"
-        dest: "{{ backup_folder }}/records-of-codis-3.2.json"
+        dest: "{{ codis_backup_folder }}/records-of-codis-3.2.json"
         mode: "0600"
         force: false
       delegate_to: localhost
+      become: false
+      when: not codis_is_bare
 
 - name: Web page
   hosts: "{{ 'all:!all' if direction | default('forth') == 'back' else 'web' }}"

@@ -14,6 +14,23 @@
         fail_msg: "run it with -e host=NAME, a name of the inventory"
         quiet: true
 
+    - name: Check that no host of the inventory has the old address
+      ansible.builtin.assert:
+        that:
+          - old_address | codis_is_ip
+          - old_address not in groups.all | difference([host]) | map('codis_address', hostvars) | list
+        fail_msg: Nothing was changed. old_address must be the IP address of the dead machine, which no other
+          host of the inventory has.
+        quiet: true
+      when: old_address is defined
+
+- name: Check the new machine
+  hosts: "{{ host | default('none') }}"
+  roles: [codis]
+  tasks:
+    - name: Check that it answers
+      ansible.builtin.ping:
+
 - name: Coordinator
   hosts: coordinators:!{{ host | default('') }}
   roles: [codis]
@@ -35,19 +52,14 @@
       ansible.builtin.set_fact:
         codis_coordinator_joins: "{{ hostvars[(groups.coordinators | difference([host]))[0]].member.joins | default(false) }}"
 
-- name: Set up the new machine
-  ansible.builtin.import_playbook: site.yml
-
 - name: Records of the old address
   hosts: dashboards[0]
   roles: [codis]
   tasks:
-    - name: Remove the servers, sentinel and proxy that had it
-      codis_product:
-        dashboards: "{{ codis_dashboard_addresses }}"
-        admin_auth: "{{ codis_admin_auth | codis_text | string }}"
-        remove_host: "{{ old_address }}"
-      when: old_address is defined
+    - name: Let site.yml remove the servers, sentinel and proxy that had it
+      ansible.builtin.set_fact:
+        product_remove_host: "{{ old_address }}"
+      when: old_address is defined and old_address != host | codis_address(hostvars)
 
-- name: Check that the product serves
-  ansible.builtin.import_playbook: verify.yml
+- name: Set up the new machine
+  ansible.builtin.import_playbook: site.yml

@@ -9,12 +9,26 @@
     - name: Compare the passwords
       ansible.builtin.import_tasks: tasks/compare-passwords.yml
 
-    - name: Check the addresses and passwords
+    - name: Look for files of the timer and the firewall
+      ansible.builtin.command: ls /etc/codis/backup.json /etc/codis-firewall.nft
+      register: site_found
+      changed_when: false
+      failed_when: false
+      check_mode: false
+
+    - name: Check the variables
       ansible.builtin.import_tasks: tasks/check-site.yml
 
 - name: Programs
   hosts: servers:sentinels:proxies:dashboards:web
+  any_errors_fatal: true
   roles: [codis, package]
+
+# Before any process of a new host calls the others.
+- name: Firewall
+  hosts: servers:sentinels:proxies:dashboards:web:coordinators:monitoring
+  any_errors_fatal: true
+  roles: [codis, firewall]
 
 - name: Coordinators
   hosts: coordinators
@@ -44,7 +58,8 @@
     - name: Restart the dashboard with the new passwords
       ansible.builtin.include_role: {name: restart, tasks_from: passwords}
       vars: {restart_kind: dashboard, restart_port: 18080}
-      when: passwords_differ | default([]) | length > 0 and 'codis-dashboard' in passwords.units
+      when: passwords_differ | default([]) | reject('match', 'codis_session_auth') | list | length > 0
+        and 'codis-dashboard' in passwords.units
 
 - name: New passwords for proxies
   hosts: proxies
@@ -87,3 +102,8 @@
 
 - name: Processes that are older than their program or settings
   ansible.builtin.import_playbook: restart.yml
+
+# Last, since its first backup needs a product that serves.
+- name: Backup timer
+  hosts: servers:sentinels:proxies:dashboards:web
+  roles: [codis, {role: backup, when: not codis_is_bare | default(false)}]

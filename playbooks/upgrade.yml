@@ -26,6 +26,7 @@
 
 - name: Programs
   hosts: servers:sentinels:proxies:dashboards:web
+  any_errors_fatal: true
   roles: [codis, package]
 
 - name: Processes that are older than their program or settings

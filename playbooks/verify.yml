@@ -1,6 +1,9 @@
 # Checks that the product serves, and changes nothing. Each play that changes a product ends with it.
 #
 #   ansible-playbook verify.yml
+- name: Check the inventory
+  ansible.builtin.import_playbook: check-inventory.yml
+
 - name: Check that the product serves
   hosts: servers:sentinels:proxies:dashboards:web
   roles: [codis]
@@ -15,6 +18,7 @@
           + (['codis-dashboard'] if 'dashboards' in group_names else [])
           + (['codis-fe'] if 'web' in group_names else []) }}"
         session_auth: "{{ codis_proxy_settings.session_auth | default(codis_session_auth) | codis_text | string }}"
+        session_auth_previous: "{{ codis_passwords.proxy.session_auth_previous | string }}"
         sentinel_auth: "{{ codis_sentinel_settings.requirepass | default(codis_sentinel_auth) | codis_text | string }}"
         seconds: "{{ verify_seconds | default(60) }}"
         env: "{{ codis_environment }}"

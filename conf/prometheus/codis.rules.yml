@@ -359,3 +359,17 @@ groups:
             Clients are served. `codis-admin stats` has the error of each slot in slot_action;
             `codis-admin --slot-action --disabled=0` resumes migrations that were suspended, and
             `codis-admin --slot-action --cancel --sid=SLOT` gives one up.
+
+      - alert: CodisBackupOld
+        # Only with the backup timer of the playbooks. The time is 0 until the first backup is complete.
+        expr: |
+          time() - max by (product, node) (codis_backup_last_timestamp_seconds)
+          > max by (product, node) (codis_backup_age_seconds_max)
+        for: 15m
+        labels: {severity: warn}
+        annotations:
+          summary: '{{ $labels.node }} has no recent complete backup of {{ $labels.product }}.'
+          description: >-
+            A restore would lose all writes since the last backup, if there is one. On {{ $labels.node }}:
+            `journalctl -u codis-backup` says why backups fail, `systemctl status codis-backup.timer` when
+            the next one is due, and `systemctl start codis-backup` takes one now.

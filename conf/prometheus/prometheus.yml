@@ -42,3 +42,8 @@ scrape_configs:
     # basic_auth: {username: codis, password_file: /etc/prometheus/codis-admin-auth}
     static_configs:
       - {targets: ['10.0.10.25:18090'], labels: {node: codis06, product: codis-demo}}
+
+  # With the backup timer of the playbooks:
+  # - job_name: codis-backup-metrics
+  #   static_configs:
+  #     - {targets: ['10.0.10.25:9356'], labels: {node: codis06, product: codis-demo}}

@@ -57,20 +57,22 @@ class Connection:
 class Client(threading.Thread):
     """Writes a new key every few milliseconds, and goes on at the next proxy if one closes."""
 
-    def __init__(self, run_id, number, proxies, pause=0.005):
+    def __init__(self, run_id, number, proxies, pause, key_seconds):
         super().__init__(daemon=True)
         self.run_id = run_id
         self.number = number
         self.proxies = proxies
         self.pause = pause
+        self.key_seconds = key_seconds
         self.is_over = threading.Event()
         self.acknowledged = []
         self.errors = []
-        # When writes were acknowledged.
+        # When it started, when writes were acknowledged, and when it stopped.
         self.ends = []
 
     def run(self):
         connection, turn, count = None, self.number, 0
+        self.ends.append(time.monotonic())
         while not self.is_over.is_set():
             count += 1
             key = f"codis-drill:{self.run_id}:{self.number}:{count}"
@@ -78,12 +80,12 @@ class Client(threading.Thread):
                 if connection is None:
                     connection = Connection(self.proxies[turn % len(self.proxies)])
                 try:
-                    connection.call("SET", key, count, "EX", KEY_SECONDS)
+                    connection.call("SET", key, count, "EX", self.key_seconds)
                 except ConnectionError:
                     # Common clients do the same: a proxy that stops closes idle connections.
                     turn += 1
                     connection = Connection(self.proxies[turn % len(self.proxies)])
-                    connection.call("SET", key, count, "EX", KEY_SECONDS)
+                    connection.call("SET", key, count, "EX", self.key_seconds)
                 self.acknowledged.append((key, str(count)))
                 self.ends.append(time.monotonic())
             except Refused as error:
@@ -93,6 +95,7 @@ class Client(threading.Thread):
                 connection = None
                 turn += 1
             self.is_over.wait(self.pause)
+        self.ends.append(time.monotonic())
         if connection:
             connection.close()
 
@@ -100,10 +103,10 @@ class Client(threading.Thread):
 class Load:
     """Some clients at once: `with Load(proxies) as load: ...`."""
 
-    def __init__(self, proxies, clients=4):
+    def __init__(self, proxies, clients=4, pause=0.005, key_seconds=KEY_SECONDS):
         self.proxies = proxies
         run_id = f"{os.getpid()}-{time.time_ns()}"
-        self.clients = [Client(run_id, number, proxies) for number in range(clients)]
+        self.clients = [Client(run_id, number, proxies, pause, key_seconds) for number in range(clients)]
 
     def __enter__(self):
         for client in self.clients:

@@ -13,6 +13,7 @@ from typing import Any
 import yaml  # type: ignore[import-untyped, unused-ignore]
 from ansible.errors import AnsibleFilterError
 
+PORT_MAX = 65535
 PLAIN = re.compile(r"[\w.,:/@+=-]*", re.ASCII)
 TWEMPROXY_ENTRY = re.compile(r"(\S+):(\d+)(?:\s+(.*))?")
 
@@ -28,6 +29,20 @@ def is_ip(value: str) -> bool:
     except ValueError:
         return False
     return True
+
+
+def is_network(value: Any) -> bool:
+    try:
+        ipaddress.ip_network(str(value))
+    except ValueError:
+        return False
+    return True
+
+
+def is_ports(value: Any) -> bool:
+    """Returns true for a port, or a range such as 9100-9200."""
+    found = re.fullmatch(r"([1-9][0-9]*)(?:-([1-9][0-9]*))?", str(value))
+    return bool(found and int(found[1]) <= int(found[2] or found[1]) <= PORT_MAX)
 
 
 @functools.cache
@@ -74,7 +89,7 @@ def redis_lines(settings: Mapping[str, Any]) -> list[str]:
 
 def toml_value(value: Any, name: str) -> str:
     """Formats a setting for TOML; the result is valid YAML too."""
-    if name.endswith(("_auth", "_auth_pass")):
+    if name.endswith(("_auth", "_auth_pass", "_auth_previous")):
         value = text(value)
     return json.dumps(value, ensure_ascii=False, default=str)
 
@@ -126,6 +141,8 @@ class FilterModule:
             "codis_alert_value": alert_value,
             "codis_environment_value": environment_value,
             "codis_is_ip": is_ip,
+            "codis_is_network": is_network,
+            "codis_is_ports": is_ports,
             "codis_redis_arguments": redis_arguments,
             "codis_redis_lines": redis_lines,
             "codis_redis_word": redis_word,

@@ -8,18 +8,17 @@ from pathlib import Path
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.codis_snapshots import DATED
 
 DOCUMENTATION = r"""
 module: codis_backup_find
 short_description: Finds a backup on this host and verifies its checksums
 description:
-  - Returns the C(folder) of the backup and the C(files) that a restore needs.
+  - Returns the C(folder) of the backup and the C(files) that a restore needs, and whether it was C(chosen) among several.
 options:
   path: {description: A backup or a folder of dated backups. The newest one is used., type: path, required: true}
   what: {description: What is to be restored., type: str, choices: [records, data], default: data}
 """
-
-DATED = "[0-9][0-9][0-9][0-9]-[0-9][0-9]-[0-9][0-9]T[0-9][0-9][0-9][0-9][0-9][0-9]Z"
 
 
 def needed_files(folder: Path, what: str, is_dated: bool) -> list[str]:
@@ -51,7 +50,7 @@ def find(module: Any) -> None:
             raise ValueError(f"wrong checksum of {', '.join(damaged)} in {folder}")
     else:
         module.warn(f"{folder} has no checksums")
-    module.exit_json(changed=False, folder=str(folder), files=names)
+    module.exit_json(changed=False, folder=str(folder), files=names, chosen=len(list(path.glob(DATED))) > 1)
 
 
 def main() -> None:

@@ -52,7 +52,7 @@ def main() -> None:
         },
         supports_check_mode=True,
     )
-    admin = Admin(module, take_secrets(module)["env"])
+    admin = Admin(take_secrets(module)["env"])
     accepted = LEVELS[LEVELS.index(module.params["require"]) :]
     servers: list[dict[str, Any]] = []
 

@@ -22,8 +22,9 @@ DOCUMENTATION = r"""
 module: codis_passwords
 short_description: Compares the passwords of running processes with the wanted ones, and prepares a rotation
 description:
-  - C(compare) returns the running C(units), the names of the passwords that C(differ), those that are
-    C(switched) on or off, and whether slots are C(moving). It reads the files that the plays wrote.
+  - C(compare) returns the running C(units), the names of the passwords that C(differ), those whose change
+    clients would have C(noticed), whether slots are C(moving), and whether the proxy is too C(old) for two
+    passwords. It reads the files that the plays wrote.
   - C(accept) makes the servers and the sentinel of this host accept the new password too, until they restart.
   - C(replicate) makes the servers use the new password for replication.
 options:
@@ -46,6 +47,7 @@ VARIABLES = {
         "admin_auth": "codis_admin_auth",
         "sentinel_auth_pass": "codis_sentinel_auth",
         "session_auth": "codis_session_auth",
+        "session_auth_previous": "codis_session_auth_previous",
     },
 }
 ESCAPES = {b"n": b"\n", b"r": b"\r", b"t": b"\t", b"b": b"\b", b"a": b"\a"}
@@ -107,25 +109,41 @@ def are_slots_moving(module: Any, dashboard: Process) -> bool:
     if password := dashboard.current("admin_auth"):
         environment["CODIS_ADMIN_AUTH"] = password
     try:
-        slots = Admin(module, environment)("stats")["slots"]
+        slots = Admin(environment)("stats")["slots"]
     except CodisError:
         # After an interrupted rotation the file may be newer than the process.
         return False
     return any(slot.get("action", {}).get("state") for slot in slots)
 
 
+def is_noticed(process: Process, setting: str) -> bool:
+    """Returns true if clients would get errors from the change of a password."""
+    current, wanted = process.current(setting), process.wanted[setting]
+    if setting in ("admin_auth", "session_auth_previous"):
+        return False
+    if bool(current) != bool(wanted):
+        return True
+    return setting == "session_auth" and current not in (wanted, process.wanted["session_auth_previous"] or wanted)
+
+
+def is_old_proxy(module: Any, process: Process) -> bool:
+    if process.kind != "proxy" or not process.wanted["session_auth_previous"]:
+        return False
+    return "session_auth_previous" not in module.run_command(["codis-proxy", "--default-config"])[1]
+
+
 def compare(module: Any, processes: list[Process]) -> dict[str, Any]:
-    differ, switched = set(), set()
+    differ, noticed = set(), set()
     for process in processes:
         for setting, variable in VARIABLES[process.kind].items():
-            current, wanted = process.current(setting), process.wanted[setting]
-            if current != wanted:
+            if process.current(setting) != process.wanted[setting]:
                 differ.add(variable)
-            if bool(current) != bool(wanted):
-                switched.add(variable)
+            if is_noticed(process, setting):
+                noticed.add(variable)
     dashboards = [process for process in processes if process.kind == "dashboard"]
     moving = bool(differ) and any(are_slots_moving(module, process) for process in dashboards)
-    return {"differ": sorted(differ), "switched": sorted(switched), "moving": moving}
+    old = any(is_old_proxy(module, process) for process in processes)
+    return {"differ": sorted(differ), "noticed": sorted(noticed), "moving": moving, "old": old}
 
 
 def prepare(module: Any, process: Process) -> None:

@@ -34,6 +34,10 @@ options:
   remove_host:
     description: IP address of a dead host, whose servers, sentinel and proxy are removed.
     type: str
+  has_served:
+    description: Proxies are running, so a product without groups has lost its records and is refused.
+    type: bool
+    default: false
   assign:
     description: Give out the slots if no group has any.
     type: bool
@@ -115,16 +119,19 @@ class Product:
                 self.change("--sentinel-add", f"--addr={address}")
 
     def remove_host(self, host):
-        for gid, addresses in self.groups.items():
-            for address in addresses:
-                if is_at(address, host):
-                    self.change("--group-del", f"--gid={gid}", f"--addr={address}")
-        for address in self.stats["sentinels"]["model"].get("servers") or []:
-            if is_at(address, host):
-                self.change("--sentinel-del", f"--addr={address}", "--force")
+        for line in json.loads(self.admin("--group-status", "--output=json")):
+            if is_at(line["server"], host) and line["mark"] in " !X":
+                self.module.fail_json(msg=f"{line['server']} answers, so {host} is not dead. Check old_address.")
         for proxy in self.stats["proxy"]["models"]:
             if is_at(proxy["admin_addr"], host):
                 self.change("--remove-proxy", f"--addr={proxy['admin_addr']}", "--force")
+        for gid, addresses in self.groups.items():
+            for address in [address for address in addresses if is_at(address, host)]:
+                self.change("--group-del", f"--gid={gid}", f"--addr={address}")
+                addresses.remove(address)
+        for address in self.stats["sentinels"]["model"].get("servers") or []:
+            if is_at(address, host):
+                self.change("--sentinel-del", f"--addr={address}", "--force")
 
 
 def is_at(address, host):
@@ -139,18 +146,26 @@ def main():
             "sentinels": {"type": "list", "elements": "str", "default": []},
             "admin_auth": {"type": "str", "default": "", "no_log": True},
             "remove_host": {"type": "str"},
+            "has_served": {"type": "bool", "default": False},
             "assign": {"type": "bool", "default": True},
         },
         supports_check_mode=True,
     )
     product = Product(module)
+    if module.params["has_served"] and not product.groups:
+        module.fail_json(
+            msg="Proxies are running, but the product has no groups: the coordinators may have lost the records. "
+            "New ones could give slots to the wrong groups. Run restore.yml -e what=records, or for a new "
+            "product stop codis-proxy.socket and codis-proxy on all hosts and run site.yml again."
+        )
+    # First, so that a dead sentinel does not count towards the majority when the new one joins.
+    if module.params["remove_host"]:
+        product.remove_host(module.params["remove_host"])
     for gid, addresses in module.params["groups"].items():
         product.add_servers(int(gid), addresses)
     if module.params["assign"]:
         product.assign_slots()
     product.add_sentinels(module.params["sentinels"])
-    if module.params["remove_host"]:
-        product.remove_host(module.params["remove_host"])
     module.exit_json(changed=bool(product.acts), acts=product.acts)
 
 

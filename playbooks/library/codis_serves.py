@@ -29,6 +29,7 @@ options:
   address: {description: The address of this host., type: str, required: true}
   units: {description: The units of this host., type: list, elements: str, required: true}
   session_auth: {description: Password of the proxy., type: str, default: ''}
+  session_auth_previous: {description: Its second password., type: str, default: ''}
   sentinel_auth: {description: Password of the sentinel., type: str, default: ''}
   seconds: {description: Fail after this time., type: int, default: 60}
   env: {description: Variables for codis-admin., type: dict, default: {}}
@@ -44,7 +45,7 @@ class Host:
     def __init__(self, module: Any) -> None:
         self.module = module
         self.secrets = take_secrets(module)
-        self.admin = Admin(module, self.secrets["env"])
+        self.admin = Admin(self.secrets["env"])
         self.units: list[str] = module.params["units"]
 
     def owns(self, address: str) -> bool:
@@ -69,6 +70,8 @@ class Host:
             return ["no slot has a group"]
         for line in lines:
             with closing(Redis(line["proxy_addr"], self.secrets["session_auth"])) as proxy:
+                if previous := self.secrets["session_auth_previous"]:
+                    proxy.call("AUTH", previous)
                 for slot in slots.values():
                     proxy.call("EXISTS", key_in(slot))
         return [describe(line) for line in lines if line["mark"] != " "]
@@ -99,6 +102,7 @@ def main() -> None:
             "address": {"type": "str", "required": True},
             "units": {"type": "list", "elements": "str", "required": True},
             "session_auth": SECRET,
+            "session_auth_previous": SECRET,
             "sentinel_auth": SECRET,
             "seconds": {"type": "int", "default": 60},
             "env": SECRET_ENVIRONMENT,

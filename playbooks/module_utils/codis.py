@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import binascii
 import json
+import os
+import re
 import socket
+import subprocess
 import time
 from collections.abc import Callable
+from contextlib import closing
 from typing import Any
 
 SLOTS = 1024
@@ -38,19 +42,23 @@ def text_values(values: dict[str, Any]) -> dict[str, str]:
 class Admin:
     """Runs codis-admin with passwords in its environment."""
 
-    def __init__(self, module: Any, environment: dict[str, Any]) -> None:
-        self.module = module
+    def __init__(self, environment: dict[str, Any]) -> None:
         self.environment = text_values(environment)
 
     def __call__(self, *arguments: str) -> Any:
-        status, output, error = self.module.run_command(
-            ["codis-admin", *arguments, "--output=json"],
-            environ_update=self.environment,
-            expand_user_and_vars=False,
-        )
-        if status:
-            raise CodisError(f"codis-admin {' '.join(arguments)}: {error.strip()}")
-        return json.loads(output)
+        try:
+            done = subprocess.run(
+                ["codis-admin", *arguments, "--output=json"],
+                env=os.environ | self.environment,
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                check=False,
+            )
+        except FileNotFoundError:
+            raise CodisError("codis-admin is not installed on this host: run site.yml") from None
+        if done.returncode:
+            raise CodisError(f"codis-admin {' '.join(arguments)}: {done.stderr.decode(errors='replace').strip()}")
+        return json.loads(done.stdout)
 
 
 class Redis:
@@ -100,6 +108,12 @@ class Redis:
         if kind == b"$":
             return None if int(rest) < 0 else self.stream.read(int(rest) + 2)[:-2]
         return int(rest) if kind == b":" else rest
+
+
+def count_keys(address: str, password: str) -> int:
+    """Returns the number of keys in all databases of a server."""
+    with closing(Redis(address, password)) as server:
+        return sum(map(int, re.findall(rb":keys=(\d+)", server.call("INFO", "keyspace"))))
 
 
 def slot_of(key: bytes) -> int:

@@ -22,20 +22,30 @@
     quiet: true
   vars:
     control: '[\x00-\x1f\x7f]'
-    values: "{{ [codis_product_auth, codis_session_auth, codis_admin_auth, codis_sentinel_auth, codis_coordinator_auth] }}"
+    values: "{{ [codis_product_auth, codis_session_auth, codis_session_auth_previous, codis_admin_auth,
+      codis_sentinel_auth, codis_coordinator_auth] }}"
   run_once: true
+
+- name: Check that the proxies can accept a second password
+  ansible.builtin.assert:
+    that:
+      - codis_passwords.proxy.session_auth | codis_text | length > 0
+      - not passwords_old_proxy
+    fail_msg: Nothing was changed. codis_session_auth_previous needs a codis_session_auth, and proxies that
+      have the setting session_auth_previous. For older proxies run upgrade.yml with the old passwords first.
+    quiet: true
+  run_once: true
+  when: codis_passwords.proxy.session_auth_previous | codis_text | length > 0
 
 - name: Check that the passwords can change without an outage
   ansible.builtin.assert:
-    that: noticed | length == 0 or codis_allow_outage | bool
-    fail_msg: "Nothing was changed. Clients would get errors from the change of {{ noticed | join(', ') }}:
-      a proxy accepts only one password, and servers and sentinels cannot accept both a password and none.
+    that: passwords_noticed | length == 0 or codis_allow_outage | bool
+    fail_msg: "Nothing was changed. Clients would get errors from the change of {{ passwords_noticed | join(', ') }}.
+      No process accepts both a password and none, and a new codis_session_auth needs the old one in
+      codis_session_auth_previous.
       Restore the old value, or plan an outage and run site.yml with -e codis_allow_outage=true.
       See Passwords in docs/playbooks.md."
     quiet: true
-  vars:
-    noticed: "{{ (passwords_differ | intersect(['codis_session_auth']) + passwords_switched)
-      | difference(['codis_admin_auth']) }}"
   run_once: true
   when: passwords_differ | length > 0
 
@@ -50,3 +60,31 @@
     quiet: true
   run_once: true
   when: passwords_differ | length > 0
+
+- name: Check the settings of the backup timer
+  when: codis_backup_schedule | codis_text | length > 0
+  run_once: true
+  block:
+    - name: Let systemd read the schedule
+      ansible.builtin.command:
+        argv: [systemd-analyze, calendar, --, "{{ codis_backup_schedule }}"]
+      register: site_calendar
+      changed_when: false
+      failed_when: false
+      check_mode: false
+
+    - name: Check the variables of the timer
+      ansible.builtin.assert:
+        that:
+          - site_calendar.rc == 0 and 'never' not in site_calendar.stdout
+          - codis_backup_host in groups.servers + groups.sentinels + groups.proxies + groups.dashboards + groups.web | default([])
+          - codis_backup_directory is match('/')
+          - codis_backup_keep | int >= 1
+          - codis_backup_max_age_hours | float > 0
+        fail_msg: Nothing was changed. codis_backup_schedule must be a recurring time of systemd.time(7), codis_backup_host
+          a host with programs of Codis, codis_backup_directory an absolute path, and codis_backup_keep and
+          codis_backup_max_age_hours positive numbers. {{ site_calendar.stderr }}
+        quiet: true
+
+- name: Check the settings of the firewall
+  ansible.builtin.import_role: {name: firewall, tasks_from: check}

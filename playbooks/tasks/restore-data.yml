@@ -27,9 +27,18 @@
       codis_backup_load: {folder: "{{ restore_folder.path }}"}
       register: restore_loaded
 
+    # After a total loss the timer may have saved the new, empty product.
+    - name: Check that the newest backup has keys
+      ansible.builtin.assert:
+        that: restore_loaded.counts.values() | sum > 0
+        fail_msg: Nothing was changed. The newest backup, {{ restore_source.folder | basename }}, has no keys.
+          Name an older one with -e backup_folder=PATH.
+        quiet: true
+      when: restore_source.chosen | bool
+
     - name: Copy the keys to the groups that have their slots, and compare them
       codis_run:
-        cmd: codis-admin --import --cut-over --from={{ restore_folder.path }}/{{ item }}
+        cmd: codis-admin --import --cut-over --from={{ (restore_folder.path ~ '/' ~ item) | quote }}
         env: "{{ codis_environment }}"
       loop: "{{ restore_loaded.counts | list }}"
 

@@ -1,15 +1,18 @@
 #!/usr/bin/python3
 """Tests of templates, filters and scripts that need no booted host."""
 
+import importlib
 import json
 import os
 import runpy
 import shutil
 import subprocess
+import sys
 import tempfile
 import tomllib
 import unittest
 from pathlib import Path
+from unittest import mock
 
 import yaml
 
@@ -60,6 +63,9 @@ class Templates(unittest.TestCase):
         settings = tomllib.loads(self.files["proxy"])
         self.assertEqual((settings["product_auth"], settings["session_auth"]), (AWKWARD, "123456"))
 
+    def test_an_old_proxy_gets_no_setting_for_a_second_password(self):
+        self.assertNotIn("session_auth_previous", self.files["proxy"])
+
     def test_redis_settings_are_quoted(self):
         lines = self.files["server"].splitlines()
         for line in ('requirepass "a \\"b\\\\n #$c \N{KEY}"', "appendonly yes", "save 9 1", "save 3 5", 'logfile ""'):
@@ -87,6 +93,58 @@ class Twemproxy(unittest.TestCase):
 
     def test_a_password_of_digits_is_a_string(self):
         self.assertEqual(FILTERS["twemproxy_pools"]("p: {redis_auth: 0123}")["p"]["redis_auth"], "0123")
+
+
+class Timer(unittest.TestCase):
+    NAMES = ("2020-01-01T000000Z", "2020-01-02T000000Z", "2020-01-03T000000Z")
+
+    @classmethod
+    def setUpClass(cls):
+        program = Path(cls.enterClassContext(tempfile.TemporaryDirectory())) / "codis_backup"
+        shutil.copytree(PLAYBOOKS / "module_utils", program)
+        shutil.copy(PLAYBOOKS / "roles/backup/files/timer.py", program)
+        sys.path.append(str(program.parent))
+        cls.timer = importlib.import_module("codis_backup.timer")
+
+    def setUp(self):
+        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.settings = {"folder": self.folder, "age_seconds_max": 1, "keep": 1, "env": {}, "product": "", "coordinator": ""}
+        for name in self.NAMES:
+            self.add(name)
+
+    def add(self, name):
+        (self.folder / name).mkdir()
+        (self.folder / name / "slots.json").touch()
+        (self.folder / name / "SHA256SUMS").write_text(f"{'0' * 64}  slots.json\n")
+
+    def names(self):
+        return tuple(sorted(path.name for path in self.folder.iterdir()))
+
+    def newest(self):
+        return self.timer.metrics(self.settings).splitlines()[2].split()[1]
+
+    def test_the_backup_just_taken_stays_whatever_its_date_and_the_limit(self):
+        self.timer.prune(self.folder / self.NAMES[0], 0)
+        self.assertEqual(self.names(), self.NAMES[:1])
+
+    def test_a_backup_without_its_files_does_not_count_and_other_folders_stay(self):
+        (self.folder / self.NAMES[1] / "slots.json").unlink()
+        (self.folder / "mine").mkdir()
+        self.timer.prune(self.folder / self.NAMES[2], 2)
+        self.assertEqual(self.names(), (*self.NAMES, "mine"))
+
+    def test_a_failed_backup_deletes_nothing_and_leaves_nothing(self):
+        failure = mock.Mock(side_effect=OSError("no space"))
+        with mock.patch.multiple(self.timer, take=failure, exclusive=mock.MagicMock()), self.assertRaises(OSError):
+            self.timer.take_backup(self.settings)
+        self.assertEqual(self.names(), self.NAMES)
+
+    def test_the_age_ignores_incomplete_backups_and_those_of_the_future(self):
+        self.add("2999-01-01T000000Z")
+        (self.folder / self.NAMES[2] / "SHA256SUMS").unlink()
+        self.assertEqual(self.newest(), "1577923200")
+        self.settings["folder"] = self.folder / "none"
+        self.assertEqual(self.newest(), "0")
 
 
 class Source(unittest.TestCase):

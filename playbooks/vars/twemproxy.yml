@@ -1,7 +1,3 @@
-# Where twemproxy has its settings, and its service.
-twemproxy_config: /etc/nutcracker/nutcracker.yml
-twemproxy_service: nutcracker
-
 # The codis-proxy in place of the servers that have moved: that of the same host, if there is one.
 twemproxy_proxy: "{{ codis_address if inventory_hostname in groups.proxies
   else groups.proxies[groups.twemproxies.index(inventory_hostname) % groups.proxies | length] | codis_address(hostvars) }}:19000"

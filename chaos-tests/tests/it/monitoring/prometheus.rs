@@ -165,6 +165,8 @@ impl Prometheus {
         .await;
         let rules = self.rules().await;
         let mut exprs: Vec<_> = rules.iter().map(|rule| text(&rule["query"])).collect();
+        // The backup timer runs only on hosts. `playbooks/test lifecycle` checks its metrics.
+        exprs.retain(|expr| !expr.contains("codis_backup_"));
         let charts: Value = serde_json::from_str(&shipped("grafana/codis.json")).unwrap();
         let (mut shown, mut variables) = (Vec::new(), Vec::new());
         collect(&charts, "expr", &mut shown);

@@ -272,3 +272,22 @@ tests:
           - {labels: 'ALERTS{alertname="CodisDataLost", alertstate="firing", severity="page", product="p", group="2"}', value: 1}
           - {labels: 'ALERTS{alertname="CodisOneCopy", alertstate="firing", severity="warn", product="p", group="1", reason="single-copy"}', value: 1}
           - {labels: 'ALERTS{alertname="CodisProxyNotFenced", alertstate="firing", severity="warn", product="p"}', value: 1}
+
+  - name: a backup that is too old or was never taken, but not a recent one or a first one that takes minutes
+    interval: 15s
+    input_series:
+      - {series: 'codis_backup_last_timestamp_seconds{product="old", node="n6"}', values: '60x280'}
+      - {series: 'codis_backup_age_seconds_max{product="old", node="n6"}', values: '1800x280'}
+      - {series: 'codis_backup_last_timestamp_seconds{product="never", node="n6"}', values: '_x120 0x160'}
+      - {series: 'codis_backup_age_seconds_max{product="never", node="n6"}', values: '_x120 1800x160'}
+      - {series: 'codis_backup_last_timestamp_seconds{product="recent", node="n6"}', values: '60x99 1500x99 3000x80'}
+      - {series: 'codis_backup_age_seconds_max{product="recent", node="n6"}', values: '1800x280'}
+      - {series: 'codis_backup_last_timestamp_seconds{product="first", node="n6"}', values: '_x230 0x50'}
+      - {series: 'codis_backup_age_seconds_max{product="first", node="n6"}', values: '_x230 1800x50'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 40m, exp_samples: []}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 65m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="CodisBackupOld", alertstate="firing", severity="warn", product="old", node="n6"}', value: 1}
+          - {labels: 'ALERTS{alertname="CodisBackupOld", alertstate="firing", severity="warn", product="never", node="n6"}', value: 1}

@@ -3,8 +3,9 @@
 
 codis_product: codis-demo
 
-# The folder with the packages (`make packages`) on this machine. Empty: apt finds them.
-codis_packages: "{{ playbook_dir }}/../target/packages"
+# The folder with the packages on this machine. Empty: apt finds them. By default that of `make packages`,
+# or for the playbooks of codis-tools `packages` in the current folder.
+codis_packages: "{{ 'packages' if codis_is_packaged else playbook_dir ~ '/../target/packages' }}"
 
 # The groups of Redis servers. The first server of a new group becomes its master; later the
 # sentinels decide. Master and replicas are on different hosts.
@@ -18,6 +19,8 @@ codis_product_auth: ""
 codis_session_auth: ""
 codis_admin_auth: ""
 codis_sentinel_auth: ""
+# A second password that the proxies accept, while clients change to codis_session_auth.
+codis_session_auth_previous: ""
 # `user:password` at etcd or ZooKeeper. The plays create no users there.
 codis_coordinator_auth: ""
 # Permits changes of passwords that clients notice: see docs/playbooks.md.
@@ -38,6 +41,37 @@ codis_alerts: {}
 # Who gets the alerts of Prometheus: a file for Alertmanager with your receivers.
 codis_alertmanager: "{{ playbook_dir }}/../conf/prometheus/alertmanager.yml"
 
+# When the timer takes a backup, as OnCalendar of systemd.time(7): `daily`, `*-*-* 03:00`. Empty: no timer.
+codis_backup_schedule: ""
+# The host that runs it, and its folder there.
+codis_backup_host: "{{ groups.dashboards[0] }}"
+codis_backup_directory: /var/backups/codis/{{ codis_product }}
+# How many backups it keeps.
+codis_backup_keep: 7
+# Prometheus alerts when the newest one is older.
+codis_backup_max_age_hours: 26
+# Where a host keeps its copy during backup.yml and restore.yml.
+backup_temporary: /var/tmp
+
+# Closes all TCP ports except ssh and those below. The hosts of the product reach each other's ports.
+codis_firewall: false
+# Addresses and networks that reach the proxies: ports 19000 and 11080.
+codis_firewall_clients: [0.0.0.0/0, "::/0"]
+# Those that reach all ports of the product: operators, your own Prometheus, clients of the sentinels.
+codis_firewall_trusted: []
+# Ports of other services, which stay open to all: [443, 9100-9200]. `all` closes only the product's ports.
+codis_firewall_other_ports: []
+
+# For drill.yml: how long clients write, and the longest time without a write. The sentinels need
+# down-after, and half a second to replace a master.
+drill_seconds: 15
+drill_pause_max_ms: "{{ (codis_down_after | regex_replace('[^0-9.]', '') | float
+  * (1 if codis_down_after is search('ms') else 1000) + 1000) | int }}"
+
+# For from-twemproxy.yml: where twemproxy has its settings, and its service.
+twemproxy_config: /etc/nutcracker/nutcracker.yml
+twemproxy_service: nutcracker
+
 # Where the dashboards keep their records: etcd or zookeeper, on the hosts of `coordinators`.
 codis_coordinator: etcd
 
@@ -49,6 +83,13 @@ codis_server_settings:
 codis_sentinel_settings: {}
 codis_dashboard_settings: {}
 codis_proxy_settings: {}
+
+# The playbooks of codis-tools and of the tarball are read-only.
+codis_is_packaged: "{{ playbook_dir is search('/share/codis/playbooks$') }}"
+# Where backup.yml keeps backups on this machine; set `backup_folder` for another place.
+codis_backup_default_folder: "{{ ('~/codis-backup' | expanduser if codis_is_packaged else playbook_dir ~ '/backup') ~ '/' ~ codis_product }}"
+codis_backup_folder: "{{ backup_folder | default(codis_backup_default_folder) | expanduser | realpath }}"
+codis_backs_up: "{{ codis_backup_schedule | codis_text | length > 0 and inventory_hostname == codis_backup_host }}"
 
 # What follows from the inventory. An address is what `group-add` is given, so it must not change.
 codis_address: "{{ inventory_hostname | codis_address(hostvars) }}"
@@ -96,3 +137,4 @@ codis_passwords:
     admin_auth: "{{ codis_proxy_settings.admin_auth | default(codis_admin_auth) | codis_text | string }}"
     sentinel_auth_pass: "{{ codis_proxy_settings.sentinel_auth_pass | default(codis_sentinel_auth) | codis_text | string }}"
     session_auth: "{{ codis_proxy_settings.session_auth | default(codis_session_auth) | codis_text | string }}"
+    session_auth_previous: "{{ codis_proxy_settings.session_auth_previous | default(codis_session_auth_previous) | codis_text | string }}"

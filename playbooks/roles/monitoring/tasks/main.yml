@@ -10,6 +10,7 @@
     owner: root
     group: prometheus
     mode: "0640"
+    validate: promtool check config --syntax-only %s
   diff: false
   register: monitoring_scrapes
 
@@ -27,6 +28,7 @@
     owner: root
     group: prometheus
     mode: "0640"
+    validate: amtool check-config %s
   diff: false
   register: monitoring_receivers
 
@@ -38,11 +40,20 @@
   loop: [prometheus, prometheus-alertmanager]
   register: monitoring_started
 
+- name: Wait until both are ready
+  ansible.builtin.uri:
+    url: http://127.0.0.1:{{ item }}/-/ready
+  loop: [9090, 9093]
+  register: monitoring_ready
+  until: monitoring_ready.status == 200
+  retries: 120
+  delay: 1
+  when: not ansible_check_mode
+
 # Both read their files again without a restart.
 - name: Apply changed settings
   ansible.builtin.systemd:
     name: "{{ item }}"
     state: reloaded
   loop: [prometheus, prometheus-alertmanager]
-  when: monitoring_started is not changed
-    and (monitoring_scrapes is changed or monitoring_rules is changed or monitoring_receivers is changed)
+  when: monitoring_scrapes is changed or monitoring_rules is changed or monitoring_receivers is changed

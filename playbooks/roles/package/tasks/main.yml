@@ -17,8 +17,8 @@
 - name: Check that each package is there
   ansible.builtin.assert:
     that: package_wanted | length == package_names | length
-    fail_msg: "{{ codis_packages }} has {{ package_wanted }}, but one of each is needed of
-      {{ package_names }}: run `make packages` or set codis_packages"
+    fail_msg: "{{ package_folder }} has {{ package_wanted }}, but one of each is needed of
+      {{ package_names }}: run `make packages`, put the .deb files there, or set codis_packages"
     quiet: true
   when: codis_packages | length > 0
 

@@ -4,8 +4,10 @@
     admin_auth: "{{ codis_admin_auth | codis_text | string }}"
     groups: "{{ codis_group_addresses }}"
     sentinels: "{{ codis_sentinel_addresses.split(',') }}"
+    remove_host: "{{ product_remove_host | default(omit) }}"
+    has_served: "{{ proxies_run | default(false) }}"
   register: product_acts
 
-- name: Wait until each group has a replica in step
+- name: Wait until each group has a replica in sync
   codis_groups: {require: healthy, env: "{{ codis_environment }}"}
   when: product_acts is changed and not ansible_check_mode

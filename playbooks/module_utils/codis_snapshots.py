@@ -1,0 +1,155 @@
+"""Takes a backup, for backup.yml and for the timer. It needs only Python's standard library.
+
+Slot migrations are suspended meanwhile. A suspended migration can leave keys in two groups, so
+`slots.json` lists the groups whose keys count for each slot.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import hashlib
+import json
+import os
+import signal
+import time
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+from .codis import Admin, CodisError, Redis
+
+CHUNK = 1 << 20
+# A server sends a newline each second while it prepares a snapshot.
+SILENCE_SECONDS = 60
+ATTEMPTS = 3
+DATED = "[0-9][0-9][0-9][0-9]-[0-9][0-9]-[0-9][0-9]T[0-9][0-9][0-9][0-9][0-9][0-9]Z"
+NAME_FORMAT = "%Y-%m-%dT%H%M%SZ"
+# Backups on one host lock this folder.
+STATE = Path("/var/lib/codis")
+# It exists while a backup has suspended slot migrations, and remains if that backup is killed.
+SUSPENDED = STATE / "backup-suspended"
+
+
+def download(address: str, password: str, path: Path) -> None:
+    """Receives a snapshot as a new replica does."""
+    with closing(Redis(address, password, SILENCE_SECONDS)) as server, path.open("wb") as file:
+        for option in (("capa", "eof"), ("rdb-only", "1")):
+            # Old servers know neither.
+            with suppress(CodisError):
+                server.call("REPLCONF", *option)
+        server.send("SYNC")
+        while not (header := server.line()):
+            pass
+        mark = header[5:] if header.startswith(b"$EOF:") else b""
+        size = 0 if mark else int(header[1:])
+        tail = b""
+        while tail != mark or file.tell() < size:
+            chunk = server.stream.read1(CHUNK if mark else min(CHUNK, size - file.tell()))
+            if not chunk:
+                raise CodisError(f"{address} closed the connection during the snapshot")
+            file.write(chunk)
+            if mark:
+                tail = (tail + chunk)[-len(mark) :]
+        file.truncate(file.tell() - len(mark))
+
+
+def save_group(servers: list[dict[str, Any]], password: str, path: Path) -> str:
+    """Saves a replica that is in sync, or else the master, and returns its address."""
+    errors = []
+    for line in reversed(servers):
+        if line["mark"] not in " !":
+            errors.append(f"{line['server']} is marked [{line['mark']}]")
+            continue
+        try:
+            download(line["server"], password, path)
+        except (CodisError, OSError) as error:
+            errors.append(f"{line['server']}: {error}")
+        else:
+            return str(line["server"])
+    raise CodisError(f"no server of group {servers[0]['group']} sent its data: {'; '.join(errors)}")
+
+
+def owners(admin: Admin) -> list[list[int]]:
+    names = ("backend_addr_group_id", "migrate_from_group_id")
+    slots = sorted(admin("--slots-status"), key=lambda slot: int(slot["id"]))
+    return [[slot[name] for name in names if slot.get(name)] for slot in slots]
+
+
+def save(admin: Admin, folder: Path) -> dict[str, str]:
+    password = admin.environment.get("CODIS_PRODUCT_AUTH", "")
+    # A slot that was changing hands when migrations were suspended completes that step.
+    for _ in range(ATTEMPTS):
+        before = owners(admin)
+        groups: dict[int, list[dict[str, Any]]] = {}
+        for line in admin("--group-status"):
+            groups.setdefault(line["group"], []).append(line)
+        if not groups:
+            raise CodisError("the product has no servers")
+        sources = {
+            str(group): save_group(servers, password, folder / f"group-{group}.rdb")
+            for group, servers in groups.items()
+        }
+        if not admin("stats")["slot_action"]["disabled"]:
+            raise CodisError("slot migrations were resumed during the backup: run it again")
+        if owners(admin) == before:
+            (folder / "slots.json").write_text(json.dumps(before))
+            return sources
+    raise CodisError("slots kept changing their groups during the backup: run it again")
+
+
+def checksum(path: Path) -> str:
+    digest = hashlib.sha256()
+    with path.open("rb") as file:
+        while chunk := file.read(CHUNK):
+            digest.update(chunk)
+    return digest.hexdigest()
+
+
+def exit_on_signals() -> None:
+    """Lets a backup clean up when it is stopped."""
+
+    def interrupt(number: int, _frame: object) -> None:
+        raise SystemExit(128 + number)
+
+    # Only the main thread may handle signals, and Mitogen runs modules in another.
+    with suppress(ValueError):
+        for number in (signal.SIGHUP, signal.SIGTERM):
+            signal.signal(number, interrupt)
+
+
+@contextmanager
+def exclusive() -> Iterator[None]:
+    """Waits until no other backup runs on this host."""
+    descriptor = os.open(STATE, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def resume(admin: Admin) -> None:
+    """Resumes slot migrations if a backup of this host has suspended them."""
+    if SUSPENDED.exists():
+        admin("--slot-action", "--disabled=0")
+        SUSPENDED.rmdir()
+
+
+def take(admin: Admin, folder: Path, product: str, coordinator: str) -> dict[str, Any]:
+    """Fills an empty folder, and returns the backup's name, files and sources. Call it inside `exclusive`."""
+    name = time.strftime(NAME_FORMAT, time.gmtime())
+    resume(admin)
+    # Before the suspension, which is among the records and must not be restored.
+    records = admin("--config-dump", f"--product={product}", coordinator)
+    (folder / "records.json").write_text(json.dumps(records, indent=4))
+    try:
+        if not admin("stats")["slot_action"]["disabled"]:
+            SUSPENDED.mkdir()
+            admin("--slot-action", "--disabled=1")
+        sources = save(admin, folder)
+    finally:
+        resume(admin)
+    files = sorted(folder.iterdir())
+    (folder / "SHA256SUMS").write_text("".join(f"{checksum(file)}  {file.name}\n" for file in files))
+    return {"name": name, "files": [*(file.name for file in files), "SHA256SUMS"], "sources": sources}

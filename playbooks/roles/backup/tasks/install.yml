@@ -1,0 +1,72 @@
+- name: Write the settings
+  ansible.builtin.template:
+    src: backup.json.j2
+    dest: /etc/codis/backup.json
+    owner: root
+    group: codis
+    mode: "0640"
+  diff: false
+  register: backup_written
+
+- name: Make the folder of the program
+  ansible.builtin.file: {path: "{{ backup_program }}", state: directory, mode: "0755"}
+
+- name: Copy the program
+  ansible.builtin.copy:
+    src: "{{ role_path }}/{{ item }}"
+    dest: "{{ backup_program }}/"
+    mode: "0644"
+  loop: [files/timer.py, ../../module_utils/codis.py, ../../module_utils/codis_snapshots.py]
+  diff: false
+  register: backup_copied
+
+- name: Look for the folder of the backups
+  ansible.builtin.stat: {path: "{{ codis_backup_directory }}", follow: true}
+  register: backup_directory
+
+# A folder that exists may be shared, and keeps its owner.
+- name: Make it
+  ansible.builtin.command:
+    argv: [install, --directory, --owner=codis, --group=codis, --mode=700, --, "{{ codis_backup_directory }}"]
+  changed_when: true
+  when: not backup_directory.stat.exists
+
+- name: Write the units
+  ansible.builtin.template:
+    src: "{{ item }}.j2"
+    dest: /etc/systemd/system/{{ item }}
+    mode: "0644"
+  loop: "{{ backup_units }}"
+  register: backup_unit_files
+
+- name: Start the timer, and check that backups work
+  when: not ansible_check_mode
+  block:
+    - name: Start the timer and the metrics
+      ansible.builtin.systemd:
+        name: "{{ item }}"
+        enabled: true
+        state: "{{ 'restarted' if backup_written is changed or backup_copied is changed or backup_unit_files is changed else 'started' }}"
+        daemon_reload: true
+      loop: [codis-backup.timer, codis-backup-metrics.service]
+
+    - name: Read the time of the newest backup
+      ansible.builtin.uri:
+        url: http://{{ codis_address }}:9356/metrics
+        url_username: codis
+        url_password: "{{ codis_admin_auth | codis_text | string }}"
+        force_basic_auth: true
+        return_content: true
+      register: backup_metrics
+      until: backup_metrics.status == 200
+      retries: 10
+      delay: 1
+
+    - name: Take the first backup # noqa command-instead-of-module
+      ansible.builtin.shell: |
+        systemctl start codis-backup.service && exit
+        journalctl --unit=codis-backup --lines=8 --output=cat >&2
+        echo "Fix the cause, and run site.yml again. The user codis must be able to write to codis_backup_directory." >&2
+        exit 1
+      changed_when: true
+      when: "'codis_backup_last_timestamp_seconds 0' in backup_metrics.content"

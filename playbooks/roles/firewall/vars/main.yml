@@ -1,0 +1,17 @@
+firewall_file: /etc/codis-firewall.nft
+firewall_units:
+  codis-firewall.service: /etc/systemd/system/codis-firewall.service
+  nftables.conf: /etc/systemd/system/nftables.service.d/codis.conf
+firewall_hosts: "{{ ['servers', 'sentinels', 'proxies', 'dashboards', 'web', 'coordinators', 'monitoring']
+  | select('in', groups) | map('extract', groups) | flatten | unique | sort }}"
+firewall_trusted: "{{ firewall_hosts | map('codis_address', hostvars) | list + codis_firewall_trusted }}"
+firewall_ports: "{{ (codis_groups.values() | flatten | select('match', inventory_hostname | regex_escape ~ ':')
+  | map('regex_replace', '^.*:', '') | map('int') | list
+  + ([26379, 9355] if 'sentinels' in group_names else [])
+  + ([19000, 11080] if 'proxies' in group_names else [])
+  + ([18080] if 'dashboards' in group_names else [])
+  + ([18090] if 'web' in group_names else [])
+  + ([9090, 9093, 9094] if 'monitoring' in group_names else [])
+  + ([9356] if codis_backs_up | bool else [])
+  + ({'etcd': [2379, 2380], 'zookeeper': [2181, 2888, 3888]}[codis_coordinator] if 'coordinators' in group_names else [])
+  + firewall_listening.servers | default([])) | unique | sort }}"
