@@ -20,6 +20,7 @@ def serves():
 def take_over():
     """the role replaces a ZooKeeper that the init script started"""
     PLAY.write_text("- {hosts: coordinators, roles: [codis, coordinator]}\n")
+    hosts.install_debian({"codis01": "zookeeperd"})
     ssh("codis01", "systemctl start zookeeper")
     play()
     wait_until("ZooKeeper serves", serves)

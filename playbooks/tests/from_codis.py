@@ -97,6 +97,10 @@ def records():
 
 def build_servers():
     """ZooKeeper with the records, and stock Redis servers"""
+    hosts.install_debian({
+        "codis01": "zookeeperd redis-server", "codis02": "redis-server",
+        "codis04": "redis-sentinel", "codis05": "redis-sentinel", "codis06": "redis-tools",
+    })
     for host in ("codis01", "codis02"):
         put(host, {
             f"etc/redis/redis-{port}.conf": fixture("server.conf").replace("PORT", str(port))

@@ -45,6 +45,7 @@ def play(name, *arguments):
 
 def build_old():
     """three sets of Redis servers with watchdogs, a ZooKeeper, and two twemproxies"""
+    hosts.install_debian({"codis01": "zookeeperd redis-server nutcracker", "codis05": "nutcracker"})
     put("codis01", {
         "srv/zoo-watchdog.conf": (FIXTURES / "zoo-watchdog.conf").read_text(),
         "usr/local/codis/bin/codis-ha": program("codis-ha"),

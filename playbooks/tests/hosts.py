@@ -20,10 +20,10 @@ class Failed(Exception):
     """A step of a story did not go as it should."""
 
 
-def ssh(host, command, check=True):
+def ssh(host, command, check=True, seconds=120):
     """Runs a command on a host and gives what it printed."""
     done = subprocess.run(
-        ["ssh", "-F", SSH, host, command], capture_output=True, text=True, check=False, timeout=120
+        ["ssh", "-F", SSH, host, command], capture_output=True, text=True, check=False, timeout=seconds
     )
     if check and done.returncode:
         raise Failed(f"{host}: {command}: {done.stdout}{done.stderr}")
@@ -35,23 +35,34 @@ def power(state, *hosts):
         subprocess.run([POWER, state, host], check=True)
 
 
-def playbook(name, *arguments, version="1.0", unreachable=(), output=None):
+def install_debian(packages):
+    """Installs packages by host, as the operator of an older system did. No service starts, and no lists remain."""
+    script = """set -e
+        printf '#!/bin/sh\\nexit 101\\n' | install -m 755 /dev/stdin /usr/sbin/policy-rc.d
+        apt-get update
+        DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends {}
+        rm -r /usr/sbin/policy-rc.d /var/lib/apt/lists/*"""
+    for host, names in packages.items():
+        ssh(host, script.format(names), seconds=600)
+
+
+def playbook(name, *arguments, version="1.0", unreachable=(), output=None, folder=PLAYBOOKS):
     """Runs a playbook; gives the tasks that changed something, by host."""
     environment = os.environ | {
         # One connection serves all tasks, as it does by default.
         "ANSIBLE_SSH_ARGS": f"-F {SSH} -o ControlMaster=auto -o ControlPersist=60s",
         # Hosts of the same addresses may run beside these, in a network of their own.
         "ANSIBLE_SSH_CONTROL_PATH_DIR": str(POWER.parent / "connections"),
-        "ANSIBLE_CONFIG": str(PLAYBOOKS / "ansible.cfg"),
+        "ANSIBLE_CONFIG": str(folder / "ansible.cfg"),
     }
+    packages = ["--extra-vars", f"codis_packages={PACKAGES / version}"] if version else []
     done = subprocess.run(
         [
-            "ansible-playbook", PLAYBOOKS / name, *arguments,
-            "--extra-vars", f"codis_packages={PACKAGES / version}",
+            "ansible-playbook", PLAYBOOKS / name, *arguments, *packages,
             # Compressing what stays on this machine would cost more than all modules.
             "--extra-vars", "mitogen_ssh_compression=false",
         ],
-        capture_output=True, text=True, check=False, env=environment, cwd=PLAYBOOKS,
+        capture_output=True, text=True, check=False, env=environment, cwd=folder,
     )
     if output is not None:
         output.append(done.stdout + done.stderr)
@@ -62,13 +73,13 @@ def playbook(name, *arguments, version="1.0", unreachable=(), output=None):
            if int(failed) or (int(lost) and host not in unreachable)]
     if bad or not recap or (done.returncode and not unreachable):
         raise Failed(f"{name} failed on {bad}:\n{done.stdout[-6000:]}{done.stderr[-2000:]}")
-    changed = {host: [] for host, _, _, _ in recap}
+    changed = {host: [] for host, _, _, _ in recap if host != "localhost"}
     task = ""
     for line in done.stdout.splitlines():
         if line.startswith("TASK ["):
             task = line[6 : line.rindex("]")]
         elif found := re.match(r"changed: \[(\w+)", line):
-            changed[found[1]].append(task)
+            changed.setdefault(found[1], []).append(task)
     return changed
 
 
@@ -84,6 +95,11 @@ def wait_until(what, holds, seconds=60):
         if time.monotonic() - began > seconds:
             raise Failed(f"after {seconds} s not yet: {what}")
         time.sleep(0.1)
+
+
+def expect(what, wanted, found):
+    if wanted != found:
+        raise Failed(f"{what}: expected {wanted!r}, found {found!r}")
 
 
 def say(text):

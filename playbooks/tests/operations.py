@@ -1,113 +1,51 @@
 #!/usr/bin/env python3
-"""A product as operators run it: their own inventory, host names, sudo and awkward passwords.
+"""What operators do besides the story of lifecycle.py, and what the plays refuse.
 
 `playbooks/test` starts it. Arguments name the steps to run.
 """
 
-import json
 import os
-import shlex
 import shutil
 import subprocess
 import sys
 import time
+import zlib
 
 import hosts
-from hosts import ADDRESS, Failed, playbook, power, ssh, wait_until
+import product
+from hosts import ADDRESS, expect, power, ssh, wait_until
 from load import Connection, Load
+from product import (
+    BACKUPS,
+    PROXIES,
+    admin,
+    expect_clean,
+    no_secrets,
+    password,
+    play,
+    processes,
+    refused,
+    set_variables,
+)
 
-HOSTS = ("codis01", "codis02", "codis03")
-PROXIES = [f"{ADDRESS[host]}:19000" for host in ("codis01", "codis03")]
-INVENTORY = hosts.POWER.parent / "inventory"
-VARIABLES = INVENTORY / "group_vars/all.yml"
-BACKUPS = hosts.POWER.parent / "backups"
 KEYS = 3000
-# Each password has it, so that one search finds them in any quoting.
-SECRET = "s3cr3t"
-
-
-def password(name):
-    return f'{name} "{SECRET}\\n #$HOME %s é'
-
-
-def variables():
-    return json.loads(VARIABLES.read_text())
-
-
-def set_variables(**values):
-    VARIABLES.write_text(json.dumps(variables() | values))
-
-
-def play(name, *arguments, **options):
-    output = []
-    options.setdefault("version", variables()["test_version"])
-    changed = playbook(
-        name, "--inventory", INVENTORY, "--diff", "-e", f"backup_folder={BACKUPS}", *arguments,
-        output=output, **options,
-    )
-    expect("a password in the output", False, SECRET in output[0])
-    return changed
-
-
-def expect(what, wanted, found):
-    if wanted != found:
-        raise Failed(f"{what}: expected {wanted!r}, found {found!r}")
-
-
-def refused(reason, name, *arguments):
-    try:
-        play(name, *arguments)
-    except Failed as error:
-        if reason not in " ".join(str(error).split()):
-            raise
-    else:
-        raise Failed(f"{name} succeeded, instead of: {reason}")
-
-
-def admin(arguments):
-    return json.loads(ssh("codis03", f"codis-admin --output=json {arguments}"))
-
-
-def processes():
-    return [ssh(host, "systemctl show -p MainPID 'codis-*' | sort; md5sum /etc/codis/*.*") for host in HOSTS]
-
-
-def expect_clean(load):
-    expect("errors of clients", [], load.errors[:5])
-    expect("lost writes", [], load.lost()[:5])
-    return f"{load.count()} writes without an error, paused for {load.longest_pause() * 1000:.0f} ms at most"
 
 
 def install():
     """site.yml with host names, variables of the inventory, and no apt lists"""
     members = {
         "servers": (1, 2), "sentinels": (1, 2, 3), "coordinators": (3,),
-        "proxies": (1, 3), "dashboards": (3, 1), "web": (3,),
+        "proxies": (1, 3), "dashboards": (3, 1), "web": (3,), "monitoring": (),
     }
-    VARIABLES.parent.mkdir(parents=True, exist_ok=True)
-    (INVENTORY / "hosts").write_text("".join(
-        f"[{group}]\n" + "".join(f"codis0{n} ansible_host=codis0{n}\n" for n in numbers)
-        for group, numbers in members.items()
-    ) + "[monitoring]\n")
-    VARIABLES.write_text(json.dumps({
-        "test_version": "1.0",
-        "codis_product": "own",
-        "codis_groups": {1: ["codis01:6379", "codis02:6380"], 2: ["codis02:6379", "codis01:6380"]},
-        "codis_server_settings": {"lazyfree-lazy-eviction": True, "appendonly": True, "save": ""},
-        **{f"codis_{name}_auth": password(name) for name in ("product", "session", "admin", "sentinel")},
-    }))
+    product.prepare(
+        members,
+        codis_groups={1: ["codis01:6379", "codis02:6380"], 2: ["codis02:6379", "codis01:6380"]},
+        codis_server_settings={"lazyfree-lazy-eviction": True, "appendonly": True, "save": ""},
+    )
+    product.use_packages("1.0")
     play("site.yml")
     expect("the product", "own", admin("model")["product_name"])
     ssh("codis01", "dpkg --status logrotate")
-
-
-def upgrade():
-    """upgrade.yml under load"""
-    set_variables(test_version="1.1")
-    with Load(PROXIES) as load:
-        play("upgrade.yml")
-    expect("the version", "1.1", ssh("codis01", "dpkg-query -W -f '${Version}' codis-proxy"))
-    return expect_clean(load)
 
 
 def refuse_passwords():
@@ -120,28 +58,24 @@ def refuse_passwords():
     expect("processes and settings", before, processes())
 
 
-def rotate(*names):
-    old = variables()
-    set_variables(**{f"codis_{name}_auth": password(f"{name}-{time.time()}") for name in names})
-    with Load(PROXIES) as load:
-        play("site.yml")
-    for name, port in (("product", 6379), ("product", 6380), ("sentinel", 26379)):
-        if name in names:
-            login = shlex.quote(old[f"codis_{name}_auth"])
-            for host in HOSTS[:2]:
-                answer = ssh(host, f"redis-cli -p {port} auth {login}", check=False)
-                expect(f"the old password at {host}:{port}", "WRONGPASS", answer[:9])
-    return expect_clean(load)
-
-
-def rotate_three():
-    """site.yml rotates the passwords of servers, sentinels and HTTP ports under load"""
-    return rotate("product", "sentinel", "admin")
+def refuse_arguments():
+    """wrong arguments and variables are refused before any change"""
+    before = processes()
+    refused("no host in the group", "verify.yml", "--inventory", "localhost,")
+    refused("codis_backup_schedule must", "site.yml", "-e", "codis_backup_schedule=sometimes")
+    refused("must be lists", "site.yml", "-e", '{"codis_firewall": true, "codis_firewall_trusted": ["a; flush ruleset"]}')
+    refused("no such group", "remove-group.yml", "-e", "group=7")
+    refused("no other host", "replace-host.yml", "-e", f"host=codis02 old_address={ADDRESS['codis01']}")
+    refused("`fault` must", "drill.yml", "-e", "group=7")
+    expect("processes and settings", before, processes())
 
 
 def rotate_admin():
     """site.yml rotates only the password of the HTTP ports under load"""
-    return rotate("admin")
+    set_variables(codis_admin_auth=password(f"admin-{time.time()}"))
+    with Load(PROXIES) as load:
+        play("site.yml")
+    return expect_clean(load)
 
 
 def change_session():
@@ -158,14 +92,11 @@ def backup_during_moves():
     client = Connection(PROXIES[0])
     for number in range(KEYS):
         client.call("SET", f"key:{number}", number)
-    # The same key in both groups, as a suspended migration leaves it..
+    # The same key in both groups, as a suspended migration leaves it.
     client.call("SET", "{leftover}", "current")
-    for line in admin("--group-status"):
-        if line["index"] == 0:
-            host, port = line["server"].split(":")
-            login = shlex.quote(variables()["codis_product_auth"])
-            ssh("codis01", f"REDISCLI_AUTH={login} redis-cli -h {host} -p {port} setnx '{{leftover}}' stale")
-    admin("--slot-action --interval=300000")
+    for master in product.masters():
+        product.redis(master, "setnx '{leftover}' stale")
+    admin("--slot-action --interval=1000000")
     admin("--slot-action --create-range --beg=512 --end=1023 --gid=1")
     play("backup.yml")
     stats = admin("stats")
@@ -173,7 +104,7 @@ def backup_during_moves():
     expect("slots that still move", True, any(slot["action"].get("state") for slot in stats["slots"]))
     admin("--slot-action --cancel-range --beg=0 --end=1023")
     admin("--slot-action --interval=0")
-    wait_until("the moves end", lambda: not any(slot["action"].get("state") for slot in admin("stats")["slots"]))
+    wait_until("the moves end", lambda: not product.slots_move())
     for key in ("{leftover}", *(f"key:{number}" for number in range(KEYS))):
         client.call("DEL", key)
     play("restore.yml", "-e", "what=data")
@@ -196,19 +127,13 @@ def restore_records():
     """restore.yml writes the records after etcd has lost them"""
     play("backup.yml")
     ssh("codis03", "systemctl stop etcd && rm -r /var/lib/etcd/own && systemctl start etcd")
+    refused("what=records", "site.yml")
     play("restore.yml", "-e", "what=records")
     expect("servers", 4, len(admin("--group-status")))
 
 
-def add_group():
-    """add-group.yml balances the slots"""
-    admin("--slot-action --create-range --beg=1016 --end=1023 --gid=1 --wait")
-    play("add-group.yml")
-    expect("slots of group 1", 512, sum(slot["group_id"] == 1 for slot in admin("stats")["slots"]))
-
-
 def drill():
-    """drill.yml: the sentinels replace a killed master with the new passwords"""
+    """drill.yml: the sentinels replace a killed master"""
     play("drill.yml", "-e", "fault=kill drill_seconds=12")
 
 
@@ -219,12 +144,25 @@ def notice_stopped():
     ssh("codis01", "systemctl start codis-proxy.socket codis-proxy")
 
 
-def no_secrets():
-    """no password is in a journal, or in a file that all can read"""
-    for host in HOSTS:
-        expect("the journal", "", ssh(host, f"journalctl | grep {SECRET} | head -n 3"))
-        readable = f"find /etc/codis /etc/default /etc/environment -type f -perm -o=r -exec grep -l {SECRET} {{}} +"
-        expect("readable files", "", ssh(host, readable, check=False))
+def remove_group():
+    """remove-group.yml keeps a group with stray keys, continues later, and refuses the last group"""
+    master = product.masters()[1]
+    # No slot of this key is in group 2, so no migration takes it along.
+    owners = {slot["id"]: slot["group_id"] for slot in admin("stats")["slots"]}
+    key = next(key for key in map(str, range(1000)) if owners[zlib.crc32(key.encode()) % 1024] == 1)
+    product.redis(master, f"set {key} stray")
+    refused("still has", "remove-group.yml", "-e", "group=2")
+    product.redis(master, "flushall")
+    play("remove-group.yml", "-e", "group=2")
+    refused("last group", "remove-group.yml", "-e", "group=1")
+    client = Connection(PROXIES[0])
+    expect("missing keys", [], [n for n in range(KEYS) if client.call("GET", f"key:{n}") != str(n)][:5])
+
+
+def add_group():
+    """add-group.yml sets up the removed group again, and balances the slots"""
+    play("add-group.yml")
+    expect("slots of group 1", 512, sum(slot["group_id"] == 1 for slot in admin("stats")["slots"]))
 
 
 def backup_without_host():
@@ -249,11 +187,10 @@ def backup_without_host():
 
 
 STEPS = [
-    install, upgrade, refuse_passwords, rotate_three, rotate_admin, change_session, drill, backup_during_moves,
-    refuse_restores, add_group, restore_records, notice_stopped, no_secrets, backup_without_host,
+    install, refuse_passwords, refuse_arguments, rotate_admin, change_session, drill, backup_during_moves,
+    refuse_restores, remove_group, add_group, restore_records, notice_stopped, no_secrets, backup_without_host,
 ]
 
 if __name__ == "__main__":
-    os.environ["CODIS_SESSION_AUTH"] = variables()["codis_session_auth"] if VARIABLES.exists() else password("session")
-    os.environ |= {"ANSIBLE_BECOME": "true", "ANSIBLE_BECOME_ALLOW_SAME_USER": "true"}
+    product.set_environment()
     hosts.run([globals()[name] for name in sys.argv[1:]] or STEPS)

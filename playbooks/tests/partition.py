@@ -127,7 +127,7 @@ def rounds(count):
 
 def install():
     """site.yml on bare systems"""
-    playbook("site.yml")
+    playbook("site.yml", "--extra-vars", json.dumps({"codis_extra_packages": ["nftables"]}))
 
 
 def with_leases():
