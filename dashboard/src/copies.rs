@@ -16,13 +16,14 @@ use codis_core::slot::SlotId;
 use codis_runtime::peer::{Login, Peer};
 use codis_topom::mover::{Outcome, SlotCopy};
 use codis_transfer::{
-    Act, Carrier, Done, Failure, Limits, Names, Pace, Progress, Request, Route, sweep,
+    Act, Carrier, Done, Error, Failure, Limits, Names, Pace, Progress, Request, Route, sweep,
 };
 use tokio::sync::{mpsc, oneshot};
 
 use crate::context::Context;
 pub use copying::Copying;
 use guard::Guard;
+pub use stops::describe;
 
 /// The queue of a source. It never fills: there is one request per slot, and a few that were
 /// cancelled.
@@ -58,7 +59,7 @@ type Of = (u64, u16);
 struct Source {
     requests: mpsc::Sender<Request>,
     /// The error that ended the task.
-    ended: Arc<Mutex<String>>,
+    ended: Arc<Mutex<Option<Failure>>>,
 }
 
 /// A slot to scan for, and the channel for the number of its keys.
@@ -100,10 +101,7 @@ impl Copies {
     }
 
     async fn follow(&self, call: u64, copy: &SlotCopy) -> Result<(), String> {
-        if let Some(why) = self.guard.stops.reason(&copy.target) {
-            return Err(why);
-        }
-        let mut why = OVER.to_owned();
+        self.guard.stops.check(&copy.target).await?;
         let queued = self.leaving(&copy.source);
         // An idle task may end at this moment; then a new one is started.
         for _ in 0..2 {
@@ -118,15 +116,13 @@ impl Copies {
                 break;
             };
             match asked.answer().await {
-                Ok(()) => return Ok(()),
-                Err(Failure::Stopped(obstacle)) => return Err(stops::describe(&obstacle)),
-                Err(failure) => why = failure.to_string(),
-            }
-            if why != OVER {
-                break;
+                Some(Ok(())) => return Ok(()),
+                Some(Err(Failure::Stopped(obstacle))) => return Err(describe(&obstacle)),
+                Some(Err(failure)) => return Err(failure.to_string()),
+                None => {}
             }
         }
-        Err(why)
+        Err(OVER.to_owned())
     }
 
     /// The number of slots that are to leave a master.
@@ -150,7 +146,8 @@ impl Copies {
         let Some(asked) = asked else {
             return Outcome::Lost(OVER.to_owned());
         };
-        match asked.answer().await {
+        let over = || Err(Failure::Lost(OVER.to_owned()));
+        match asked.answer().await.unwrap_or_else(over) {
             Ok(()) => {
                 lock(&self.followed).remove(&copy.slot);
                 lock(&self.context.copying.doubted).remove(&copy.slot);
@@ -159,7 +156,7 @@ impl Copies {
             }
             Err(Failure::Late(why)) => Outcome::Failed(why),
             Err(Failure::Lost(why)) => Outcome::Lost(why),
-            Err(Failure::Stopped(obstacle)) => Outcome::Lost(stops::describe(&obstacle)),
+            Err(Failure::Stopped(obstacle)) => Outcome::Lost(describe(&obstacle)),
         }
     }
 
@@ -374,7 +371,7 @@ impl Copies {
     }
 }
 
-const OVER: &str = "the copy was ended, and begins anew";
+const OVER: &str = "copy interrupted; restarting";
 
 impl Source {
     fn ask(&self, request: impl FnOnce(Done) -> Request) -> Asked {
@@ -389,16 +386,14 @@ impl Source {
 /// A request that was sent.
 struct Asked {
     answer: oneshot::Receiver<Result<(), Failure>>,
-    ended: Arc<Mutex<String>>,
+    ended: Arc<Mutex<Option<Failure>>>,
 }
 
 impl Asked {
-    async fn answer(self) -> Result<(), Failure> {
-        self.answer.await.unwrap_or_else(|_| {
-            let why = lock(&self.ended).clone();
-            let why = if why.is_empty() { OVER.to_owned() } else { why };
-            Err(Failure::Lost(why))
-        })
+    /// Returns `None` if the task has ended without an error.
+    async fn answer(self) -> Option<Result<(), Failure>> {
+        let answer = self.answer.await.ok();
+        answer.or_else(|| lock(&self.ended).clone().map(Err))
     }
 }
 
@@ -423,10 +418,8 @@ fn limits(context: &Context) -> Limits {
     }
 }
 
-fn note(ended: &Mutex<String>, outcome: &Result<(), codis_runtime::peer::Error>) {
-    if let Err(error) = outcome {
-        *lock(ended) = error.to_string();
-    }
+fn note(ended: &Mutex<Option<Failure>>, outcome: &Result<(), Error>) {
+    *lock(ended) = outcome.as_ref().err().map(Failure::of);
 }
 
 fn slots(slot: u16) -> Vec<SlotId> {

@@ -8,11 +8,12 @@
 mod batch;
 mod products;
 
-use codis_coordinator::Guard;
+use codis_coordinator::{Expected, Guard, Write};
 use codis_core::json;
 use codis_core::paths;
 use codis_core::records::GroupTopology;
 use codis_topom::{Change, Records};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use batch::Batch;
@@ -132,6 +133,38 @@ impl Store {
             )
             .await;
         outcome.map_err(|cause| self.failure(text, &cause))
+    }
+
+    /// Reads which moves are stopped.
+    ///
+    /// # Errors
+    /// The record cannot be read or decoded.
+    pub async fn stopped_moves<T: DeserializeOwned + Default>(&self) -> Result<T, Error> {
+        let path = self.stopped_moves_path();
+        Ok(self
+            .read(&path, "ha stopped-moves")
+            .await?
+            .unwrap_or_default())
+    }
+
+    /// Stores which moves are stopped, or deletes the record.
+    ///
+    /// # Errors
+    /// The store refused.
+    pub async fn put_stopped_moves<T: Serialize>(&self, record: Option<&T>) -> Result<(), Error> {
+        let (path, value) = (self.stopped_moves_path(), record.map(json::encode));
+        let write = Write {
+            path: &path,
+            expected: Expected::Anything,
+            value: value.as_deref(),
+        };
+        let text = "store: update ha stopped-moves failed";
+        let outcome = self.coordinator.commit(&[write], &self.guards()).await;
+        outcome.map_err(|cause| self.failure(text.to_owned(), &cause))
+    }
+
+    fn stopped_moves_path(&self) -> String {
+        format!("{}/stopped-moves", paths::ha_groups(&self.product))
     }
 
     /// Nobody leads on half of a dump: slots may name groups that are still to come.

@@ -8,33 +8,38 @@ mod admit;
 mod catch_up;
 mod orders;
 mod pass;
+mod phase;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
+use codis_core::command::Args as _;
 use codis_core::slot::SlotId;
 use codis_core::time::Time;
-use codis_runtime::peer::Error;
 use tokio::sync::mpsc;
 
 use crate::copy::{self, Copied};
+use crate::error::Error;
 use crate::features::Features;
 use crate::fence::Name;
+use crate::format;
 use crate::ledger::{Clock, Ledger, Verdict};
 use crate::link::{ANSWER_MAX, Link, broken, timed_out};
 use crate::log::{self, Entry, Log};
 use crate::manifest::Manifest;
+use crate::obstacle::Obstacle;
 use crate::pace::Pace;
+use crate::portable::{self, Fit};
 use crate::progress::Progress;
 use crate::read::{Aspect, Keys, PendingRead, Read};
 use crate::request::{Failure, Request, Route};
 use crate::sweep;
 use crate::target::Target;
 use crate::witness::{Records, Witness};
-use catch_up::CatchUp;
 use pass::{Pass, Waiting};
+use phase::Phase;
 
 /// Reads in flight: the source works on one while the answer to another is processed.
 const PENDING_MAX: usize = 3;
@@ -105,7 +110,7 @@ impl Carrier {
         let mut source = Link::open(read, &route.login).await?;
         // Reads must not change the LRU and LFU data of the keys. Refused before Redis 7.2.
         match source.call(&["CLIENT", "NO-TOUCH", "ON"]).await {
-            Ok(_) | Err(Error::Refused(_)) => {}
+            Ok(_) | Err(Error::Refused { .. }) => {}
             Err(error) => return Err(error),
         }
         let features = Features::of(&source.info("default").await?);
@@ -114,9 +119,8 @@ impl Carrier {
             && let Some((db @ 1.., _)) = sweep::databases(&mut master).await?.pop()
         {
             // The log of a cluster has no `PUBLISH`, so its database cannot be found.
-            return Err(Error::Refused(format!(
-                "{read} has keys in database {db}: of a cluster only database 0 can be copied"
-            )));
+            let server = read.to_owned();
+            return Err(Obstacle::ClusterDatabase { server, db }.into());
         }
         let now = Instant::now();
         Ok(Self {
@@ -217,10 +221,7 @@ impl Carrier {
 
     /// When to run again at the latest.
     fn idle(&self) -> Duration {
-        let next = match &self.pass {
-            Some(pass) => pass.catch_up.as_ref().map(CatchUp::wait),
-            None => self.next.wait(),
-        };
+        let next = self.pass.as_ref().unwrap_or(&self.next).wait();
         next.unwrap_or(TICK).min(self.pace.left().unwrap_or(TICK))
     }
 
@@ -273,20 +274,14 @@ impl Carrier {
         }
         if held.is_none()
             && self.may_read_more()
-            && let Some(pass) = self.pass.as_mut().filter(|pass| !pass.is_scanning)
-            && pass.loading.is_none()
-            && let Some((db, _)) = pass.dbs.front()
+            && let Some(Phase::Scanning(scan)) = self.pass.as_mut().map(|pass| &mut pass.phase)
+            && let Some(read) = scan.next_read()
         {
-            pass.is_scanning = true;
-            return Some(Read::Scan {
-                db: *db,
-                cursor: pass.cursor.clone(),
-                is_sparse: pass.is_sparse,
-            });
+            return Some(read);
         }
         // During a scan, written keys are read in large batches.
-        let is_scanning = self.pass.as_ref().is_some_and(|it| !it.dbs.is_empty());
-        if held.is_none() && is_scanning && self.ledger.stale_len() < STALE_KEYS {
+        let is_searching = self.pass.as_ref().is_some_and(|it| it.phase.is_searching());
+        if held.is_none() && is_searching && self.ledger.stale_len() < STALE_KEYS {
             return None;
         }
         let (db, keys) = self.ledger.stale(STALE_KEYS, held)?;
@@ -353,6 +348,12 @@ impl Carrier {
         if let (Read::Keys(keys, aspect), Some(manifest)) = (&pending.read, &self.manifest) {
             manifest.add(keys.db, keys.present(*aspect, &answer.values))?;
         }
+        if let Read::Keys(_, Aspect::Dump) = pending.read {
+            let dumps = answer.values.iter().filter_map(|it| it.as_bytes());
+            for version in dumps.filter_map(format::version).collect::<BTreeSet<_>>() {
+                self.test_format(version).await;
+            }
+        }
         let is_of_scan = pending.read.is_of_scan();
         let copied = self.copier(written).take(pending.read, answer.values);
         let copied = copied.map_err(|why| broken(self.source.addr(), &why))?;
@@ -365,6 +366,13 @@ impl Carrier {
             target.send(false).await;
         }
         Ok(Some(copied))
+    }
+
+    /// Finds out which targets read dumps of a version.
+    async fn test_format(&mut self, version: u16) {
+        for target in &mut self.targets {
+            target.test_format(version).await;
+        }
     }
 
     /// Measures the latency of the master: its clients have the same.
@@ -406,19 +414,28 @@ impl Carrier {
             each(&entry);
             match self.ledger.take(clock, &entry) {
                 Verdict::Drop => {}
-                Verdict::Forward { target, db } => {
-                    self.targets[target].forward(db, &entry.bytes);
-                    self.targets[target].send(false).await;
-                }
-                Verdict::Restart(why) => {
-                    return Err(Error::Refused(format!(
-                        "{}: {why}, so its slots are copied anew",
-                        self.route.master
-                    )));
+                Verdict::Forward { target, db } => self.forward(target, db, &entry).await,
+                Verdict::Restart(cause) => {
+                    let addr = self.route.master.clone();
+                    return Err(Error::Invalidated { addr, cause });
                 }
             }
         }
         Ok(())
+    }
+
+    /// Sends a command to a target. If the target lacks the command, its keys are read instead.
+    async fn forward(&mut self, number: usize, db: u32, entry: &Entry) {
+        let target = &mut self.targets[number];
+        match portable::fit(entry, self.features, target.features) {
+            Fit::Whole => target.forward(db, &entry.bytes),
+            Fit::Without(omitted) => {
+                let kept = (0..entry.count()).filter(|at| !omitted.contains(at));
+                target.push(db, &kept.map(|at| entry.get(at)).collect::<Vec<_>>());
+            }
+            Fit::Never => self.ledger.reject(entry),
+        }
+        target.send(false).await;
     }
 
     /// Processes the answers to all reads in flight.

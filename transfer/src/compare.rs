@@ -1,21 +1,31 @@
 //! Compares the keys of a server with those of others.
 
+mod hyperloglog;
+
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 use bytes::Bytes;
 use codis_core::resp::Value;
 use codis_core::slot::SlotId;
-use codis_runtime::peer::{Error, Login};
+use codis_runtime::peer::Login;
 
-use crate::link::{Link, refused};
+use crate::error::Error;
+use crate::link::Link;
 use crate::scan::Page;
 use crate::sweep::databases;
 
 const SCAN_COUNT: &str = "1000";
 /// Of larger values only the length is compared.
 const WHOLE_MAX: i64 = 1024 * 1024;
-/// The allowed difference of TTLs in milliseconds: they are read one after the other.
-const TIME_MAX: i64 = 1000;
+/// Milliseconds by which the clocks of two servers, and so the TTLs of a key, may differ.
+const CLOCK_SKEW_MAX: i64 = 1000;
+/// Milliseconds by which a copy may outlive its key: its TTL starts when the target runs the write,
+/// and each of the reads in flight may wait for a slow target.
+const COPY_DELAY_MAX: i64 = 30_000;
+/// The replies to `PTTL` for a key without a TTL, and for a missing key.
+const PERSISTENT: i64 = -1;
+const MISSING: i64 = -2;
 /// Keys that are listed by name.
 const NAMED_MAX: usize = 10;
 
@@ -98,7 +108,7 @@ async fn exist<'a>(
     let mut found = Vec::with_capacity(keys.len());
     for (addr, key) in keys {
         if let Some(link) = links.get_mut(addr) {
-            let is_there = refused(link.receive().await?)?.as_int() == Some(1);
+            let is_there = link.reply().await?.as_int() == Some(1);
             found.push((key, addr, is_there));
         }
     }
@@ -114,8 +124,7 @@ impl Comparison {
         every: u64,
     ) -> Result<(), Error> {
         if !is_there {
-            // It may have expired since the scan.
-            if source.call(&[&b"EXISTS"[..], key]).await?.as_int() == Some(1) {
+            if !is_expiring(ttl(source, key).await?, CLOCK_SKEW_MAX) {
                 self.keys += 1;
                 self.name(key, "is missing");
             }
@@ -127,21 +136,8 @@ impl Comparison {
             return Ok(());
         }
         self.compared += 1;
-        // Redis 3.2 cannot say how large a key is.
-        let is_large = size(source, key).await?.max(size(target, key).await?) > WHOLE_MAX;
-        let here = content(source, key, is_large).await?;
-        let there = content(target, key, is_large).await?;
-        let is_close = match (here.1, there.1) {
-            (-1, -1) => true,
-            (here, there) => here > 0 && there > 0 && here.abs_diff(there) <= TIME_MAX as u64,
-        };
-        let mut is_same = here.0 == there.0;
-        if !is_same && is_log(&here.0) && is_log(&there.0) {
-            let count = [&b"PFCOUNT"[..], key];
-            let (here, there) = (number(source, &count).await?, number(target, &count).await?);
-            is_same = here.is_some() && here == there;
-        }
-        if !is_same || !is_close {
+        // A field of a hash may expire between the two reads, so a difference is confirmed.
+        if !is_equal(source, target, key).await? && !is_equal(source, target, key).await? {
             self.different += 1;
             self.name(key, "differs");
         }
@@ -155,10 +151,35 @@ impl Comparison {
     }
 }
 
-/// Whether a value looks like a HyperLogLog. Redis versions store the same one as different bytes.
-fn is_log(value: &[Value]) -> bool {
-    let bytes = value.first().and_then(Value::as_bytes);
-    bytes.is_some_and(|bytes| bytes.starts_with(b"HYLL"))
+/// Returns true if both servers have the same value and TTL, or the key is about to expire.
+async fn is_equal(source: &mut Link, target: &mut Link, key: &[u8]) -> Result<bool, Error> {
+    // Redis 3.2 cannot say how large a key is.
+    let is_large = size(source, key).await?.max(size(target, key).await?) > WHOLE_MAX;
+    let began = Instant::now();
+    let (value, ttl) = content(source, key, is_large).await?;
+    let (copy, copy_ttl) = content(target, key, is_large).await?;
+    // The TTLs were read at most this far apart.
+    let elapsed = i64::try_from(began.elapsed().as_millis()).unwrap_or(i64::MAX);
+    let slack = CLOCK_SKEW_MAX.saturating_add(elapsed);
+    let is_close = match (ttl, copy_ttl) {
+        (MISSING, _) => return Ok(true),
+        (_, MISSING) => return Ok(is_expiring(ttl, slack)),
+        (PERSISTENT, _) | (_, PERSISTENT) => ttl == copy_ttl,
+        _ => (-slack..=COPY_DELAY_MAX).contains(&(copy_ttl - ttl)),
+    };
+    let registers = |value: &[Value]| hyperloglog::registers(value.first()?.as_bytes()?);
+    let is_same_log = || registers(&value).is_some_and(|it| Some(it) == registers(&copy));
+    Ok(is_close && (value == copy || is_same_log()))
+}
+
+/// Returns true if a key with this TTL is gone within `millis`.
+const fn is_expiring(ttl: i64, millis: i64) -> bool {
+    ttl != PERSISTENT && ttl <= millis
+}
+
+async fn ttl(link: &mut Link, key: &[u8]) -> Result<i64, Error> {
+    let reply = link.call(&[&b"PTTL"[..], key]).await?;
+    Ok(reply.as_int().unwrap_or(PERSISTENT))
 }
 
 /// The memory that a key takes; 0 if the server has no command for that.
@@ -171,7 +192,7 @@ async fn size(link: &mut Link, key: &[u8]) -> Result<i64, Error> {
 async fn number(link: &mut Link, command: &[&[u8]]) -> Result<Option<i64>, Error> {
     match link.call(command).await {
         Ok(number) => Ok(number.as_int()),
-        Err(Error::Refused(_)) => Ok(None),
+        Err(Error::Refused { .. }) => Ok(None),
         Err(error) => Err(error),
     }
 }
@@ -193,11 +214,7 @@ async fn content(link: &mut Link, key: &[u8], is_large: bool) -> Result<(Vec<Val
     let mut words = vec![command[0], key];
     words.extend(&command[1..]);
     let value = link.call(&words).await?;
-    let left = link
-        .call(&[&b"PTTL"[..], key])
-        .await?
-        .as_int()
-        .unwrap_or(-1);
+    let left = ttl(link, key).await?;
     Ok((in_order(kind.as_str().unwrap_or_default(), value), left))
 }
 

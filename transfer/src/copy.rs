@@ -2,6 +2,7 @@
 
 mod large;
 mod snapshot;
+mod whole;
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 
@@ -9,9 +10,10 @@ use bytes::Bytes;
 use codis_core::resp::Value;
 
 use crate::features::Features;
+use crate::format;
 use crate::ledger::{Clock, Ledger};
 use crate::manifest::Manifest;
-use crate::read::{Aspect, Keys, Read, command};
+use crate::read::{Aspect, Keys, Outline, Read, command};
 use crate::target::Target;
 
 /// A larger key is read in pieces: a smaller one blocks the source for 1 to 2 ms at most.
@@ -68,6 +70,7 @@ impl Copy<'_> {
             Read::Keys(keys, Aspect::Type) => self.types(&keys, &values),
             Read::Keys(keys, Aspect::String) => return self.strings(keys, values),
             Read::Keys(keys, Aspect::Dump) => return self.dumps(&keys, values),
+            Read::Whole(keys, outlines) => return self.wholes(&keys, outlines, &values),
             Read::Piece(of, piece) => return Ok(self.piece(of, piece, values)),
         }
         Ok(Copied::default())
@@ -122,7 +125,7 @@ impl Copy<'_> {
             let Some(target) = self.target_of(keys, key) else {
                 continue;
             };
-            if self.divide(keys.db, key, kind.as_str().unwrap_or_default()) {
+            if self.divide(target, (keys.db, key), kind.as_str().unwrap_or_default()) {
                 self.targets[target].push(keys.db, &[&b"DEL"[..], key]);
             } else {
                 self.read(keys, std::slice::from_ref(key), Aspect::Dump);
@@ -139,7 +142,7 @@ impl Copy<'_> {
         }
         let mut values = values.into_iter();
         let Some(Value::Array(Some(strings))) = values.next() else {
-            return Err("MGET gave no list");
+            return Err("unexpected reply to MGET");
         };
         let mut copied = Copied::default();
         let (mut others, mut again) = (Vec::new(), Vec::new());
@@ -160,7 +163,7 @@ impl Copy<'_> {
             };
             copied.keys += 1;
             copied.bytes += value.len() as u64;
-            warn_if_blocking(key, &value);
+            warn_if_blocking(key, value.len());
             self.ledger.copied(self.clock, db, key, ends_in);
             match ends_in {
                 None => plain
@@ -185,6 +188,7 @@ impl Copy<'_> {
     fn dumps(&mut self, keys: &Keys, values: Vec<Value>) -> Result<Copied, &'static str> {
         let mut copied = Copied::default();
         let (mut values, mut again) = (values.into_iter(), Vec::new());
+        let mut refused = Vec::new();
         for key in &keys.keys {
             let (Some(dump), Some(time)) = (values.next(), values.next()) else {
                 return Err("DUMP has too few answers");
@@ -205,7 +209,7 @@ impl Copy<'_> {
                     self.ledger.copied(self.clock, keys.db, key, Some(0));
                     continue;
                 }
-                _ => return Err("DUMP gave no value"),
+                _ => return Err("unexpected reply to DUMP"),
             };
             let Some(dump) = dump else {
                 // A late replica hides a key whose TTL the master has extended in time. So the key
@@ -216,15 +220,20 @@ impl Copy<'_> {
                 }
                 continue;
             };
+            if format::version(&dump).is_some_and(|it| self.targets[target].refuses_format(it)) {
+                refused.push((key.clone(), Outline::Unknown));
+                continue;
+            }
             self.ledger.copied(self.clock, keys.db, key, ends_in);
             copied.keys += 1;
             copied.bytes += dump.len() as u64;
-            warn_if_blocking(key, &dump);
+            warn_if_blocking(key, dump.len());
             let millis = ends_in.unwrap_or(0).to_string();
             let restore = [&b"RESTORE"[..], key, millis.as_bytes(), &dump, b"REPLACE"];
             self.targets[target].push(keys.db, &restore);
         }
         self.read(keys, &again, Aspect::Dump);
+        self.read_whole(keys, refused);
         Ok(copied)
     }
 }
@@ -238,11 +247,11 @@ fn ends_in(answer: Option<&Value>) -> Option<u64> {
     }
 }
 
-fn warn_if_blocking(key: &[u8], value: &[u8]) {
-    if value.len() >= BLOCKING {
+fn warn_if_blocking(key: &[u8], bytes: usize) {
+    if bytes >= BLOCKING {
         tracing::warn!(
             key = %key.escape_ascii(),
-            bytes = value.len(),
+            bytes,
             "a large key is copied in one piece, and clients of both servers wait meanwhile: \
              trim or split it before its slot moves again"
         );

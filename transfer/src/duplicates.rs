@@ -3,8 +3,9 @@
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
 
-use codis_runtime::peer::{Error, Login};
+use codis_runtime::peer::Login;
 
+use crate::error::Error;
 use crate::link::Link;
 use crate::scan::Page;
 use crate::sweep::databases;

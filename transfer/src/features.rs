@@ -2,6 +2,9 @@
 
 use crate::link::field;
 
+/// A major and a minor version.
+type Version = (u32, u32);
+
 /// The features of a server.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Features {
@@ -9,24 +12,52 @@ pub struct Features {
     pub has_field_ttls: bool,
     /// It is a node of a Redis Cluster, and refuses a command with keys of two of its slots.
     pub is_cluster: bool,
-    /// It has `SET ... PXAT` and `UNLINK`, which the logs of newer servers contain.
-    pub has_pxat: bool,
+    /// The version of Redis whose commands it has. Valkey reports 7.2, from which it was forked.
+    redis: Version,
+    valkey: Option<Version>,
 }
 
 impl Features {
-    /// By the text of `INFO`.
+    /// Parses the text of `INFO`.
     pub fn of(info: &str) -> Self {
-        let version = |name| -> Option<(u32, u32)> {
+        let version = |name| -> Option<Version> {
             let mut parts = field(info, name)?.split('.').map(str::parse);
             Some((parts.next()?.ok()?, parts.next()?.ok()?))
         };
+        let (redis, valkey) = (version("redis_version"), version("valkey_version"));
         Self {
-            has_field_ttls: match version("valkey_version") {
+            has_field_ttls: match valkey {
                 Some(version) => version >= (9, 0),
-                None => version("redis_version").is_none_or(|version| version >= (7, 4)),
+                None => redis.is_none_or(|version| version >= (7, 4)),
             },
-            has_pxat: version("redis_version") >= Some((6, 2)),
             is_cluster: field(info, "cluster_enabled") == Some("1"),
+            redis: redis.unwrap_or_default(),
+            valkey,
         }
+    }
+
+    /// Returns true if it has the commands of Redis 6.2, such as `SET ... PXAT` and `XTRIM MINID`.
+    pub fn has_redis_6_2(self) -> bool {
+        self.redis >= (6, 2)
+    }
+
+    /// Returns true if streams count their added and read entries.
+    pub fn has_stream_counters(self) -> bool {
+        self.redis >= (7, 0)
+    }
+
+    /// Returns true if streams have settings for idempotent producers.
+    pub fn has_stream_settings(self) -> bool {
+        self.redis >= (8, 6)
+    }
+
+    /// Returns true if it has `HSETEX`.
+    pub fn has_hsetex(self) -> bool {
+        self.redis >= (8, 0) || self.valkey >= Some((9, 0))
+    }
+
+    /// Returns true if it has all commands of `source`.
+    pub fn includes(self, source: Self) -> bool {
+        self.redis >= source.redis && self.valkey >= source.valkey
     }
 }

@@ -9,8 +9,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use codis_runtime::peer::Error;
-
+use crate::error::Error;
 use crate::link::{Link, broken};
 
 /// The names that one process uses.
@@ -97,7 +96,7 @@ impl Name {
     /// # Errors
     /// It may not, for the reason given.
     pub fn check(&self) -> Result<(), Error> {
-        (self.names.may_write)().map_err(Error::Refused)
+        (self.names.may_write)().map_err(Error::Fenced)
     }
 
     /// Gives a connection this name, and kills those of the product whose names are not in use.
@@ -107,10 +106,10 @@ impl Name {
         self.check()?;
         let list = link.call(&["CLIENT", "LIST"]).await?;
         let list = list.as_bytes().map(String::from_utf8_lossy);
-        let list = list.ok_or_else(|| broken(link.addr(), &"CLIENT LIST is no text"))?;
+        let list = list.ok_or_else(|| broken(link.addr(), &"unexpected reply to CLIENT LIST"))?;
         for id in self.unused(&list) {
             match link.call(&["CLIENT", "KILL", "ID", id]).await {
-                Ok(_) | Err(Error::Refused(_)) => {}
+                Ok(_) | Err(Error::Refused { .. }) => {}
                 Err(error) => return Err(error),
             }
         }

@@ -194,6 +194,15 @@ impl Ledger {
         Verdict::Drop
     }
 
+    /// Marks the keys of the last command as stale, because its target cannot run it.
+    pub fn reject<A: Args + ?Sized>(&mut self, args: &A) {
+        if let Meaning::Keys(keys) = meaning::of(args) {
+            for at in keys {
+                self.mark_stale(self.db, args.get(at));
+            }
+        }
+    }
+
     fn entry(&mut self, db: u32, key: &[u8]) -> Option<&mut Known> {
         self.keys.get_mut(&db)?.get_mut(key)
     }

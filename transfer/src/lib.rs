@@ -12,14 +12,17 @@
 //! ```
 //!
 //! Any server since Redis 3.2 can be the source. If it has a replica, the replica is read. Where a
-//! fork is cheap and many keys leave, their first values come from a snapshot.
+//! fork is cheap and many keys leave, their first values come from a snapshot. A target that
+//! refuses the source's `DUMP` format receives each value as the commands that rebuild it.
 
 mod carrier;
 mod compare;
 mod copy;
 mod duplicates;
+mod error;
 mod features;
 mod fence;
+mod format;
 mod functions;
 mod ledger;
 mod link;
@@ -29,6 +32,7 @@ mod meaning;
 mod obstacle;
 mod pace;
 mod pieces;
+mod portable;
 mod preflight;
 mod progress;
 mod read;
@@ -44,11 +48,12 @@ mod witness;
 pub use carrier::Carrier;
 pub use compare::{Comparison, compare};
 pub use duplicates::{Duplicates, duplicates};
+pub use error::Error;
 pub use fence::{Name, Names};
 pub use manifest::Manifest;
-pub use obstacle::{Obstacle, STOPPED};
+pub use obstacle::{Obstacle, STOPPED, Unsupported};
 pub use pace::{Limits, Pace};
-pub use preflight::{Memory, Survey, needed_memory, sentinels};
+pub use preflight::{Memory, Survey, check_migration, needed_memory, sentinels};
 pub use progress::{Figures, OVERTAKEN, Progress};
 pub use request::{Done, Failure, Request, Route};
 pub use sweep::{Act, sweep};

@@ -5,9 +5,11 @@ use std::time::Duration;
 use bytes::{Buf as _, Bytes, BytesMut};
 use codis_core::addr::Addr;
 use codis_core::resp::{Limits, ReplyScanner, Value, encode_command};
-use codis_runtime::peer::{CONNECT_MAX, Error, Login};
+use codis_runtime::peer::{CONNECT_MAX, Login};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+
+use crate::error::Error;
 
 /// How long a server may take for a reply.
 pub const ANSWER_MAX: Duration = Duration::from_secs(10);
@@ -46,8 +48,9 @@ impl Link {
         let stream = tokio::time::timeout(CONNECT_MAX, opening).await;
         let stream = stream.map_err(|_| timed_out(addr))?;
         let stream = stream.map_err(|error| broken(addr, &error))?;
-        let undelayed = stream.set_nodelay(true);
-        undelayed.map_err(|error| broken(addr, &error))?;
+        stream
+            .set_nodelay(true)
+            .map_err(|error| broken(addr, &error))?;
         let mut link = Self {
             addr: addr.to_owned(),
             stream,
@@ -61,9 +64,9 @@ impl Link {
             (user, password) => &["AUTH", user, password],
         };
         match link.call(words).await {
-            Err(Error::Refused(reason)) => Err(Error::WrongPassword {
-                addr: addr.to_owned(),
-                reason,
+            Err(Error::Refused { addr, reply }) => Err(Error::WrongPassword {
+                addr,
+                reason: reply,
             }),
             outcome => outcome.map(|_| link),
         }
@@ -109,6 +112,15 @@ impl Link {
         value.ok_or_else(|| broken(&self.addr, &"a reply without an end"))
     }
 
+    /// The next reply. An error reply is an error.
+    pub async fn reply(&mut self) -> Result<Value, Error> {
+        let value = self.receive().await?;
+        match value.as_error() {
+            None => Ok(value),
+            Some(text) => Err(refused(&self.addr, &text)),
+        }
+    }
+
     /// The bytes of the next reply.
     pub async fn receive_encoded(&mut self) -> Result<Bytes, Error> {
         let len = self.complete().await?;
@@ -121,7 +133,7 @@ impl Link {
             let len = self.complete().await?;
             if self.input[0] == b'-' {
                 let text = String::from_utf8_lossy(&self.input[1..len]);
-                return Err(Error::Refused(text.trim_end().to_owned()));
+                return Err(refused(&self.addr, text.trim_end()));
             }
             self.input.advance(len);
         }
@@ -132,14 +144,14 @@ impl Link {
     pub async fn call<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Value, Error> {
         self.push(args);
         self.flush().await?;
-        refused(self.receive().await?)
+        self.reply().await
     }
 
     /// A section of `INFO`.
     pub async fn info(&mut self, section: &str) -> Result<String, Error> {
         let info = self.call(&["INFO", section]).await?;
         let text = info.as_bytes().map(String::from_utf8_lossy);
-        let text = text.ok_or_else(|| broken(&self.addr, &"INFO is no text"))?;
+        let text = text.ok_or_else(|| broken(&self.addr, &"unexpected reply to INFO"))?;
         Ok(text.into_owned())
     }
 
@@ -163,11 +175,11 @@ impl Link {
     }
 }
 
-/// Turns an error reply into an error.
-pub fn refused(value: Value) -> Result<Value, Error> {
-    match value.as_error() {
-        None => Ok(value),
-        Some(text) => Err(Error::Refused(text.into_owned())),
+/// The error of a command that a server refuses.
+pub fn refused(addr: &str, reply: &str) -> Error {
+    Error::Refused {
+        addr: addr.to_owned(),
+        reply: reply.to_owned(),
     }
 }
 

@@ -11,10 +11,11 @@ use std::time::Duration;
 use bytes::{Buf as _, Bytes, BytesMut};
 use codis_core::command::Args;
 use codis_core::resp::RequestScanner;
-use codis_runtime::peer::{Error, Login};
+use codis_runtime::peer::Login;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
+use crate::error::Error;
 use crate::link::{ANSWER_MAX, Link, broken, field, limits, refused, timed_out};
 
 /// A server closes the connection of a replica that is silent for `repl-timeout`. The offset is
@@ -145,13 +146,15 @@ impl Log {
         let answer = tokio::time::timeout(ANSWER_MAX, log.line()).await;
         let answer = answer.map_err(|_| timed_out(&log.addr))??;
         if answer.starts_with("+CONTINUE") {
-            Ok(log)
-        } else {
-            Err(Error::Refused(format!(
-                "{}: its replication log can't be followed: {answer}",
-                log.addr
-            )))
+            return Ok(log);
         }
+        Err(match answer.strip_prefix('-') {
+            Some(reply) => refused(&log.addr, reply),
+            None => Error::NotFollowed {
+                addr: log.addr,
+                reply: answer,
+            },
+        })
     }
 
     /// The answer to `PSYNC`. A server may send empty lines before it.
@@ -275,8 +278,10 @@ async fn begin(link: &mut Link, login: &Login) -> Result<(), Error> {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     // A refusal of `PSYNC` explains why.
-    if let Ok(Ok(reply)) = tokio::time::timeout(REFUSAL_MAX, replica.receive()).await {
-        refused(reply)?;
+    if let Ok(Err(error @ Error::Refused { .. })) =
+        tokio::time::timeout(REFUSAL_MAX, replica.reply()).await
+    {
+        return Err(error);
     }
     Err(broken(link.addr(), &"the server keeps no replication log"))
 }

@@ -13,11 +13,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use codis_core::resp::Value;
-use codis_runtime::peer::{Error, Login};
+use codis_runtime::peer::Login;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::link::{Link, broken, refused};
-use crate::read::is_redirect;
+use crate::error::{Error, Refusal};
+use crate::link::{Link, broken};
+use crate::obstacle::Obstacle;
 use crate::request::Request;
 
 /// Batches of names in a file, and their hashes in memory. Its calls block for the disk.
@@ -139,10 +140,10 @@ async fn missing(link: &mut Link, db: u32, keys: Vec<Bytes>) -> Result<Vec<Bytes
     link.expect(1).await?;
     let mut missing = Vec::new();
     for key in keys {
-        match refused(link.receive().await?) {
+        match link.reply().await {
             Ok(Value::Integer(0)) => missing.push(key),
             Ok(_) => {}
-            Err(Error::Refused(error)) if is_redirect(&error) => {}
+            Err(error) if error.refusal() == Some(Refusal::Redirect) => {}
             Err(error) => return Err(error),
         }
     }
@@ -150,5 +151,5 @@ async fn missing(link: &mut Link, db: u32, keys: Vec<Bytes>) -> Result<Vec<Bytes
 }
 
 fn failed(error: io::Error) -> Error {
-    Error::Refused(format!("the file with the names of copied keys: {error}"))
+    Obstacle::Manifest(error.to_string()).into()
 }

@@ -1,6 +1,6 @@
 //! Failures that a retry does not fix.
 
-use codis_runtime::peer::Error;
+use crate::error::{Error, Refusal};
 
 /// Begins the error of a slot move that waits for the operator.
 pub const STOPPED: &str = "the move is stopped";
@@ -43,12 +43,58 @@ pub enum Obstacle {
     /// A target refused a write for lack of memory.
     #[error("{0} refuses writes because its memory is full (OOM): raise its maxmemory")]
     Full(String),
-    /// A target cannot read a value of the source.
+    /// A target accepts the version of a dump, but cannot decode its value.
     #[error(
-        "{0} is too old for the data of the source, or lacks one of its modules: run the source's \
-         version and modules there"
+        "{0} cannot restore a value of the source: load the source's modules there, or run the \
+         source's version"
     )]
     Format(String),
+    /// A key holds something that a target cannot store.
+    #[error(
+        "{target} cannot store the key {key} of database {db}, which {what}: run the source's \
+         version there, or change or delete the key"
+    )]
+    Key {
+        /// The address of the target.
+        target: String,
+        /// The database.
+        db: u32,
+        /// The key, with escapes for bytes that are not printable.
+        key: String,
+        /// What the key holds.
+        what: Unsupported,
+    },
+    /// A target does not load a library of functions that the source has.
+    #[error(
+        "{target} does not load the source's function library `{name}` ({reason}): load the same \
+         code there, or remove the library from the source with `FUNCTION DELETE`"
+    )]
+    Library {
+        /// The address of the target.
+        target: String,
+        /// The name of the library.
+        name: String,
+        /// The error reply of the target, or the conflict.
+        reason: String,
+    },
+    /// A node of a cluster has keys outside database 0, which its replication stream cannot show.
+    #[error("{server} has keys in database {db}: of a cluster only database 0 can be copied")]
+    ClusterDatabase {
+        /// The address of the source.
+        server: String,
+        /// The database.
+        db: u32,
+    },
+    /// The file of a [`Manifest`](crate::Manifest) cannot be written or read.
+    #[error("the file with the names of copied keys failed: {0}; free space in TMPDIR, or set it")]
+    Manifest(String),
+    /// A source refuses all commands that show whether sentinels watch it.
+    #[error(
+        "{0} refuses PUBSUB, CLIENT LIST and SUBSCRIBE, so it is unknown whether sentinels watch \
+         it and would promote a replica during the cut-over: allow one of these commands, or \
+         import a backup of it"
+    )]
+    SentinelsUnknown(String),
     /// A server refuses the login or a command.
     #[error(
         "{server} refuses what the copy needs ({reason}): check the password, the user's ACL and \
@@ -81,36 +127,30 @@ pub enum Obstacle {
     },
 }
 
-impl Obstacle {
-    /// Returns the obstacle behind an error of `server`, or `None` if a retry may succeed.
-    pub fn of(server: &str, error: &Error) -> Option<Self> {
-        let (server, reason) = match error {
-            Error::WrongPassword { addr, reason } if !reason.contains("max number") => {
-                (addr.as_str(), reason)
-            }
-            Error::Refused(reason) if is_denial(reason) => (server, reason),
-            _ => return None,
-        };
-        Some(Self::Denied {
-            server: server.to_owned(),
-            reason: reason.clone(),
-        })
-    }
-
-    /// Returns the obstacle behind the error reply of a target to a write.
-    pub(crate) fn of_write(target: &str, reply: &str) -> Option<Self> {
-        if reply.starts_with("OOM") {
-            Some(Self::Full(target.to_owned()))
-        } else if reply.contains("DUMP payload version") || reply.contains("Bad data format") {
-            Some(Self::Format(target.to_owned()))
-        } else {
-            Self::of(target, &Error::Refused(reply.to_owned()))
-        }
-    }
+/// What a key holds that cannot be rebuilt by commands at a target.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Unsupported {
+    /// A type that only a dump carries, by its name in the reply to `TYPE`.
+    #[error("has the type {0}")]
+    Type(String),
+    /// TTLs of hash fields, at a target without them.
+    #[error("has hash fields with a TTL")]
+    FieldTtls,
+    /// A stream, at a target before Redis 6.2.
+    #[error("is a stream")]
+    Stream,
+    /// State of a stream that only a dump carries.
+    #[error("is a stream with idempotent producers, or with entries that XNACK released")]
+    StreamState,
 }
 
-/// Returns true if an error reply means that the command is disabled or forbidden.
-pub fn is_denial(reply: &str) -> bool {
-    let signs = ["NOPERM", "NOAUTH", "unknown command"];
-    signs.iter().any(|sign| reply.contains(sign))
+impl Obstacle {
+    /// Returns the obstacle behind the error of a target's reply to a write.
+    pub(crate) fn of_write(target: &str, error: &Error) -> Option<Self> {
+        match error.refusal()? {
+            Refusal::OutOfMemory => Some(Self::Full(target.to_owned())),
+            Refusal::DumpVersion | Refusal::DumpValue => Some(Self::Format(target.to_owned())),
+            _ => error.obstacle(),
+        }
+    }
 }

@@ -3,6 +3,7 @@
 //! Nothing here changes a server. Permissions are tested by queueing commands in a transaction that
 //! is discarded, and sizes are estimated from a sample of the keys.
 
+mod migration;
 mod sentinels;
 mod size;
 
@@ -10,11 +11,13 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use codis_runtime::peer::{Error, Login};
+use codis_runtime::peer::Login;
 
+use crate::error::{Error, Refusal};
 use crate::link::{Link, field};
-use crate::obstacle::{Obstacle, is_denial};
+use crate::obstacle::Obstacle;
 use crate::{log, sweep};
+pub use migration::check_migration;
 pub use sentinels::sentinels;
 pub use size::needed_memory;
 
@@ -135,20 +138,29 @@ impl Survey {
 
     async fn read(link: &mut Link, commands: &[&[&'static str]]) -> Result<Self, Error> {
         let info = link.info("default").await?;
-        let version = match field(&info, "valkey_version") {
-            Some(version) => format!("Valkey {version}"),
-            None => format!("Redis {}", field(&info, "redis_version").unwrap_or("?")),
-        };
+        let databases = count_databases(link).await?;
         Ok(Self {
-            addr: link.addr().to_owned(),
-            version,
-            databases: count_databases(link).await?,
-            keys: sweep::keys_by_database(&info),
-            memory: Memory::of(&info),
             denied: denied(link, commands).await?,
+            ..Self::of_info(link.addr(), &info, databases)
+        })
+    }
+
+    /// Returns a survey without refused commands, from the text of `INFO`.
+    fn of_info(addr: &str, info: &str, databases: u32) -> Self {
+        let version = match field(info, "valkey_version") {
+            Some(version) => format!("Valkey {version}"),
+            None => format!("Redis {}", field(info, "redis_version").unwrap_or("?")),
+        };
+        Self {
+            addr: addr.to_owned(),
+            version,
+            databases,
+            keys: sweep::keys_by_database(info),
+            memory: Memory::of(info),
+            denied: Vec::new(),
             denied_to_follow: Vec::new(),
             is_paused: false,
-        })
+        }
     }
 
     /// Returns the obstacles at this server that do not depend on any other server.
@@ -208,7 +220,7 @@ impl fmt::Display for Survey {
 async fn denied(link: &mut Link, commands: &[&[&'static str]]) -> Result<Vec<&'static str>, Error> {
     match link.call(&["MULTI"]).await {
         // Without a transaction a refusal shows at the first use of the command.
-        Err(Error::Refused(_)) => return Ok(Vec::new()),
+        Err(Error::Refused { .. }) => return Ok(Vec::new()),
         outcome => outcome?,
     };
     commands.iter().for_each(|command| link.push(command));
@@ -218,9 +230,8 @@ async fn denied(link: &mut Link, commands: &[&[&'static str]]) -> Result<Vec<&'s
     for command in commands {
         let reply = link.receive().await?;
         // A user may be limited to keys that the probe does not match.
-        let is_of_key = |why: &str| why.contains("to access") && why.contains("key");
-        let why = reply.as_error().unwrap_or_default();
-        if is_denial(&why) && !is_of_key(&why) {
+        let refusal = reply.as_error().map(|text| Refusal::of(&text));
+        if refusal.is_some_and(|it| it.is_denial() && it != Refusal::ForbiddenKey) {
             denied.push(command[0]);
         }
     }
@@ -239,7 +250,7 @@ pub(crate) async fn count_databases(link: &mut Link) -> Result<u32, Error> {
         let db = guess.unwrap_or(u32::midpoint(present, absent));
         match link.call(&["SELECT", &db.to_string()]).await {
             Ok(_) => present = db,
-            Err(Error::Refused(why)) if why.starts_with("ERR") || is_denial(&why) => absent = db,
+            Err(error) if error.is_unsupported() => absent = db,
             Err(error) => return Err(error),
         }
     }

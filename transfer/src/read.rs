@@ -5,6 +5,7 @@
 //! offset only, but a full server refuses it, and so does a Redis Cluster for keys of two slots.
 
 mod piece;
+mod whole;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -12,19 +13,18 @@ use std::ops::Range;
 use bytes::Bytes;
 use codis_core::resp::Value;
 use codis_core::slot::SlotId;
-use codis_runtime::peer::Error;
 
+use crate::error::{Error, Refusal};
 use crate::link::{Link, broken, refused};
 use crate::log;
 use crate::scan::Page;
 pub use piece::{Kind, Large, Piece};
+pub use whole::Outline;
 
 /// `COUNT` of a `SCAN`.
 const SCAN_COUNT: &str = "200";
 /// The same when most keys belong to other slots.
 const SPARSE_COUNT: &str = "1000";
-/// Errors of a piece whose key was deleted or replaced since the piece before.
-const REPLACED: [&str; 3] = ["WRONGTYPE", "NOGROUP", "ERR no such key"];
 
 /// Keys of one database that are read together.
 #[derive(Clone, Debug)]
@@ -90,6 +90,8 @@ pub enum Read {
     Keys(Keys, Aspect),
     /// A piece of a large key, and then its TTL.
     Piece(Large, Piece),
+    /// Several keys as one piece each, by the outline of each.
+    Whole(Keys, Vec<Outline>),
 }
 
 impl Read {
@@ -99,7 +101,7 @@ impl Read {
         match self {
             // Clients of a held slot would wait for all pieces of a large key.
             Self::Scan { .. } | Self::Piece(..) | Self::Keys(_, Aspect::Type) => true,
-            Self::Keys(keys, _) => keys.is_found,
+            Self::Keys(keys, _) | Self::Whole(keys, _) => keys.is_found,
         }
     }
 
@@ -109,7 +111,9 @@ impl Read {
         match self {
             // The scan for these slots has ended, so none of its reads is left.
             Self::Scan { .. } => false,
-            Self::Keys(keys, _) => !keys.is_found && keys.keys.iter().any(is_held),
+            Self::Keys(keys, _) | Self::Whole(keys, _) => {
+                !keys.is_found && keys.keys.iter().any(is_held)
+            }
             Self::Piece(of, _) => is_held(&of.key),
         }
     }
@@ -117,18 +121,19 @@ impl Read {
     const fn has_values(&self) -> bool {
         matches!(
             self,
-            Self::Keys(_, Aspect::String | Aspect::Dump) | Self::Piece(..)
+            Self::Keys(_, Aspect::String | Aspect::Dump) | Self::Piece(..) | Self::Whole(..)
         )
     }
 
     /// Whether an error reply is part of the answer, and no failure of the source.
-    fn allows(&self, error: &str) -> bool {
+    fn allows(&self, refusal: Refusal) -> bool {
         match self {
             // `MEMORY` is unknown before Redis 4.
             Self::Keys(_, Aspect::Size) => true,
             // An argument of an unknown command counts as a key, and may belong to another node.
-            Self::Keys(keys, Aspect::Dump) => !keys.is_found && is_redirect(error),
-            Self::Piece(..) => REPLACED.iter().any(|it| error.starts_with(it)),
+            Self::Keys(keys, Aspect::Dump) => !keys.is_found && refusal == Refusal::Redirect,
+            // The key may have been deleted or replaced since the previous read.
+            Self::Piece(..) | Self::Whole(..) => refusal == Refusal::Replaced,
             Self::Scan { .. } | Self::Keys(..) => false,
         }
     }
@@ -162,13 +167,13 @@ impl Read {
                 piece.commands(&of.key, push);
                 push(&[b"PTTL", &of.key]);
             }
+            Self::Whole(keys, outlines) => {
+                for (key, outline) in keys.keys.iter().zip(outlines) {
+                    outline.commands(key, push);
+                }
+            }
         }
     }
-}
-
-/// Whether an error reply means that another node of a Redis Cluster has the key.
-pub fn is_redirect(error: &str) -> bool {
-    error.starts_with("MOVED ")
 }
 
 /// The words of a command that ends with a list.
@@ -200,6 +205,7 @@ impl PendingRead {
     pub fn push(link: &mut Link, selected: &mut u32, read: Read) -> Self {
         let (Read::Scan { db, .. }
         | Read::Keys(Keys { db, .. }, _)
+        | Read::Whole(Keys { db, .. }, _)
         | Read::Piece(Large { db, .. }, _)) = read;
         let has_selected = std::mem::replace(selected, db) != db;
         if has_selected {
@@ -241,8 +247,11 @@ impl PendingRead {
         let mut values = Vec::with_capacity(self.commands);
         for _ in 0..self.commands {
             let value = link.receive().await?;
-            if let Some(error) = value.as_error().filter(|it| !self.read.allows(it)) {
-                return Err(Error::Refused(format!("{}: {error}", link.addr())));
+            if let Some(error) = value
+                .as_error()
+                .filter(|it| !self.read.allows(Refusal::of(it)))
+            {
+                return Err(refused(link.addr(), &error));
             }
             values.push(value);
         }
@@ -255,7 +264,7 @@ impl PendingRead {
         if !self.read.has_values() {
             return Ok(None);
         }
-        let info = refused(link.receive().await?)?;
+        let info = link.reply().await?;
         match info.as_str().and_then(log::offset) {
             None => Err(broken(link.addr(), &"no replication offset")),
             offset => Ok(offset),

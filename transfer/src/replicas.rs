@@ -1,8 +1,7 @@
 //! Waits for the replicas that a server lists: for imports and deletions, which destroy no last
 //! copy. Slot moves ask the replicas on record ([`crate::Witness`]).
 
-use codis_runtime::peer::Error;
-
+use crate::error::Error;
 use crate::link::{Link, broken};
 use crate::log;
 
@@ -26,10 +25,11 @@ pub async fn replicate(link: &mut Link) -> Result<(), Error> {
     if have >= replicas {
         return Ok(());
     }
-    Err(Error::Refused(format!(
-        "{}: {have} of its {replicas} replicas have all changes; the others are late",
-        link.addr()
-    )))
+    Err(Error::LateReplicas {
+        addr: link.addr().to_owned(),
+        have,
+        replicas,
+    })
 }
 
 /// Whether all replicas, also those in their first sync, have the log up to `goal`. The first call

@@ -4,9 +4,10 @@ use std::fmt;
 
 use bytes::Bytes;
 use codis_core::slot::SlotId;
-use codis_runtime::peer::{Error, Login};
+use codis_runtime::peer::Login;
 use tokio::sync::oneshot;
 
+use crate::error::Error;
 use crate::obstacle::Obstacle;
 
 /// A request to a carrier.
@@ -68,9 +69,11 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// Classifies an error of `server` that ended a copy.
-    pub fn of(server: &str, error: &Error) -> Self {
-        Obstacle::of(server, error).map_or_else(|| Self::Lost(error.to_string()), Self::Stopped)
+    /// Classifies an error that ended a copy.
+    pub fn of(error: &Error) -> Self {
+        error
+            .obstacle()
+            .map_or_else(|| Self::Lost(error.to_string()), Self::Stopped)
     }
 }
 

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use codis_core::resp::Value;
-use codis_runtime::peer::Error;
 
+use crate::error::Error;
 use crate::link::{Link, broken, refused};
 
 /// One answer.
@@ -37,11 +37,11 @@ impl Page {
     ) -> Result<Self, Error> {
         let reply = link.receive_encoded().await?;
         Self::parse(&reply, is_wanted).ok_or_else(|| {
-            let refusal = Value::of_reply(&reply)
-                .ok()
-                .flatten()
-                .and_then(|it| refused(it).err());
-            refusal.unwrap_or_else(|| broken(link.addr(), &"SCAN gave no page"))
+            let value = Value::of_reply(&reply).ok().flatten();
+            match value.as_ref().and_then(Value::as_error) {
+                Some(text) => refused(link.addr(), &text),
+                None => broken(link.addr(), &"unexpected reply to SCAN"),
+            }
         })
     }
 

@@ -12,9 +12,10 @@ use std::net::{Shutdown, TcpStream};
 use std::time::Instant;
 
 use codis_core::resp::Value;
-use codis_runtime::peer::{Error, Login};
+use codis_runtime::peer::Login;
 use tokio::sync::mpsc;
 
+use crate::error::Error;
 use crate::link::{ANSWER_MAX, Link, broken, field};
 use crate::log::Position;
 use crate::slots::Slots;
@@ -71,8 +72,8 @@ impl Snapshot {
     pub async fn request(addr: &str, login: &Login, slots: Slots) -> Result<Self, Error> {
         let mut link = Link::open(addr, login).await?;
         for (name, wanted) in SETTINGS {
-            if setting(&mut link, name).await? != wanted {
-                return Err(Error::Refused(format!("{name} is not {wanted}")));
+            if setting(&mut link, name).await?.as_deref() != Some(wanted) {
+                return Err(Error::Setting { name, wanted });
             }
         }
         let date = (date(&mut link).await?, Instant::now());
@@ -80,7 +81,7 @@ impl Snapshot {
         link.call(&["REPLCONF", "rdb-only", "1"]).await?;
         // Without it Valkey writes an older format, which has no TTLs of fields. Redis refuses it.
         match link.call(&["REPLCONF", "version", "9.0.0"]).await {
-            Ok(_) | Err(Error::Refused(_)) => {}
+            Ok(_) | Err(Error::Refused { .. }) => {}
             Err(error) => return Err(error),
         }
         let answer = link.call(&["PSYNC", "?", "-1"]).await?;
@@ -142,11 +143,10 @@ impl Drop for Snapshot {
     }
 }
 
-async fn setting(link: &mut Link, name: &str) -> Result<String, Error> {
+async fn setting(link: &mut Link, name: &str) -> Result<Option<String>, Error> {
     let pair = link.call(&["CONFIG", "GET", name]).await?;
     let value = pair.as_array().and_then(|pair| pair.get(1)?.as_str());
-    let value = value.ok_or_else(|| Error::Refused(format!("no setting {name}")))?;
-    Ok(value.to_owned())
+    Ok(value.map(str::to_owned))
 }
 
 async fn date(link: &mut Link) -> Result<u64, Error> {

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::slot::SlotId;
-use codis_runtime::peer::{Error, Login};
+use codis_runtime::peer::Login;
 
+use crate::error::{Error, Refusal};
 use crate::fence::Name;
 use crate::link::Link;
 use crate::read::command;
@@ -93,7 +94,7 @@ pub async fn sweep(
 /// Servers before Redis 4 do not have `UNLINK`.
 async fn delete(link: &mut Link, mut command: Vec<&[u8]>) -> Result<(), Error> {
     match link.call(&command).await {
-        Err(Error::Refused(why)) if why.contains("unknown command") => {
+        Err(error) if error.refusal() == Some(Refusal::UnknownCommand) => {
             command[0] = b"DEL";
             link.call(&command).await.map(drop)
         }

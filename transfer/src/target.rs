@@ -1,13 +1,17 @@
 //! The connection to a server that receives copies.
 
+use std::collections::BTreeMap;
+
 use codis_core::copy::Mark;
 use codis_core::resp::{encode_command, write_array, write_bulk};
-use codis_runtime::peer::{Error, Login};
+use codis_runtime::peer::Login;
 
+use crate::error::{Error, Refusal};
 use crate::features::Features;
 use crate::fence::Name;
+use crate::format;
 use crate::link::{Link, broken, field};
-use crate::obstacle::Obstacle;
+use crate::obstacle::{Obstacle, Unsupported};
 use crate::preflight::{Memory, count_databases};
 use crate::replicas;
 use crate::request::Failure;
@@ -20,6 +24,9 @@ const SENT_TOGETHER: usize = 64 * 1024;
 /// The memory of a server with a limit is checked after this fraction of its free bytes is written:
 /// a value takes several times more memory than it takes bytes in a command.
 const CHECKED_FRACTION: u64 = 8;
+
+/// The key of a `RESTORE` that tests a dump format. It is never created.
+const PROBE_KEY: &[u8] = b"codis-transfer:format";
 
 /// A part of a command.
 #[derive(Clone, Copy, Debug)]
@@ -56,6 +63,8 @@ pub struct Target {
     evicted: Option<u64>,
     /// The bytes that may be queued before the memory is checked again.
     unchecked: u64,
+    /// Whether the server reads dumps, by the version of their format.
+    formats: BTreeMap<u16, bool>,
 }
 
 impl Target {
@@ -82,6 +91,7 @@ impl Target {
             awaited: 0,
             sent: 0,
             evicted,
+            formats: BTreeMap::new(),
         })
     }
 
@@ -93,6 +103,50 @@ impl Target {
     /// Why its copies are lost, if they are.
     pub const fn failure(&self) -> Option<&Failure> {
         self.failure.as_ref()
+    }
+
+    /// Finds out whether the server reads dumps of a version, unless that is known.
+    pub async fn test_format(&mut self, version: u16) {
+        if self.formats.contains_key(&version) {
+            return;
+        }
+        self.settle().await;
+        if self.failure.is_some() {
+            return;
+        }
+        let restore = [b"RESTORE", PROBE_KEY, b"0", &format::probe(version)];
+        let outcome = self.link.call(&restore).await.map(drop);
+        match outcome.as_ref().err().and_then(Error::refusal) {
+            None => self.note(outcome),
+            // The server did not look at the dump.
+            Some(Refusal::OutOfMemory | Refusal::Other) => {}
+            Some(refusal) => {
+                let is_read = refusal != Refusal::DumpVersion;
+                if !is_read {
+                    let target = self.addr();
+                    tracing::info!(target, version, "dump format refused: copying by commands");
+                }
+                self.formats.insert(version, is_read);
+            }
+        }
+    }
+
+    /// Returns true if the server is known to refuse dumps of a version.
+    pub fn refuses_format(&self, version: u16) -> bool {
+        self.formats.get(&version) == Some(&false)
+    }
+
+    /// Ends the copies at this server because it cannot store a key.
+    pub fn refuse(&mut self, db: u32, key: &[u8], what: Unsupported) {
+        if self.failure.is_none() {
+            let (target, key) = (self.addr().to_owned(), key.escape_ascii().to_string());
+            self.fail(Failure::Stopped(Obstacle::Key {
+                target,
+                db,
+                key,
+                what,
+            }));
+        }
     }
 
     /// Queues a command for a database.
@@ -201,12 +255,12 @@ impl Target {
         self.awaited -= replies;
         self.sent -= replies;
         // The copy has a gap, and the remaining answers are unread: the connection is unusable.
-        let Err(Error::Refused(why)) = taken else {
+        let Err(error @ Error::Refused { reply, .. }) = &taken else {
             return self.note(taken);
         };
-        self.fail(match Obstacle::of_write(self.addr(), &why) {
+        self.fail(match Obstacle::of_write(self.addr(), error) {
             Some(obstacle) => Failure::Stopped(obstacle),
-            None => Failure::Lost(format!("{}: it refused a key: {why}", self.addr())),
+            None => Failure::Lost(format!("{}: it refused a key: {reply}", self.addr())),
         });
     }
 
@@ -250,7 +304,9 @@ impl Target {
             return Err(failure.clone());
         }
         match replicas::replicate(&mut self.link).await {
-            Err(Error::Refused(why)) => Err(Failure::Late(why)),
+            Err(error @ (Error::LateReplicas { .. } | Error::Refused { .. })) => {
+                Err(Failure::Late(error.to_string()))
+            }
             outcome => {
                 let outcome = outcome.map_err(|error| Failure::Lost(error.to_string()));
                 self.failure = outcome.clone().err();

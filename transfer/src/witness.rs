@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 use codis_core::addr::Addr;
 use codis_core::copy::{Lack, Lag, Mark, Report, confirm};
 use codis_core::slot::SlotId;
-use codis_runtime::peer::{Error, Login};
+use codis_runtime::peer::Login;
 
+use crate::error::Error;
 use crate::link::{Link, broken, field};
 use crate::obstacle::Obstacle;
 use crate::request::Failure;

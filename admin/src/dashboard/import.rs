@@ -9,6 +9,7 @@
 
 mod confirm;
 mod files;
+mod pause;
 mod preflight;
 mod running;
 mod sources;
@@ -18,17 +19,19 @@ use std::io::IsTerminal as _;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use codis_core::api::Stats;
 use codis_core::model::ActionState;
 use codis_core::slot::{SLOTS, SlotId};
-use codis_runtime::peer::Login;
+use codis_runtime::peer::{self, Login};
 use codis_runtime::secret::Secret;
-use codis_transfer::{Comparison, Manifest, Names, Obstacle, Progress, Route, compare};
-use futures_util::future::{FutureExt as _, select_all};
+use codis_runtime::signals::{self, SIGHUP, SIGINT, SIGTERM, Signals};
+use codis_transfer::{Comparison, Error, Manifest, Names, Obstacle, Progress, Route, compare};
+use futures_util::future::{FutureExt as _, join_all, select_all};
+use pause::{Pause, SWITCH};
 use running::Running;
 use serde_json::json;
-use sources::{Source, Writes};
+use sources::Source;
 use tokio::task::JoinSet;
 
 use super::Dashboard;
@@ -38,10 +41,6 @@ use crate::progress::Bar;
 
 /// How often the progress is shown and the masters are checked.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How long writes at the source are paused: the time to switch clients to the proxies.
-const PAUSE: Duration = Duration::from_secs(300);
-/// How often the pause is renewed during the comparison.
-const RENEW_EVERY: Duration = Duration::from_secs(60);
 /// The value of every n-th key is compared.
 const COMPARE_EVERY: u64 = 100;
 /// How often the import is started.
@@ -53,15 +52,48 @@ type Masters = BTreeMap<SlotId, String>;
 /// Imports data, and compares it.
 pub async fn run(dashboard: &Dashboard, options: &Options) -> anyhow::Result<Answer> {
     let (mut sources, product) = open(options).await?;
+    let mut signals = stop_signals().context("install signal handlers")?;
+    let outcome = tokio::select! {
+        outcome = import(dashboard, options, &mut sources, &product) => outcome,
+        signal = signals.next() => {
+            Err(anyhow!("interrupted by {}", signals::name(signal)).context(Incomplete))
+        }
+    };
+    if outcome.is_err() {
+        resume(&sources).await;
+    }
+    outcome
+}
+
+/// Catches the signals that would end the process. Ignored ones stay ignored, as under `nohup`.
+fn stop_signals() -> std::io::Result<Signals> {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let ignored = mask.and_then(|it| u64::from_str_radix(it.trim(), 16).ok());
+    let mut caught = vec![SIGHUP, SIGINT, SIGTERM];
+    caught.retain(|signal| ignored.unwrap_or(0) & (1 << (signal - 1)) == 0);
+    Signals::listen(&caught)
+}
+
+async fn resume(sources: &[Source]) {
+    join_all(sources.iter().map(Source::resume)).await;
+}
+
+async fn import(
+    dashboard: &Dashboard,
+    options: &Options,
+    sources: &mut [Source],
+    product: &Login,
+) -> anyhow::Result<Answer> {
     let first = masters(dashboard).await?;
-    preflight::check_roles(&sources, &product, &first).await?;
+    preflight::check_roles(sources, product, &first).await?;
     let is_asked = !options.has("cut-over") && !sources.iter().all(Source::is_file);
     ensure!(
         !is_asked || options.has("dry-run") || std::io::stdin().is_terminal(),
         "the import ends with a cut-over that pauses writes at the source, and there is no \
          terminal to confirm it: add --cut-over, or run it at a terminal; nothing was changed"
     );
-    let found = preflight::run(&mut sources, &product, &first).await?;
+    let found = preflight::run(sources, product, &first).await?;
     ensure!(
         found.obstacles.is_empty(),
         "the preflight failed, and nothing was changed:\n{}{}",
@@ -81,8 +113,8 @@ pub async fn run(dashboard: &Dashboard, options: &Options) -> anyhow::Result<Ans
     let manifests: Result<_, _> = sources.iter().map(manifest).collect();
     let import = Import {
         dashboard,
-        product: &product,
-        sources: &sources,
+        product,
+        sources,
         names: Names::new(&names, ""),
         manifests: manifests.context("create a file for the names of copied keys; see TMPDIR")?,
         is_asked,
@@ -94,7 +126,10 @@ pub async fn run(dashboard: &Dashboard, options: &Options) -> anyhow::Result<Ans
         match import.attempt(&masters).await {
             Ok(answer) => return Ok(answer),
             Err(error) if tries == TRIES_MAX || is_permanent(&error) => return Err(error),
-            Err(error) => eprintln!("codis-admin: {error:#}; beginning anew"),
+            Err(error) => {
+                resume(sources).await;
+                eprintln!("codis-admin: {error:#}; beginning anew");
+            }
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }
@@ -120,10 +155,12 @@ async fn open(options: &Options) -> anyhow::Result<(Vec<Source>, Login)> {
 struct Incomplete;
 
 fn is_permanent(error: &anyhow::Error) -> bool {
-    let is_denied = |error| Obstacle::of("", error).is_some();
+    let is_obstacle = |error: &Error| error.obstacle().is_some();
+    let is_denied = |error: &peer::Error| is_obstacle(&Error::of_peer("", error.clone()));
     error.is::<Incomplete>()
         || error.is::<Obstacle>()
         || error.is::<sources::Changed>()
+        || error.downcast_ref().is_some_and(is_obstacle)
         || error.downcast_ref().is_some_and(is_denied)
 }
 
@@ -164,9 +201,6 @@ struct Import<'a> {
     is_asked: bool,
 }
 
-/// A source that cannot be paused, and its write counters at the cut-over.
-type Unpaused<'a> = (&'a Source, Writes);
-
 impl Import<'_> {
     async fn attempt(&self, masters: &Masters) -> anyhow::Result<Answer> {
         self.check_sources().await?;
@@ -175,7 +209,7 @@ impl Import<'_> {
             let question = format!(
                 "everything is copied, and what clients write is followed. Press Enter to cut \
                  over: the source then takes no writes for {} s",
-                PAUSE.as_secs()
+                SWITCH.as_secs()
             );
             let ended = select_all(running.iter_mut().map(|it| it.ended().boxed()));
             tokio::select! {
@@ -190,13 +224,7 @@ impl Import<'_> {
                 bail!(obstacle);
             }
         }
-        let outcome = self.cut_over(running, masters).await;
-        if outcome.is_err() {
-            for source in self.sources {
-                source.resume().await;
-            }
-        }
-        outcome
+        self.cut_over(running, masters).await
     }
 
     async fn check_sources(&self) -> anyhow::Result<()> {
@@ -245,70 +273,52 @@ impl Import<'_> {
         }
     }
 
-    /// Pauses the sources, copies their last changes, and compares.
+    /// Pauses the sources, copies their last changes, and compares. After an error the caller must
+    /// resume the sources.
     async fn cut_over(&self, running: Vec<Running>, masters: &Masters) -> anyhow::Result<Answer> {
-        let unpaused = self.pause().await?;
-        for mut copy in running {
-            copy.complete().await?;
-        }
-        self.check_sources().await?;
-        compare_masters(&self.dashboard.fresh_stats().await?, masters)?;
-        let verified = self.verify(&unpaused, masters).await;
+        let mut pause = Pause::begin(self.sources).await?;
+        let finish = async {
+            for mut copy in running {
+                copy.complete().await?;
+            }
+            self.check_sources().await?;
+            compare_masters(&self.dashboard.fresh_stats().await?, masters)?;
+            anyhow::Ok(report(self.sources, self.product, masters).await)
+        };
+        let compared = tokio::select! {
+            compared = finish => compared?,
+            leak = pause.keep() => return Err(anyhow!(leak).context(Incomplete)),
+        };
+        let verified = self.verify(&mut pause, compared, masters).await;
         let answer = verified.context(Incomplete)?;
-        for (source, _) in unpaused {
-            let addr = &source.addr;
+        for Source { addr, .. } in pause.refused() {
             eprintln!("codis-admin: {addr} can't pause its clients: their next writes are lost");
         }
         if !self.sources.iter().all(Source::is_file) {
             eprintln!(
                 "codis-admin: the product has all data: point clients to its proxies within {} s",
-                PAUSE.as_secs()
+                SWITCH.as_secs()
             );
         }
         Ok(answer)
     }
 
-    /// Starts or renews the pause. Returns the sources that refuse it.
-    async fn pause(&self) -> anyhow::Result<Vec<Unpaused<'_>>> {
-        let mut unpaused = Vec::new();
-        for source in self.sources {
-            if !source.pause(PAUSE).await? {
-                unpaused.push((source, source.writes().await?));
-            }
-        }
-        Ok(unpaused)
-    }
-
-    /// Compares the data, and checks that no source took a write that the copy lacks.
-    async fn verify(&self, unpaused: &[Unpaused<'_>], masters: &Masters) -> anyhow::Result<Answer> {
-        let renew = async {
-            loop {
-                tokio::time::sleep(RENEW_EVERY).await;
-                if let Err(error) = self.pause().await {
-                    return error;
-                }
-            }
-        };
-        let compared = tokio::select! {
-            compared = report(self.sources, self.product, masters) => compared,
-            error = renew => return Err(error),
-        };
+    /// Accepts a comparison if neither the sources nor the masters changed meanwhile.
+    async fn verify(
+        &self,
+        pause: &mut Pause<'_>,
+        compared: anyhow::Result<Answer>,
+        masters: &Masters,
+    ) -> anyhow::Result<Answer> {
         // A late write is the cause of any difference, so it is reported first.
         for source in self.sources {
             source.check_idle().await?;
         }
-        for (source, before) in unpaused {
-            ensure!(
-                source.writes().await?.changes <= before.changes,
-                "{} can't pause its clients, and took writes after the cut-over: stop the clients \
-                 that write, and import again",
-                source.addr
-            );
-        }
+        pause.check().await?;
         let answer = compared?;
         self.check_sources().await?;
-        // The time to switch the clients starts now.
-        self.pause().await?;
+        compare_masters(&self.dashboard.fresh_stats().await?, masters)?;
+        pause.extend().await?;
         Ok(answer)
     }
 }

@@ -1,8 +1,10 @@
 //! Data of other servers comes into a product while their clients write.
 
+mod cut_over;
 mod files;
 mod moves;
 mod safety;
+mod versions;
 
 use std::time::Duration;
 

@@ -35,12 +35,12 @@ pub struct Guard {
 impl Guard {
     pub fn new(context: Arc<Context>, login: Login) -> Self {
         Self {
+            stops: Stops::start(context.clone()),
             context,
             login,
             checked: Mutex::default(),
             confirmed: Notify::new(),
             marks: Mutex::default(),
-            stops: Arc::default(),
         }
     }
 
@@ -169,7 +169,7 @@ impl Records for Guard {
     }
 
     fn stopped(&self, target: &str, obstacle: &Obstacle) {
-        self.stops.add(&self.context, target, obstacle);
+        self.stops.add(target, obstacle);
     }
 
     fn explain(&self, master: &str, lack: &Lack) -> String {

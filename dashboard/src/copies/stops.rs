@@ -1,7 +1,8 @@
-//! Keeps moves to a target stopped after a copy failed there in a way that a retry would repeat.
+//! Keeps moves to a group stopped after a copy failed there in a way that a retry would repeat.
 //!
 //! Each retry at a full target would evict more of its keys, until the copy fits. So a stop lasts
-//! until the operator changes the target's `maxmemory`, or cancels all moves to its group.
+//! until the operator changes the target's `maxmemory`, or cancels all moves to its group. Stops
+//! after an eviction are stored for the next leader; any other copy is harmless to retry once.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -10,6 +11,8 @@ use std::time::Duration;
 use codis_core::model::ActionState;
 use codis_runtime::peer::Peer;
 use codis_transfer::{Obstacle, STOPPED};
+use serde::{Deserialize, Serialize};
+use tokio::sync::{Notify, watch};
 
 use super::guard::POLL;
 use super::lock;
@@ -17,36 +20,144 @@ use crate::context::Context;
 
 /// How long a target may take to report its `maxmemory`.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
+/// The pause after an error of the store.
+const RETRY: Duration = Duration::from_secs(1);
 
-/// The targets to which no slot is copied, each with the reason.
-#[derive(Debug, Default)]
-pub struct Stops(Mutex<BTreeMap<String, String>>);
+/// Why no slot is copied to a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+struct Stop {
+    /// The error of its slots.
+    reason: String,
+    is_eviction: bool,
+    /// The `maxmemory` of its master at the stop; `None` until the master has reported it.
+    maxmemory: Option<u64>,
+}
+
+type ByGroup = BTreeMap<u32, Stop>;
+
+/// The stops of one term.
+#[derive(Debug)]
+pub struct Stops {
+    context: Arc<Context>,
+    groups: Mutex<ByGroup>,
+    added: Notify,
+    /// The outcome of the last attempt to read the stored stops.
+    loaded: watch::Sender<Option<Result<(), String>>>,
+}
 
 impl Stops {
-    /// Returns why no slot is copied to a target, if it is stopped.
-    pub fn reason(&self, target: &str) -> Option<String> {
-        lock(&self.0).get(target).cloned()
+    /// Starts the task that loads, stores and ends stops.
+    pub fn start(context: Arc<Context>) -> Arc<Self> {
+        let stops = Arc::new(Self {
+            context,
+            groups: Mutex::default(),
+            added: Notify::new(),
+            loaded: watch::Sender::new(None),
+        });
+        stops.context.lease.spawn(stops.clone().run());
+        stops
     }
 
-    /// Stops the copies to a target until the operator acts.
-    pub fn add(self: &Arc<Self>, context: &Arc<Context>, target: &str, obstacle: &Obstacle) {
-        let reason = describe(obstacle);
-        if lock(&self.0).insert(target.to_owned(), reason).is_some() {
+    /// Fails, with the reason, if no slot may be copied to this master.
+    pub async fn check(&self, target: &str) -> Result<(), String> {
+        let mut loaded = self.loaded.subscribe();
+        let _sender_is_alive = loaded.wait_for(Option::is_some).await.is_ok();
+        loaded.borrow().clone().transpose()?;
+        let group = self.group_of(target);
+        let groups = lock(&self.groups);
+        let stop = group.and_then(|group| groups.get(&group));
+        stop.map_or(Ok(()), |stop| Err(stop.reason.clone()))
+    }
+
+    /// Stops the copies to the group of a master until the operator acts.
+    pub fn add(&self, target: &str, obstacle: &Obstacle) {
+        if let Some(group) = self.group_of(target) {
+            lock(&self.groups).entry(group).or_insert_with(|| Stop {
+                reason: describe(obstacle),
+                is_eviction: matches!(obstacle, Obstacle::Evicted(_)),
+                maxmemory: None,
+            });
+            self.added.notify_one();
+        }
+    }
+
+    fn group_of(&self, server: &str) -> Option<u32> {
+        let cluster = self.context.state.cluster();
+        cluster.find_server(server).map(|(group, _)| group.id)
+    }
+
+    async fn run(self: Arc<Self>) {
+        let mut stored = self.load().await;
+        loop {
+            self.store(&mut stored).await;
+            let groups = lock(&self.groups).clone();
+            if groups.is_empty() && stored.is_empty() {
+                self.added.notified().await;
+                continue;
+            }
+            for (group, stop) in groups {
+                self.review(group, stop.maxmemory).await;
+            }
+            self.store(&mut stored).await;
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    /// Adopts the stops of the previous leader, and returns the record.
+    async fn load(&self) -> ByGroup {
+        loop {
+            match self.context.store.stopped_moves::<ByGroup>().await {
+                Ok(stored) => {
+                    if !self.context.settings.migration_allow_eviction {
+                        lock(&self.groups).clone_from(&stored);
+                    }
+                    self.loaded.send_replace(Some(Ok(())));
+                    return stored;
+                }
+                Err(error) => {
+                    let why = format!("{error}: {}", error.cause);
+                    self.loaded.send_replace(Some(Err(why)));
+                    tokio::time::sleep(RETRY).await;
+                }
+            }
+        }
+    }
+
+    /// Writes the stops after evictions, if they differ from the record.
+    async fn store(&self, stored: &mut ByGroup) {
+        let mut current = lock(&self.groups).clone();
+        current.retain(|_, stop| stop.is_eviction);
+        if current == *stored {
             return;
         }
-        let (stops, of, target) = (self.clone(), context.clone(), target.to_owned());
-        context.lease.spawn(async move {
-            let mut first = None;
-            while is_target(&of, &target) {
-                if let Some(limit) = memory_limit(&of, &target).await
-                    && *first.get_or_insert_with(|| limit.clone()) != limit
-                {
-                    break;
-                }
-                tokio::time::sleep(POLL).await;
+        let record = Some(&current).filter(|it| !it.is_empty());
+        match self.context.store.put_stopped_moves(record).await {
+            Ok(()) => *stored = current,
+            Err(error) => {
+                tracing::warn!(%error, cause = error.cause, "stopped moves not stored; retrying");
+                tokio::time::sleep(RETRY).await;
             }
-            lock(&stops.0).remove(&target);
-        });
+        }
+    }
+
+    /// Ends a stop if no move to the group is left, or its `maxmemory` has changed.
+    async fn review(&self, group: u32, before: Option<u64>) {
+        let cluster = self.context.state.cluster();
+        let mut actions = cluster.slots().iter().map(|slot| &slot.action);
+        if !actions.any(|it| it.state != ActionState::Nothing && it.target_id == group) {
+            lock(&self.groups).remove(&group);
+            return;
+        }
+        let Some(now) = memory_limit(&self.context, cluster.master(group)).await else {
+            return;
+        };
+        let mut groups = lock(&self.groups);
+        if before.is_some_and(|before| before != now) {
+            groups.remove(&group);
+        } else if let Some(stop) = groups.get_mut(&group) {
+            stop.maxmemory = Some(now);
+        }
     }
 }
 
@@ -64,15 +175,8 @@ pub fn describe(obstacle: &Obstacle) -> String {
     )
 }
 
-/// Returns true if a slot is queued for the group of this master.
-fn is_target(context: &Context, master: &str) -> bool {
-    let cluster = context.state.cluster();
-    let mut actions = cluster.slots().iter().map(|slot| &slot.action);
-    actions.any(|it| it.state != ActionState::Nothing && cluster.master(it.target_id) == master)
-}
-
-async fn memory_limit(context: &Context, server: &str) -> Option<String> {
+async fn memory_limit(context: &Context, server: &str) -> Option<u64> {
     let auth = &context.settings.product_auth;
     let mut peer = Peer::connect(server, auth, ANSWER_MAX).await.ok()?;
-    peer.info().await.ok()?.get("maxmemory").cloned()
+    peer.info().await.ok()?.get("maxmemory")?.parse().ok()
 }

@@ -6,13 +6,16 @@
 
 use std::time::Duration;
 
-use codis_core::model::SlotMapping;
-use codis_runtime::peer::{Error, Peer};
+use codis_core::model::{ActionState, SlotMapping};
+use codis_core::slot::SlotId;
+use codis_runtime::peer::{Error, Login, Peer};
 use codis_topom::dashboard::Way;
+use codis_transfer::check_migration;
 use futures_util::future::join_all;
 
 use crate::config::MigrationMethod;
 use crate::context::Context;
+use crate::copies::describe;
 use crate::failure::Failure;
 use crate::keyspace;
 
@@ -35,9 +38,37 @@ pub async fn way(context: &Context, slot: &SlotMapping) -> Way {
     let servers = masters.iter().filter(|master| !master.is_empty());
     let known = join_all(servers.map(|master| has_commands(context, master))).await;
     match known.into_iter().collect::<Result<Vec<bool>, Error>>() {
-        Ok(known) if known.iter().all(|is_mover| *is_mover) => Way::Commands,
+        Ok(known) if known.iter().all(|is_mover| *is_mover) => preflight(context, slot).await,
         Ok(_) => Way::Copy,
         Err(error) => Way::Blocked(error.to_string()),
+    }
+}
+
+/// Checks that the target of a move by commands can take all slots that are queued for it from the
+/// same source. It runs before each slot starts, because a move by commands cannot stop halfway.
+async fn preflight(context: &Context, slot: &SlotMapping) -> Way {
+    let cluster = context.state.cluster();
+    let groups = |slot: &SlotMapping| [slot.group_id, slot.action.target_id];
+    let [source, target] = groups(slot).map(|group| cluster.master(group));
+    if source.is_empty() || target.is_empty() {
+        return Way::Commands;
+    }
+    let is_queued = |it: &&SlotMapping| it.action.state != ActionState::Nothing;
+    let queued = cluster.slots().iter().filter(is_queued);
+    let queued = queued.filter(|it| groups(it) == groups(slot));
+    let slots = queued.filter_map(|it| SlotId::new(it.id)).collect();
+    let login = Login::with_password(&context.settings.product_auth);
+    let may_evict = context.settings.migration_allow_eviction;
+    match check_migration((source, target), &login, &slots, may_evict).await {
+        Ok(()) => Way::Commands,
+        Err(error) => {
+            let obstacle = error.obstacle();
+            Way::Blocked(
+                obstacle
+                    .as_ref()
+                    .map_or_else(|| error.to_string(), describe),
+            )
+        }
     }
 }
 

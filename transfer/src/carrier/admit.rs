@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use codis_core::slot::SlotId;
-use codis_runtime::peer::Error;
 
 use super::Carrier;
+use crate::error::Error;
 use crate::obstacle::Obstacle;
 use crate::preflight::{Survey, needed_memory};
 use crate::request::Failure;
@@ -25,7 +25,7 @@ impl Carrier {
             let failure = match self.obstacle_at(number, last_db).await {
                 Ok(None) => continue,
                 Ok(Some(obstacle)) => Failure::Stopped(obstacle),
-                Err(error) => Failure::Lost(error.to_string()),
+                Err(error) => Failure::of(&error),
             };
             self.lost
                 .extend(slots.iter().map(|slot| (*slot, failure.clone())));

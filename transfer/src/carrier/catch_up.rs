@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use codis_core::slot::SlotId;
 
-use super::Carrier;
+use super::{Carrier, Pass, Phase};
 
 /// How long a pass waits for the replicas of its targets: by default a master drops one that is
 /// silent for so long.
@@ -24,6 +24,16 @@ pub struct CatchUp {
 }
 
 impl CatchUp {
+    /// Starts the wait.
+    pub fn begin() -> Self {
+        let now = Instant::now();
+        Self {
+            began: now,
+            due: now,
+            goals: BTreeMap::new(),
+        }
+    }
+
     /// The time until the next check.
     pub fn wait(&self) -> Duration {
         self.due.saturating_duration_since(Instant::now())
@@ -33,19 +43,19 @@ impl CatchUp {
 impl Carrier {
     /// Whether a replica of a target lacks keys of the pass.
     pub(super) async fn waits_for_replicas(&mut self) -> bool {
-        let Some(pass) = &mut self.pass else {
+        let Some(Pass {
+            slots,
+            phase: Phase::CatchingUp(catch_up),
+            ..
+        }) = &mut self.pass
+        else {
             return false;
         };
         let now = Instant::now();
-        let catch_up = pass.catch_up.get_or_insert_with(|| CatchUp {
-            began: now,
-            due: now,
-            goals: BTreeMap::new(),
-        });
         if now < catch_up.due {
             return true;
         }
-        let slots = SlotId::all().filter(|slot| pass.slots.contains(*slot));
+        let slots = SlotId::all().filter(|slot| slots.contains(*slot));
         let numbers: BTreeSet<usize> = slots.filter_map(|it| self.ledger.routes.get(it)).collect();
         let mut late = None;
         for number in numbers {

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::slot::SlotId;
-use codis_runtime::peer::Error;
 
 use super::{Carrier, Waiting};
+use crate::error::Error;
 use crate::functions;
 use crate::link::{broken, field};
 use crate::log::Position;
@@ -66,7 +66,7 @@ impl Carrier {
         let target = match self.target(addr).await {
             Ok(target) => target,
             Err(error) => {
-                let _gone = done.send(Err(Failure::of(addr, &error)));
+                let _gone = done.send(Err(Failure::of(&error)));
                 return;
             }
         };
@@ -185,7 +185,7 @@ impl Carrier {
         let target = Target::open(addr, login, &self.name, self.may_evict).await?;
         let source = (self.source.addr(), &self.route.login);
         functions::copy(source, (addr, login)).await?;
-        self.ledger.reads_first |= !target.features.has_pxat;
+        self.ledger.reads_first |= !target.features.has_redis_6_2();
         match known {
             Some(number) => {
                 self.targets[number] = target;

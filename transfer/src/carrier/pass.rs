@@ -2,17 +2,16 @@
 //!
 //! If a snapshot fails for any reason, the scan takes its place and overwrites what was copied.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::HashSet;
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use codis_core::slot::SlotId;
-use codis_runtime::peer::Error;
 
 use super::catch_up::CatchUp;
+use super::phase::{Loading, Phase, Window, is_sparse};
 use super::{Carrier, STALE_MAX};
-use crate::ledger::Key;
+use crate::error::Error;
 use crate::link::field;
 use crate::log::{self, Log};
 use crate::progress::OVERTAKEN;
@@ -20,6 +19,7 @@ use crate::read::{Aspect, Keys, Read};
 use crate::request::Done;
 use crate::scan::Page;
 use crate::slots::Slots;
+use crate::snapshot::rdb::Form;
 use crate::snapshot::{self, Snapshot};
 use crate::sweep;
 
@@ -30,10 +30,8 @@ const STALE_FEW: usize = 100;
 const BEHIND_TICKS: u32 = 5;
 /// A pass fails at this backlog, which takes some hundred MiB.
 const BACKLOG_MAX: usize = 2_000_000;
-/// So many keys show which part of all keys leaves.
+/// Sample size for estimating the share of keys that move.
 const SAMPLE: &str = "500";
-/// A sparse scan collects so many keys before they are read.
-const FOUND_MIN: usize = 100;
 /// How long a pass waits for more slots after the last request, and after the first.
 const GATHER: Duration = Duration::from_millis(60);
 const GATHER_MAX: Duration = Duration::from_millis(1000);
@@ -50,73 +48,52 @@ pub struct Waiting {
 pub struct Pass {
     pub slots: Slots,
     pub waiting: Vec<Waiting>,
-    /// When the first request arrived.
-    requested: Option<Instant>,
-    /// When it may begin.
-    due: Option<Instant>,
-    /// Databases that are left to scan, and whether any of their keys has a TTL.
-    pub dbs: VecDeque<(u32, bool)>,
-    /// The cursor in the first of them.
-    pub cursor: String,
-    /// Most scanned keys belong to other slots.
-    pub is_sparse: bool,
-    /// Scanned keys whose read is not queued yet.
-    found: Vec<Bytes>,
-    /// A `SCAN` is in flight.
-    pub is_scanning: bool,
+    pub phase: Phase,
     /// Ticks in a row at which it was paused for written keys.
     behind: u32,
-    /// While there is a snapshot, the scan does not start.
-    pub loading: Option<Loading>,
-    /// All keys are at the targets, but not at their replicas.
-    pub catch_up: Option<CatchUp>,
 }
 
 impl Pass {
     /// Looks for no more keys.
     pub fn stop(&mut self) {
-        self.dbs.clear();
-        self.loading = None;
+        if self.phase.is_searching() {
+            self.phase = Phase::Draining;
+        }
     }
 
     /// Waits for more slots after a request, unless it has as many as are `queued`.
     pub fn gather(&mut self, queued: Option<usize>) {
+        let Phase::Gathering(window) = &mut self.phase else {
+            return;
+        };
         let now = Instant::now();
-        let first = *self.requested.get_or_insert(now);
-        self.due = Some(match queued {
+        let opened = window.map_or(now, |it| it.opened);
+        let closes = match queued {
             Some(queued) if queued <= self.slots.len() => now,
-            _ => (now + GATHER).min(first + GATHER_MAX),
-        });
+            _ => (now + GATHER).min(opened + GATHER_MAX),
+        };
+        *window = Some(Window { opened, closes });
     }
 
-    /// The time until it may begin; `None` without any slot.
+    /// Returns the time until the timer of the phase expires, if it has one.
     pub fn wait(&self) -> Option<Duration> {
-        let due = self.due.filter(|_| !self.slots.is_empty())?;
-        Some(due.saturating_duration_since(Instant::now()))
+        match &self.phase {
+            Phase::Gathering(window) => {
+                let window = window.filter(|_| !self.slots.is_empty())?;
+                Some(window.closes.saturating_duration_since(Instant::now()))
+            }
+            Phase::CatchingUp(catch_up) => Some(catch_up.wait()),
+            Phase::Snapshot(_) | Phase::Scanning(_) | Phase::Draining => None,
+        }
     }
-}
-
-/// A snapshot that a pass reads.
-#[derive(Debug)]
-pub struct Loading {
-    snapshot: Snapshot,
-    /// The keys of the server.
-    keys: u64,
-    /// The last key so far. The target may have only some of its elements.
-    last: Option<Key>,
 }
 
 /// Completes when a batch has arrived; stays pending without a snapshot. Cancel-safe.
 pub async fn next_batch(pass: Option<&mut Pass>) {
-    match pass.and_then(|pass| pass.loading.as_mut()) {
-        Some(loading) => loading.snapshot.fill().await,
-        None => std::future::pending().await,
+    match pass.map(|pass| &mut pass.phase) {
+        Some(Phase::Snapshot(loading)) => loading.snapshot.fill().await,
+        _ => std::future::pending().await,
     }
-}
-
-/// Whether most of the keys that were found belong to other slots.
-const fn is_sparse(leaving: usize, found: usize) -> bool {
-    leaving < found / 8
 }
 
 impl Carrier {
@@ -138,10 +115,11 @@ impl Carrier {
         if !starts_log {
             self.follow_log().await?;
         }
+        let mut loading = None;
         if self.snapshot_pays(&info).await? {
-            self.next.loading = self.begin_snapshot(&info).await;
+            loading = self.begin_snapshot(&info).await;
         }
-        if let (None, Some(loading)) = (&self.log, &self.next.loading) {
+        if let (None, Some(loading)) = (&self.log, &loading) {
             // The log that follows a snapshot begins with a `SELECT`.
             let (server, position) = (self.source.addr(), loading.snapshot.position.clone());
             self.log = Some(Log::follow_from(server, &self.route.login, position).await?);
@@ -150,13 +128,17 @@ impl Carrier {
         // A key that gets a TTL from here on is in the log, so without `expires` in `INFO` the
         // other keys of a database need no `PTTL`.
         let dbs = sweep::databases(&mut self.source).await?;
-        self.timed = dbs.iter().copied().collect();
+        self.timed = dbs.into_iter().collect();
         let mut pass = std::mem::take(&mut self.next);
-        pass.dbs = dbs.into();
-        pass.cursor = "0".to_owned();
+        pass.phase = loading.map_or_else(|| self.scan(), Phase::Snapshot);
         self.progress.begin();
         self.pass = Some(pass);
         Ok(())
+    }
+
+    /// Returns the start of a scan of all databases that had keys when the pass began.
+    fn scan(&self) -> Phase {
+        Phase::scan(self.timed.keys().copied().collect())
     }
 
     /// Follows the log from its current end, unless it is followed already.
@@ -175,22 +157,23 @@ impl Carrier {
     pub(super) async fn end_pass(&mut self) {
         let pending = self.pending.iter().map(|it| &it.read);
         let is_busy = self.todo.iter().chain(pending).any(Read::is_of_scan);
-        let is_over = self
-            .pass
-            .as_ref()
-            .is_some_and(|pass| pass.dbs.is_empty() && !pass.is_scanning && !is_busy);
+        let Some(pass) = self.pass.as_mut().filter(|it| !it.phase.is_searching()) else {
+            return;
+        };
         // Clients would wait for a large collection that is still to be read.
-        if is_over && self.ledger.stale_len() <= STALE_FEW && !self.ledger.has_interrupted() {
-            self.progress.end();
-            if self.records.is_none() && self.waits_for_replicas().await {
-                return;
-            }
-            self.unfollow_failed_targets();
-            if let Some(pass) = self.pass.take() {
-                for waiting in pass.waiting {
-                    let _gone = waiting.done.send(Ok(()));
-                }
-            }
+        if is_busy || self.ledger.stale_len() > STALE_FEW || self.ledger.has_interrupted() {
+            return;
+        }
+        self.progress.end();
+        if matches!(pass.phase, Phase::Draining) && self.records.is_none() {
+            pass.phase = Phase::CatchingUp(CatchUp::begin());
+        }
+        if self.waits_for_replicas().await {
+            return;
+        }
+        self.unfollow_failed_targets();
+        for waiting in self.pass.take().into_iter().flat_map(|pass| pass.waiting) {
+            let _gone = waiting.done.send(Ok(()));
         }
     }
 
@@ -209,7 +192,7 @@ impl Carrier {
             .set_backlog(if behind < BEHIND_TICKS { 0 } else { backlog });
         let server = &self.route.master;
         if behind > 0 && backlog > BACKLOG_MAX {
-            return Err(Error::Refused(format!("{server}: {OVERTAKEN}")));
+            return Err(Error::Overtaken(server.clone()));
         }
         if behind == BEHIND_TICKS {
             tracing::warn!(server, backlog, "{OVERTAKEN}");
@@ -220,33 +203,24 @@ impl Carrier {
     }
 
     /// Processes one page of a `SCAN`.
-    pub(super) fn take_page(
-        &mut self,
-        db: u32,
-        Page {
-            cursor,
-            keys,
-            found,
-        }: Page,
-    ) {
+    pub(super) fn take_page(&mut self, db: u32, page: Page) {
         let Some(pass) = &mut self.pass else {
             return;
         };
-        pass.is_sparse = is_sparse(keys.len(), found);
-        pass.is_scanning = false;
-        pass.found.extend(keys);
-        let is_due = !pass.is_sparse || pass.found.len() >= FOUND_MIN || cursor == "0";
-        if cursor == "0" {
-            pass.dbs.pop_front();
-            pass.cursor = "0".to_owned();
-        } else {
-            self.progress.scan(&cursor);
-            pass.cursor = cursor;
+        let Phase::Scanning(scan) = &mut pass.phase else {
+            return;
+        };
+        if page.cursor != "0" {
+            self.progress.scan(&page.cursor);
         }
-        if is_due && !pass.found.is_empty() {
+        let keys = scan.advance(page);
+        if scan.is_done() {
+            pass.stop();
+        }
+        if !keys.is_empty() {
             let keys = Keys {
                 db,
-                keys: std::mem::take(&mut pass.found),
+                keys,
                 is_found: true,
                 is_timed: self.timed.get(&db).copied().unwrap_or(true),
             };
@@ -267,7 +241,7 @@ impl Carrier {
         self.selected = db;
         let leaves = |key: &[u8]| self.next.slots.has_key(key);
         let sample = Page::call(&mut self.source, ("0", SAMPLE), leaves).await?;
-        Ok(!sample.keys.is_empty() && !is_sparse(sample.keys.len(), sample.found))
+        Ok(!sample.keys.is_empty() && !is_sparse(&sample))
     }
 
     async fn begin_snapshot(&self, info: &str) -> Option<Loading> {
@@ -290,14 +264,15 @@ impl Carrier {
 
     /// Copies the next batch of the snapshot, if one has arrived.
     pub(super) async fn take_batch(&mut self) -> Result<(), Error> {
-        if self.pace.snapshot_memory().is_none() {
+        let is_loading = |pass: &Pass| matches!(pass.phase, Phase::Snapshot(_));
+        if self.pass.as_ref().is_some_and(is_loading) && self.pace.snapshot_memory().is_none() {
             self.abandon_snapshot(&"the copy is paused or limited");
         }
         let may_read = self.may_read_more();
         let Some(pass) = self.pass.as_mut().filter(|_| may_read) else {
             return Ok(());
         };
-        let Some(loading) = &mut pass.loading else {
+        let Phase::Snapshot(loading) = &mut pass.phase else {
             return Ok(());
         };
         let batch = match loading.snapshot.take() {
@@ -314,6 +289,9 @@ impl Carrier {
         if batch.is_last {
             pass.stop();
         }
+        if batch.records.iter().any(|it| it.form == Form::Dump) {
+            self.test_format(batch.version).await;
+        }
         let copied = self.copier(HashSet::new()).batch(&batch, &slots, date);
         self.progress.count(copied);
         // A snapshot arrives faster than a target stores it. Clients of the target and of held
@@ -328,12 +306,18 @@ impl Carrier {
 
     /// Scans all keys in place of the rest of the snapshot.
     fn abandon_snapshot(&mut self, reason: &impl Display) {
-        let Some(loading) = self.pass.as_mut().and_then(|pass| pass.loading.take()) else {
+        let scan = self.scan();
+        let Some(pass) = &mut self.pass else {
             return;
         };
+        let Phase::Snapshot(loading) = &mut pass.phase else {
+            return;
+        };
+        let last = loading.last.take();
+        pass.phase = scan;
         let server = self.source.addr();
         tracing::info!(server, %reason, "the snapshot is dropped: keys are scanned");
-        if let Some((db, key)) = loading.last {
+        if let Some((db, key)) = last {
             self.ledger.mark_stale(db, &key);
         }
         self.progress.begin();

@@ -7,6 +7,7 @@ use codis_core::resp::Value;
 
 use super::{Copied, Copy, GONE, ends_in};
 use crate::features::Features;
+use crate::obstacle::Unsupported;
 use crate::pieces::list::Run;
 use crate::pieces::{PIECE_BYTES, Pieces, stream, string};
 use crate::read::{Kind, Large, Piece, Read, command};
@@ -14,10 +15,15 @@ use crate::target::Target;
 
 /// Elements in a piece of a list.
 const RANGE_ELEMENTS: usize = 2000;
+/// Elements in one command. The number is even, so that pairs stay together.
+const COMMAND_ELEMENTS: usize = 2000;
 
 impl Copy<'_> {
     /// Starts to read a key of this `TYPE` in pieces; `false` if that is not possible.
-    pub(super) fn divide(&mut self, db: u32, key: &Bytes, kind: &str) -> bool {
+    pub(super) fn divide(&mut self, target: usize, (db, key): (u32, &Bytes), kind: &str) -> bool {
+        if kind == "stream" && !self.targets[target].features.has_redis_6_2() {
+            return false;
+        }
         let first = first_piece(kind, self.features);
         let Some((piece, pieces)) = first.filter(|_| self.ledger.can_divide(db, key)) else {
             return false;
@@ -41,13 +47,7 @@ impl Copy<'_> {
             self.todo.push_back(Read::Piece(of, piece));
             return Copied::default();
         }
-        let target = &mut self.targets[number];
-        let mut writer = Writer {
-            target,
-            db,
-            key,
-            bytes: 0,
-        };
+        let mut writer = Writer::new(&mut self.targets[number], db, key);
         let next = writer.write(pieces, piece, &values);
         let copied = Copied {
             keys: matches!(next, Some(Next::Done)).into(),
@@ -58,9 +58,7 @@ impl Copy<'_> {
             Some(Next::Read(piece)) => self.todo.push_back(Read::Piece(of, piece)),
             Some(Next::Done) => {
                 let ends_in = ends_in(ttl.as_ref());
-                if let Some(millis) = ends_in {
-                    writer.push(b"PEXPIRE", &[millis.to_string()]);
-                }
+                writer.expire(ends_in);
                 self.ledger.copied(self.clock, db, key, ends_in);
             }
         }
@@ -109,15 +107,24 @@ impl Next {
 }
 
 /// Writes one piece at a target. Each method returns `None` if the key must be read from the start.
-struct Writer<'a> {
-    target: &'a mut Target,
-    db: u32,
-    key: &'a [u8],
+pub(super) struct Writer<'a> {
+    pub target: &'a mut Target,
+    pub db: u32,
+    pub key: &'a [u8],
     /// The length of the values.
-    bytes: usize,
+    pub bytes: usize,
 }
 
-impl Writer<'_> {
+impl<'a> Writer<'a> {
+    pub const fn new(target: &'a mut Target, db: u32, key: &'a [u8]) -> Self {
+        Self {
+            target,
+            db,
+            key,
+            bytes: 0,
+        }
+    }
+
     fn write(&mut self, pieces: &mut Pieces, piece: Piece, values: &[Value]) -> Option<Next> {
         match (piece, pieces) {
             (Piece::Page(kind, _), Pieces::Named(_)) => self.page(kind, values.first()?),
@@ -128,8 +135,9 @@ impl Writer<'_> {
             (Piece::Ranges(ranges), Pieces::List(run)) => self.ranges(run, &ranges, values),
             (Piece::Bytes(range), Pieces::String(prefix)) => self.part(prefix, &range, values),
             (Piece::Entries(query), Pieces::Stream(cursor)) => {
+                let features = self.target.features;
                 let mut push = |command: &[&[u8]]| self.target.push(self.db, command);
-                let extended = cursor.extend(self.key, (&query, values), &mut push)?;
+                let extended = cursor.extend(self.key, (&query, values), features, &mut push)?;
                 self.bytes = extended.bytes;
                 Some(
                     extended
@@ -142,8 +150,37 @@ impl Writer<'_> {
         }
     }
 
-    fn push(&mut self, name: &[u8], args: &[impl AsRef<[u8]>]) {
+    pub fn push(&mut self, name: &[u8], args: &[impl AsRef<[u8]>]) {
         self.target.push(self.db, &command(&[name, self.key], args));
+    }
+
+    /// Adds elements by as many commands as their number requires.
+    pub fn append(&mut self, name: &[u8], elements: &[&[u8]]) {
+        self.bytes += elements.iter().map(|it| it.len()).sum::<usize>();
+        for chunk in elements.chunks(COMMAND_ELEMENTS) {
+            self.push(name, chunk);
+        }
+    }
+
+    /// Adds the elements of a collection, given in the order in which a server returns them.
+    pub fn put(&mut self, kind: Kind, elements: &mut [&[u8]]) {
+        if kind == Kind::SortedSet {
+            // `ZADD` takes the score first.
+            elements.chunks_mut(2).for_each(<[_]>::reverse);
+        }
+        self.append(kind.put(), elements);
+    }
+
+    /// Sets the TTL of the key, if it has one.
+    pub fn expire(&mut self, millis: Option<u64>) {
+        if let Some(millis) = millis {
+            self.push(b"PEXPIRE", &[millis.to_string()]);
+        }
+    }
+
+    /// Ends the copies at the target, which cannot store the key.
+    pub fn refuse(&mut self, what: Unsupported) {
+        self.target.refuse(self.db, self.key, what);
     }
 
     fn page(&mut self, kind: Kind, page: &Value) -> Option<Next> {
@@ -158,12 +195,7 @@ impl Writer<'_> {
         if elements.is_empty() {
             return Some(Next::after_page(kind, cursor));
         }
-        self.bytes = elements.iter().map(|it| it.len()).sum();
-        if kind == Kind::SortedSet {
-            // `ZADD` takes the score first.
-            elements.chunks_mut(2).for_each(<[_]>::reverse);
-        }
-        self.push(kind.put(), &elements);
+        self.put(kind, &mut elements);
         if kind != Kind::ExpiringHash {
             return Some(Next::after_page(kind, cursor));
         }
@@ -175,12 +207,15 @@ impl Writer<'_> {
         Some(Next::Read(Piece::FieldTtls { fields, cursor }))
     }
 
-    /// Gives fields the TTLs in an answer to `HPTTL`.
-    fn expire_fields(&mut self, fields: &[impl AsRef<[u8]>], ttls: &Value) -> Option<()> {
+    /// Sets the TTLs of fields from a reply to `HPTTL`.
+    pub fn expire_fields(&mut self, fields: &[impl AsRef<[u8]>], ttls: &Value) -> Option<()> {
         for (field, ttl) in fields.iter().map(AsRef::as_ref).zip(ttls.as_array()?) {
             if *ttl == GONE {
                 self.push(b"HDEL", &[field]);
             } else if let Some(millis) = ends_in(Some(ttl)) {
+                if !self.target.features.has_field_ttls {
+                    self.refuse(Unsupported::FieldTtls);
+                }
                 let millis = millis.to_string();
                 self.push(b"HPEXPIRE", &[millis.as_bytes(), b"FIELDS", b"1", field]);
             }

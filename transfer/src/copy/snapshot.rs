@@ -27,8 +27,10 @@ impl Copy<'_> {
                 continue;
             };
             let is_last = !matches!(record.form, Form::Piece { is_last: false, .. });
+            let is_refused =
+                record.form == Form::Dump && self.targets[number].refuses_format(batch.version);
             // After the ledger has dropped entries, any value of the snapshot may be outdated.
-            if record.form == Form::Omitted || self.ledger.has_forgotten {
+            if record.form == Form::Omitted || is_refused || self.ledger.has_forgotten {
                 if is_last {
                     let key = Bytes::copy_from_slice(key);
                     unread.entry(db).or_default().push(key);

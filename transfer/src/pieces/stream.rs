@@ -13,6 +13,7 @@ use codis_core::command::Args;
 use codis_core::resp::Value;
 
 use super::{Followed, PIECE_BYTES};
+use crate::features::Features;
 use crate::read::command;
 pub use page::Query;
 use page::{Id, Page};
@@ -73,6 +74,7 @@ impl Cursor {
         &mut self,
         key: &[u8],
         (query, values): (&Query, &[Value]),
+        target: Features,
         push: &mut impl FnMut(&[&[u8]]),
     ) -> Option<Extended> {
         let page = Page::of(query, values)?;
@@ -82,17 +84,16 @@ impl Cursor {
         }
         if self.groups.is_none() {
             let names = page.groups.iter().map(|it| Bytes::copy_from_slice(it.name));
-            for name in self.groups.insert(names.collect()) {
-                push(&[b"XGROUP", b"CREATE", key, name, b"0", b"MKSTREAM"]);
-            }
+            self.groups = Some(names.collect());
+            create(key, &page, push);
             let next = Some(self.plan(1, false));
             return Some(Extended { bytes: 0, next });
         }
         put_entries(key, &page, push);
         (self.first, self.next) = (page.first, page.cut.unwrap_or(page.last).next()?);
-        let bytes = page.entries.values().flatten().map(|it| it.len()).sum();
+        let bytes = page.bytes();
         if page.cut.is_none() && query.with_consumers {
-            put_state(key, &page, push);
+            put_state(key, &page, target, push);
             return Some(Extended { bytes, next: None });
         }
         let count = (PIECE_BYTES / page.entry_bytes.max(1)).clamp(1, ENTRIES_MAX);
@@ -108,6 +109,33 @@ impl Cursor {
             groups: self.groups.clone().unwrap_or_default(),
             with_consumers,
         }
+    }
+}
+
+/// Queues the commands that build a stream from the answer to [`Query::whole`], and returns the
+/// length of its entries. Returns `None` if the stream has state that only a dump carries.
+pub fn put_whole(
+    key: &[u8],
+    (query, values): (&Query, &[Value]),
+    target: Features,
+    push: &mut impl FnMut(&[&[u8]]),
+) -> Option<usize> {
+    let page = Page::of(query, values)?;
+    create(key, &page, push);
+    put_entries(key, &page, push);
+    put_state(key, &page, target, push);
+    Some(page.bytes())
+}
+
+/// Creates an empty stream with its groups.
+fn create(key: &[u8], page: &Page<'_>, push: &mut impl FnMut(&[&[u8]])) {
+    for group in &page.groups {
+        push(&[b"XGROUP", b"CREATE", key, group.name, b"0", b"MKSTREAM"]);
+    }
+    if page.groups.is_empty() {
+        // No other command creates a stream without adding an entry.
+        push(&[b"XGROUP", b"CREATE", key, b"empty", b"0", b"MKSTREAM"]);
+        push(&[b"XGROUP", b"DESTROY", key, b"empty"]);
     }
 }
 
@@ -132,17 +160,23 @@ fn put_entries(key: &[u8], page: &Page<'_>, push: &mut impl FnMut(&[&[u8]])) {
     }
 }
 
-fn put_state(key: &[u8], page: &Page<'_>, push: &mut impl FnMut(&[&[u8]])) {
-    push(&command(
-        &[b"XSETID", key, &page.last.text()],
-        &page.counters,
-    ));
-    if !page.settings.is_empty() {
-        push(&command(&[b"XCFGSET", key], &page.settings));
-    }
+/// Counters and settings are set only if the target has them.
+fn put_state(key: &[u8], page: &Page<'_>, target: Features, push: &mut impl FnMut(&[&[u8]])) {
+    let mut set = |head: &[&[u8]], counters: &[String]| {
+        let known = if target.has_stream_counters() {
+            counters
+        } else {
+            &[]
+        };
+        push(&command(head, known));
+    };
+    set(&[b"XSETID", key, &page.last.text()], &page.counters);
     for group in &page.groups {
-        let set: [&[u8]; 5] = [b"XGROUP", b"SETID", key, group.name, &group.last.text()];
-        push(&command(&set, &group.counters));
+        let head: [&[u8]; 5] = [b"XGROUP", b"SETID", key, group.name, &group.last.text()];
+        set(&head, &group.counters);
+    }
+    if !page.settings.is_empty() && target.has_stream_settings() {
+        push(&command(&[b"XCFGSET", key], &page.settings));
     }
     for (group, consumer) in &page.consumers {
         push(&[b"XGROUP", b"CREATECONSUMER", key, group, consumer]);

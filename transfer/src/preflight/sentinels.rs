@@ -5,52 +5,65 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use codis_core::resp::Value;
-use codis_runtime::peer::{Error, Login};
+use codis_runtime::peer::Login;
 
+use crate::error::Error;
 use crate::link::Link;
+use crate::obstacle::Obstacle;
 
 const HELLO: &str = "__sentinel__:hello";
-/// How long to wait for the hellos of all subscribers.
+/// How long to wait for hellos: each sentinel sends at least two in this time.
 const HELLOS_MAX: Duration = Duration::from_secs(5);
 
 /// Returns a description of each sentinel that watches a server.
 ///
 /// # Errors
-/// The server cannot be reached.
+/// The server cannot be reached, or refuses all commands that show its sentinels.
 pub async fn sentinels(addr: &str, login: &Login) -> Result<Vec<String>, Error> {
     let mut link = Link::open(addr, login).await?;
     let subscribers = optional(link.call(&["PUBSUB", "NUMSUB", HELLO]).await)?;
     let subscribers = subscribers.and_then(|it| it.as_array()?.get(1)?.as_int());
+    let subscribers = subscribers.and_then(|it| usize::try_from(it).ok());
     if subscribers == Some(0) {
         return Ok(Vec::new());
     }
     let list = optional(link.call(&["CLIENT", "LIST"]).await)?;
-    let clients = clients(list.as_ref().and_then(Value::as_str).unwrap_or_default());
-    let count = subscribers.and_then(|it| usize::try_from(it).ok());
-    let count = count.unwrap_or(clients.len());
-    let mut named = BTreeSet::new();
-    let listen = async {
-        link.call(&["SUBSCRIBE", HELLO]).await?;
-        while named.len() < count {
-            named.extend(describe(&link.receive().await?));
-        }
-        Ok::<(), Error>(())
-    };
-    // The hellos only improve the description.
-    let _incomplete = tokio::time::timeout(HELLOS_MAX, listen).await;
-    let mut found: Vec<String> = named.into_iter().collect();
-    if found.is_empty() {
-        found = clients;
+    let list = list.as_ref().and_then(Value::as_bytes);
+    let clients = list.map(|list| clients(&String::from_utf8_lossy(list)));
+    let announced = hellos(&mut link, subscribers).await?;
+    if subscribers.is_none() && clients.is_none() && announced.is_none() {
+        return Err(Obstacle::SentinelsUnknown(addr.to_owned()).into());
     }
-    if found.len() < count {
-        found.push(format!("{} subscribers of {HELLO}", count - found.len()));
+    let announced = announced.filter(|it| !it.is_empty());
+    let mut found = announced.or(clients).unwrap_or_default();
+    if let Some(more @ 1..) = subscribers.map(|it| it.saturating_sub(found.len())) {
+        found.push(format!("{more} subscribers of {HELLO}"));
     }
     Ok(found)
 }
 
+/// Listens until `expected` sentinels have announced themselves, at most for [`HELLOS_MAX`].
+/// Returns `None` if the server refuses the subscription.
+async fn hellos(link: &mut Link, expected: Option<usize>) -> Result<Option<Vec<String>>, Error> {
+    if optional(link.call(&["SUBSCRIBE", HELLO]).await)?.is_none() {
+        return Ok(None);
+    }
+    let mut named = BTreeSet::new();
+    let listen = async {
+        while expected.is_none_or(|count| named.len() < count) {
+            named.extend(describe(&link.receive().await?));
+        }
+        Ok::<(), Error>(())
+    };
+    tokio::time::timeout(HELLOS_MAX, listen)
+        .await
+        .unwrap_or(Ok(()))?;
+    Ok(Some(named.into_iter().collect()))
+}
+
 fn optional(reply: Result<Value, Error>) -> Result<Option<Value>, Error> {
     match reply {
-        Err(Error::Refused(_)) => Ok(None),
+        Err(error) if error.is_unsupported() => Ok(None),
         reply => reply.map(Some),
     }
 }

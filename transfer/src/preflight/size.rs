@@ -1,9 +1,10 @@
 //! Estimates the memory that the keys of a source will take at a target.
 
 use bytes::Bytes;
-use codis_runtime::peer::{Error, Login};
+use codis_runtime::peer::Login;
 
 use super::Memory;
+use crate::error::Error;
 use crate::link::Link;
 use crate::scan::Page;
 use crate::sweep;
@@ -36,7 +37,7 @@ pub async fn needed_memory(
             source.call(&select).await?;
             match target.call(&select).await {
                 // The missing database is an obstacle of its own.
-                Err(Error::Refused(_)) => continue,
+                Err(Error::Refused { .. }) => continue,
                 outcome => outcome?,
             };
         }

@@ -53,10 +53,10 @@ impl Kind {
         }
     }
 
-    /// The command that adds elements.
+    /// The command that adds elements. `HSET` takes only one field before Redis 4.
     pub const fn put(self) -> &'static [u8] {
         match self {
-            Self::Hash | Self::ExpiringHash => b"HSET",
+            Self::Hash | Self::ExpiringHash => b"HMSET",
             Self::Set => b"SADD",
             Self::SortedSet => b"ZADD",
         }

@@ -7,10 +7,10 @@ use std::ops::Range;
 
 use codis_core::resp::write_bulk;
 use codis_core::slot::SlotId;
-use crc::{Crc, Table};
 
 use super::input::{Input, invalid};
 use crate::copy::LARGE;
+use crate::format;
 use crate::read::Kind;
 use crate::slots::Slots;
 use crate::target::Argument;
@@ -19,8 +19,6 @@ use layout::{Dialect, Part};
 /// A batch is full with so many bytes or words. It keeps a target busy for less than a millisecond.
 const BATCH_BYTES: usize = 64 * 1024;
 const BATCH_WORDS: usize = 1000;
-
-static CRC: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&crc::CRC_64_REDIS);
 
 const STRING: u8 = 0;
 const SET: u8 = 2;
@@ -46,6 +44,8 @@ pub struct Batch {
     pub keys_seen: u64,
     /// The file ends here.
     pub is_last: bool,
+    /// The version of the file, and of the dumps in this batch.
+    pub version: u16,
     bytes: Vec<u8>,
     words: usize,
 }
@@ -170,6 +170,7 @@ impl<R: Read> Decoder<R> {
             records: Vec::with_capacity(BATCH_WORDS / 2),
             // The last word may end beyond the limit.
             bytes: Vec::with_capacity(BATCH_BYTES + BATCH_BYTES / 4),
+            version: self.version,
             ..Batch::default()
         };
         while !batch.is_full() {
@@ -277,8 +278,7 @@ impl<R: Read> Decoder<R> {
         dump.clear();
         dump.push(code);
         dump.extend_from_slice(value);
-        dump.extend(self.version.to_le_bytes());
-        dump.extend(CRC.checksum(dump).to_le_bytes());
+        format::seal(dump, self.version);
         batch.push(record, dump);
         Ok(Form::Dump)
     }

@@ -326,3 +326,28 @@ async fn a_key_whose_ttl_is_removed_while_the_target_hangs_is_not_lost() {
     running.complete(all()).await;
     assert_eq!(target.run(&["GET", "lock"]).text(), "held");
 }
+
+/// The replicated form of this command is valid only on a replication link.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_that_is_trimmed_with_a_limit_is_followed() {
+    let (source, target) = (Server::start(&[]), Server::start(&[]));
+    let running = start(&source).await;
+    running.copy(&target, all()).await;
+    source.run(&["XADD", "x", "*", "f", "v"]);
+    until("it is in sync", async || {
+        target.run(&["XLEN", "x"]).text() == "1"
+    })
+    .await;
+    source.run(&["XADD", "x", "MAXLEN", "~", "5", "LIMIT", "9", "*", "f", "v"]);
+    running.complete(all()).await;
+    compare(&source, &target).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn libraries_that_cannot_be_listed_are_not_taken_for_none() {
+    let (source, target) = (Server::start(&[]), Server::start(&[]));
+    let code = "#!lua name=lib\nredis.register_function('one', function() return 1 end)";
+    source.run(&["FUNCTION", "LOAD", code]);
+    source.run(&["ACL", "SETUSER", "default", "-function"]);
+    assert!(!start(&source).await.try_copy(&target, all()).await);
+}

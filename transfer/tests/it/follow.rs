@@ -176,20 +176,33 @@ async fn redis_6_2_gives_to_valkey_9() {
     follows(of(old, &[]), None, of(new, &debugged)).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn redis_8_gives_to_redis_7_by_commands() {
+    if let Some(new) = peer("redis-8") {
+        let source = of(new, &["--enable-debug-command", "yes"]);
+        follows(source, None, Server::start(&[])).await;
+    }
+}
+
 /// The age of codis-server.
 #[tokio::test(flavor = "multi_thread")]
-async fn redis_3_2_gives_to_redis_7_and_takes_nothing_newer() {
+async fn redis_3_2_gives_to_redis_7_and_takes_all_but_streams() {
     let Some(old) = peer("redis-3.2") else {
         return;
     };
     let old = of(old, &[]);
     let new = Server::start(&[]);
-    new.run(&["HSET", "h", "f", "v"]);
+    new.run(&["HSET", "h", "f", "v", "g", "w"]);
     let names = Names::new("test", "1");
     let running = Running::start(&new, None, &names).await;
-    let is_copied = running.try_copy(&old, SlotId::all().collect()).await;
-    assert!(!is_copied, "the old one does not read the new format");
-    assert_eq!(old.run(&["DBSIZE"]).text(), "0");
+    running.copy(&old, SlotId::all().collect()).await;
+    new.run(&["HSET", "h", "f", "x", "g", "y"]);
+    running.complete(SlotId::all().collect()).await;
+    assert_eq!(old.run(&["HMGET", "h", "f", "g"]).text(), "x y");
+    new.run(&["XADD", "x", "*", "f", "v"]);
+    let running = Running::start(&new, None, &names).await;
+    assert!(!running.try_copy(&old, SlotId::all().collect()).await);
+    old.run(&["FLUSHALL"]);
     follows(old, None, Server::start(&[])).await;
 }
 

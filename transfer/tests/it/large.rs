@@ -268,7 +268,8 @@ async fn a_stream_with_state_that_no_command_reads_is_dumped() {
         fill_stream(&source);
         source.run(&command.split(' ').collect::<Vec<_>>());
         start(&source).await.copy(&target, all()).await;
-        assert_eq!(calls(&target, "restore"), 1, "{command}");
+        // The first one tests the format.
+        assert_eq!(calls(&target, "restore"), 2, "{command}");
         assert_eq!(
             target.run(&["XLEN", "x"]).text(),
             source.run(&["XLEN", "x"]).text()

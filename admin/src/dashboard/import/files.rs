@@ -1,4 +1,4 @@
-//! Serves a file from a temporary `redis-server`, which reads all formats up to its own version.
+//! Serves a file from a temporary server, which reads all formats up to its own version.
 //!
 //! A server that loads a file as a snapshot ignores everything after the snapshot's end. So only a
 //! file that provably ends there is loaded that way. All other input is joined into one private
@@ -6,12 +6,15 @@
 
 mod input;
 
+use std::io;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use codis_runtime::peer::Login;
+use tempfile::TempDir;
 
 use super::sources;
 use input::Format;
@@ -20,6 +23,8 @@ use input::Format;
 const LOAD_MAX: Duration = Duration::from_secs(3600);
 /// The databases of the temporary server. The preflight compares those in use with the product's.
 const DATABASES: &str = "1024";
+/// The servers that are tried. Neither reads the newest files of the other.
+const PROGRAMS: [&str; 2] = ["redis-server", "valkey-server"];
 /// Lines of the server's log that an error quotes.
 const QUOTED_LINES: usize = 3;
 
@@ -28,7 +33,7 @@ const QUOTED_LINES: usize = 3;
 pub struct Loaded {
     pub addr: String,
     process: Child,
-    folder: tempfile::TempDir,
+    folder: Arc<TempDir>,
 }
 
 impl Drop for Loaded {
@@ -59,29 +64,55 @@ pub async fn load(path: &Path) -> anyhow::Result<Loaded> {
     let name = path.display();
     let folder = tempfile::tempdir().context("create a temporary folder; see TMPDIR")?;
     let format = input::stage(path, folder.path()).with_context(|| format!("read {name}"))?;
-    let mut loaded = start(folder, format)?;
+    let (folder, mut failures) = (Arc::new(folder), Vec::new());
+    for program in PROGRAMS {
+        let mut loaded = match start(program, folder.clone(), format) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            started => started.with_context(|| format!("start {program} to load {name}"))?,
+        };
+        if let Some(status) = wait(&mut loaded)
+            .await
+            .with_context(|| format!("load {name}"))?
+        {
+            let warnings = loaded.warnings();
+            failures.push(format!(
+                "{program} can't load {name} ({status}): {warnings}"
+            ));
+            continue;
+        }
+        // The commands behind a refused `SELECT` ran in another database.
+        ensure!(
+            !loaded.log().contains("DB index is out of range"),
+            "{name} uses more than {DATABASES} databases: load it into a server, and import from \
+             there"
+        );
+        return Ok(loaded);
+    }
+    ensure!(
+        !failures.is_empty(),
+        "neither redis-server nor valkey-server is in PATH: install one to load {name}"
+    );
+    bail!(
+        "{}. If the file is of a newer version, put that redis-server or valkey-server first in \
+         PATH; if it is damaged or truncated, check a copy with redis-check-rdb or redis-check-aof",
+        failures.join(". ")
+    )
+}
+
+/// Waits until the server has loaded its file. Returns its exit status if it ends instead.
+async fn wait(loaded: &mut Loaded) -> anyhow::Result<Option<ExitStatus>> {
     let deadline = Instant::now() + LOAD_MAX;
     while !is_loaded(&loaded.addr).await {
         if let Some(status) = loaded.process.try_wait()? {
-            bail!(
-                "redis-server can't load {name} ({status}): {}. If the file is of a newer version, \
-                 put that redis-server first in PATH; if it is damaged or truncated, check a copy \
-                 with redis-check-rdb or redis-check-aof",
-                loaded.warnings()
-            );
+            return Ok(Some(status));
         }
-        ensure!(Instant::now() < deadline, "{name} is not loaded in time");
+        ensure!(Instant::now() < deadline, "not done within {LOAD_MAX:?}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    // The commands behind a refused `SELECT` ran in another database.
-    ensure!(
-        !loaded.log().contains("DB index is out of range"),
-        "{name} uses more than {DATABASES} databases: load it into a server, and import from there"
-    );
-    Ok(loaded)
+    Ok(None)
 }
 
-fn start(folder: tempfile::TempDir, format: Format) -> anyhow::Result<Loaded> {
+fn start(program: &str, folder: Arc<TempDir>, format: Format) -> io::Result<Loaded> {
     let port = std::net::TcpListener::bind("127.0.0.1:0")?
         .local_addr()?
         .port();
@@ -89,7 +120,7 @@ fn start(folder: tempfile::TempDir, format: Format) -> anyhow::Result<Loaded> {
         Format::Snapshot => "no",
         Format::AppendOnly => "yes",
     };
-    let process = Command::new("redis-server")
+    let process = Command::new(program)
         .args(["--bind", "127.0.0.1", "--port", &port.to_string()])
         .args(["--save", "", "--databases", DATABASES, "--logfile", "log"])
         .args(["--appendonly", is_appended, "--appendfsync", "no"])
@@ -98,8 +129,7 @@ fn start(folder: tempfile::TempDir, format: Format) -> anyhow::Result<Loaded> {
         .current_dir(folder.path())
         .stdin(Stdio::null())
         .stdout(Stdio::null())
-        .spawn()
-        .context("start redis-server to load the file; it must be in PATH")?;
+        .spawn()?;
     Ok(Loaded {
         addr: format!("127.0.0.1:{port}"),
         process,

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use anyhow::{bail, ensure};
 use codis_core::slot::SlotId;
 use codis_runtime::peer::Login;
-use codis_transfer::{Obstacle, Survey, duplicates, needed_memory};
+use codis_transfer::{Error, Obstacle, Survey, duplicates, needed_memory};
 use serde_json::{Value, json};
 
 use super::Masters;
@@ -81,10 +81,17 @@ pub async fn run(
     for source in &mut *sources {
         let survey = Survey::of_source(&source.addr, &source.login).await?;
         last_db = last_db.max(survey.keys.keys().last().copied().unwrap_or(0));
-        let sentinels = source.sentinels().await?;
-        let mut note = match &sentinels[..] {
-            [] => "; sentinels: none".to_owned(),
-            some => format!("; sentinels: {}", some.join(", ")),
+        let sentinels = match source.sentinels().await {
+            Err(Error::Stopped(obstacle)) => {
+                report.refuse([obstacle]);
+                None
+            }
+            found => Some(found?),
+        };
+        let mut note = match sentinels.as_deref() {
+            None => "; sentinels: unknown".to_owned(),
+            Some([]) => "; sentinels: none".to_owned(),
+            Some(some) => format!("; sentinels: {}", some.join(", ")),
         };
         if !survey.denied_to_follow.is_empty() {
             source.require_idle().await?;
@@ -92,7 +99,7 @@ pub async fn run(
         }
         report.add("source", &source.name, &survey, &note)["sentinels"] = json!(sentinels);
         report.refuse(survey.obstacles());
-        report.refuse(source.watched_by(sentinels));
+        report.refuse(source.watched_by(sentinels.unwrap_or_default()));
     }
     let is_readable = report.obstacles.is_empty();
     for addr in masters.values().collect::<BTreeSet<_>>() {

@@ -41,17 +41,16 @@ impl Running {
         let (source, login) = (route.master.clone(), route.login.clone());
         let pace = Pace::new(Limits::default);
         let carrier = Carrier::begin(route, name, pace, progress).await;
-        let mut carrier = carrier.map_err(|why| error(Failure::of(&source, &why)))?;
+        let mut carrier = carrier.map_err(|why| error(Failure::of(&why)))?;
         if is_idle {
             carrier.assume_idle();
         }
         let earlier_tries = manifest.end();
         carrier.list_keys_in(manifest.clone());
         let (requests, mut received) = mpsc::channel(SLOTS);
-        let server = source.clone();
         let ended = tokio::spawn(async move {
             let outcome = carrier.run(&mut received).await;
-            outcome.map_err(|error| Failure::of(&server, &error))
+            outcome.map_err(|error| Failure::of(&error))
         });
         let mut running = Self { requests, ended };
         let mut slots: BTreeMap<String, Vec<SlotId>> = BTreeMap::new();

@@ -1,6 +1,7 @@
 //! The sources of an import: servers, all masters of a Redis Cluster, or files.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
@@ -11,6 +12,8 @@ use redis::Value;
 use super::files::{self, Loaded};
 
 const ANSWER_MAX: Duration = Duration::from_secs(5);
+/// The field of `INFO` that counts writes.
+const CHANGES: &str = "rdb_changes_since_last_save";
 
 /// A server whose data is imported.
 #[derive(Debug)]
@@ -25,6 +28,8 @@ pub struct Source {
     idle_since: Option<Writes>,
     /// The process that serves a file.
     loaded: Option<Loaded>,
+    /// This process may have paused the server.
+    may_be_paused: AtomicBool,
 }
 
 /// Counters of a server that show whether it took writes.
@@ -54,6 +59,7 @@ impl Source {
             login,
             idle_since: None,
             loaded: None,
+            may_be_paused: AtomicBool::new(false),
         })
     }
 
@@ -96,6 +102,12 @@ impl Source {
         Ok(())
     }
 
+    /// Returns the number of changes since the last snapshot, if the server reports it.
+    pub async fn changes(&self) -> anyhow::Result<Option<u64>> {
+        let info = info(&self.addr, &self.login).await?;
+        Ok(info.get(CHANGES).and_then(|it| it.parse().ok()))
+    }
+
     pub async fn writes(&self) -> anyhow::Result<Writes> {
         let info = info(&self.addr, &self.login).await?;
         let number = |name: &str| {
@@ -106,14 +118,14 @@ impl Source {
             })
         };
         Ok(Writes {
-            changes: number("rdb_changes_since_last_save")?,
+            changes: number(CHANGES)?,
             saved: number("rdb_last_save_time")?,
         })
     }
 
     /// Returns the sentinels that watch the server.
-    pub async fn sentinels(&self) -> anyhow::Result<Vec<String>> {
-        Ok(codis_transfer::sentinels(&self.addr, &self.login).await?)
+    pub async fn sentinels(&self) -> Result<Vec<String>, codis_transfer::Error> {
+        codis_transfer::sentinels(&self.addr, &self.login).await
     }
 
     /// Returns the obstacle that these sentinels are, if there are any.
@@ -129,30 +141,34 @@ impl Source {
         Ok(())
     }
 
-    /// Ends the pause. If that fails, the pause ends by its timeout.
+    /// Ends a pause that this process started. If that fails, the pause ends by its timeout.
     pub async fn resume(&self) {
-        if let Err(error) = self.client_command(&["UNPAUSE"]).await
-            && !error.is_refusal()
+        if self.may_be_paused.load(Ordering::Relaxed)
+            && let Err(error) = self.client_command(&["UNPAUSE"]).await
         {
-            eprintln!("codis-admin: {error}; its writes may be paused: run `CLIENT UNPAUSE` there");
+            let addr = &self.addr;
+            eprintln!(
+                "codis-admin: writes may still be paused at {addr} ({error}): run `CLIENT UNPAUSE` \
+                 there"
+            );
         }
+        self.may_be_paused.store(false, Ordering::Relaxed);
     }
 
     /// Pauses writes at the server. Returns false if it refuses, as Redis before 6.2 does.
     pub async fn pause(&self, span: Duration) -> anyhow::Result<bool> {
         let millis = span.as_millis().to_string();
-        match self.client_command(&["PAUSE", &millis, "WRITE"]).await {
-            Ok(()) => Ok(true),
-            Err(Error::Refused(why)) if !why.contains("max number") => Ok(false),
-            Err(error) => Err(error.into()),
-        }
+        let was_paused = self.may_be_paused.swap(true, Ordering::Relaxed);
+        let Err(error) = self.client_command(&["PAUSE", &millis, "WRITE"]).await else {
+            return Ok(true);
+        };
+        let error = codis_transfer::Error::of_peer(&self.addr, error);
+        ensure!(error.is_unsupported(), error);
+        self.may_be_paused.store(was_paused, Ordering::Relaxed);
+        Ok(false)
     }
 
-    /// Sends a `CLIENT` command, unless the source is a file, which has no clients.
     async fn client_command(&self, words: &[&str]) -> Result<(), Error> {
-        if self.is_file() {
-            return Ok(());
-        }
         let mut peer = Peer::connect_as(&self.addr, &self.login, ANSWER_MAX).await?;
         let mut command = redis::cmd("CLIENT");
         peer.call::<Value>(command.arg(words)).await.map(drop)

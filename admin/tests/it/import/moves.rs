@@ -2,6 +2,7 @@
 
 use std::process::Output;
 
+use codis_bed::double::Double;
 use codis_bed::plain::{Server, Text as _};
 use codis_bed::product::{Bed, Dashboard};
 use codis_bed::wait::until;
@@ -68,7 +69,7 @@ async fn a_slot_that_does_not_fit_waits_for_room_and_evicts_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_move_stays_stopped_after_an_eviction() {
+async fn a_move_stays_stopped_after_an_eviction_under_any_leader() {
     let bed = Bed::with_settings("migration_keys_per_second = 200");
     let (source, target) = (Server::start(&[]), cache());
     let board = product_of(&bed, &[&source, &target]).await;
@@ -83,6 +84,17 @@ async fn a_move_stays_stopped_after_an_eviction() {
     until("it evicts", async || evicted(&target)).await;
     target.run(&["DEL", "{b}burst"]);
     board.put("slots/action/disabled/X/0").await;
+    until_stopped(&board).await;
+    drop(board);
+    let board = bed.dashboard().await;
+    until_stopped(&board).await;
+    source.run(&["FLUSHALL"]);
+    target.run(&["CONFIG", "SET", "maxmemory", "100mb"]);
+    until_moved(&board).await;
+    assert_eq!(bed.record("/codis3/demo/ha/stopped-moves"), None);
+}
+
+async fn until_stopped(board: &Dashboard) {
     until("it is not retried", async || {
         let slots = board.stats().await.slot_action.slots;
         let is_stopped = |error: &str| error.contains("stopped") && error.contains("evicts keys");
@@ -91,9 +103,41 @@ async fn a_move_stays_stopped_after_an_eviction() {
             .any(|it| it.failures >= 3 && is_stopped(&it.error))
     })
     .await;
-    source.run(&["FLUSHALL"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_between_codis_servers_waits_for_room_and_databases() {
+    let (bed, source, target) = (Bed::new(), Server::start(&[]), cache());
+    let small = Server::start(&["--databases", "2"]);
+    let doubles = [&source, &target, &small].map(Double::before);
+    let board = bed.dashboard().await;
+    for (group, Double { addr, .. }) in (1..).zip(&doubles) {
+        board.put(&format!("group/create/X/{group}")).await;
+        board.put(&format!("group/add/X/{group}/{addr}")).await;
+    }
+    board.give(0..=1023, 1).await;
+    populate(&source, "450");
+    let message = refusal(&move_slot(&board));
+    assert!(message.contains("too little room"), "{message}");
+    assert!(!evicted(&target));
     target.run(&["CONFIG", "SET", "maxmemory", "100mb"]);
     until_moved(&board).await;
+    assert_eq!(target.run(&["DBSIZE"]).text(), "750");
+
+    let mut client = source.client();
+    client.run(&["SELECT", "2"]);
+    client.run(&["SET", "c", "1"]);
+    let sid = format!("--sid={}", SlotId::of_key(b"c").get());
+    let to = format!("--dashboard={}", board.addr);
+    let message = refusal(&admin(&[
+        &to,
+        "--slot-action",
+        "--create",
+        &sid,
+        "--gid=3",
+        "--wait",
+    ]));
+    assert!(message.contains("has no database 2"), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -44,7 +44,7 @@ impl Id {
 }
 
 /// A piece to read.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Query {
     /// Its first id.
     pub from: Id,
@@ -57,7 +57,19 @@ pub struct Query {
 }
 
 impl Query {
-    /// Gives the commands that read it.
+    /// Returns the query for a whole stream, with the groups that a previous answer lists.
+    pub fn whole(previous: &[Value]) -> Self {
+        let name = |it| field(it, "name")?.as_bytes().map(Bytes::copy_from_slice);
+        let groups = previous.get(1).and_then(|list| each(list, name));
+        Self {
+            from: Id::default(),
+            count: isize::MAX.unsigned_abs(),
+            groups: groups.unwrap_or_default(),
+            with_consumers: true,
+        }
+    }
+
+    /// Queues the commands that read it.
     pub fn commands(&self, key: &[u8], push: &mut impl FnMut(&[&[u8]])) {
         let (from, count) = (self.from.text(), self.count.to_string().into_bytes());
         push(&[b"XINFO", b"STREAM", key]);
@@ -75,7 +87,7 @@ impl Query {
 /// A piece that was read.
 #[derive(Debug)]
 pub struct Page<'a> {
-    /// The first entry of the whole stream.
+    /// The first entry of the whole stream; without entries, the id after `last`.
     pub first: Id,
     /// The last id that the stream has generated.
     pub last: Id,
@@ -118,7 +130,12 @@ pub struct Delivery<'a> {
 }
 
 impl<'a> Page<'a> {
-    /// `None` for a stream without entries, or with state that only a dump carries: the ids of
+    /// Returns the length of the fields and values of its entries.
+    pub fn bytes(&self) -> usize {
+        self.entries.values().flatten().map(|it| it.len()).sum()
+    }
+
+    /// Returns `None` if the stream was replaced, or has state that only a dump carries: the ids of
     /// idempotent producers, and deliveries without a consumer.
     pub fn of(query: &'a Query, values: &'a [Value]) -> Option<Self> {
         let ([stream, groups], rest) = values.split_first_chunk()?;
@@ -129,9 +146,11 @@ impl<'a> Page<'a> {
         let last_if_full = |range: &Value| id_of(range.as_array()?.get(query.count - 1)?);
         let entries: BTreeMap<_, _> = each(&ranges[0], entry)?;
         let bytes: usize = entries.values().flatten().map(|it| it.len()).sum();
+        let last = Id::of(field(stream, "last-generated-id")?)?;
+        let first = id_of(field(stream, "first-entry")?);
         let mut page = Self {
-            first: id_of(field(stream, "first-entry")?)?,
-            last: Id::of(field(stream, "last-generated-id")?)?,
+            first: first.or(last.next()).unwrap_or(last),
+            last,
             cut: ranges.iter().filter_map(last_if_full).min(),
             entry_bytes: bytes / entries.len().max(1),
             entries,

@@ -1,0 +1,121 @@
+//! Keeps writes paused at the sources during the cut-over, and verifies that none got through.
+//!
+//! Until the comparison has passed, the pause is short and renewed, so an import that is killed
+//! blocks the clients of its sources only briefly.
+
+use std::time::{Duration, Instant};
+
+use anyhow::ensure;
+
+use super::sources::Source;
+
+/// How long writes stay paused after a successful import: the time to switch the clients.
+pub const SWITCH: Duration = Duration::from_secs(300);
+/// How long a pause lasts unless it is renewed.
+const LEASE: Duration = Duration::from_secs(20);
+const RENEW_EVERY: Duration = Duration::from_millis(500);
+
+/// A source may have taken a write that the product lacks.
+#[derive(Debug, thiserror::Error)]
+pub enum Leak {
+    #[error(
+        "{0} can't pause its clients, and took writes after the cut-over: stop the clients that \
+         write, and import again"
+    )]
+    Unpausable(String),
+    #[error(
+        "the pause at {0} ended during the cut-over, so the product may lack its last writes: \
+         make sure that no other client runs `CLIENT UNPAUSE`, and import again"
+    )]
+    Ended(String),
+}
+
+/// The pauses of all sources that have clients.
+pub struct Pause<'a>(Vec<Held<'a>>);
+
+struct Held<'a> {
+    source: &'a Source,
+    /// The earliest end of the pause; `None` if the source refuses to pause.
+    until: Option<Instant>,
+    /// The last value of its write counter; `None` if a paused source reports none.
+    changes: Option<u64>,
+}
+
+impl<'a> Pause<'a> {
+    /// Pauses the sources. After an error the caller must resume them.
+    pub async fn begin(sources: &'a [Source]) -> anyhow::Result<Self> {
+        let mut held = Vec::new();
+        for source in sources.iter().filter(|it| !it.is_file()) {
+            let until = Instant::now() + LEASE;
+            let until = source.pause(LEASE).await?.then_some(until);
+            let changes = match until {
+                Some(_) => source.changes().await?,
+                None => Some(source.writes().await?.changes),
+            };
+            held.push(Held {
+                source,
+                until,
+                changes,
+            });
+        }
+        Ok(Self(held))
+    }
+
+    /// Returns the sources that refuse to pause.
+    pub fn refused(&self) -> impl Iterator<Item = &Source> {
+        let refused = self.0.iter().filter(|it| it.until.is_none());
+        refused.map(|it| it.source)
+    }
+
+    /// Renews the pauses until a write may have got through. Cancel-safe.
+    pub async fn keep(&mut self) -> Leak {
+        loop {
+            tokio::time::sleep(RENEW_EVERY).await;
+            for held in &mut self.0 {
+                // Any other error is retried, and becomes a leak when the pause expires.
+                if let Err(Ok(leak)) = held.renew(LEASE).await.map_err(anyhow::Error::downcast) {
+                    return leak;
+                }
+            }
+        }
+    }
+
+    /// Fails if a write may have got through since the start.
+    pub async fn check(&mut self) -> anyhow::Result<()> {
+        self.renew(LEASE).await
+    }
+
+    /// Checks for the last time, and starts the time to switch the clients.
+    pub async fn extend(&mut self) -> anyhow::Result<()> {
+        self.renew(SWITCH).await
+    }
+
+    async fn renew(&mut self, span: Duration) -> anyhow::Result<()> {
+        for held in &mut self.0 {
+            held.renew(span).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Held<'_> {
+    async fn renew(&mut self, span: Duration) -> anyhow::Result<()> {
+        let addr = || self.source.addr.clone();
+        if let Some(until) = self.until {
+            let sent = Instant::now();
+            let is_paused = self.source.pause(span).await?;
+            ensure!(is_paused && Instant::now() < until, Leak::Ended(addr()));
+            self.until = Some(sent + span);
+        }
+        // The counter falls when a snapshot ends, so each value is compared with the previous one.
+        let changes = self.source.changes().await?;
+        if changes > self.changes {
+            let leak = self
+                .until
+                .map_or(Leak::Unpausable(addr()), |_| Leak::Ended(addr()));
+            return Err(leak.into());
+        }
+        self.changes = changes;
+        Ok(())
+    }
+}

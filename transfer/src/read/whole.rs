@@ -1,0 +1,83 @@
+//! The commands that read a key as a single piece, for a target that refuses its dump.
+//!
+//! These commands depend on the key: on its type, on the fields whose TTLs are read, on the groups
+//! of a stream. Each answer shows the current outline of the key, and the read is repeated until
+//! that is the outline that it used. So the whole value belongs to one offset, as a dump does.
+
+use bytes::Bytes;
+use codis_core::resp::Value;
+
+use super::{Kind, command};
+use crate::features::Features;
+use crate::pieces::stream::Query;
+
+/// What must be known of a key to read all of it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outline {
+    /// The type has not been read.
+    Unknown,
+    /// A string.
+    String,
+    /// A list.
+    List,
+    /// A collection whose elements have no TTLs.
+    Named(Kind),
+    /// A hash with these fields, in sorted order, each of which may have a TTL.
+    Fields(Vec<Bytes>),
+    /// A stream with the groups of this query.
+    Stream(Query),
+}
+
+impl Outline {
+    /// Queues the commands that read the key: `TYPE`, those for the value, and `PTTL`.
+    pub fn commands(&self, key: &[u8], push: &mut impl FnMut(&[&[u8]])) {
+        push(&[b"TYPE", key]);
+        match self {
+            Self::Unknown => {}
+            Self::String => push(&[b"GET", key]),
+            Self::List => push(&[b"LRANGE", key, b"0", b"-1"]),
+            Self::Named(Kind::Set) => push(&[b"SMEMBERS", key]),
+            Self::Named(Kind::SortedSet) => push(&[b"ZRANGE", key, b"0", b"-1", b"WITHSCORES"]),
+            Self::Named(Kind::Hash | Kind::ExpiringHash) => push(&[b"HGETALL", key]),
+            Self::Fields(fields) => {
+                push(&[b"HGETALL", key]);
+                if !fields.is_empty() {
+                    let count = fields.len().to_string();
+                    let head = [b"HPTTL", key, b"FIELDS", count.as_bytes()];
+                    push(&command(&head, fields));
+                }
+            }
+            Self::Stream(query) => query.commands(key, push),
+        }
+        push(&[b"PTTL", key]);
+    }
+
+    /// Returns the number of these commands.
+    pub fn replies(&self) -> usize {
+        let mut replies = 0;
+        self.commands(b"", &mut |_| replies += 1);
+        replies
+    }
+
+    /// Returns the outline that an answer shows, or `None` for a type that no commands rebuild.
+    /// `values` are the replies between those to `TYPE` and `PTTL`.
+    pub fn current(&self, kind: &str, values: &[Value], source: Features) -> Option<Self> {
+        Some(match (kind, self) {
+            ("string", _) => Self::String,
+            ("list", _) => Self::List,
+            ("stream", Self::Stream(_)) => Self::Stream(Query::whole(values)),
+            ("stream", _) => Self::Stream(Query::whole(&[])),
+            ("hash", Self::Fields(_)) => {
+                let pairs = values.first()?.as_array()?;
+                let names = pairs.iter().step_by(2).filter_map(Value::as_bytes);
+                let mut fields: Vec<Bytes> = names.map(Bytes::copy_from_slice).collect();
+                fields.sort_unstable();
+                Self::Fields(fields)
+            }
+            (other, _) => match Kind::named(other, source)? {
+                Kind::ExpiringHash => Self::Fields(Vec::new()),
+                kind => Self::Named(kind),
+            },
+        })
+    }
+}
