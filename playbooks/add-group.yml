@@ -10,17 +10,13 @@
   hosts: dashboards[0]
   roles: [codis]
   tasks:
-    - name: Read which slots would move
-      codis_run: {cmd: codis-admin --rebalance --output=json, reads_only: true, env: "{{ codis_environment }}"}
+    - name: Move a fair part of the slots while clients go on
+      codis_rebalance: {env: "{{ codis_environment }}"}
       register: rebalance
 
     - name: Count them
       ansible.builtin.debug:
-        msg: "{{ rebalance.stdout | from_json | length }} slots move"
-
-    - name: Move them while clients go on
-      codis_run: {cmd: codis-admin --rebalance --confirm --wait, env: "{{ codis_environment }}"}
-      when: rebalance.stdout | from_json | length > 0
+        msg: "{{ rebalance.slots }} slots move"
 
 - name: Check that the product serves
   ansible.builtin.import_playbook: verify.yml

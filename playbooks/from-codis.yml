@@ -14,6 +14,12 @@
   hosts: web:ha:dashboards:proxies:sentinels
   tags: always
   pre_tasks:
+    - name: Check the direction
+      ansible.builtin.assert:
+        that: direction | default('forth') in ['forth', 'back']
+        fail_msg: Nothing was changed. Run it with -e direction=back, or without a direction.
+        quiet: true
+
     - name: Check that the packages overwrite no old program
       ansible.builtin.shell: |
         for program in /usr/bin/codis-*; do

@@ -10,6 +10,13 @@
   hosts: dashboards[0]
   roles: [codis]
   tasks:
+    - name: Check the arguments
+      ansible.builtin.assert:
+        that: groups.twemproxies | default([]) | length > 0 and twemproxy_pool is defined and ansible_limit is not defined
+        fail_msg: Nothing was changed. Add the hosts of twemproxy to the inventory as the group `twemproxies`, and run
+          the play with -e twemproxy_pool=NAME and without --limit.
+        quiet: true
+
     - name: Ask dashboard, proxies and sentinels
       codis_works:
         dashboards: "{{ codis_dashboard_addresses }}"

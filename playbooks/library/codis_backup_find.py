@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.codis_snapshots import DATED
+from ansible.module_utils.codis import DATED
 
 DOCUMENTATION = r"""
 module: codis_backup_find

@@ -10,11 +10,13 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.codis import (
     SECRET_ENVIRONMENT,
+    STALL_SECONDS,
     Admin,
     CodisError,
     count_keys,
     describe,
     take_secrets,
+    wait_for_moves,
 )
 
 DOCUMENTATION = r"""
@@ -29,9 +31,6 @@ options:
   hosts: {description: The addresses of the hosts of servers., type: list, elements: str, required: true}
   env: {description: Variables for codis-admin., type: dict, default: {}}
 """
-
-# How long the number of keys may stay the same while the keys of moved slots are deleted.
-STALL_SECONDS = 30
 
 
 def plan(owners: list[int], group: int, others: list[int]) -> list[tuple[int, int, int]]:
@@ -81,8 +80,8 @@ class Removal:
             for other, servers in [*self.groups.items(), *self.inventory.items()]:
                 if other != self.group and server in servers:
                     raise CodisError(f"{server} also belongs to group {other}. Correct codis_groups")
-        if any(slot["action"].get("state") for slot in self.slots):
-            raise CodisError("slots are moving. Wait for them, or use codis-admin --slot-action --cancel-range")
+        if any(slot["action"].get("state") and slot["group_id"] != self.group for slot in self.slots):
+            raise CodisError("other slots are moving. Wait for them, or use codis-admin --slot-action --cancel-range")
         if self.stats["slot_action"]["disabled"]:
             raise CodisError(
                 "slot migrations are suspended. Wait for the backup, or use codis-admin --slot-action --disabled=0"
@@ -108,11 +107,15 @@ class Removal:
             time.sleep(0.5)
 
     def remove(self) -> None:
+        # An earlier run may have queued moves.
+        wait_for_moves(self.admin)
+        self.read()
         for first, last, target in self.moves():
-            self.admin("--slot-action", "--create-range", f"--beg={first}", f"--end={last}", f"--gid={target}", "--wait")
+            self.admin("--slot-action", "--create-range", f"--beg={first}", f"--end={last}", f"--gid={target}")
+        wait_for_moves(self.admin)
         self.read()
         if self.moves():
-            raise CodisError("it got new slots meanwhile. Run the play again")
+            raise CodisError("it still has slots: their moves were cancelled, or it got new ones. Run the play again")
         if servers := self.groups[self.group]:
             self.wait_until_empty(servers[0])
         # The master is the first one, and can only be removed last.

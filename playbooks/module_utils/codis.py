@@ -14,6 +14,10 @@ from contextlib import closing
 from typing import Any
 
 SLOTS = 1024
+# How long slot migrations may make no progress before a play gives up.
+STALL_SECONDS = 30
+# The names of backups.
+DATED = "[0-9][0-9][0-9][0-9]-[0-9][0-9]-[0-9][0-9]T[0-9][0-9][0-9][0-9][0-9][0-9]Z"
 SECRET_ENVIRONMENT = {"type": "dict", "default": {}, "no_log": True}
 SECRET = {"type": "str", "default": "", "no_log": True}
 
@@ -114,6 +118,30 @@ def count_keys(address: str, password: str) -> int:
     """Returns the number of keys in all databases of a server."""
     with closing(Redis(address, password)) as server:
         return sum(map(int, re.findall(rb":keys=(\d+)", server.call("INFO", "keyspace"))))
+
+
+def wait_for_moves(admin: Admin) -> None:
+    """Waits until no slot moves. Unlike `codis-admin --wait` it ends on an error that retries do not fix."""
+    left, since = 0, time.monotonic()
+    while True:
+        try:
+            stats = admin("stats")
+        except CodisError as error:
+            errors = [str(error)]
+        else:
+            moving = sum(bool(slot["action"].get("state")) for slot in stats["slots"])
+            if not moving:
+                return
+            slots = stats["slot_action"].get("slots") or []
+            errors = [f"slot {slot['id']}: {slot['error']}" for slot in slots if slot.get("error")]
+            if moving != left or not errors:
+                left, since = moving, time.monotonic()
+        if errors and time.monotonic() - since > STALL_SECONDS:
+            raise CodisError(
+                f"slots do not move: {'; '.join(errors[:3])}. The product serves, and the dashboard keeps "
+                "retrying. Fix the cause, and run the play again"
+            )
+        time.sleep(1)
 
 
 def slot_of(key: bytes) -> int:

@@ -23,7 +23,6 @@ CHUNK = 1 << 20
 # A server sends a newline each second while it prepares a snapshot.
 SILENCE_SECONDS = 60
 ATTEMPTS = 3
-DATED = "[0-9][0-9][0-9][0-9]-[0-9][0-9]-[0-9][0-9]T[0-9][0-9][0-9][0-9][0-9][0-9]Z"
 NAME_FORMAT = "%Y-%m-%dT%H%M%SZ"
 # Backups on one host lock this folder.
 STATE = Path("/var/lib/codis")

@@ -24,8 +24,8 @@
 
 - name: Restart twemproxy with the new settings
   ansible.builtin.shell: |
-    cat {{ twemproxy_config }}.codis >{{ twemproxy_config }} && systemctl restart {{ twemproxy_service }} &&
-        rm {{ twemproxy_config }}.codis
+    file={{ twemproxy_config | quote }}
+    cat "$file.codis" >"$file" && systemctl restart {{ twemproxy_service | quote }} && rm "$file.codis"
   register: twemproxy_restart
   changed_when: true
   # If one of them fails, the server must refuse writes all the more.

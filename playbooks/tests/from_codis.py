@@ -273,7 +273,7 @@ def again():
     """from-codis.yml again: nothing changes"""
     changed = move()
     if any(changed.values()):
-        raise Failed(f"it changed {changed}\n{(hosts.POWER.parent / 'changed.log').read_text()[-4000:]}")
+        raise Failed(f"it changed {changed}")
 
 
 def back():

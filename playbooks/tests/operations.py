@@ -145,12 +145,15 @@ def notice_stopped():
 
 
 def remove_group():
-    """remove-group.yml keeps a group with stray keys, continues later, and refuses the last group"""
+    """remove-group.yml stops at stray keys in either group, continues later, and refuses the last group"""
     master = product.masters()[1]
     # No slot of this key is in group 2, so no migration takes it along.
     owners = {slot["id"]: slot["group_id"] for slot in admin("stats")["slots"]}
     key = next(key for key in map(str, range(1000)) if owners[zlib.crc32(key.encode()) % 1024] == 1)
     product.redis(master, f"set {key} stray")
+    # The leftover of an earlier step blocks the move of its slot to group 1.
+    refused("no client can reach", "remove-group.yml", "-e", "group=2")
+    product.redis(product.masters()[0], "del '{leftover}'")
     refused("still has", "remove-group.yml", "-e", "group=2")
     product.redis(master, "flushall")
     play("remove-group.yml", "-e", "group=2")

@@ -21,9 +21,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
-from .codis import Admin, CodisError
+from .codis import DATED, Admin, CodisError
 from .codis_snapshots import (
-    DATED,
     NAME_FORMAT,
     checksum,
     exclusive,
