@@ -322,6 +322,7 @@ impl Mover {
             let Ok(record) = cluster.slot(*id) else {
                 continue;
             };
+            one.follow_action(record);
             if one.is_astray(cluster, record) {
                 one.abandon();
                 // It may not have left yet.

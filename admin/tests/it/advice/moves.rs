@@ -1,6 +1,6 @@
 //! Advice about slot moves that cannot start, and about a machine that is out of memory.
 
-use codis_bed::product::{Bed, Dashboard, Redis, redis_call, until};
+use codis_bed::product::{Bed, Dashboard, Redis, redis_call};
 use codis_core::slot::SlotId;
 use redis::Value;
 
@@ -61,14 +61,8 @@ async fn full_target(board: &Dashboard, target: &Redis, data: &str) {
     run(board, commands(&message, "codis-admin --")[0], &[]);
     until_served_by(board, slot, 1).await;
 
-    until("the error is gone", async || {
-        let slots = board.stats().await.slot_action.slots;
-        slots.iter().all(|it| it.error.is_empty())
-    })
-    .await;
     limit("1gb").await.unwrap();
-    board.put(&format!("slots/action/create/X/{slot}/2")).await;
-    until_served_by(board, slot, 2).await;
+    run(board, &start, &[]);
     let found = target.call(&["EXISTS", "{large}0"]).await.unwrap();
     assert_eq!(found, Value::Int(1));
 }

@@ -67,6 +67,8 @@ pub struct Move {
     /// The group whose outdated keys are being deleted, and the one where they are deleted.
     pub sweeping: Option<u32>,
     pub swept: Option<u32>,
+    /// The queue index of the action that `failures` and `error` belong to; 0 for none.
+    pub action: u64,
     pub failures: u32,
     pub left: Option<u64>,
     pub error: String,
@@ -88,6 +90,7 @@ impl Default for Move {
             masters: [String::new(), String::new()],
             sweeping: None,
             swept: None,
+            action: 0,
             failures: 0,
             left: None,
             error: String::new(),
@@ -268,6 +271,19 @@ impl Move {
                 until: now + interval,
             }
         };
+    }
+
+    /// Drops the error and the retry pause of an action that has ended, so that the next action of
+    /// the slot does not inherit them.
+    pub fn follow_action(&mut self, record: &SlotMapping) {
+        let last = std::mem::replace(&mut self.action, record.action.index);
+        if last != 0 && last != self.action && self.failures > 0 {
+            self.failures = 0;
+            self.error.clear();
+            if matches!(self.state, State::Waiting { .. }) {
+                self.state = State::Open;
+            }
+        }
     }
 
     pub fn failed(&mut self, now: Time, why: String, held: bool) {

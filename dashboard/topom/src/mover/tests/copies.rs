@@ -155,9 +155,8 @@ fn cancelled(world: &mut World, mover: &mut Mover) -> (Time, Effect) {
     let hold = mover.poll_effect().unwrap();
     let refused = world.carry_out(&hold);
     mover.handle_done(now(0), &world.cluster, SLOT, refused);
-    let again = mover.poll_timeout().unwrap();
-    mover.handle_cluster(again, &world.cluster);
-    (again, mover.poll_effect().unwrap())
+    assert_eq!(mover.poll_timeout(), None, "the pause ends with the action");
+    (now(0), mover.poll_effect().unwrap())
 }
 
 /// An earlier deletion does not cover the keys of a later copy.
