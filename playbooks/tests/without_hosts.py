@@ -133,6 +133,12 @@ class Timer(unittest.TestCase):
         self.timer.prune(self.folder / self.NAMES[2], 2)
         self.assertEqual(self.names(), (*self.NAMES, "mine"))
 
+    def test_empty_backups_do_not_push_out_the_last_one_with_data(self):
+        for name in self.NAMES[:2]:
+            (self.folder / name / "group-1.rdb").write_bytes(b"keys")
+        self.timer.prune(self.folder / self.NAMES[2], 1)
+        self.assertEqual(self.names(), self.NAMES[1:])
+
     def test_a_failed_backup_deletes_nothing_and_leaves_nothing(self):
         failure = mock.Mock(side_effect=OSError("no space"))
         with mock.patch.multiple(self.timer, take=failure, exclusive=mock.MagicMock()), self.assertRaises(OSError):

@@ -73,10 +73,20 @@ def publish(incomplete: Path, backup: Path) -> None:
     sync(backup.parent)
 
 
+def data_size(backup: Path) -> int:
+    return sum(file.stat().st_size for file in backup.glob("*.rdb"))
+
+
 def prune(taken: Path, keep: int) -> None:
     """Keeps the backup just taken, which a wrong clock may have dated before the others, and the newest others."""
-    others = [backup for backup in complete_backups(taken.parent) if backup != taken]
-    for backup in others[::-1][max(keep - 1, 0) :]:
+    backups = [taken, *(backup for backup in reversed(complete_backups(taken.parent)) if backup != taken)]
+    kept, surplus = backups[: max(keep, 1)], backups[max(keep, 1) :]
+    # After a loss, backups of what is left must not push out the last one that has the data.
+    limit = 2 * max(map(data_size, kept))
+    if larger := next((backup for backup in surplus if data_size(backup) > limit), None):
+        surplus.remove(larger)
+        print(f"warning: kept {larger}, which has more than twice the data of newer backups: delete it if none was lost")
+    for backup in surplus:
         # An interrupted deletion must not leave a part of a backup under its name.
         shutil.rmtree(backup.rename(backup.with_name(INCOMPLETE + backup.name)))
         print(f"deleted {backup}")
