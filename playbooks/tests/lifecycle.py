@@ -173,9 +173,11 @@ def firewall():
 
 def backup_during_rebalance():
     """the timer saves the product during a rebalance"""
+    # Slots arrive in large batches, so some are moved first, and the others slowly.
+    admin("--slot-action --create-range --beg=400 --end=449 --gid=3 --wait")
     admin("--slot-action --interval=1000000")
     admin("--rebalance --confirm")
-    wait_until("slots have moved", lambda: any(slot["group_id"] == 3 for slot in admin("stats")["slots"]))
+    wait_until("slots are being copied", lambda: admin("stats")["slot_action"].get("slots"))
     first = timer_backups()
     CLIENTS.saved = CLIENTS.writes()
     ssh("codis03", "systemctl start codis-backup")

@@ -46,7 +46,7 @@
       ansible.builtin.systemd:
         name: "{{ item }}"
         enabled: true
-        state: "{{ 'restarted' if backup_written is changed or backup_copied is changed or backup_unit_files is changed else 'started' }}"
+        state: "{{ 'restarted' if backup_written.changed or backup_copied.changed or backup_unit_files.changed else 'started' }}"
         daemon_reload: true
       loop: [codis-backup.timer, codis-backup-metrics.service]
 

@@ -51,7 +51,7 @@
   when: not ansible_check_mode
 
 # Both read their files again without a restart.
-- name: Apply changed settings
+- name: Apply changed settings # noqa no-handler
   ansible.builtin.systemd:
     name: "{{ item }}"
     state: reloaded
