@@ -66,13 +66,17 @@ impl Answer {
             Self::Done | Self::Printed => Ok(()),
             Self::Lines { text, notes, .. } if !as_json => {
                 print(text.as_bytes())?;
-                // `eprint!` would panic when nobody reads stderr.
-                let _ = std::io::stderr().write_all(notes.as_bytes());
+                note(notes);
                 Ok(())
             }
             Self::Json(value) | Self::Lines { value, .. } => print_json(value),
         }
     }
+}
+
+/// Prints to stderr. Unlike `eprint!`, it does not panic when that fails.
+pub fn note(text: &str) {
+    let _unread = std::io::stderr().write_all(text.as_bytes());
 }
 
 fn print_json<T: Serialize + ?Sized>(value: &T) -> anyhow::Result<()> {

@@ -53,7 +53,8 @@ impl Bar {
 
     /// A line for stderr that stays, above the bar.
     pub fn note(&self, text: &str) {
-        self.0.suspend(|| eprintln!("codis-admin: {text}"));
+        let line = format!("codis-admin: {text}\n");
+        self.0.suspend(|| crate::output::note(&line));
     }
 
     /// Does something to the terminal while the bar is out of the way.

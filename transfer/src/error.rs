@@ -155,6 +155,8 @@ pub enum Refusal {
     TooManyClients,
     /// The server has reached `maxmemory`.
     OutOfMemory,
+    /// A value exceeds the server's `proto-max-bulk-len`.
+    TooLong,
     /// The server does not read dumps of this version.
     DumpVersion,
     /// The server cannot decode the value in a dump.
@@ -181,6 +183,9 @@ impl Refusal {
             "WRONGTYPE" | "NOGROUP" => Self::Replaced,
             "ERR" if has("unknown command") => Self::UnknownCommand,
             "ERR" if has("max number of clients") => Self::TooManyClients,
+            "ERR" if has("exceeds maximum allowed size") || has("invalid bulk length") => {
+                Self::TooLong
+            }
             "ERR" if has("DUMP payload version") => Self::DumpVersion,
             "ERR" if has("Bad data format") => Self::DumpValue,
             "ERR" if has("no such key") => Self::Replaced,

@@ -43,6 +43,15 @@ pub enum Obstacle {
     /// A target refused a write for lack of memory.
     #[error("{0} refuses writes because its memory is full (OOM): raise its maxmemory")]
     Full(String),
+    /// A target refused a value for its length.
+    #[error(
+        "{0} refuses a value of the source as too long, and may have a part of it: raise its \
+         proto-max-bulk-len to that of the source"
+    )]
+    TooLong(String),
+    /// A target has fewer replicas than its `min-replicas-to-write`.
+    #[error("{0} refuses writes for lack of replicas (NOREPLICAS): start or add its replicas")]
+    NoReplicas(String),
     /// A target accepts the version of a dump, but cannot decode its value.
     #[error(
         "{0} cannot restore a value of the source: load the source's modules there, or run the \
@@ -148,6 +157,7 @@ impl Obstacle {
     /// Returns the obstacle behind the error of a target's reply to a write.
     pub(crate) fn of_write(target: &str, error: &Error) -> Option<Self> {
         match error.refusal()? {
+            Refusal::TooLong => Some(Self::TooLong(target.to_owned())),
             Refusal::OutOfMemory => Some(Self::Full(target.to_owned())),
             Refusal::DumpVersion | Refusal::DumpValue => Some(Self::Format(target.to_owned())),
             _ => error.obstacle(),

@@ -219,8 +219,7 @@ impl fmt::Display for Survey {
 /// Returns the names of the commands that a server refuses. None of them is executed.
 async fn denied(link: &mut Link, commands: &[&[&'static str]]) -> Result<Vec<&'static str>, Error> {
     match link.call(&["MULTI"]).await {
-        // Without a transaction a refusal shows at the first use of the command.
-        Err(Error::Refused { .. }) => return Ok(Vec::new()),
+        Err(Error::Refused { .. }) => return denied_without_transaction(link, commands).await,
         outcome => outcome?,
     };
     commands.iter().for_each(|command| link.push(command));
@@ -237,6 +236,21 @@ async fn denied(link: &mut Link, commands: &[&[&'static str]]) -> Result<Vec<&'s
     }
     link.receive().await?;
     Ok(denied)
+}
+
+/// Tries only `REPLCONF`, which changes nothing and decides how a source is copied. The refusal of
+/// any other command shows at its first use.
+async fn denied_without_transaction(
+    link: &mut Link,
+    commands: &[&[&'static str]],
+) -> Result<Vec<&'static str>, Error> {
+    let Some(command) = commands.iter().find(|it| it[0] == "REPLCONF") else {
+        return Ok(Vec::new());
+    };
+    match link.call(command).await {
+        Err(error) if error.refusal().is_some_and(Refusal::is_denial) => Ok(vec![command[0]]),
+        outcome => outcome.map(|_| Vec::new()),
+    }
 }
 
 /// Returns the number of databases that this connection can select, and selects database 0.

@@ -61,6 +61,8 @@ pub struct Target {
     sent: usize,
     /// `evicted_keys` of the server when the connection was opened; `None` if it may evict.
     evicted: Option<u64>,
+    /// The server's [`flushes`] when the connection was opened.
+    flushes: u64,
     /// The bytes that may be queued before the memory is checked again.
     unchecked: u64,
     /// Whether the server reads dumps, by the version of their format.
@@ -84,6 +86,7 @@ impl Target {
             features: Features::of(&info),
             run_id: run_id.to_owned(),
             databases: count_databases(&mut link).await?,
+            flushes: flushes(&mut link).await?,
             unchecked: unchecked(&info),
             link,
             failure: None,
@@ -315,7 +318,7 @@ impl Target {
         }
     }
 
-    /// Waits until the server has executed all commands, and checks that it evicts no keys.
+    /// Waits until the server has executed all commands, and checks that it has dropped no keys.
     pub async fn check_memory(&mut self) {
         self.settle().await;
         if self.failure.is_none() {
@@ -331,9 +334,23 @@ impl Target {
         if self.evicted.is_some_and(|before| now > before) {
             let obstacle = Obstacle::Evicted(self.addr().to_owned());
             self.fail(Failure::Stopped(obstacle));
+        } else if flushes(&mut self.link).await? != self.flushes {
+            let why = "a client flushed or swapped a database during the copy";
+            return Err(broken(self.addr(), &why));
         }
         Ok(())
     }
+}
+
+/// Returns how often a server has run the commands that remove all keys from a database.
+async fn flushes(link: &mut Link) -> Result<u64, Error> {
+    let stats = link.info("commandstats").await?;
+    let calls = |name| {
+        let calls = field(&stats, name)?.strip_prefix("calls=")?;
+        calls.split(',').next()?.parse::<u64>().ok()
+    };
+    let names = ["cmdstat_flushdb", "cmdstat_flushall", "cmdstat_swapdb"];
+    Ok(names.into_iter().filter_map(calls).sum())
 }
 
 fn evicted(addr: &str, info: &str) -> Result<u64, Error> {

@@ -7,6 +7,7 @@
 //! Nothing is written before the preflight has passed, and the sources stay paused only after the
 //! comparison has.
 
+mod claim;
 mod confirm;
 mod files;
 mod pause;
@@ -14,12 +15,13 @@ mod preflight;
 mod running;
 mod sources;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
+use claim::Claim;
 use codis_core::api::Stats;
 use codis_core::model::ActionState;
 use codis_core::slot::{SLOTS, SlotId};
@@ -36,7 +38,7 @@ use tokio::task::JoinSet;
 
 use super::Dashboard;
 use crate::cli::Options;
-use crate::output::Answer;
+use crate::output::{Answer, note};
 use crate::progress::Bar;
 
 /// How often the progress is shown and the masters are checked.
@@ -59,10 +61,12 @@ pub async fn run(dashboard: &Dashboard, options: &Options) -> anyhow::Result<Ans
             Err(anyhow!("interrupted by {}", signals::name(signal)).context(Incomplete))
         }
     };
+    // Printed here, because only exit code 0 may leave the sources paused.
+    let outcome = outcome.and_then(|answer| answer.show(options.json()).context(Incomplete));
     if outcome.is_err() {
         resume(&sources).await;
     }
-    outcome
+    outcome.map(|()| Answer::Printed)
 }
 
 /// Catches the signals that would end the process. Ignored ones stay ignored, as under `nohup`.
@@ -93,6 +97,9 @@ async fn import(
         "the import ends with a cut-over that pauses writes at the source, and there is no \
          terminal to confirm it: add --cut-over, or run it at a terminal; nothing was changed"
     );
+    // No other import has this name. Each try kills the connections of the one before.
+    let began = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    let name = format!("import-{}-{}", std::process::id(), began.as_nanos());
     let found = preflight::run(sources, product, &first).await?;
     ensure!(
         found.obstacles.is_empty(),
@@ -100,39 +107,34 @@ async fn import(
         found.text,
         found.obstacles.join("\n")
     );
+    let claim = Claim::take(&name, sources, (&first, product)).await;
+    let _claim = claim.context("the preflight failed, and nothing was changed")?;
+    let manifest = |_| tempfile::tempfile().map(|file| Arc::new(Manifest::new(file)));
+    let manifests: Result<_, _> = sources.iter().map(manifest).collect();
+    let manifests = manifests.context("create a file for the names of copied keys; see TMPDIR")?;
     if options.has("dry-run") {
         return Answer::lines(found.text, &found.servers);
     }
     if !options.json() {
-        eprint!("{}", found.text);
+        note(&found.text);
     }
-    // No other import has these names. Each try kills the connections of the one before.
-    let began = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    let names = format!("import-{}-{}", std::process::id(), began.as_nanos());
-    let manifest = |_| tempfile::tempfile().map(|file| Arc::new(Manifest::new(file)));
-    let manifests: Result<_, _> = sources.iter().map(manifest).collect();
     let import = Import {
         dashboard,
         product,
         sources,
-        names: Names::new(&names, ""),
-        manifests: manifests.context("create a file for the names of copied keys; see TMPDIR")?,
+        names: Names::new(&name, ""),
+        name: &name,
+        had_keys: product_keys(&first, product).await? > 0,
+        manifests,
         is_asked,
     };
-    let mut tries = 0;
-    loop {
-        let masters = masters(dashboard).await?;
-        tries += 1;
-        match import.attempt(&masters).await {
-            Ok(answer) => return Ok(answer),
-            Err(error) if tries == TRIES_MAX || is_permanent(&error) => return Err(error),
-            Err(error) => {
-                resume(sources).await;
-                eprintln!("codis-admin: {error:#}; beginning anew");
-            }
+    import.retry().await.map_err(|error| {
+        // After `Changed` the product may have the last copy, which must not be flushed.
+        match error.is::<Incomplete>() || error.is::<sources::Changed>() {
+            true => error,
+            false => error.context(Incomplete),
         }
-        tokio::time::sleep(LOOK_EVERY).await;
-    }
+    })
 }
 
 /// `--verify`: only compares.
@@ -151,7 +153,11 @@ async fn open(options: &Options) -> anyhow::Result<(Vec<Source>, Login)> {
 
 /// The context of an error after which the import is not retried.
 #[derive(Debug, thiserror::Error)]
-#[error("the import is incomplete: keep the clients at the source, which takes writes")]
+#[error(
+    "the import is incomplete: keep the clients at the source, which takes writes. The next \
+     import keeps copies of keys that are deleted there meanwhile, so if the source is intact and \
+     the product has no data of its own, first run FLUSHALL on its masters. Cause"
+)]
 struct Incomplete;
 
 fn is_permanent(error: &anyhow::Error) -> bool {
@@ -160,6 +166,7 @@ fn is_permanent(error: &anyhow::Error) -> bool {
     error.is::<Incomplete>()
         || error.is::<Obstacle>()
         || error.is::<sources::Changed>()
+        || error.is::<claim::Taken>()
         || error.downcast_ref().is_some_and(is_obstacle)
         || error.downcast_ref().is_some_and(is_denied)
 }
@@ -182,7 +189,12 @@ fn masters_in(stats: &Stats) -> anyhow::Result<Masters> {
             slot.id
         );
         let master = first(slot.group_id);
-        let master = master.with_context(|| format!("slot {} has no server", slot.id))?;
+        let master = master.with_context(|| {
+            format!(
+                "slot {} has no server: assign all slots to groups with servers first",
+                slot.id
+            )
+        })?;
         masters.extend(SlotId::new(slot.id).map(|id| (id, master)));
     }
     ensure!(masters.len() == SLOTS, "not all slots are assigned");
@@ -194,7 +206,10 @@ struct Import<'a> {
     dashboard: &'a Dashboard,
     product: &'a Login,
     sources: &'a [Source],
+    name: &'a str,
     names: Names,
+    /// The product was not empty before the import.
+    had_keys: bool,
     /// One for each source.
     manifests: Vec<Arc<Manifest>>,
     /// The cut-over needs a confirmation at the terminal.
@@ -202,8 +217,28 @@ struct Import<'a> {
 }
 
 impl Import<'_> {
+    async fn retry(&self) -> anyhow::Result<Answer> {
+        let mut tries = 0;
+        loop {
+            tries += 1;
+            let outcome = match self.dashboard.fresh_stats().await {
+                Ok(stats) => self.attempt(&masters_in(&stats)?).await,
+                Err(error) => Err(error),
+            };
+            match outcome {
+                Err(error) if tries < TRIES_MAX && !is_permanent(&error) => {
+                    resume(self.sources).await;
+                    note(&format!("codis-admin: {error:#}; beginning anew\n"));
+                }
+                outcome => return outcome,
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+
     async fn attempt(&self, masters: &Masters) -> anyhow::Result<Answer> {
         self.check_sources().await?;
+        let mut claim = Claim::take(self.name, self.sources, (masters, self.product)).await?;
         let mut running = self.copy(masters).await?;
         if self.is_asked {
             let question = format!(
@@ -224,6 +259,7 @@ impl Import<'_> {
                 bail!(obstacle);
             }
         }
+        claim.check()?;
         self.cut_over(running, masters).await
     }
 
@@ -283,6 +319,7 @@ impl Import<'_> {
             }
             self.check_sources().await?;
             compare_masters(&self.dashboard.fresh_stats().await?, masters)?;
+            self.warn_of_other_keys(masters).await?;
             anyhow::Ok(report(self.sources, self.product, masters).await)
         };
         let compared = tokio::select! {
@@ -292,15 +329,31 @@ impl Import<'_> {
         let verified = self.verify(&mut pause, compared, masters).await;
         let answer = verified.context(Incomplete)?;
         for Source { addr, .. } in pause.refused() {
-            eprintln!("codis-admin: {addr} can't pause its clients: their next writes are lost");
+            note(&format!(
+                "codis-admin: {addr} can't pause its clients: their next writes are lost\n"
+            ));
         }
         if !self.sources.iter().all(Source::is_file) {
-            eprintln!(
-                "codis-admin: the product has all data: point clients to its proxies within {} s",
+            note(&format!(
+                "codis-admin: the product has all data: point clients to its proxies within {} s\n",
                 SWITCH.as_secs()
-            );
+            ));
         }
         Ok(answer)
+    }
+
+    /// Reports keys that no source has. Only the operator knows whether they are the product's own.
+    async fn warn_of_other_keys(&self, masters: &Masters) -> anyhow::Result<()> {
+        let has = product_keys(masters, self.product).await?;
+        let others = has.saturating_sub(sources::keys(self.sources).await?);
+        if self.had_keys && others > 0 {
+            note(&format!(
+                "codis-admin: warning: the product also has {others} keys that no source has. If \
+                 an earlier import of these sources left them, they are deleted data: run \
+                 FLUSHALL on the product's masters, and import again\n"
+            ));
+        }
+        Ok(())
     }
 
     /// Accepts a comparison if neither the sources nor the masters changed meanwhile.
@@ -321,6 +374,15 @@ impl Import<'_> {
         pause.extend().await?;
         Ok(answer)
     }
+}
+
+/// The number of keys of all masters.
+async fn product_keys(masters: &Masters, login: &Login) -> anyhow::Result<usize> {
+    let mut keys = 0;
+    for addr in masters.values().collect::<BTreeSet<_>>() {
+        keys += sources::keys_at(addr, login).await?;
+    }
+    Ok(keys)
 }
 
 /// Checks the masters until they change.

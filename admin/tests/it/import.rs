@@ -4,6 +4,7 @@ mod cut_over;
 mod files;
 mod moves;
 mod safety;
+mod slips;
 mod versions;
 
 use std::time::Duration;

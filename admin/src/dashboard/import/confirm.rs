@@ -2,18 +2,27 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+
+use crate::output::note;
 
 const POLL: Duration = Duration::from_millis(50);
 
-/// Asks a question, and waits for Enter. Lines typed before the question do not count. Cancel-safe.
+/// Asks a question, and waits for Enter or `yes`. Lines typed before the question do not count.
+/// Cancel-safe.
 pub async fn ask(question: &str) -> anyhow::Result<()> {
     while read()?.is_some() {}
-    eprintln!("codis-admin: {question}");
-    while !read()?.is_some_and(|input| input.contains(&b'\n')) {
+    note(&format!("codis-admin: {question}\n"));
+    let mut typed = Vec::new();
+    while !typed.contains(&b'\n') {
         tokio::time::sleep(POLL).await;
+        typed.extend(read()?.unwrap_or_default());
     }
+    ensure!(
+        matches!(typed.to_ascii_lowercase().trim_ascii(), b"" | b"y" | b"yes"),
+        "the cut-over was not confirmed: only Enter alone, or `yes`, confirms it"
+    );
     Ok(())
 }
 

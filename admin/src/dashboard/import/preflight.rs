@@ -114,11 +114,22 @@ pub async fn run(
         }
         report.add("target", addr, &survey, &note);
         report.refuse(survey.obstacles_as_target(last_db, needed));
+        report.refuse(lack_of_replicas(addr, product).await?);
     }
     if is_readable {
         report.obstacles.extend(collisions(sources).await?);
     }
     Ok(report)
+}
+
+/// Returns the obstacle if a master refuses writes by its `min-replicas-to-write`.
+async fn lack_of_replicas(addr: &str, login: &Login) -> anyhow::Result<Option<Obstacle>> {
+    let info = sources::info(addr, login).await?;
+    // A server reports this field only while it has such a minimum.
+    let has_none = info
+        .get("min_slaves_good_slaves")
+        .is_some_and(|it| it == "0");
+    Ok(has_none.then(|| Obstacle::NoReplicas(addr.to_owned())))
 }
 
 /// Describes the keys that several sources have, if there are any.

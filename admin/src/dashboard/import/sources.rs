@@ -10,6 +10,7 @@ use codis_transfer::Obstacle;
 use redis::Value;
 
 use super::files::{self, Loaded};
+use crate::output::note;
 
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// The field of `INFO` that counts writes.
@@ -72,6 +73,12 @@ impl Source {
 
     pub fn server(&self) -> (&str, &Login) {
         (&self.addr, &self.login)
+    }
+
+    /// Returns the run id of the server, or its address if it reports none.
+    pub fn process(&self) -> &str {
+        let run_id = self.identity.split(' ').next();
+        run_id.filter(|it| !it.is_empty()).unwrap_or(&self.addr)
     }
 
     pub const fn is_file(&self) -> bool {
@@ -147,10 +154,10 @@ impl Source {
             && let Err(error) = self.client_command(&["UNPAUSE"]).await
         {
             let addr = &self.addr;
-            eprintln!(
+            note(&format!(
                 "codis-admin: writes may still be paused at {addr} ({error}): run `CLIENT UNPAUSE` \
-                 there"
-            );
+                 there\n"
+            ));
         }
         self.may_be_paused.store(false, Ordering::Relaxed);
     }
@@ -200,6 +207,13 @@ pub async fn open(from: &str, auth: &str) -> anyhow::Result<Vec<Source>> {
     if Path::new(from).exists() {
         return Ok(vec![Source::of_file(from).await?]);
     }
+    // The pieces of a password must reach neither a resolver nor an error message.
+    let is_piece = |it: &str| it.contains('@') && !it.contains("://") && !Path::new(it).exists();
+    ensure!(
+        !from.split(',').map(str::trim).any(is_piece),
+        "a password in --from must be in a redis:// URL, with a comma written as %2C; or set \
+         CODIS_FROM_AUTH instead"
+    );
     let mut sources: Vec<Source> = Vec::new();
     for item in from.split(',').map(str::trim).filter(|it| !it.is_empty()) {
         if Path::new(item).exists() {
@@ -330,16 +344,15 @@ async fn cluster(peer: &mut Peer, addr: &str) -> anyhow::Result<Vec<String>> {
 pub async fn keys(sources: &[Source]) -> anyhow::Result<usize> {
     let mut keys = 0;
     for source in sources {
-        let info = info(&source.addr, &source.login).await?;
-        let dbs = info.iter().filter(|(name, _)| name.starts_with("db"));
-        let of = |text: &str| {
-            text.strip_prefix("keys=")?
-                .split(',')
-                .next()?
-                .parse::<usize>()
-                .ok()
-        };
-        keys += dbs.filter_map(|(_, text)| of(text)).sum::<usize>();
+        keys += keys_at(&source.addr, &source.login).await?;
     }
     Ok(keys)
+}
+
+/// The number of keys in all databases of a server.
+pub async fn keys_at(addr: &str, login: &Login) -> anyhow::Result<usize> {
+    let info = info(addr, login).await?;
+    let dbs = info.iter().filter(|(name, _)| name.starts_with("db"));
+    let counts = dbs.filter_map(|(_, text)| text.strip_prefix("keys=")?.split(',').next());
+    Ok(counts.filter_map(|it| it.parse::<usize>().ok()).sum())
 }

@@ -231,3 +231,31 @@ async fn a_source_is_read_as_an_acl_user() {
     let report = stdout(&import(&board, &url, &["--cut-over"]));
     assert!(report.contains("1 of 1 keys"), "{report}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn limits_of_a_target_are_not_retried_and_a_read_only_user_can_import() {
+    let bed = Bed::new();
+    let (board, servers) = product(&bed).await;
+    let source = Server::start(&[]);
+    super::fill(&source);
+    source.run(&["SET", "long", &"x".repeat(3 << 20)]);
+    let set = async |name, value| {
+        for server in &servers {
+            server.call(&["CONFIG", "SET", name, value]).await.unwrap();
+        }
+    };
+    set("min-replicas-to-write", "1").await;
+    assert!(refused(&board, &source.addr()).contains("NOREPLICAS"));
+    assert_empty(&servers).await;
+    set("min-replicas-to-write", "0").await;
+    set("proto-max-bulk-len", "1mb").await;
+    assert!(refused(&board, &source.addr()).contains("proto-max-bulk-len"));
+    assert_serves(&source);
+    set("proto-max-bulk-len", "512mb").await;
+
+    let user = "ACL SETUSER me on >pw ~* +@read +@connection +info";
+    source.run(&user.split(' ').collect::<Vec<_>>());
+    let from = format!("redis://me:pw@{}", source.addr());
+    stdout(&import(&board, &from, &["--cut-over"]));
+    assert_eq!(count(&servers, &["STRLEN", "long"]).await, 3 << 20);
+}

@@ -56,6 +56,11 @@ pub fn stage(path: &Path, folder: &Path) -> anyhow::Result<Format> {
     let joined = folder.join(APPEND_ONLY);
     let mut output = File::create(&joined)?;
     for part in &parts {
+        ensure!(
+            part.exists(),
+            "its manifest names {}, which is missing: restore or unpack that file",
+            part.display()
+        );
         append(part, &mut output)
             .with_context(|| format!("copy {} to {}", part.display(), folder.display()))?;
     }
@@ -82,10 +87,11 @@ fn parts(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
     if is_manifest(path) {
         return listed(path);
     }
-    let folder = path.parent().filter(|it| !it.as_os_str().is_empty());
-    for manifest in manifests(folder.unwrap_or(Path::new("."))) {
+    // A pipe has no real path.
+    let real = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    for manifest in real.parent().map(manifests).unwrap_or_default() {
         let parts = listed(&manifest).unwrap_or_default();
-        let is_named = |part: &PathBuf| part.file_name() == path.file_name();
+        let is_named = |part: &PathBuf| part.file_name() == real.file_name();
         let has_data = |part: &PathBuf| part.metadata().is_ok_and(|it| it.len() > 0);
         ensure!(
             !parts.iter().any(is_named) || !parts.iter().any(|it| !is_named(it) && has_data(it)),

@@ -1,0 +1,99 @@
+//! An operator's slips: an import that runs twice, a flushed target, a full disk.
+
+use std::fs::File;
+use std::process::Command;
+
+use codis_bed::plain::{Server, Text as _};
+use codis_bed::product::Bed;
+
+use super::safety::import;
+use super::{attended, count, fill, product};
+use crate::tool::{refusal, stderr, stdout};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_source_that_another_import_follows_is_refused() {
+    let bed = Bed::new();
+    let (board, servers) = product(&bed).await;
+    let (source, other) = (Server::start(&[]), Server::start(&[]));
+    fill(&source);
+    let mut first = attended(&board, &source);
+    let alias = format!("localhost:{}", source.port);
+    let message = refusal(&import(&board, &alias, &["--cut-over"]));
+    assert!(message.contains("another import"), "{message}");
+    other.run(&["SET", "other", "1"]);
+    stdout(&import(&board, &other.addr(), &["--cut-over"]));
+    source.run(&["RPUSH", "queue", "once"]);
+    first.enter();
+    assert!(first.finish().0.success());
+    assert_eq!(count(&servers, &["LLEN", "queue"]).await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copies_of_keys_that_were_deleted_since_the_last_import_are_reported() {
+    let bed = Bed::new();
+    let (board, servers) = product(&bed).await;
+    let source = Server::start(&[]);
+    fill(&source);
+    let warnings = || {
+        let output = import(&board, &source.addr(), &["--cut-over"]);
+        assert!(output.status.success(), "{output:?}");
+        source.run(&["CLIENT", "UNPAUSE"]);
+        stderr(&output)
+    };
+    warnings();
+    source.run(&["DEL", "s:1", "h:2"]);
+    let shown = warnings();
+    assert!(shown.contains("2 keys that no source has"), "{shown}");
+    for server in &servers {
+        server.call(&["FLUSHALL"]).await.unwrap();
+    }
+    assert!(!warnings().contains("no source has"));
+    assert_eq!(count(&servers, &["EXISTS", "s:1", "h:2"]).await, 0);
+
+    let message = refusal(&import(&board, "redis://me:se@cr/et,x@127.0.0.1:1", &[]));
+    assert!(
+        message.contains("%2C") && !message.contains("/et"),
+        "{message}"
+    );
+}
+
+/// Slot moves write through the same connections, and would delete the only other copy.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_that_a_client_flushes_is_repeated() {
+    let bed = Bed::new();
+    let (board, servers) = product(&bed).await;
+    let source = Server::start(&[]);
+    fill(&source);
+    let mut import = attended(&board, &source);
+    servers[0].call(&["FLUSHDB"]).await.unwrap();
+    import.enter();
+    import.prints("flushed or swapped a database");
+    import.prints("Press Enter");
+    import.press(b"no\n");
+    import.prints("was not confirmed");
+    assert_eq!(import.finish().0.code(), Some(1));
+    assert_eq!(count(&servers, &["DBSIZE"]).await, 901);
+    assert_eq!(source.run(&["SET", "not", "paused"]).text(), "OK");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_result_that_cannot_be_printed_leaves_the_source_serving() {
+    let bed = Bed::new();
+    let (board, servers) = product(&bed).await;
+    let source = Server::start(&[]);
+    fill(&source);
+    let full = || File::create("/dev/full").unwrap();
+    let status = Command::new(env!("CARGO_BIN_EXE_codis-admin"))
+        .arg(format!("--dashboard={}", board.addr))
+        .args([
+            "--import",
+            "--cut-over",
+            &format!("--from={}", source.addr()),
+        ])
+        .stdout(full())
+        .stderr(full())
+        .status();
+    assert!(!status.unwrap().success());
+    assert_eq!(count(&servers, &["DBSIZE"]).await, 901);
+    assert_eq!(source.run(&["SET", "not", "paused"]).text(), "OK");
+}
