@@ -1,5 +1,7 @@
 //! The data files of a server: whether they hold anything, and setting them aside.
 
+mod other_form;
+
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
@@ -37,11 +39,20 @@ impl DataFiles {
     /// # Errors
     /// The directory of the append-only files cannot be read.
     pub fn find(operator: &Operator, state_dir: &Path) -> anyhow::Result<Self> {
+        let setting = operator.value(&["appendonly"]).unwrap_or("no");
+        Self::of_form(operator, state_dir, setting.eq_ignore_ascii_case("yes"))
+    }
+
+    /// Finds the append-only files or the snapshot, whatever `appendonly` says.
+    pub(crate) fn of_form(
+        operator: &Operator,
+        state_dir: &Path,
+        is_appended: bool,
+    ) -> anyhow::Result<Self> {
         let dir = operator.dir().map(|(dir, _)| dir);
         let dir = dir.filter(|dir| dir.is_absolute()).unwrap_or(state_dir);
         let value = |name, default| operator.value(&[name]).unwrap_or(default);
         let mut files = Vec::new();
-        let is_appended = value("appendonly", "no").eq_ignore_ascii_case("yes");
         if is_appended {
             let name = value("appendfilename", "appendonly.aof");
             let parts = Path::new(value("appenddirname", "appendonlydir"));
@@ -60,39 +71,6 @@ impl DataFiles {
             files,
             is_appended,
         })
-    }
-
-    /// Makes the snapshot the first append-only file if there is none yet. The server would
-    /// otherwise start empty, and overwrite the snapshot with its next save.
-    ///
-    /// # Errors
-    /// The snapshot cannot be copied.
-    pub fn adopt_snapshot(&mut self, operator: &Operator) -> anyhow::Result<()> {
-        let value = |name, default| operator.value(&[name]).unwrap_or(default);
-        let snapshot = self.dir.join(value("dbfilename", "dump.rdb"));
-        if !self.is_appended || !self.files.is_empty() || !snapshot.is_file() {
-            return Ok(());
-        }
-        // Every version loads a single append-only file that begins with a snapshot.
-        let name = PathBuf::from(value("appendfilename", "appendonly.aof"));
-        let (file, partial) = (self.dir.join(&name), self.dir.join(".snapshot.partial"));
-        let copy = || {
-            let mut copied = File::create(&partial)?;
-            io::copy(&mut File::open(&snapshot)?, &mut copied)?;
-            copied.sync_all()?;
-            fs::rename(&partial, &file)
-        };
-        let (from, to) = (snapshot.display(), file.display());
-        let copied = copy().inspect_err(|_| drop(fs::remove_file(&partial)));
-        copied.with_context(|| {
-            format!(
-                "copy {from} to {to}, since `appendonly yes` loads no snapshot: free some disk \
-                 space, or move the snapshot away to start without its data"
-            )
-        })?;
-        tracing::info!("there is no append-only file: {from} is copied to {to} and loaded");
-        self.files.push(name);
-        Ok(())
     }
 
     /// Whether the server will load any keys or commands.

@@ -18,6 +18,8 @@ use crate::endpoint::Endpoint;
 const INCLUDE_DEPTH_MAX: usize = 16;
 /// The names of the setting that makes a server a replica.
 const ROLE: [&str; 2] = ["replicaof", "slaveof"];
+/// The characters that make the path of an `include` a pattern. One without a match is no error.
+pub(crate) const WILDCARDS: [char; 3] = ['*', '?', '['];
 /// What stands for the options of the command line in errors.
 const COMMAND_LINE: &str = "command line";
 
@@ -120,13 +122,13 @@ impl Operator {
         if depth >= INCLUDE_DEPTH_MAX {
             bail!("{place}: files include each other too deeply");
         }
-        let path = self.dir.join(path);
-        let pattern = path.to_string_lossy();
-        if !pattern.contains(['*', '?', '[']) {
+        if !path.contains(WILDCARDS) {
+            let path = self.dir.join(path);
             let read = self.include(&path, depth + 1);
             return read.with_context(|| format!("{place}: include {}", path.display()));
         }
-        let found = glob::glob(&pattern).with_context(|| place.clone())?;
+        let pattern = Path::new(&glob::Pattern::escape(&self.dir.to_string_lossy())).join(path);
+        let found = glob::glob(&pattern.to_string_lossy()).with_context(|| place.clone())?;
         for path in found.flatten() {
             let read = self.include(&path, depth + 1);
             read.with_context(|| format!("{place}: include {}", path.display()))?;
@@ -238,17 +240,17 @@ impl Operator {
     pub fn to_lines(&self) -> String {
         let from_options = |line: &&Line| line.origin == COMMAND_LINE;
         let text = |line: &Line| format!("{}\n", line.text);
-        let Some(marked) = &self.marked else {
-            let options: String = self.lines.iter().filter(from_options).map(text).collect();
-            let file = lex::quote(&self.file.to_string_lossy());
-            return format!("include {file}\n{options}");
+        let file = self.file.to_string_lossy();
+        let reason = match &self.marked {
+            Some(marked) => format!("{} has a byte order mark or is in UTF-16", marked.display()),
+            None if file.contains(WILDCARDS) => "`include` takes its path for a pattern".to_owned(),
+            None => {
+                let options: String = self.lines.iter().filter(from_options).map(text).collect();
+                return format!("include {}\n{options}", lex::quote(&file));
+            }
         };
         let all: String = self.lines.iter().map(text).collect();
-        format!(
-            "# The text of {} stands here, since {} has a byte order mark or is in UTF-16.\n{all}",
-            self.file.display(),
-            marked.display()
-        )
+        format!("# The text of {file} stands here, since {reason}.\n{all}")
     }
 }
 

@@ -23,7 +23,7 @@ use crate::ask::{Question, Starting, probe, settle};
 use crate::data::DataFiles;
 use crate::decide::Role;
 use crate::keeper;
-use crate::operator::Operator;
+use crate::operator::{Operator, WILDCARDS};
 use crate::state::State;
 
 const SENTINELS: &str = "CODIS_SENTINELS";
@@ -77,15 +77,9 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let program = program()?;
     let question = question()?;
     let dir = state_dir(arguments.state_dir.as_deref(), &operator)?;
-    let state = State::open(&dir)?;
-    let is_generated = state.file().canonicalize().ok() == operator.file.canonicalize().ok();
-    ensure!(
-        !is_generated,
-        "{} is written at each start: name your own settings file instead",
-        operator.file.display()
-    );
+    let state = open_state(&dir, &operator)?;
     let permit = dir.join(START_EMPTY);
-    let mut files = DataFiles::find(&operator, &dir)?;
+    let mut files = DataFiles::of_form(&operator, &dir, state.is_appending(&operator))?;
     files.trim_unwritten()?;
     let before = state.before(&operator)?;
     let (role, group) = match question {
@@ -122,6 +116,9 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
         }
     };
     operator.check_copy(&role)?;
+    if role == Role::Master {
+        files.check_no_newer_log(&operator)?;
+    }
     if permit.exists() {
         std::fs::remove_file(&permit).with_context(|| format!("remove {}", permit.display()))?;
     }
@@ -134,6 +131,26 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let mut command = Command::new(&program);
     let error = command.arg(state.file()).env_remove(SENTINEL_AUTH).exec();
     Err(anyhow!("run {}: {error}", program.display()))
+}
+
+/// Opens the state directory, if the server can safely read its settings from there.
+fn open_state(dir: &Path, operator: &Operator) -> anyhow::Result<State> {
+    ensure!(
+        !std::path::absolute(dir)?
+            .to_string_lossy()
+            .contains(WILDCARDS),
+        "the server would take the path {} for a pattern, and ignore its settings: name a \
+         directory without `*`, `?` and `[` with --state-dir",
+        dir.display()
+    );
+    let state = State::open(dir)?;
+    let is_generated = state.file().canonicalize().ok() == operator.file.canonicalize().ok();
+    ensure!(
+        !is_generated,
+        "{} is written at each start: name your own settings file instead",
+        operator.file.display()
+    );
+    Ok(state)
 }
 
 /// Sets the files aside if a master that may lack some of their data is about to replace them.

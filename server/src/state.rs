@@ -31,7 +31,7 @@ const MASTER_OF: &str = "master-of";
 /// The note with the operator's value of a kept setting.
 const OPERATOR: &str = "operator";
 
-/// A setting that sentinels and dashboards change while the server runs.
+/// A setting that is changed while the server runs.
 struct Kept {
     /// The name that all versions know, then those that a newer server may write.
     names: &'static [&'static str],
@@ -40,8 +40,8 @@ struct Kept {
 }
 
 /// The dashboard sets the priority to 0 on servers that must not be promoted, and `masterauth` when
-/// it makes a server a replica.
-const KEPT: [Kept; 2] = [
+/// it makes a server a replica. `appendonly` decides which files have the latest data.
+const KEPT: [Kept; 3] = [
     Kept {
         names: &["slave-priority", "replica-priority"],
         default: Some("100"),
@@ -49,6 +49,10 @@ const KEPT: [Kept; 2] = [
     Kept {
         names: &["masterauth", "primaryauth"],
         default: None,
+    },
+    Kept {
+        names: &["appendonly"],
+        default: Some("no"),
     },
 ];
 
@@ -164,7 +168,7 @@ impl State {
 
     /// The login with which this server would follow a master.
     pub fn login(&self, operator: &Operator) -> Login {
-        let [_, auth] = &KEPT;
+        let [_, auth, _] = &KEPT;
         let password = self.value(auth, auth.of_operator(operator).as_deref());
         let own = || operator.value(&["requirepass"]).map(str::to_owned);
         let user = operator.value(&["masteruser", "primaryuser"]);
@@ -172,6 +176,13 @@ impl State {
             user: user.unwrap_or_default().to_owned(),
             password: password.or_else(own).unwrap_or_default(),
         }
+    }
+
+    /// Returns true if the server will load and write append-only files.
+    pub fn is_appending(&self, operator: &Operator) -> bool {
+        let [_, _, appendonly] = &KEPT;
+        let value = self.value(appendonly, appendonly.of_operator(operator).as_deref());
+        value.is_some_and(|it| it.eq_ignore_ascii_case("yes"))
     }
 
     /// The text of the `redis.conf` for a start in `role`, in `group` if one is known.

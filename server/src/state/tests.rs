@@ -49,6 +49,7 @@ fn the_operators_last_word_counts() {
         [data.clone()]
             .into_iter()
             .chain(settings)
+            .chain(["appendonly no".to_owned()])
             .collect::<Vec<_>>()
     };
     assert_eq!(place.start(""), started(&["slave-priority 100"]));

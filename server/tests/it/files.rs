@@ -79,3 +79,73 @@ async fn a_snapshot_is_loaded_when_the_append_only_file_is_switched_on() {
         }
     }
 }
+
+/// Runs the program, which must refuse to start; returns its message.
+fn refusal(server: &Server) -> String {
+    let output = server.command().output().unwrap();
+    assert!(!output.status.success(), "{output:?}");
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+#[tokio::test]
+async fn a_snapshot_that_is_put_beside_an_empty_append_only_file_is_checked_and_loaded() {
+    let mut old = Server::new("");
+    old.start().await;
+    old.call("SET k v").await;
+    old.save().await;
+    let backup = fs::read(old.dir.path().join("state/dump.rdb")).unwrap();
+    let mut server = Server::new("appendonly yes\n");
+    server.start().await;
+    server.kill();
+    let snapshot = server.dir.path().join("state/dump.rdb");
+    fs::write(&snapshot, &backup[..backup.len() - 3]).unwrap();
+    let message = refusal(&server);
+    assert!(message.contains("damaged: replace it"), "{message}");
+    fs::write(&snapshot, &backup).unwrap();
+    server.start().await;
+    has_key(&server).await;
+}
+
+#[tokio::test]
+async fn the_files_with_the_latest_data_are_never_ignored() {
+    let mut server = Server::new("appendonly yes\nappendfsync always\n");
+    server.start().await;
+    server.call("SET k v").await;
+    server.kill();
+    server.edit("");
+    let message = refusal(&server);
+    assert!(message.contains("set `appendonly yes`"), "{message}");
+    server.edit("appendonly yes\n");
+    server.start().await;
+    has_key(&server).await;
+
+    for command in ["CONFIG SET appendonly no", "CONFIG REWRITE", "SET n 1"] {
+        server.call(command).await;
+    }
+    server.save().await;
+    server.kill();
+    server.start().await;
+    has_key(&server).await;
+    assert_eq!(server.call("INCR n").await, Value::Int(2));
+}
+
+#[tokio::test]
+async fn a_path_with_wildcards_is_no_pattern() {
+    let mut server = Server::new("include more.conf\n");
+    let dir = server.dir.path().join("my [1] *");
+    fs::create_dir(&dir).unwrap();
+    fs::rename(server.file(), dir.join("server.conf")).unwrap();
+    fs::write(dir.join("more.conf"), "maxmemory 3mb\n").unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_codis-server-start"));
+    command.arg("server.conf").current_dir(&dir);
+    command.env_remove("CODIS_SENTINELS");
+    command.env_remove("STATE_DIRECTORY");
+    let message = String::from_utf8(command.output().unwrap().stderr).unwrap();
+    assert!(message.contains("with --state-dir"), "{message}");
+    command
+        .arg("--state-dir")
+        .arg(server.dir.path().join("state"));
+    server.process = Some(Process::start(command, &dir.join("log")));
+    server.first_role().await;
+    assert_eq!(server.setting("maxmemory").await, "3145728");
+}
