@@ -4,11 +4,13 @@
 from __future__ import annotations
 
 import json
+import time
 from pathlib import Path
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.codis import DATED
+from ansible.module_utils.codis_snapshots import NAME_FORMAT
 
 DOCUMENTATION = r"""
 module: codis_backup_find
@@ -19,6 +21,9 @@ options:
   path: {description: A backup or a folder of dated backups. The newest one is used., type: path, required: true}
   what: {description: What is to be restored., type: str, choices: [records, data], default: data}
 """
+
+# How far the clock of the host that named a backup may be ahead of this one.
+CLOCK_SKEW_SECONDS = 300
 
 
 def needed_files(folder: Path, what: str, is_dated: bool) -> list[str]:
@@ -37,6 +42,8 @@ def needed_files(folder: Path, what: str, is_dated: bool) -> list[str]:
 def find(module: Any) -> None:
     path = Path(module.params["path"]).resolve()
     folder = max(path.glob(DATED), default=path)
+    if folder != path and folder.name > time.strftime(NAME_FORMAT, time.gmtime(time.time() + CLOCK_SKEW_SECONDS)):
+        raise ValueError(f"{folder.name} is dated in the future, so the newest is unknown: name one in backup_folder")
     is_dated = folder.match(DATED) or (folder / "slots.json").exists() or (folder / "SHA256SUMS").exists()
     names = needed_files(folder, module.params["what"], is_dated)
     if not names:
@@ -47,7 +54,7 @@ def find(module: Any) -> None:
         lines = (folder / "SHA256SUMS").read_text().splitlines()
         sums = {line[66:]: line[:64] for line in lines}
         if damaged := [name for name in names if module.sha256(str(folder / name)) != sums.get(name)]:
-            raise ValueError(f"wrong checksum of {', '.join(damaged)} in {folder}")
+            raise ValueError(f"wrong checksum of {', '.join(damaged)} in {folder}: name another backup in backup_folder")
     else:
         module.warn(f"{folder} has no checksums")
     module.exit_json(changed=False, folder=str(folder), files=names, chosen=len(list(path.glob(DATED))) > 1)

@@ -131,7 +131,11 @@ def exclusive() -> Iterator[None]:
 def resume(admin: Admin) -> None:
     """Resumes slot migrations if a backup of this host has suspended them."""
     if SUSPENDED.exists():
-        admin("--slot-action", "--disabled=0")
+        try:
+            admin("--slot-action", "--disabled=0")
+        except CodisError as error:
+            advice = "they stay suspended until the next backup, or `codis-admin --slot-action --disabled=0`"
+            raise CodisError(f"slot migrations were not resumed; {advice}: {error}") from error
         SUSPENDED.rmdir()
 
 

@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """Tests of templates, filters and scripts that need no booted host."""
 
+import hashlib
 import importlib
 import json
 import os
@@ -115,7 +116,7 @@ class Timer(unittest.TestCase):
     def add(self, name):
         (self.folder / name).mkdir()
         (self.folder / name / "slots.json").touch()
-        (self.folder / name / "SHA256SUMS").write_text(f"{'0' * 64}  slots.json\n")
+        (self.folder / name / "SHA256SUMS").write_text(f"{hashlib.sha256().hexdigest()}  slots.json\n")
 
     def names(self):
         return tuple(sorted(path.name for path in self.folder.iterdir()))
@@ -138,6 +139,12 @@ class Timer(unittest.TestCase):
             (self.folder / name / "group-1.rdb").write_bytes(b"keys")
         self.timer.prune(self.folder / self.NAMES[2], 1)
         self.assertEqual(self.names(), self.NAMES[1:])
+
+    def test_damaged_backups_and_wrong_dates_do_not_push_out_good_ones(self):
+        self.add("2999-01-01T000000Z")
+        (self.folder / self.NAMES[1] / "slots.json").write_text("damaged")
+        self.timer.prune(self.folder / self.NAMES[2], 2)
+        self.assertEqual(self.names(), self.NAMES)
 
     def test_a_failed_backup_deletes_nothing_and_leaves_nothing(self):
         failure = mock.Mock(side_effect=OSError("no space"))

@@ -65,9 +65,13 @@ def sync(*paths: Path) -> None:
             os.close(descriptor)
 
 
+def damaged_files(backup: Path) -> list[str]:
+    return [name for name, digest in checksums(backup).items() if checksum(backup / name) != digest]
+
+
 def publish(incomplete: Path, backup: Path) -> None:
     sync(*incomplete.iterdir(), incomplete)
-    if damaged := [name for name, digest in checksums(incomplete).items() if checksum(incomplete / name) != digest]:
+    if damaged := damaged_files(incomplete):
         raise CodisError(f"wrong checksum of {', '.join(damaged)}: check the disk of {backup.parent}")
     incomplete.rename(backup)
     sync(backup.parent)
@@ -78,9 +82,17 @@ def data_size(backup: Path) -> int:
 
 
 def prune(taken: Path, keep: int) -> None:
-    """Keeps the backup just taken, which a wrong clock may have dated before the others, and the newest others."""
-    backups = [taken, *(backup for backup in reversed(complete_backups(taken.parent)) if backup != taken)]
-    kept, surplus = backups[: max(keep, 1)], backups[max(keep, 1) :]
+    """Keeps the backup just taken, which a wrong clock may have dated before the others, and the newest intact others."""
+    others = {backup: date for backup, date in complete_backups(taken.parent).items() if backup != taken}
+    kept, surplus = [taken], []
+    # A date in the future is wrong, so such a backup counts as the oldest.
+    for backup in sorted(others, key=lambda it: (others[it] <= time.time(), others[it]), reverse=True):
+        if len(kept) < keep and not damaged_files(backup):
+            kept.append(backup)
+        elif len(kept) >= keep:
+            surplus.append(backup)
+        else:
+            print(f"warning: {backup} is damaged, and does not count")
     # After a loss, backups of what is left must not push out the last one that has the data.
     limit = 2 * max(map(data_size, kept))
     if larger := next((backup for backup in surplus if data_size(backup) > limit), None):
