@@ -13,6 +13,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use codis_core::lex::quote;
 use codis_harness::process::Plan;
 use codis_harness::programs::Programs;
 
@@ -225,7 +226,7 @@ impl Planner {
             .set("port", member.addr.port())
             .set("replica-announce-ip", member.addr.host())
             .set("replica-announce-port", member.addr.port())
-            .set("dir", text(dir))
+            .set("dir", quote(&text(dir)))
     }
 
     fn dashboard(&self, member: &Member) -> Rendering {
@@ -263,7 +264,7 @@ fn sentinel(member: &Member, dir: &Path) -> Rendering {
     Rendering::words(files::SENTINEL)
         .set("bind", member.addr.host())
         .set("port", member.addr.port())
-        .set("dir", text(dir))
+        .set("dir", quote(&text(dir)))
         .set("sentinel announce-ip", member.addr.host())
         .set("sentinel announce-port", member.addr.port())
         .set("# codis-ha metrics-bind", member.admin.host())
