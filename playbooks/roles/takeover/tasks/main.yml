@@ -9,7 +9,7 @@
 
 - name: Check that there is one
   ansible.builtin.assert:
-    that: true if takeover_found.services or takeover_found.changed_before else false
+    that: (true if takeover_found.services or takeover_found.changed_before else false)
     fail_msg: "No running service of {{ inventory_hostname }} starts {{ takeover_old[takeover_program] | join(' or ') }}.
       If a script starts it, write a unit for it first; if it does not run here, take the host out of its
       group in the inventory."
