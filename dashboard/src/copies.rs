@@ -44,7 +44,7 @@ pub struct Copies {
     names: Names,
     guard: Arc<Guard>,
     /// The copies that a carrier has made and follows, by slot.
-    followed: Mutex<BTreeMap<u16, SlotCopy>>,
+    followed: Mutex<BTreeMap<u16, (SlotCopy, Instant)>>,
     sources: Mutex<BTreeMap<String, Source>>,
     searches: Mutex<BTreeMap<(String, Act), Vec<Searched>>>,
     /// The newest call for each slot.
@@ -87,15 +87,23 @@ impl Copies {
         }
     }
 
-    /// Copies and follows a slot, unless it is followed, and waits for the target's replicas.
+    /// Copies and follows a slot, unless it is followed, and waits for the target's disk and
+    /// replicas.
     pub async fn copy(&self, call: u64, copy: &SlotCopy) -> Outcome {
-        if lock(&self.followed).get(&copy.slot) != Some(copy) {
-            if let Err(why) = self.follow(call, copy).await {
-                return Outcome::Lost(why);
+        let followed = lock(&self.followed).get(&copy.slot).cloned();
+        let copied_at = match followed {
+            Some((followed, at)) if followed == *copy => at,
+            _ => {
+                if let Err(why) = self.follow(call, copy).await {
+                    return Outcome::Lost(why);
+                }
+                let at = Instant::now();
+                let note = || lock(&self.followed).insert(copy.slot, (copy.clone(), at));
+                self.in_turn((call, copy.slot), note);
+                at
             }
-            let note = || lock(&self.followed).insert(copy.slot, copy.clone());
-            self.in_turn((call, copy.slot), note);
-        }
+        };
+        self.guard.reach_disk(&copy.target, copied_at).await;
         self.guard.catch_up(&copy.target).await;
         Outcome::Done
     }

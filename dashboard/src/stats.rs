@@ -64,6 +64,7 @@ pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -
     let product = Product {
         name: &context.settings.product_name,
         write_ack: context.settings.proxy_write_ack,
+        doubted_slots: context.copying.doubted().len(),
         losses: &context.polls.losses(),
     };
     stats.problems = problems::judge(&stats, &product);

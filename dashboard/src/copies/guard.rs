@@ -18,6 +18,8 @@ use crate::context::Context;
 
 /// The pause between two checks of a group.
 pub const POLL: Duration = Duration::from_millis(100);
+/// After this time a write is on the disk of a server with `appendfsync everysec`.
+const ON_DISK_AFTER: Duration = Duration::from_secs(2);
 
 /// The checks of one term.
 #[derive(Debug)]
@@ -50,6 +52,17 @@ impl Guard {
 
     pub fn take_mark(&self, slot: u16) -> Option<Mark> {
         lock(&self.marks).remove(&slot)
+    }
+
+    /// Waits until a copy is in the append-only file of a target that has one. A power cut right
+    /// after the flip would otherwise take all keys of the slot from clients, not only the last
+    /// writes.
+    pub async fn reach_disk(&self, target: &str, copied_at: Instant) {
+        let info = self.context.polls.server(target);
+        let appends = info.as_ref().and_then(|it| it.get("aof_enabled"));
+        if appends.is_none_or(|it| it != "0") {
+            tokio::time::sleep(ON_DISK_AFTER.saturating_sub(copied_at.elapsed())).await;
+        }
     }
 
     /// Waits, without a time limit, until the replicas of a target keep up well enough for a hold.

@@ -36,6 +36,8 @@ pub struct Product<'a> {
     pub name: &'a str,
     /// `proxy_write_ack`.
     pub write_ack: u8,
+    /// The number of moved slots whose new owner may lack the copy.
+    pub doubted_slots: usize,
     /// Recent losses.
     pub losses: &'a [LostWrites],
 }
@@ -51,6 +53,19 @@ pub fn judge(stats: &Stats, product: &Product<'_>) -> Vec<Problem> {
     if offline > 0 && owners.len() > 1 {
         let text = format!("{offline} slots have no group (codis-admin --rebalance --confirm)");
         problems.push(Problem::new(Problem::WRITES_FAIL, "slots-offline", 0, text));
+    }
+    if product.doubted_slots > 0 {
+        let text = format!(
+            "the new owners of {} moved slots may lack their keys, which the old owners still \
+             have: the errors under slot_action name the choices (codis-admin stats)",
+            product.doubted_slots
+        );
+        problems.push(Problem::new(
+            Problem::DATA_AT_RISK,
+            "copy-in-doubt",
+            0,
+            text,
+        ));
     }
     for group in groups.filter(|group| owners.contains(&group.id)) {
         problems.extend(of_group(stats, group, product.write_ack));

@@ -1,10 +1,12 @@
 //! A flip and a sweep wait for the target's servers on record. The tests run the status's advice.
 
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use codis_bed::plain::{Server, Text as _};
 use codis_bed::process::Signal;
 use codis_bed::product::{Bed, neighbour, until};
+use codis_core::api::ServerStats;
 
 use super::{Kind, SLOTS, Stage, keys_of};
 
@@ -158,4 +160,27 @@ async fn old_keys_are_deleted_when_the_operator_accepts_the_new_owner() {
     assert_eq!(size(&stage.sites[0].data), KEYS);
     stage.run_advice(&error, "--gid=2");
     stage.until_swept().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_flip_waits_for_the_disk_and_a_lost_copy_is_a_problem() {
+    let (mut stage, _replica) = stage().await;
+    let target = &stage.sites[1].data;
+    target.run(&["CONFIG", "SET", "appendonly", "yes"]);
+    until("the dashboard knows of the file", async || {
+        let polled = stage.dashboard.stats().await.group.stats;
+        let appends = |it: &ServerStats| it.stats.get("aof_enabled").is_some_and(|it| it == "1");
+        polled.values().any(appends)
+    })
+    .await;
+    let began = Instant::now();
+    stage.flip().await;
+    assert!(began.elapsed() >= Duration::from_secs(2));
+    let _empty = stage.restart_target_empty();
+    until("the status reports it", async || {
+        let problems = stage.dashboard.stats().await.problems;
+        problems.iter().any(|it| it.reason == "copy-in-doubt")
+    })
+    .await;
+    stage.run_advice("`codis-admin stats`", "stats");
 }
