@@ -29,8 +29,11 @@ async fn a_failover_that_only_the_proxies_remember_is_kept() {
     bed.redis_again(&mut servers[0]).await;
     board = bed.dashboard().await;
 
+    until("the failover is on record", async || {
+        board.order(1).await[0] == servers[1].addr
+    })
+    .await;
     until("writes resume", async || writes("after").await).await;
-    assert_eq!(board.order(1).await[0], servers[1].addr);
     let found = redis_call(&data, &["EXISTS", "during"]).await.unwrap();
     assert_eq!(found, Value::Int(1));
 }
