@@ -58,7 +58,11 @@ async fn a_promoted_server_does_not_connect_to_the_port_of_its_first_master() {
     assert_eq!(server.setting("maxmemory").await, "3145728");
     // A replica connects once a second.
     tokio::time::sleep(Duration::from_millis(1500)).await;
-    assert!(neighbour.accept().is_err(), "{}", server.log());
+    let log = server.log();
+    assert!(neighbour.accept().is_err(), "{log}");
+    // On a host with IPv6 the attempt would go to `::1`.
+    let (_, last_start) = log.rsplit_once("starts as master").unwrap();
+    assert!(!last_start.contains("Connecting to MASTER"), "{log}");
 }
 
 #[tokio::test]
