@@ -9,6 +9,7 @@ leases of the sentinels there is none; without them the same clients see many. W
 """
 
 import json
+import re
 import sys
 import threading
 import time
@@ -79,7 +80,9 @@ def heal(near):
 
 
 def is_well():
-    lines = ssh("codis06", "codis-admin --group-status 2>&1").splitlines()
+    status = ssh("codis06", "codis-admin --group-status 2>&1")
+    # The status reports the loss of an earlier round for 15 minutes.
+    lines = re.sub(r"\nData was lost:(\n  .*)+", "", status).strip().splitlines()
     return len(lines) == 6 and all(line.startswith("[ ]") for line in lines)
 
 
