@@ -228,7 +228,7 @@ impl Import<'_> {
             match outcome {
                 Err(error) if tries < TRIES_MAX && !is_permanent(&error) => {
                     resume(self.sources).await;
-                    note(&format!("codis-admin: {error:#}; beginning anew\n"));
+                    note(&format!("codis-admin: {error:#}; retrying\n"));
                 }
                 outcome => return outcome,
             }

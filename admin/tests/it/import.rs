@@ -118,7 +118,7 @@ async fn several_servers_are_imported_together() {
     assert!(shown.contains("200000 of 200000 keys"), "{imported:?}");
     assert!(shown.contains("1 of 1 keys"), "{imported:?}");
     let message = String::from_utf8_lossy(&imported.stderr);
-    assert!(!message.contains("beginning anew"), "{message}");
+    assert!(!message.contains("retrying"), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -202,7 +202,7 @@ async fn all_masters_of_a_cluster_are_imported() {
     }
     import.enter();
     let (status, rest) = import.finish();
-    assert!(status.success() && !rest.contains("anew"), "{rest}");
+    assert!(status.success() && !rest.contains("; retrying"), "{rest}");
     assert_eq!(count(&servers, &["DBSIZE"]).await, 907);
     assert_eq!(count(&servers, &["STRLEN", "{a}large"]).await, 1_000_003);
 }
@@ -232,7 +232,7 @@ async fn a_key_that_is_deleted_between_two_tries_is_deleted_in_the_product() {
     for command in ["MULTI", "CLIENT KILL TYPE replica", "DEL s:1 h:2", "EXEC"] {
         client.run(&command.split(' ').collect::<Vec<_>>());
     }
-    import.prints("beginning anew");
+    import.prints("retrying");
     import.prints("Press Enter");
     import.enter();
     import.prints("900 of 900 keys");
@@ -280,7 +280,7 @@ async fn a_cut_over_that_failed_needs_another_enter() {
     // The copy has its connections; the cut-over opens new ones.
     client.run(&["CONFIG", "SET", "maxclients", "1"]);
     import.enter();
-    import.prints("beginning anew");
+    import.prints("retrying");
     client.run(&["CONFIG", "SET", "maxclients", "100"]);
     import.prints("Press Enter");
     tokio::time::sleep(SILENT).await;

@@ -95,7 +95,7 @@ async fn imports(from: &str, to: &str) {
     });
     stdout(&imported);
     let notes = String::from_utf8_lossy(&imported.stderr);
-    assert!(!notes.contains("anew"), "{notes}");
+    assert!(!notes.contains("; retrying"), "{notes}");
     state::assert_equal(&state::read(&source), &state::read(&target));
     assert_method(from, to, &target);
 }
@@ -201,7 +201,7 @@ async fn a_key_that_the_target_cannot_store_is_named() {
         commands.iter().for_each(|command| run(&source, command));
         let message = refusal(&import(&board, &source));
         assert!(message.contains(&reason), "{reason}: {message}");
-        assert!(!message.contains("anew"), "{message}");
+        assert!(!message.contains("; retrying"), "{message}");
         run(&source, "DEL odd");
     }
 }
