@@ -14,6 +14,7 @@ mod pause;
 mod preflight;
 mod running;
 mod sources;
+mod unfinished;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
@@ -35,6 +36,7 @@ use running::Running;
 use serde_json::json;
 use sources::Source;
 use tokio::task::JoinSet;
+use unfinished::{Leftovers, Unfinished};
 
 use super::Dashboard;
 use crate::cli::Options;
@@ -124,13 +126,14 @@ async fn import(
         sources,
         names: Names::new(&name, ""),
         name: &name,
-        had_keys: product_keys(&first, product).await? > 0,
+        unfinished: Unfinished::mark(sources, (&first, product)).await?,
         manifests,
         is_asked,
     };
     import.retry().await.map_err(|error| {
         // After `Changed` the product may have the last copy, which must not be flushed.
-        match error.is::<Incomplete>() || error.is::<sources::Changed>() {
+        match error.is::<Incomplete>() || error.is::<Leftovers>() || error.is::<sources::Changed>()
+        {
             true => error,
             false => error.context(Incomplete),
         }
@@ -155,8 +158,8 @@ async fn open(options: &Options) -> anyhow::Result<(Vec<Source>, Login)> {
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the import is incomplete: keep the clients at the source, which takes writes. The next \
-     import keeps copies of keys that are deleted there meanwhile, so if the source is intact and \
-     the product has no data of its own, first run FLUSHALL on its masters. Cause"
+     import fails if copied keys are deleted there meanwhile, so if the source is intact and the \
+     product has no data of its own, first run FLUSHALL on its masters. Cause"
 )]
 struct Incomplete;
 
@@ -165,6 +168,7 @@ fn is_permanent(error: &anyhow::Error) -> bool {
     let is_denied = |error: &peer::Error| is_obstacle(&Error::of_peer("", error.clone()));
     error.is::<Incomplete>()
         || error.is::<Obstacle>()
+        || error.is::<Leftovers>()
         || error.is::<sources::Changed>()
         || error.is::<claim::Taken>()
         || error.downcast_ref().is_some_and(is_obstacle)
@@ -208,8 +212,7 @@ struct Import<'a> {
     sources: &'a [Source],
     name: &'a str,
     names: Names,
-    /// The product was not empty before the import.
-    had_keys: bool,
+    unfinished: Unfinished,
     /// One for each source.
     manifests: Vec<Arc<Manifest>>,
     /// The cut-over needs a confirmation at the terminal.
@@ -319,7 +322,11 @@ impl Import<'_> {
             }
             self.check_sources().await?;
             compare_masters(&self.dashboard.fresh_stats().await?, masters)?;
-            self.warn_of_other_keys(masters).await?;
+            let imported = sources::keys(self.sources).await?;
+            let product = (masters, self.product);
+            if let Some(warning) = self.unfinished.check(imported, product).await? {
+                note(&warning);
+            }
             anyhow::Ok(report(self.sources, self.product, masters).await)
         };
         let compared = tokio::select! {
@@ -342,20 +349,6 @@ impl Import<'_> {
         Ok(answer)
     }
 
-    /// Reports keys that no source has. Only the operator knows whether they are the product's own.
-    async fn warn_of_other_keys(&self, masters: &Masters) -> anyhow::Result<()> {
-        let has = product_keys(masters, self.product).await?;
-        let others = has.saturating_sub(sources::keys(self.sources).await?);
-        if self.had_keys && others > 0 {
-            note(&format!(
-                "codis-admin: warning: the product also has {others} keys that no source has. If \
-                 an earlier import of these sources left them, they are deleted data: run \
-                 FLUSHALL on the product's masters, and import again\n"
-            ));
-        }
-        Ok(())
-    }
-
     /// Accepts a comparison if neither the sources nor the masters changed meanwhile.
     async fn verify(
         &self,
@@ -372,6 +365,7 @@ impl Import<'_> {
         self.check_sources().await?;
         compare_masters(&self.dashboard.fresh_stats().await?, masters)?;
         pause.extend().await?;
+        self.unfinished.finish((masters, self.product)).await?;
         Ok(answer)
     }
 }

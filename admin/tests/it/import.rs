@@ -267,7 +267,8 @@ async fn a_source_that_restarts_empty_does_not_empty_the_product() {
     source.kill();
     let _empty = Server::start_at(source.port, &[]);
     import.prints("has restarted");
-    assert_eq!(count(&servers, &["DBSIZE"]).await, 901);
+    // With the marker of the unfinished import.
+    assert_eq!(count(&servers, &["DBSIZE"]).await, 902);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -103,6 +103,8 @@ async fn keys_of_a_database_that_the_product_lacks_reach_no_other_database() {
     source.run(&["SET", "first", "1"]);
     let message = refused(&board, &source.addr());
     assert!(message.contains("has no database 20"), "{message}");
+    let marker = format!("codis-import-unfinished:{}", source.addr());
+    assert_eq!(count(&servers, &["DEL", &marker]).await, 1);
     assert_empty(&servers).await;
 }
 

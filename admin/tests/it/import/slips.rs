@@ -29,6 +29,47 @@ async fn a_source_that_another_import_follows_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_import_fails_if_keys_were_deleted_since_an_unfinished_one() {
+    let bed = Bed::new();
+    let (board, servers) = product(&bed).await;
+    let source = Server::start(&[]);
+    fill(&source);
+    let abandon = || {
+        let mut import = attended(&board, &source);
+        import.press(b"no\n");
+        assert_eq!(import.finish().0.code(), Some(1));
+    };
+    let cut_over = || import(&board, &source.addr(), &["--cut-over"]);
+    let marker = format!("codis-import-unfinished:{}", source.addr());
+
+    // The product's own keys do not count.
+    servers[0].call(&["SET", "own", "1"]).await.unwrap();
+    abandon();
+    stdout(&cut_over());
+    assert_eq!(count(&servers, &["EXISTS", &marker]).await, 0);
+    source.run(&["CLIENT", "UNPAUSE"]);
+
+    let advice = [vec!["FLUSHALL"], vec!["DEL", &marker]];
+    for (command, (key, kept)) in advice.iter().zip([("s:1", 0), ("s:2", 1)]) {
+        for server in &servers {
+            server.call(&["FLUSHALL"]).await.unwrap();
+        }
+        abandon();
+        source.run(&["DEL", key]);
+        let message = refusal(&cut_over());
+        assert!(message.contains("has gained 1 keys"), "{message}");
+        assert!(message.contains(&command.join(" ")), "{message}");
+        assert_eq!(source.run(&["SET", "s:3", "not paused"]).text(), "OK");
+        for server in &servers {
+            server.call(command).await.unwrap();
+        }
+        stdout(&cut_over());
+        assert_eq!(count(&servers, &["EXISTS", key]).await, kept);
+        source.run(&["CLIENT", "UNPAUSE"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn copies_of_keys_that_were_deleted_since_the_last_import_are_reported() {
     let bed = Bed::new();
     let (board, servers) = product(&bed).await;
