@@ -16,7 +16,8 @@ use codis_core::slot::SlotId;
 use codis_runtime::peer::{Login, Peer};
 use codis_topom::mover::{Outcome, SlotCopy};
 use codis_transfer::{
-    Act, Carrier, Done, Error, Failure, Limits, Names, Pace, Progress, Request, Route, sweep,
+    Act, Carrier, Done, Error, Failure, Limits, Names, Pace, Progress, Request, Route, STOPPED,
+    sweep,
 };
 use tokio::sync::{mpsc, oneshot};
 
@@ -189,10 +190,10 @@ impl Copies {
         let cluster = self.context.state.cluster();
         let group = cluster.find_server(server).map_or(0, |(it, _)| it.id);
         Err(format!(
-            "server-[{server}] has {found} keys of slot-[{slot}] that no client can reach: delete \
-             them, and the migration starts; or, to serve them instead of the owner's keys, run \
-             `codis-admin --slot-action --cancel --sid={slot}` and then `codis-admin \
-             --slots-assign --beg={slot} --end={slot} --gid={group} --confirm`"
+            "{STOPPED}: server-[{server}] has {found} keys of slot-[{slot}] that no client can \
+             reach: delete them, and the migration starts; or, to serve them instead of the \
+             owner's keys, run `codis-admin --slot-action --cancel --sid={slot}` and then \
+             `codis-admin --slots-assign --beg={slot} --end={slot} --gid={group} --confirm`"
         ))
     }
 

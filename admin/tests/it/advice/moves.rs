@@ -37,8 +37,8 @@ async fn full_machine(board: &Dashboard, master: &Redis) {
 async fn unreachable_keys(board: &Dashboard, target: &Redis, data: &str) {
     target.call(&["SET", "stray", "v"]).await.unwrap();
     let slot = SlotId::of_key(b"stray").get();
-    board.put(&format!("slots/action/create/X/{slot}/2")).await;
-    let error = slot_error(board, slot, "that no client can reach").await;
+    let start = format!("codis-admin --slot-action --create --sid={slot} --gid=2 --wait");
+    let error = refused(board, &start, "that no client can reach");
     for command in commands(&error, "codis-admin --") {
         run(board, command, &[]);
     }
