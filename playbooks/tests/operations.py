@@ -5,11 +5,13 @@
 """
 
 import os
+import shlex
 import shutil
 import subprocess
 import sys
 import time
 import zlib
+from urllib.request import urlopen
 
 import hosts
 import product
@@ -137,6 +139,24 @@ def drill():
     play("drill.yml", "-e", "fault=kill drill_seconds=12")
 
 
+def coordinator_login():
+    """with codis_coordinator_auth, the plays and all programs work on an etcd that requires a login"""
+    login = f"root:{password('etcd')}"
+    etcdctl = "ETCDCTL_API=3 etcdctl"
+    ssh("codis03", "apt-get update && apt-get install --yes etcd-client", seconds=600)
+    ssh("codis03", f"{etcdctl} user add {shlex.quote(login)} && {etcdctl} user grant-role root root")
+    set_variables(codis_coordinator_auth=login)
+    with Load(PROXIES) as load:
+        play("site.yml")
+        ssh("codis03", f"{etcdctl} auth enable")
+        expect("a read without a login", "", ssh("codis03", f"{etcdctl} get --prefix /codis3", check=False))
+        play("restart.yml")
+        play("backup.yml")
+    ssh("codis03", "systemctl restart codis-fe")
+    wait_until("the page lists the product", lambda: b"own" in urlopen(f"http://{ADDRESS['codis03']}:18090/list").read())
+    return expect_clean(load)
+
+
 def notice_stopped():
     """a play fails if a proxy is stopped"""
     ssh("codis01", "systemctl stop codis-proxy.socket codis-proxy")
@@ -191,7 +211,8 @@ def backup_without_host():
 
 STEPS = [
     install, refuse_passwords, refuse_arguments, rotate_admin, change_session, drill, backup_during_moves,
-    refuse_restores, remove_group, add_group, restore_records, notice_stopped, no_secrets, backup_without_host,
+    refuse_restores, remove_group, add_group, restore_records, coordinator_login, notice_stopped, no_secrets,
+    backup_without_host,
 ]
 
 if __name__ == "__main__":

@@ -5,6 +5,7 @@
 """
 
 import json
+import re
 import sys
 import time
 
@@ -46,6 +47,21 @@ def install():
 def again():
     """site.yml again: nothing changes"""
     expect_nothing_changed(playbook("site.yml"))
+
+
+def open_ports():
+    """the ports without a password listen where docs/playbooks.md says"""
+    found = set()
+    for host, address in ADDRESS.items():
+        for line in ssh(host, "ss --listening --tcp --numeric --no-header").splitlines():
+            ip, port = line.split()[3].rsplit(":", 1)
+            if ip != "127.0.0.1":
+                found.add((port, "the host's address" if ip == address else "all addresses"))
+    page = (hosts.PLAYBOOKS.parent / "docs/playbooks.md").read_text()
+    rows = re.findall(r"(?m)^\| (?:etcd|Prometheus|Alertmanager|metrics of sentinels) ([\d, ]+) \| (.+?) \|", page)
+    listed = {(port, where) for ports, where in rows for port in ports.split(", ")}
+    hosts.expect("listed ports", 6, len(listed))
+    hosts.expect("where they listen", listed, {it for it in found if it[0] in dict(listed)})
 
 
 def write():
@@ -182,7 +198,7 @@ def check_modes():
 
 SHORT = [install, write, cut_power, restore_power, again]
 WHOLE = [
-    check_bare, install, again, write, cut_power, again_without_hosts, restore_power, again,
+    check_bare, install, again, open_ports, write, cut_power, again_without_hosts, restore_power, again,
     upgrade, drill, replace_host, again_after_upgrade, save_and_restore,
     check_modes, add_group,
 ]
