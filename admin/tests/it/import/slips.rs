@@ -113,6 +113,8 @@ async fn a_copy_that_a_client_flushes_is_repeated() {
     import.press(b"no\n");
     import.prints("was not confirmed");
     assert_eq!(import.finish().0.code(), Some(1));
+    let marker = format!("codis-import-unfinished:{}", source.addr());
+    count(&servers, &["DEL", &marker]).await;
     assert_eq!(count(&servers, &["DBSIZE"]).await, 901);
     assert_eq!(source.run(&["SET", "not", "paused"]).text(), "OK");
 }
