@@ -4,18 +4,20 @@
 `playbooks/test` starts it. Arguments name the steps to run.
 """
 
+import contextlib
+import json
 import os
-import shlex
 import shutil
 import subprocess
 import sys
 import time
 import zlib
+from urllib.error import HTTPError
 from urllib.request import urlopen
 
 import hosts
 import product
-from hosts import ADDRESS, expect, power, ssh, wait_until
+from hosts import ADDRESS, Failed, expect, power, ssh, wait_until
 from load import Connection, Load
 from product import (
     BACKUPS,
@@ -141,15 +143,19 @@ def drill():
 
 def coordinator_login():
     """with codis_coordinator_auth, the plays and all programs work on an etcd that requires a login"""
-    login = f"root:{password('etcd')}"
-    etcdctl = "ETCDCTL_API=3 etcdctl"
-    ssh("codis03", "apt-get update && apt-get install --yes etcd-client", seconds=600)
-    ssh("codis03", f"{etcdctl} user add {shlex.quote(login)} && {etcdctl} user grant-role root root")
-    set_variables(codis_coordinator_auth=login)
+
+    def etcd(path, **body):
+        return urlopen(f"http://{ADDRESS['codis03']}:2379/v3/{path}", json.dumps(body).encode()).read()
+
+    etcd("auth/user/add", name="root", password=password("etcd"))
+    etcd("auth/user/grant", user="root", role="root")
+    set_variables(codis_coordinator_auth=f"root:{password('etcd')}")
     with Load(PROXIES) as load:
         play("site.yml")
-        ssh("codis03", f"{etcdctl} auth enable")
-        expect("a read without a login", "", ssh("codis03", f"{etcdctl} get --prefix /codis3", check=False))
+        etcd("auth/enable")
+        with contextlib.suppress(HTTPError):
+            etcd("kv/range", key="Lw==")
+            raise Failed("etcd answers without a login")
         play("restart.yml")
         play("backup.yml")
     ssh("codis03", "systemctl restart codis-fe")
