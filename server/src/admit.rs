@@ -49,6 +49,12 @@ pub struct Facts<'a> {
 
 /// Decides whether the server starts now, and in which role.
 pub fn admit(facts: &Facts<'_>) -> Decision {
+    if let Some(name) = awaits_member(facts) {
+        return Decision::AskAgain(format!(
+            "a replica in the in-sync set of {name} may have writes that this server lacks, and \
+             is not promoted yet (see codis-admin --group-status)"
+        ));
+    }
     let decision = decide(facts.sentinels, facts.answers, facts.own, facts.before);
     let last = &facts.before.role;
     match &decision {
@@ -68,6 +74,22 @@ pub fn admit(facts: &Facts<'_>) -> Decision {
         } => obstacle(facts, name).map_or(decision, Decision::AskAgain),
         Decision::Start { .. } | Decision::AskAgain(_) => decision,
     }
+}
+
+/// Returns the group whose master this server is, if a member must replace it. No timeout ends that
+/// wait: the member would copy this server. One sentinel that has seen all members restart does.
+fn awaits_member<'a>(facts: &Facts<'a>) -> Option<&'a str> {
+    let mut groups = facts.answers.iter().flatten();
+    let awaits = |group: &&Group| {
+        let is_outdated = |other: &Group| {
+            other.epoch > group.epoch
+                || (other.epoch == group.epoch && other.member_has_acks == Some(false))
+        };
+        group.member_has_acks == Some(true)
+            && facts.own.contains(&group.master)
+            && !listed(facts, &group.name).any(is_outdated)
+    };
+    groups.find(awaits).map(|group| group.name.as_str())
 }
 
 /// The servers whose reports [`admit`] needs. Empty for an ordinary restart with data.
@@ -186,6 +208,7 @@ mod tests {
             failing_over: false,
             voters: None,
             has_seen_master: false,
+            member_has_acks: None,
         }]]
     }
 
@@ -230,6 +253,18 @@ mod tests {
         assert!(opens(&group, true, Some(probed(9, false)), now));
         group[0][0].has_seen_master = true;
         assert!(opens(&group, true, None, now), "an ordinary restart");
+    }
+
+    #[test]
+    fn a_master_waits_without_a_limit_while_a_member_may_have_more() {
+        let ([mut held], [mut ended]) = (cold(3, &[2]), cold(3, &[2]));
+        (held[0].member_has_acks, ended[0].member_has_acks) = (Some(true), Some(false));
+        let opens = |answers: &[Vec<Group>]| opens(answers, true, Some(probed(9, false)), LONG);
+        let [unknown] = cold(3, &[2]);
+        assert!(!opens(&[held.clone(), unknown]));
+        assert!(opens(&[held.clone(), ended]));
+        let [newer] = cold(4, &[2]);
+        assert!(opens(&[held, newer]));
     }
 
     #[test]

@@ -246,5 +246,6 @@ fn of_fields(name: &str, master: &Fields, replicas: &[Fields]) -> Option<Group> 
         failing_over,
         voters: others.filter(|_| knows_others).map(|others| others + 1),
         has_seen_master,
+        member_has_acks: None,
     })
 }

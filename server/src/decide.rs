@@ -55,6 +55,9 @@ pub struct Group {
     pub voters: Option<usize>,
     /// The sentinel has reached the master since its own start.
     pub has_seen_master: bool,
+    /// A member of the in-sync set may have acknowledged writes that the master's disk lacks.
+    /// `None` if the sentinel knows no set.
+    pub member_has_acks: Option<bool>,
 }
 
 impl From<Topology> for Group {
@@ -69,6 +72,7 @@ impl From<Topology> for Group {
             replicas: replicas.chain(record.unmonitored).collect(),
             voters: record.voters,
             has_seen_master: !record.run_id.is_empty(),
+            member_has_acks: record.in_sync.map(|_| record.member_has_acks),
         }
     }
 }

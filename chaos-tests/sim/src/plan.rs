@@ -142,7 +142,7 @@ impl Plan {
                 plan.draw_lease_faults(&mut rng);
             }
             Parts::Topom => plan.draw_moves(&mut rng),
-            Parts::Product => plan.draw_product(&mut rng),
+            Parts::Product | Parts::InSync => plan.draw_product(&mut rng),
         }
         plan
     }
@@ -357,6 +357,11 @@ impl Plan {
     /// servers.
     pub const fn is_product(&self) -> bool {
         self.boards > 0 && self.sentinels > 0
+    }
+
+    /// Whether `proxy_write_ack` is `sync`.
+    pub fn has_sets(&self) -> bool {
+        self.profile.parts() == Parts::InSync
     }
 
     /// Whether a proxy is one of Codis 3.2.

@@ -85,6 +85,14 @@ pub enum Profile {
     Behind,
     /// Hosts lose their power, and some their disks; one may not return.
     Power,
+    /// With an in-sync set: faults of any kind overlap, while slots move.
+    Sync,
+    /// With an in-sync set: replication links are cut, and then masters die.
+    Members,
+    /// With an in-sync set: hosts lose their power, and some their disks.
+    Outage,
+    /// With an in-sync set: sentinels crash and stall, their disks fail, and messages are lost.
+    Quorum,
 }
 
 impl Profile {
@@ -101,13 +109,14 @@ impl Profile {
     }
 
     /// The profile of a seed for which none was named. Without `parts`, every second seed runs the
-    /// whole product.
+    /// whole product, and half of those have in-sync sets.
     pub fn of_seed(seed: u64, parts: Option<Parts>) -> Self {
         let (parts, turn) = match (parts, seed % 4) {
             (Some(parts), _) => (parts, seed),
             (None, 1) => (Parts::Sentinels, seed / 4),
             (None, 3) => (Parts::Topom, seed / 4),
-            (None, _) => (Parts::Product, seed / 2),
+            (None, 2) => (Parts::InSync, seed / 4),
+            (None, _) => (Parts::Product, seed / 4),
         };
         let profiles = parts.profiles();
         profiles[(turn % profiles.len() as u64) as usize]
@@ -170,10 +179,11 @@ impl Profile {
             Self::Promote => weights::PROMOTE,
             Self::Late => weights::LATE,
             Self::Migrate | Self::Whole => weights::MIGRATE,
-            Self::Pairs => weights::PAIRS,
+            Self::Pairs | Self::Sync => weights::PAIRS,
             Self::Fence => weights::FENCE,
-            Self::Behind => weights::BEHIND,
-            Self::Power => weights::POWER,
+            Self::Behind | Self::Members => weights::BEHIND,
+            Self::Power | Self::Outage => weights::POWER,
+            Self::Quorum => weights::QUORUM,
         }
     }
 }
@@ -193,10 +203,12 @@ pub enum Parts {
     Topom,
     /// Sentinels, dashboards, proxies with leases, and servers started by `codis-server-start`.
     Product,
+    /// The same with `proxy_write_ack = "sync"`.
+    InSync,
 }
 
 impl Parts {
-    const ALL: [Self; 3] = [Self::Sentinels, Self::Topom, Self::Product];
+    const ALL: [Self; 4] = [Self::Sentinels, Self::Topom, Self::Product, Self::InSync];
 
     /// The profiles that run these parts.
     pub const fn profiles(self) -> &'static [Profile] {
@@ -244,6 +256,12 @@ impl Parts {
                 Profile::Fence,
                 Profile::Behind,
                 Profile::Power,
+            ],
+            Self::InSync => &[
+                Profile::Sync,
+                Profile::Members,
+                Profile::Outage,
+                Profile::Quorum,
             ],
         }
     }

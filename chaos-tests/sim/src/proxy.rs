@@ -1,6 +1,7 @@
 //! A proxy, as far as slot actions can see: routes, requests that wait and requests in flight,
 //! fills that wait for those, the term, the order of fills, and the stall fence (docs/design/0007).
 
+mod kept;
 mod leases;
 mod requests;
 
@@ -9,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::api::Slot;
+use codis_core::in_sync::Member;
 use codis_core::lease::Claim;
 use codis_core::records::Term;
 use codis_core::table::Layout;
@@ -86,6 +88,8 @@ pub enum Do {
         /// This proxy is known to serve by routes that nobody vouches for.
         excused: bool,
     },
+    /// Waits for the mark behind a write at a member of the in-sync set.
+    Await(Op, Member),
     /// Tells a client.
     Tell(Op, Reply),
     /// Sends claims to a sentinel, at this time.
@@ -138,6 +142,8 @@ pub struct Proxy {
     held: BTreeSet<u16>,
     fills: VecDeque<Fill>,
     requests: BTreeMap<u64, Request>,
+    /// The writes among them that were sent under an in-sync set.
+    kept: BTreeMap<u64, kept::Kept>,
     armed: bool,
     stalls: u64,
     lifted: u64,
@@ -177,6 +183,7 @@ impl Proxy {
             held: BTreeSet::new(),
             fills: VecDeque::new(),
             requests: BTreeMap::new(),
+            kept: BTreeMap::new(),
             armed: false,
             stalls: 0,
             lifted: 0,
@@ -292,6 +299,7 @@ impl Proxy {
     pub fn run(&mut self, now: Time) -> Vec<Do> {
         self.check_fence(now);
         self.run_fills(now);
+        self.run_kept(now);
         self.keep_leases(now);
         self.run_requests(now);
         self.next_wake();
@@ -431,6 +439,7 @@ impl Proxy {
         let all = all
             .chain(drains.map(|(_, until)| *until))
             .chain(fence)
+            .chain(self.kept.values().filter_map(|it| it.look_at))
             .chain(self.keeper.poll_timeout());
         if let Some(at) = all.min() {
             self.out.push(Do::Wake(at));

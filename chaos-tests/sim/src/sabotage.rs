@@ -98,11 +98,19 @@ pub enum Sabotage {
     AnySourceEpoch,
     /// The reports of promotions that lose data are dropped.
     HideLosses,
+    /// While a master is dead, every replica shows the run id of a member of the in-sync set.
+    AnyMember,
+    /// Every replica shows the offset of its master, so it joins before it has caught up.
+    EarlyJoin,
+    /// A proxy stops waiting for a late member without asking the sentinels.
+    LoneRemoval,
+    /// A replica shows the same ids after a restart, so it stays a member.
+    SameRunId,
 }
 
 impl Sabotage {
     /// The safeguards that the command line can switch off, by name.
-    pub const FIXES: [(&str, Self); 7] = [
+    pub const FIXES: [(&str, Self); 11] = [
         ("table-fence", Self::AnyRevision),
         ("recorded-replicas", Self::ListedReplicas),
         ("empty-start", Self::NeverEmpty),
@@ -110,6 +118,10 @@ impl Sabotage {
         ("master-return", Self::NoPatience),
         ("source-epoch", Self::AnySourceEpoch),
         ("loss-report", Self::HideLosses),
+        ("members-only", Self::AnyMember),
+        ("catch-up", Self::EarlyJoin),
+        ("majority-removal", Self::LoneRemoval),
+        ("run-ids", Self::SameRunId),
     ];
 
     /// The name of the safeguard that it switches off, if the command line has one.

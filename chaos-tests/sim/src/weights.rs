@@ -399,3 +399,18 @@ pub const POWER: Weights = &[
     (Kind::CutReplication, 1),
     (Kind::RefuseDisk, 1),
 ];
+
+/// See the profile.
+pub const QUORUM: Weights = &[
+    (Kind::CutReplication, 5),
+    (Kind::KillServer, 4),
+    (Kind::FreezeNode, 3),
+    (Kind::CrashSentinel, 4),
+    (Kind::StallAt, 2),
+    (Kind::LoseState, 1),
+    (Kind::RefuseDisk, 1),
+    (Kind::SlowDisk, 2),
+    (Kind::Pair, 2),
+    (Kind::Raw, 2),
+    (Kind::ForceFailover, 1),
+];

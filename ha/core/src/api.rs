@@ -6,9 +6,9 @@ mod problem;
 mod proxy;
 
 pub use dashboard::{
-    Blocked, CopyProgress, GroupSection, MasterFields, Overview, Progress, ProxyReport,
+    Blocked, CopyProgress, GroupSection, GroupSet, MasterFields, Overview, Progress, ProxyReport,
     ProxySection, SentinelMonitored, SentinelSection, SentinelStats, ServerStats,
-    SlotActionSection, SlotProgress, SlotRange, Stats,
+    SlotActionSection, SlotProgress, SlotRange, Stats, WriteAckSection,
 };
 pub use digest::slots_digest;
 pub use problem::Problem;

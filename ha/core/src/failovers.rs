@@ -45,6 +45,9 @@ pub struct Failover {
     /// What the new master lacked. Absent if no loss is known or suspected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss: Option<Loss>,
+    /// The in-sync set of the old master; absent if it had none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub in_sync: Option<Vec<Addr>>,
 }
 
 /// Joins the records of several sentinels, each list with the address of its sentinel. The newest
@@ -107,6 +110,7 @@ fn one(records: &[&Record], addrs: &BTreeMap<&str, &str>) -> Option<Failover> {
         voters,
         stages: record.stages.clone(),
         candidates: record.candidates.clone(),
+        in_sync: record.in_sync.clone(),
         loss: records
             .iter()
             .filter_map(|record| record.loss)
@@ -150,6 +154,7 @@ mod tests {
             to: Some("10.0.10.21:6380".parse().unwrap()),
             outcome: "end".to_owned(),
             loss: None,
+            in_sync: None,
         }
     }
 

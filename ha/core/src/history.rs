@@ -49,6 +49,9 @@ pub struct Record {
     /// reconfigures the old master when that returns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loss: Option<Loss>,
+    /// The in-sync set of the old master; absent if it had none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub in_sync: Option<Vec<Addr>>,
 }
 
 /// What a promoted replica lacked of its master's data. Both sizes are lower bounds. Without

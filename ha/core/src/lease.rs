@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::epoch::Epoch;
+use crate::in_sync::{InSyncSet, MEMBERS_MAX};
 use crate::table::{Revision, Revisions};
 use crate::time::Time;
 
@@ -38,12 +39,14 @@ pub enum Claim {
     /// It has lost a connection to the master of this epoch. A reason to look at that master, and
     /// never a vote against it.
     Lost(Epoch),
+    /// Its writes wait for the member at this index of the epoch's in-sync set.
+    Late(Epoch, u8),
 }
 
 impl Claim {
     /// Whether it asks for nothing and gives nothing back.
     pub const fn is_report(self) -> bool {
-        matches!(self, Self::Wrote(_) | Self::Lost(_))
+        matches!(self, Self::Wrote(_) | Self::Lost(_) | Self::Late(..))
     }
 }
 
@@ -183,6 +186,8 @@ struct Group {
     lost: Time,
     /// A lease that was obtained under an earlier rule or list of sentinels: its epoch and end.
     carried: Option<(Epoch, Time)>,
+    /// A bit for each member of the epoch's set that delays writes.
+    late: u16,
 }
 
 /// The leases of a proxy.
@@ -192,6 +197,8 @@ pub struct Leases {
     groups: BTreeMap<u32, Group>,
     /// The revisions of the slot table, if it says that the product uses leases.
     table: Option<Revisions>,
+    /// The newest in-sync set of each group, and its epoch.
+    sets: BTreeMap<u32, (Epoch, InSyncSet)>,
     /// When the last lease ends that names no revision.
     unfenced_until: Time,
 }
@@ -260,7 +267,7 @@ impl Leases {
         let is_news = is_new || held.epoch != epoch;
         if is_news {
             held.is_next |= !is_new;
-            held.lost = Time::ZERO;
+            (held.lost, held.late) = (Time::ZERO, 0);
         }
         held.epoch = epoch;
         is_news
@@ -283,6 +290,28 @@ impl Leases {
     pub fn lost(&mut self, group: u32, at: Time) {
         if let Some(held) = self.groups.get_mut(&group) {
             held.lost = held.lost.max(at);
+        }
+    }
+
+    /// Takes the in-sync set in an answer. Call it before [`Self::answered`], so that no lease
+    /// lasts without its set.
+    pub fn hear_set(&mut self, group: u32, answer: &Answer, set: InSyncSet) {
+        if answer.config_epoch == self.epoch(group) {
+            self.sets.insert(group, (answer.config_epoch, set));
+        }
+    }
+
+    /// Returns the in-sync set of the present epoch of a group, if it has one.
+    pub fn set(&self, group: u32) -> Option<&InSyncSet> {
+        let (epoch, set) = self.sets.get(&group)?;
+        (*epoch == self.epoch(group)).then_some(set)
+    }
+
+    /// The members of the present set whose bits are set in `members` delay writes. They are
+    /// reported with each renewal until the epoch changes.
+    pub fn late(&mut self, group: u32, members: u16) {
+        if let Some(held) = self.groups.get_mut(&group) {
+            held.late |= members;
         }
     }
 
@@ -330,7 +359,9 @@ impl Leases {
             };
             let wrote = Some(Claim::Wrote(held.wrote)).filter(|_| heard.wrote < held.wrote);
             let lost = Some(Claim::Lost(held.epoch)).filter(|_| heard.lost < held.lost);
-            let claims = [lost, Some(claim), wrote].into_iter().flatten();
+            let late = (0..MEMBERS_MAX as u8).filter(|index| held.late >> index & 1 == 1);
+            let late = late.map(|index| Claim::Late(held.epoch, index));
+            let claims = [lost, Some(claim), wrote].into_iter().flatten().chain(late);
             claims.map(move |claim| (*group, claim)).collect::<Vec<_>>()
         };
         self.groups.iter().flat_map(of_group).collect()
@@ -354,6 +385,7 @@ impl Leases {
         match claim {
             Claim::Wrote(epoch) => return heard.wrote = epoch,
             Claim::Lost(_) => return heard.lost = heard.lost.max(sent),
+            Claim::Late(..) => return,
             // It was sent before the table required a revision.
             Claim::Applied(_) if self.table.is_some() => return,
             Claim::Table(_, revision, _) if answer.verdict == Verdict::Stale => {
@@ -376,7 +408,11 @@ impl Leases {
                     heard.lease = Some((epoch, sent + answer.lasts));
                 }
             }
-            Claim::Applied(_) | Claim::Table(..) | Claim::Wrote(_) | Claim::Lost(_) => {}
+            Claim::Applied(_)
+            | Claim::Table(..)
+            | Claim::Wrote(_)
+            | Claim::Lost(_)
+            | Claim::Late(..) => {}
         }
     }
 

@@ -15,6 +15,7 @@ pub mod failovers;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod history;
+pub mod in_sync;
 pub mod json;
 pub mod lease;
 pub mod lex;
@@ -30,4 +31,5 @@ pub mod table;
 pub mod time;
 pub mod topology;
 pub mod units;
+pub mod write_ack;
 pub mod xauth;

@@ -1,8 +1,8 @@
 //! What Codis HA stores beside the records of Codis, under `/codis3/{product}/ha/`: the adopted
 //! topology of each group in `group-%04d`, whose turn it is to lead in `leader`, how slot actions
 //! are carried out in `slot-action`, which sentinels are still to forget the product in
-//! `sentinel-leaving`, which proxies are being removed in `proxy-leaving`, and the slot fence in
-//! `fence`.
+//! `sentinel-leaving`, which proxies are being removed in `proxy-leaving`, and the slot fence with
+//! the acknowledgement mode in `fence`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::copy::Mark;
 use crate::epoch::Epoch;
+use crate::write_ack::WriteAck;
 
 /// The newest topology of a group that the dashboard has adopted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -151,7 +152,8 @@ pub struct LeavingProxies {
     pub proxies: BTreeMap<String, bool>,
 }
 
-/// The slot fence of the product (`docs/design/0017-slot-fence.md`).
+/// What guards the writes of the product: the slot fence (`docs/design/0017-slot-fence.md`) and the
+/// acknowledgement mode.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Fence {
@@ -159,6 +161,12 @@ pub struct Fence {
     pub leases: bool,
     /// Tokens of the proxies that cannot write with an outdated slot table, also after a restart.
     pub proxies: BTreeSet<String>,
+    /// The mode that an operator has set. It overrides `proxy_write_ack` in `dashboard.toml`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub write_ack: Option<WriteAck>,
+    /// The mode is `sync`, and all sentinels and proxies were found to support it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub sync: bool,
 }
 
 /// The header of a call to a proxy that says under which [`Term`] its dashboard leads.

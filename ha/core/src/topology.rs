@@ -52,6 +52,12 @@ pub struct Topology {
     /// Servers that a dashboard has on record for the group, and that this sentinel has not found.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unmonitored: Vec<Addr>,
+    /// The members of the in-sync set; absent if this epoch has no set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub in_sync: Option<Vec<Addr>>,
+    /// A member may have acknowledged writes in memory, so a restarted master must not open.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub member_has_acks: bool,
 }
 
 /// A replica as one sentinel knows it.

@@ -22,7 +22,7 @@ const LINK_DOWN_AFTERS: u32 = 10;
 
 /// Candidates in order, best first: one that follows rather than one that says it is a master, more
 /// data where a loss is at stake, the lower priority number, the higher offset, the smaller run id.
-pub(crate) type Rank = (bool, Standing, u32, Reverse<u64>, bool, String);
+pub(crate) type Rank = (bool, Option<Standing>, u32, Reverse<u64>, bool, String);
 
 impl Master {
     /// Whether every replica that can be reached has told its state since `since`.
@@ -110,7 +110,8 @@ impl Master {
         if info.loading {
             reasons.push(Unfit::new(unfit::LOADING, "it is loading its data"));
         }
-        reasons.extend(self.refusal_by_data(core, replica));
+        let is_member = self.is_member(replica);
+        reasons.extend(self.refusal_by_data(core, replica).filter(|_| !is_member));
         reasons.extend(self.refusal_by_trouble(core, info.trouble));
         if info.priority == 0 {
             reasons.push(Unfit::new(unfit::PRIORITY_ZERO, "its priority is 0"));
@@ -124,6 +125,9 @@ impl Master {
         if age > age_max {
             let text = format!("its INFO is {} old", text(age));
             reasons.push(Unfit::new(unfit::OTHER, text));
+        }
+        if is_member || self.promotes_members_only(core) {
+            return reasons.extend((!is_member).then(|| self.refusal_by_set()));
         }
         // It may have the last copy, so the rules for losses judge it when they apply.
         if self.is_deposed(replica) && !self.guards_data() {
@@ -202,7 +206,7 @@ impl Master {
             (info.role == Role::Master, info.priority)
         });
         let offset = Reverse(self.offset_of(replica));
-        let data = self.rank_by_data(replica);
+        let data = (!self.is_member(replica)).then(|| self.rank_by_data(replica));
         (master, data, priority, offset, run_id.is_empty(), run_id)
     }
 

@@ -63,7 +63,8 @@ impl Master {
         Progress::Behind(core.now + ASK_PERIOD)
     }
 
-    fn ask_info_if_answered(&mut self, core: &mut Core, who: &Who, since: Time) {
+    /// Asks for INFO unless a question is in flight or was asked just now.
+    pub(crate) fn ask_info_if_answered(&mut self, core: &mut Core, who: &Who, since: Time) {
         let now = core.now;
         let is_due = self.server_of(who).is_some_and(|server| {
             let link = core.link(server.node.link);

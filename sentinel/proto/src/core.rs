@@ -16,8 +16,9 @@ use crate::hosts::Hosts;
 use crate::ids::{CommandId, LinkId, SentinelId};
 use crate::leases::Holders;
 use crate::link::{Link, Outbox, Pace, Purpose};
+use crate::master::Master;
 use crate::rng::Rng;
-use crate::schedule::{Key, MasterId, Schedule, User, Who};
+use crate::schedule::{Key, Schedule, User, Who};
 use crate::settings::{MasterSettings, Settings};
 use crate::stall::Stall;
 use crate::timing::Timing;
@@ -157,7 +158,7 @@ impl Core {
         let peer = match &user.1 {
             Who::Peer(id) => Some(id.clone()),
             Who::Master | Who::Replica(_) => {
-                pace = pace.with_refused_after(settings.refused_after);
+                pace = pace.with_refused_after(settings.refusal_span());
                 None
             }
         };
@@ -254,26 +255,22 @@ impl Core {
     }
 
     /// Says hello about a master on a link; false when it cannot be sent now.
-    pub(crate) fn publish(
-        &mut self,
-        link: LinkId,
-        id: MasterId,
-        name: &str,
-        master: &Addr,
-        config_epoch: Epoch,
-    ) -> bool {
+    pub(crate) fn publish(&mut self, link: LinkId, master: &Master) -> bool {
         let local_ip = self.link(link).map(|link| link.local_ip.clone());
         let ip = self.settings.announce_ip.clone().or(local_ip);
         let hello = Hello {
             from: Addr::new(ip.unwrap_or_default(), self.settings.announce_port),
             id: self.settings.myid.clone(),
             current_epoch: self.current_epoch,
-            master_name: name.to_owned(),
-            master: self.hosts.told(master),
-            config_epoch,
+            master_name: master.name.clone(),
+            master: self.hosts.told(master.addr()),
+            config_epoch: master.config_epoch,
+            wanted_min: master.settings.wanted_min(),
+            set: master.set().cloned(),
         };
         let command = Command::Publish(hello);
-        self.send(link, Purpose::Publish(id), command).is_some()
+        self.send(link, Purpose::Publish(master.id), command)
+            .is_some()
     }
 
     /// Opens, closes and pings as due on one link.

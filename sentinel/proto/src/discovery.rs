@@ -1,12 +1,14 @@
 //! Hellos: how sentinels find each other, and how a switch reaches those that did not lead it.
 
 use codis_core::addr::Addr;
+use codis_core::epoch::Epoch;
 
 use crate::core::Core;
 use crate::epochs::is_plausible;
 use crate::failover::Course;
 use crate::hello::Hello;
 use crate::ids::SentinelId;
+use crate::input::Configuration;
 use crate::instance::LastHello;
 use crate::machine::Machine;
 use crate::master::{INSTANCES_MAX, Master};
@@ -42,17 +44,18 @@ impl Machine {
         };
         self.core.see_epoch(master, hello.current_epoch);
         let unknown = self.core.hosts.is_unknown(hello.master.host());
-        if hello.config_epoch > master.config_epoch && !unknown {
+        if !unknown {
             master.adopt(&mut self.core, hello);
         }
         if let Some(peer) = master.peers.get_mut(&hello.id) {
             peer.last_hello = Some(LastHello {
                 at: self.core.now,
                 config_epoch: hello.config_epoch,
+                wanted_min: hello.wanted_min,
             });
         }
         master.judge_all_returned(&mut self.core);
-        if master.forgot_votes {
+        if master.forgot_votes || master.uses_set() {
             self.core.touch(Key::Master(id));
         }
     }
@@ -145,26 +148,53 @@ impl Machine {
 }
 
 impl Master {
-    /// Takes over a later configuration.
+    /// Takes the master of a hello, if it is of a later epoch.
     fn adopt(&mut self, core: &mut Core, hello: &Hello) {
-        assert!(hello.config_epoch > self.config_epoch, "epochs never fall");
-        self.config_epoch = hello.config_epoch;
-        core.raise_floor(&self.name, hello.config_epoch);
-        core.disk.want();
-        core.touch(Key::Master(self.id));
+        let (epoch, set) = (hello.config_epoch, hello.set.clone());
         let to = self.known(core, &hello.master);
         if to == *self.addr() {
-            self.addr_by_operator = false;
-            if self.vote.epoch < self.config_epoch {
-                self.drop_restart(core);
-            }
-            return self.yield_to(core);
+            return self.adopt_configuration(core, Configuration { epoch, set });
         }
+        if epoch <= self.config_epoch {
+            return;
+        }
+        self.raise_config_epoch(core, epoch);
         let old = self.addr().clone();
         self.tell_of(core, "+config-update-from", &Who::Peer(hello.id.clone()));
         self.switch(core, &to, Course::Idle);
+        self.adopt_set(core, set);
         self.close_observed(core);
         self.run_reconfig_script(core, false, &old, &to);
+    }
+
+    /// Takes a later configuration of the present master, or the set that ours lacks.
+    pub(crate) fn adopt_configuration(&mut self, core: &mut Core, known: Configuration) {
+        let Configuration { epoch, set } = known;
+        if epoch == self.config_epoch && self.set().is_none() && set.is_some() {
+            return self.adopt_set(core, set);
+        }
+        if epoch <= self.config_epoch {
+            return;
+        }
+        self.raise_config_epoch(core, epoch);
+        self.addr_by_operator = false;
+        if self.vote.epoch < epoch {
+            self.drop_restart(core);
+        }
+        self.adopt_set(core, set);
+        self.yield_to(core);
+        if self.uses_set() && self.vote.epoch <= epoch {
+            // The leader has finished, and the next fault must not wait for it.
+            self.passive_until = core.now;
+        }
+    }
+
+    fn raise_config_epoch(&mut self, core: &mut Core, epoch: Epoch) {
+        assert!(epoch > self.config_epoch, "epochs never fall");
+        self.config_epoch = epoch;
+        core.raise_floor(&self.name, epoch);
+        core.disk.want();
+        core.touch(Key::Master(self.id));
     }
 
     /// Another failover was completed: one of ours at the same or a lower epoch is over.

@@ -152,6 +152,7 @@ mod tests {
                 down: true,
                 leader: None,
                 leader_epoch: Epoch(1),
+                configuration: None,
             },
         }
     }

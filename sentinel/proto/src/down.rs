@@ -52,7 +52,10 @@ impl Master {
 
     /// When connections to the master had been refused for long enough.
     fn refused_at(&self, core: &Core, who: &Who) -> Option<Time> {
-        let span = self.settings.refused_after;
+        let span = match self.replicas.values().any(|it| self.is_member(it)) {
+            true => self.settings.refusal_span(),
+            false => self.settings.refused_after,
+        };
         if *who != Who::Master || span.is_zero() {
             return None;
         }
@@ -80,6 +83,7 @@ impl Master {
                 let wrong_role = (server.role == Role::Replica)
                     .then(|| server.role_since + settings.down_after + 2 * core.timing.info_period);
                 let lost_data = self.lost_data().filter(|_| settings.lost_data_failover);
+                let lost_data = lost_data.or(self.must_yield(core).then_some(core.now));
                 let rebooted = server.rebooted.map(|at| at + settings.reboot_down_after);
                 let refuses = sooner(self.write_misfit_at(core), self.slow_load_at(core));
                 sooner(sooner(lost_data, refuses), sooner(wrong_role, rebooted))
@@ -114,6 +118,9 @@ impl Master {
         if let Some(link) = core.links.get_mut(&link) {
             link.down.insert(user);
         }
+        if *who == Who::Master && self.must_yield(core) {
+            self.tell_of(core, "+master-yields", who);
+        }
         self.tell_of(core, "+sdown", who);
         self.s_down_changed(core, who);
     }
@@ -137,7 +144,7 @@ impl Master {
 
     fn s_down_changed(&self, core: &mut Core, who: &Who) {
         core.touch(Key::Master(self.id));
-        if *who == Who::Master {
+        if *who == Who::Master || self.set().is_some() {
             self.touch_servers(core);
         }
     }

@@ -17,7 +17,7 @@ use crate::failover::{Course, Failover, Stage};
 use crate::ids::SentinelId;
 use crate::link::Link;
 use crate::master::Master;
-use crate::schedule::{Key, Who};
+use crate::schedule::{Key, Who, sooner};
 use crate::vote::PASSIVE_AFTER_VOTE;
 
 /// The random time that the votes of a first attempt may take, in milliseconds. Each attempt lost
@@ -77,7 +77,9 @@ impl Master {
             return None;
         }
         if self.o_down.is_none() {
-            return self.confirm_if_due(core);
+            let confirms = self.confirm_if_due(core);
+            let changes = (self.course == Course::Idle).then(|| self.change_set_if_due(core));
+            return sooner(confirms, changes.flatten());
         }
         if let Some(again) = self.await_master(core) {
             return Some(again);

@@ -21,9 +21,10 @@ use codis_core::time::Time;
 
 use crate::catch_up::Progress;
 use crate::core::Core;
-use crate::effect::{Command, Effect, ReconfigScript};
+use crate::effect::Command;
 use crate::election::Tally;
 use crate::ids::{CommandId, LinkId};
+use crate::in_sync::Check;
 use crate::link::{Link, Purpose};
 use crate::master::Master;
 use crate::schedule::{Key, Who, sooner};
@@ -82,6 +83,8 @@ pub(crate) struct Failover {
 pub(crate) enum Stage {
     /// Votes are gathered until that moment.
     WaitStart { ends: Time },
+    /// The master is to be confirmed, and its in-sync set is being verified.
+    CheckSet(Check),
     /// INFO of the replicas is gathered until that moment.
     SelectSlave { fresh_by: Time },
     /// The replica is told as soon as its link is up, until that moment.
@@ -107,7 +110,7 @@ impl Failover {
     /// The name of the stage in `SENTINEL MASTER`.
     pub(crate) const fn state(&self) -> &'static str {
         match self.stage {
-            Stage::WaitStart { .. } => "wait_start",
+            Stage::WaitStart { .. } | Stage::CheckSet(_) => "wait_start",
             Stage::SelectSlave { .. } => "select_slave",
             Stage::SendSlaveofNoOne { .. } => "send_slaveof_noone",
             Stage::WaitPromotion { .. } => "wait_promotion",
@@ -119,7 +122,10 @@ impl Failover {
     pub(crate) const fn chosen(&self) -> Option<&Addr> {
         match &self.stage {
             Stage::SendSlaveofNoOne { to, .. } | Stage::WaitPromotion { to, .. } => Some(to),
-            Stage::WaitStart { .. } | Stage::SelectSlave { .. } | Stage::ReconfSlaves => None,
+            Stage::WaitStart { .. }
+            | Stage::CheckSet(_)
+            | Stage::SelectSlave { .. }
+            | Stage::ReconfSlaves => None,
         }
     }
 }
@@ -145,7 +151,8 @@ impl Master {
     pub(crate) fn is_leading(&self) -> bool {
         self.failover()
             .is_some_and(|failover| match failover.stage {
-                Stage::SelectSlave { .. }
+                Stage::CheckSet(_)
+                | Stage::SelectSlave { .. }
                 | Stage::SendSlaveofNoOne { .. }
                 | Stage::WaitPromotion { .. } => true,
                 Stage::WaitStart { .. } | Stage::ReconfSlaves => false,
@@ -195,6 +202,7 @@ impl Master {
     fn step_failover(&mut self, core: &mut Core, failover: Failover) -> Next {
         match &failover.stage {
             Stage::WaitStart { ends } => self.await_votes(core, &failover, *ends),
+            Stage::CheckSet(check) => self.check_set(core, &failover, *check),
             Stage::SelectSlave { fresh_by } => self.select(core, &failover, *fresh_by),
             Stage::SendSlaveofNoOne { to, until } if failover.coordinated => {
                 self.send_hand_over(core, to, *until)
@@ -230,7 +238,7 @@ impl Master {
         let tally = self.count(core, failover);
         let over = core.now >= ends || needless || core.disk.refuses();
         match tally {
-            Tally::Won if !over && failover.confirms => self.confirm(core, failover),
+            Tally::Won if !over && failover.confirms => self.begin_check(core, failover),
             Tally::Won if !over && !core.stall.is_tilt() => {
                 (self.lost, self.passive_until) = (0, core.now);
                 self.tell_of(core, "+elected-leader", &Who::Master);
@@ -381,7 +389,8 @@ impl Master {
         (core.now < until && node.s_down.is_none()).then_some(node.link)
     }
 
-    fn fail_candidate(&mut self, core: &mut Core, to: &Addr) -> Next {
+    /// Ends the attempt, and passes the replica over for a while.
+    pub(crate) fn fail_candidate(&mut self, core: &mut Core, to: &Addr) -> Next {
         if let Some(replica) = self.replicas.get_mut(to) {
             replica.failed_until = Some(core.now + FAILED_CANDIDATE);
             replica.failed_with = None;
@@ -408,65 +417,5 @@ impl Master {
         self.course = Course::Idle;
         core.touch(Key::Master(self.id));
         self.touch_servers(core);
-    }
-
-    /// The chosen replica says that it is a master: it is the master from here on.
-    pub(crate) fn promoted(&mut self, core: &mut Core, to: &Addr) {
-        let Course::Failover(mut failover) = self.course.clone() else {
-            return;
-        };
-        assert!(
-            failover.chosen() == Some(to),
-            "only the chosen replica is promoted"
-        );
-        assert!(failover.epoch > self.config_epoch, "an epoch decides once");
-        let (old, who) = (self.addr().clone(), Who::Replica(to.clone()));
-        let old_alive = self.server.node.s_down.is_none() || self.is_alive_but_unfit(core);
-        let coordinated = failover.coordinated;
-        self.config_epoch = failover.epoch;
-        self.tell_of(core, "+promoted-slave", &who);
-        if let Some(loss) = failover.loss {
-            let payload = format!("{} #{to} lacks {loss}", self.inst(&Who::Master));
-            self.tell(core, "+failover-loss", payload);
-        }
-        self.tell_of(core, "+failover-state-reconf-slaves", &Who::Master);
-        self.run_reconfig_script(core, true, &old, to);
-        failover.stage = Stage::ReconfSlaves;
-        failover.since = core.now;
-        self.switch(core, to, Course::Failover(failover));
-        self.show(core);
-        self.barren = 0;
-        if coordinated {
-            // It is master already; what is left is its file, and its clients' idea of it.
-            let command = Command::Reconfigure { follow: None };
-            core.send(self.server.node.link, Purpose::Reconfigure, command);
-        }
-        if old_alive {
-            let event = (!coordinated).then_some("+convert-to-slave");
-            self.order_to_follow(core, &old, event);
-        }
-        // A master writes each hello to its replication log. With one more there than the replica
-        // had, the old master would have to copy all data again.
-        self.publish_everywhere(core);
-    }
-
-    pub(crate) fn run_reconfig_script(
-        &self,
-        core: &mut Core,
-        leader: bool,
-        from: &Addr,
-        to: &Addr,
-    ) {
-        let Some(path) = self.settings.client_reconfig_script.clone() else {
-            return;
-        };
-        core.out.push(Effect::ReconfigScript(ReconfigScript {
-            path,
-            master: self.name.clone(),
-            leader,
-            from: core.hosts.told(from),
-            to: core.hosts.told(to),
-            stdin: self.script_facts(core),
-        }));
     }
 }

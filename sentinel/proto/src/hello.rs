@@ -1,10 +1,13 @@
 //! The hello that sentinels exchange about a master: eight comma-separated fields on the channel
 //! `__sentinel__:hello` (Redis Sentinel documentation, "Sentinels and replicas auto discovery").
+//! A sentinel that uses an in-sync set adds two fields, each of which may be empty.
 
 use std::fmt;
+use std::str::FromStr;
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
+use codis_core::in_sync::InSyncSet;
 
 use crate::ids::SentinelId;
 
@@ -26,12 +29,19 @@ pub struct Hello {
     pub master: Addr,
     /// The config epoch of that address.
     pub config_epoch: Epoch,
+    /// The speaker's `in-sync-min`, if it is configured to use an in-sync set.
+    pub wanted_min: Option<u8>,
+    /// The in-sync set of the config epoch.
+    pub set: Option<InSyncSet>,
 }
 
 impl Hello {
-    /// Reads a payload; `None` unless it has eight fields of the right kinds.
+    /// Reads a payload; `None` unless it has eight or ten fields of the right kinds.
     pub fn parse(payload: &str) -> Option<Self> {
-        let fields: Vec<&str> = payload.split(',').collect();
+        let mut fields: Vec<&str> = payload.split(',').collect();
+        if fields.len() == 8 {
+            fields.extend(["", ""]);
+        }
         let [
             ip,
             port,
@@ -41,7 +51,9 @@ impl Hello {
             master_ip,
             master_port,
             config_epoch,
-        ] = <[&str; 8]>::try_from(fields).ok()?;
+            wanted_min,
+            set,
+        ] = <[&str; 10]>::try_from(fields).ok()?;
         Some(Self {
             from: Addr::new(ip, port.parse().ok()?),
             id: SentinelId::new(id),
@@ -49,8 +61,14 @@ impl Hello {
             master_name: name.to_owned(),
             master: Addr::new(master_ip, master_port.parse().ok()?),
             config_epoch: Epoch(config_epoch.parse().ok()?),
+            wanted_min: optional(wanted_min).ok()?,
+            set: optional(set).ok()?,
         })
     }
+}
+
+fn optional<T: FromStr>(field: &str) -> Result<Option<T>, T::Err> {
+    (!field.is_empty()).then(|| field.parse()).transpose()
 }
 
 impl fmt::Display for Hello {
@@ -66,6 +84,17 @@ impl fmt::Display for Hello {
             self.master.host(),
             self.master.port(),
             self.config_epoch
+        )?;
+        if self.wanted_min.is_none() && self.set.is_none() {
+            return Ok(());
+        }
+        let min = self.wanted_min.map(|it| it.to_string());
+        let set = self.set.as_ref().map(InSyncSet::to_string);
+        write!(
+            f,
+            ",{},{}",
+            min.unwrap_or_default(),
+            set.unwrap_or_default()
         )
     }
 }
@@ -77,7 +106,11 @@ mod tests {
     #[test]
     fn payloads_round_trip() {
         let text = "127.0.0.1,26379,4f0a,7,demo-1,127.0.0.2,6379,5";
-        assert_eq!(Hello::parse(text).unwrap().to_string(), text);
+        for added in ["", ",0,", ",,1/a/b", ",1,0/a/b/c@127.0.0.3:6379"] {
+            let text = format!("{text}{added}");
+            assert_eq!(Hello::parse(&text).unwrap().to_string(), text);
+        }
+        assert!(Hello::parse(&format!("{text},0,x")).is_none());
         assert!(Hello::parse("127.0.0.1,26379,4f0a,7,demo-1,127.0.0.2,6379").is_none());
         assert!(Hello::parse("127.0.0.1,x,4f0a,7,demo-1,127.0.0.2,6379,5").is_none());
     }

@@ -12,6 +12,7 @@ use std::time::Duration;
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
 use codis_core::history::{Candidate, Loss, Record, Role, Stage, Vote};
+use codis_core::in_sync::InSyncSet;
 use codis_core::time::Time;
 
 use crate::core::Core;
@@ -202,6 +203,7 @@ impl Master {
                 to: None,
                 outcome: IN_PROGRESS.to_owned(),
                 loss: None,
+                in_sync: self.set().map(InSyncSet::addrs),
             },
         };
         for (name, at) in [("s_down", node.s_down), ("o_down", self.o_down)] {
@@ -225,7 +227,8 @@ impl Master {
     /// Why the master is down.
     fn down_cause(&self, core: &Core) -> &'static str {
         let unwritable = self.write_misfit_at(core);
-        if self.settings.lost_data_failover && self.lost_data().is_some() {
+        if (self.settings.lost_data_failover && self.lost_data().is_some()) || self.must_yield(core)
+        {
             "lost_data"
         } else if unwritable.is_some_and(|at| at <= core.now) {
             "no_writes"

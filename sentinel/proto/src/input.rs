@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
+use codis_core::in_sync::InSyncSet;
 
 use crate::hello::Hello;
 use crate::ids::{CommandId, LinkId, PersistId, RequestId, SentinelId};
@@ -247,4 +248,15 @@ pub struct Opinion {
     pub leader: Option<SentinelId>,
     /// The epoch of that vote.
     pub leader_epoch: Epoch,
+    /// What the peer knew when it voted; absent if it uses no in-sync set.
+    pub configuration: Option<Configuration>,
+}
+
+/// A config epoch and its in-sync set.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Configuration {
+    /// The config epoch.
+    pub epoch: Epoch,
+    /// Its set, if it has one.
+    pub set: Option<InSyncSet>,
 }

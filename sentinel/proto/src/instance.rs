@@ -9,6 +9,7 @@ use codis_core::time::Time;
 
 use crate::core::Core;
 use crate::ids::{CommandId, LinkId, SentinelId};
+use crate::in_sync::Joining;
 use crate::info::{Data, Info, Role};
 use crate::input::Opinion;
 use crate::lag::Lag;
@@ -77,6 +78,8 @@ pub(crate) struct Server {
     pub(crate) run_id: String,
     /// The last INFO and when it came.
     pub(crate) info: Option<(Time, Arc<Info>)>,
+    /// The command that `info` answered.
+    pub(crate) info_id: CommandId,
     /// When INFO was last sent on the present connection.
     pub(crate) info_sent: Option<Time>,
     pub(crate) info_command: Option<CommandId>,
@@ -102,6 +105,7 @@ impl Server {
             node,
             run_id: String::new(),
             info: None,
+            info_id: CommandId::default(),
             info_sent: None,
             info_command: None,
             role,
@@ -127,6 +131,12 @@ impl Server {
         // A master writes each hello to its replication log. If a replaced one got a hello before
         // its order to follow the new master, it would have to copy all data again.
         self.node.published = (role == Role::Replica).then_some(core.now);
+    }
+
+    /// Returns the last INFO if it was requested after the command `after`.
+    pub(crate) fn info_after(&self, after: CommandId) -> Option<&Info> {
+        let info = self.info.as_ref().filter(|_| self.info_id > after);
+        info.map(|(_, info)| info.as_ref())
     }
 
     /// The age of the last INFO.
@@ -172,6 +182,7 @@ pub(crate) struct Replica {
     /// Of a replaced master: the data of its successor at the first INFO after the switch.
     pub(crate) successor: Option<Data>,
     pub(crate) lag: Lag,
+    pub(crate) joining: Joining,
 }
 
 impl Replica {
@@ -188,6 +199,7 @@ impl Replica {
             data_before: None,
             successor: None,
             lag: Lag::default(),
+            joining: Joining::default(),
         }
     }
 
@@ -202,6 +214,7 @@ impl Replica {
 pub(crate) struct LastHello {
     pub(crate) at: Time,
     pub(crate) config_epoch: Epoch,
+    pub(crate) wanted_min: Option<u8>,
 }
 
 /// A sentinel's answer to our request for its vote.

@@ -73,7 +73,7 @@ impl Lag {
 impl Master {
     /// Whether lag is measured and decides promotions.
     pub(crate) const fn measures_lag(&self) -> bool {
-        !self.settings.master_wait.is_zero()
+        !self.settings.master_wait.is_zero() || self.uses_set()
     }
 
     /// Takes an INFO that was just stored.

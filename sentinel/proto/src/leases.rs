@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use codis_core::epoch::Epoch;
+use codis_core::in_sync::InSyncSet;
 use codis_core::lease::{Answer, Claim, Verdict};
 use codis_core::table::{Floor, Revision};
 use codis_core::time::Time;
@@ -171,6 +172,10 @@ impl Master {
                 }
                 Verdict::Refused
             }
+            Some(Claim::Late(epoch, member)) => {
+                self.note_late(core, epoch, member);
+                Verdict::Refused
+            }
             Some(Claim::Applied(epoch)) => self.grant(core, holder, epoch, None),
             Some(Claim::Table(.., sentinels)) if !self.majorities_overlap(sentinels) => {
                 Verdict::Stale
@@ -239,6 +244,9 @@ impl Master {
             self.plan_confirmation(core);
         }
         if epoch != self.config_epoch || self.is_unsettled(core) || self.forgot_votes {
+            return false;
+        }
+        if !self.set_allows_lease(core, holder) {
             return false;
         }
         let leases = &mut self.leases;
@@ -377,8 +385,13 @@ impl Master {
         Some(at).filter(|at| *at > core.now)
     }
 
-    /// We were elected to confirm the master: it has a new epoch.
-    pub(crate) fn confirm(&mut self, core: &mut Core, failover: &Failover) -> Next {
+    /// We were elected to confirm the master: it has a new epoch, with this in-sync set.
+    pub(crate) fn confirm(
+        &mut self,
+        core: &mut Core,
+        failover: &Failover,
+        set: Option<InSyncSet>,
+    ) -> Next {
         assert!(failover.epoch > self.config_epoch, "an epoch decides once");
         self.config_epoch = failover.epoch;
         self.addr_by_operator = false;
@@ -389,6 +402,7 @@ impl Master {
         core.disk.want();
         let payload = format!("{} #epoch {}", self.inst(&Who::Master), self.config_epoch);
         self.tell(core, "+master-confirmed", payload);
+        self.adopt_set(core, set);
         self.publish_everywhere(core);
         core.touch(Key::Master(self.id));
         Next::Again

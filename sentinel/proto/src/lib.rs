@@ -23,6 +23,7 @@ mod handover;
 mod history;
 pub mod hosts;
 mod in_step;
+mod in_sync;
 mod instance;
 mod lag;
 mod leases;
@@ -66,7 +67,7 @@ pub mod view;
 
 pub use effect::{Auth, Command, Effect, ReconfigScript};
 pub use input::{
-    CannotTell, Channel, DisconnectReason, Input, Opinion, OrderProbe, OrderRefusal, PingReply,
-    Reply, WriteProbe, WriteRefusal,
+    CannotTell, Channel, Configuration, DisconnectReason, Input, Opinion, OrderProbe, OrderRefusal,
+    PingReply, Reply, WriteProbe, WriteRefusal,
 };
 pub use machine::Machine;

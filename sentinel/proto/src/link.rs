@@ -38,6 +38,11 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
+    /// Returns the id of the last command that was sent. Later ones have higher ids.
+    pub(crate) const fn last_command(&self) -> CommandId {
+        CommandId(self.commands)
+    }
+
     pub(crate) fn push(&mut self, effect: Effect) {
         self.effects.push_back(effect);
     }

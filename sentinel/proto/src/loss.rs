@@ -85,6 +85,15 @@ impl Master {
 
     /// What the promotion of a replica would lose. None if it has all that the master reported.
     pub(crate) fn loss(&self, core: &Core, replica: &Replica) -> Option<Loss> {
+        match self.set() {
+            None => self.measured_loss(core, replica),
+            Some(_) if self.is_member(replica) => None,
+            // The master has acknowledged writes without it, also after its last report.
+            Some(_) => Some(self.measured_loss(core, replica).unwrap_or_default()),
+        }
+    }
+
+    fn measured_loss(&self, core: &Core, replica: &Replica) -> Option<Loss> {
         if self.measures_lag() && self.lost_data().is_some() {
             let bytes = Some(replica.lag.bytes).filter(|bytes| *bytes > 0);
             let may_lose = bytes.is_some() || self.has_missed_last_run();
@@ -153,7 +162,8 @@ impl Master {
             }
         }
         let (wait, since) = (self.settings.master_wait, self.samples.awaited_since);
-        since.is_none_or(|since| core.age(since) < wait).then(|| {
+        let waits = !self.is_waived() && since.is_none_or(|since| core.age(since) < wait);
+        waits.then(|| {
             let wait = wait.as_millis();
             let text = format!("it lacks {loss}, so the master has {wait} ms to return");
             Unfit::lossy(unfit::WAITING, text)

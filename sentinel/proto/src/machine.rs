@@ -247,7 +247,7 @@ impl Machine {
                 if let Some((user, info)) = self.server_behind(id).zip(info)
                     && let Some(master) = self.masters.get_mut(&user.0)
                 {
-                    master.informed(&mut self.core, &user.1, info);
+                    master.informed(&mut self.core, &user.1, command, info);
                 }
             }
             Reply::Published(accepted) => {
@@ -377,6 +377,7 @@ impl Machine {
                 down: false,
                 leader: None,
                 leader_epoch: Epoch::ZERO,
+                configuration: None,
             };
             return self.core.answer(request, Some(opinion));
         };

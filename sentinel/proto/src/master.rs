@@ -13,6 +13,7 @@ use crate::effect::ScriptFacts;
 use crate::event::{Event, Notification};
 use crate::failover::Course;
 use crate::ids::{PersistId, SentinelId};
+use crate::in_sync::InSync;
 use crate::info::Role;
 use crate::instance::{Node, Peer, Replica, Server};
 use crate::lag::Samples;
@@ -50,6 +51,7 @@ pub(crate) struct Master {
     pub(crate) addr_by_operator: bool,
     pub(crate) vote: Vote,
     pub(crate) leases: Leases,
+    pub(crate) in_sync: InSync,
     /// Votes about it may have been forgotten: none is given ([`crate::rejoin`]).
     pub(crate) forgot_votes: bool,
     pub(crate) replicas: BTreeMap<Addr, Replica>,
@@ -119,6 +121,7 @@ impl Master {
                 given: None,
             },
             leases: Leases::default(),
+            in_sync: InSync::default(),
             forgot_votes: core.rejoining,
             replicas: BTreeMap::new(),
             peers: BTreeMap::new(),
@@ -332,7 +335,7 @@ impl Master {
         let Some(link) = self.node(who).map(|node| node.link) else {
             return;
         };
-        let sent = core.publish(link, self.id, &self.name, self.addr(), self.config_epoch);
+        let sent = core.publish(link, self);
         let now = core.now;
         if let Some(node) = self.node_mut(who) {
             node.published = sent.then_some(now);
@@ -386,7 +389,8 @@ impl Master {
     pub(crate) fn sweep(&mut self, core: &mut Core) -> Option<Time> {
         self.judge_data(core);
         self.fall_back_on_record(core);
-        let mut next = self.remember(core);
+        self.watch_joiners(core);
+        let mut next = sooner(self.remember(core), self.judge_waiver(core));
         next = sooner(next, self.judge_o_down(core));
         next = sooner(next, self.answer_candidates(core));
         next = sooner(next, self.advance(core));

@@ -99,8 +99,9 @@ impl Machine {
             if before.write_check != master.settings.write_check {
                 master.forget_writes(&mut self.core, false);
             }
-            if before.master_wait != master.settings.master_wait {
-                master.touch_servers(&mut self.core);
+            master.touch_servers(&mut self.core);
+            if before.wanted_min() != master.settings.wanted_min() {
+                master.publish_everywhere(&mut self.core);
             }
             if changes
                 .iter()
@@ -315,7 +316,7 @@ impl Machine {
             };
             let mut pace = Pace::of(settings.down_after, &self.core.timing);
             if link.auth != Auth::Sentinel {
-                pace = pace.with_refused_after(settings.refused_after);
+                pace = pace.with_refused_after(settings.refusal_span());
             }
             if link.pace != pace {
                 link.pace = pace;

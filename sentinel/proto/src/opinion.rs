@@ -12,9 +12,10 @@ use codis_core::time::Time;
 
 use crate::core::Core;
 use crate::effect::Command;
+use crate::epochs;
 use crate::failover::Course;
 use crate::ids::{CommandId, LinkId, SentinelId};
-use crate::input::Opinion;
+use crate::input::{Configuration, Opinion};
 use crate::instance::Ballot;
 use crate::link::{Purpose, Question};
 use crate::master::Master;
@@ -119,6 +120,14 @@ impl Master {
         opinion: Option<Opinion>,
     ) {
         core.touch(Key::Master(self.id));
+        let known = opinion.as_ref().and_then(|it| it.configuration.clone());
+        let is_plausible = |it: &Configuration| epochs::is_plausible(it.epoch, core.current_epoch);
+        let known = known.filter(|it| question.era == self.era && is_plausible(it));
+        // Without its configuration a voter may know a later set than ours.
+        let counts = known.is_some() || self.set().is_none();
+        if let Some(known) = known {
+            self.adopt_configuration(core, known);
+        }
         let Some(peer) = self.peers.values_mut().find(|peer| peer.node.link == link) else {
             return;
         };
@@ -134,7 +143,7 @@ impl Master {
         let did_agree = peer.says_down_since(self.server.node.s_down);
         peer.took_back = !opinion.down && (peer.took_back || did_agree);
         if let Some(epoch) = question.vote {
-            let cast = opinion.leader_epoch == epoch;
+            let cast = opinion.leader_epoch == epoch && counts;
             peer.ballot = Some(Ballot {
                 epoch,
                 leader: opinion.leader.clone().filter(|_| cast),

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
+use codis_core::in_sync::InSyncSet;
 
 use crate::ids::SentinelId;
 use crate::machine::Machine;
@@ -38,6 +39,8 @@ pub struct PersistedMaster {
     pub settings: MasterSettings,
     /// The epoch of `addr`.
     pub config_epoch: Epoch,
+    /// The in-sync set of that epoch.
+    pub in_sync: Option<InSyncSet>,
     /// The epoch of the last vote given.
     pub leader_epoch: Epoch,
     /// Known replicas, in order of their address.
@@ -71,6 +74,7 @@ impl Machine {
             quorum: master.quorum,
             settings: master.settings.clone(),
             config_epoch: master.config_epoch,
+            in_sync: master.set().cloned(),
             leader_epoch: master.vote.epoch,
             replicas: self.told_replicas(master),
             replica_lags: master.stored_lags(&self.core),
@@ -124,6 +128,7 @@ impl Machine {
             for addr in &stored.replicas {
                 master.add_replica(&mut self.core, addr);
             }
+            master.restore_set(&mut self.core, stored.in_sync);
             master.restore_lags(&self.core, &stored.replica_lags);
             for (peer, addr) in &stored.sentinels {
                 let elsewhere = self

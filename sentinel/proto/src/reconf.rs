@@ -215,6 +215,7 @@ impl Master {
         let convert_after = core.timing.convert_after();
         let waited = core.age(server.role_since) > convert_after
             && server.node.was_up_for(core, convert_after)
+            && self.may_overwrite(core, server.role_since)
             && self.looks_sane(core, 2 * core.timing.info_period);
         if known_deposed || waited {
             self.report_unreplicated(core, addr);
@@ -234,6 +235,12 @@ impl Master {
             core.current_epoch > self.config_epoch && core.age(core.epoch_rose) <= ELECTION_OVER;
         let deaf = core.age(core.started) <= ELECTION_OVER;
         ours || open || deaf || core.now < self.passive_until
+    }
+
+    /// Returns false if a server that changed its role at `since` may be the master or a member of
+    /// an in-sync set that this sentinel has missed. Servers obey orders of any epoch.
+    fn may_overwrite(&self, core: &Core, since: Time) -> bool {
+        !self.uses_set() || (self.vote.epoch <= self.config_epoch && self.most_agree(core, since))
     }
 
     /// Whether most sentinels said hello after `since` and lately, with no epoch above ours.
@@ -258,6 +265,7 @@ impl Master {
         let ordered = replica.ordered_until.is_some_and(|until| core.now < until);
         let due = core.age(replica.follows_since) > timeout
             && replica.server.node.was_up_for(core, timeout)
+            && self.may_overwrite(core, replica.follows_since)
             && self.looks_sane(core, 2 * core.timing.info_period);
         if astray && due && !ordered && self.failover().is_none() {
             self.order_to_follow(core, addr, Some("+fix-slave-config"));

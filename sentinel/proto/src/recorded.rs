@@ -57,6 +57,11 @@ impl Master {
         matches!(who, Who::Replica(addr) if recorded.any(|it| self.known(core, it) == *addr))
     }
 
+    /// Returns true if there is a record, and it does not list this replica.
+    pub(crate) fn is_off_record(&self, core: &Core, who: &Who) -> bool {
+        !self.settings.product_servers.0.is_empty() && !self.is_recorded(core, who)
+    }
+
     /// Forgets sentinels that are down until no more are left than a dashboard has just counted.
     /// While the master is up, the dashboard does that with a reset.
     pub(crate) fn recount(&mut self, core: &mut Core) {

@@ -9,6 +9,7 @@ use codis_core::time::Time;
 use crate::core::Core;
 use crate::effect::Command;
 use crate::failover::Stage;
+use crate::ids::CommandId;
 use crate::info::{Info, Role};
 use crate::instance::{Reconf, Replica};
 use crate::lag::SAMPLE_PERIOD;
@@ -118,9 +119,14 @@ impl Master {
     }
 
     /// INFO came.
-    pub(crate) fn informed(&mut self, core: &mut Core, who: &Who, info: Arc<Info>) {
+    pub(crate) fn informed(&mut self, core: &mut Core, who: &Who, id: CommandId, info: Arc<Info>) {
         core.touch(Key::Node(self.id, who.clone()));
         if self.failover().is_some() || self.restart.is_some() {
+            core.touch(Key::Master(self.id));
+        }
+        if self.uses_set() {
+            // A member's report decides whether a restarted master is down.
+            core.touch(Key::Node(self.id, Who::Master));
             core.touch(Key::Master(self.id));
         }
         self.note_run_id(core, who, &info);
@@ -150,6 +156,7 @@ impl Master {
         self.note_in_step(who, now, &info);
         let role = info.role;
         if let Some(server) = self.server_mut(who) {
+            server.info_id = id;
             let before = server.info.replace((now, Arc::clone(&info)));
             let before = before.map(|(_, before)| before);
             server.raised = match (&before, role) {
@@ -280,7 +287,7 @@ mod tests {
     use codis_core::epoch::Epoch;
 
     use super::*;
-    use crate::ids::{CommandId, SentinelId};
+    use crate::ids::SentinelId;
     use crate::input::Channel;
     use crate::schedule::MasterId;
     use crate::settings::{MasterSettings, Settings};

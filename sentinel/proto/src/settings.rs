@@ -48,6 +48,13 @@ pub struct MasterSettings {
     /// `write-ack-replicas`: how many replicas have each acknowledged write. It counts only with
     /// `master_wait`.
     pub write_ack: u32,
+    /// `write-ack-sync`: each epoch has an in-sync set. It counts only with `lease`.
+    pub write_ack_sync: bool,
+    /// `in-sync-min`: with fewer members in the set, proxies refuse writes.
+    pub in_sync_min: u8,
+    /// `unclean-after-milliseconds`: how long a master may be down before a replica outside the set
+    /// is promoted; zero is never.
+    pub unclean_after: Duration,
     /// `product-sentinels`: how many sentinels a dashboard has on record; zero is unknown.
     /// Majorities are of at least this many.
     pub product_sentinels: u32,
@@ -63,7 +70,27 @@ pub struct MasterSettings {
 /// A forget-after below this many down-afters forgets what is only slow to return.
 const FORGET_AFTER_DOWN_AFTERS: u32 = 10;
 
+/// With an in-sync set a promotion loses nothing, so it need not wait for a restart in place.
+const REFUSED_AFTER_IN_SYNC: Duration = Duration::from_millis(10);
+
 impl MasterSettings {
+    /// Returns the minimum size of the in-sync set, if there should be one.
+    pub(crate) const fn wanted_min(&self) -> Option<u8> {
+        if self.write_ack_sync && !self.lease.is_zero() {
+            Some(self.in_sync_min)
+        } else {
+            None
+        }
+    }
+
+    /// Returns the shortest time for which refused connections can make the master S_DOWN.
+    pub(crate) fn refusal_span(&self) -> Duration {
+        match self.wanted_min() {
+            Some(_) => self.refused_after.min(REFUSED_AFTER_IN_SYNC),
+            None => self.refused_after,
+        }
+    }
+
     /// What an operator may not have meant, in words.
     pub fn doubt(&self) -> Option<String> {
         let least = self.down_after.saturating_mul(FORGET_AFTER_DOWN_AFTERS);
@@ -126,6 +153,9 @@ impl Default for MasterSettings {
             lease_floor: Floor::NONE,
             master_wait: Duration::ZERO,
             write_ack: 0,
+            write_ack_sync: false,
+            in_sync_min: 0,
+            unclean_after: Duration::ZERO,
             product_sentinels: 0,
             product_servers: ServerList::default(),
             lost_data_failover: true,

@@ -3,13 +3,83 @@
 use codis_core::addr::Addr;
 
 use crate::core::Core;
-use crate::failover::Course;
+use crate::effect::{Command, Effect, ReconfigScript};
+use crate::failover::{Course, Stage};
 use crate::info::Role;
 use crate::instance::{Node, Reconf, Replica, Server};
+use crate::link::Purpose;
 use crate::master::Master;
 use crate::schedule::{Key, Who};
 
 impl Master {
+    /// The chosen replica says that it is a master: it is the master from here on.
+    pub(crate) fn promoted(&mut self, core: &mut Core, to: &Addr) {
+        let Course::Failover(mut failover) = self.course.clone() else {
+            return;
+        };
+        assert!(
+            failover.chosen() == Some(to),
+            "only the chosen replica is promoted"
+        );
+        assert!(failover.epoch > self.config_epoch, "an epoch decides once");
+        let is_member = self.replicas.get(to).is_some_and(|it| self.is_member(it));
+        if self.set().is_some() && failover.loss.is_none() && !is_member {
+            // It has restarted or resynced since it was chosen.
+            self.fail_candidate(core, to);
+            return;
+        }
+        let set = self.set_after_promotion(to);
+        let (old, who) = (self.addr().clone(), Who::Replica(to.clone()));
+        let old_alive = self.server.node.s_down.is_none() || self.is_alive_but_unfit(core);
+        let coordinated = failover.coordinated;
+        self.config_epoch = failover.epoch;
+        self.tell_of(core, "+promoted-slave", &who);
+        if let Some(loss) = failover.loss {
+            let payload = format!("{} #{to} lacks {loss}", self.inst(&Who::Master));
+            self.tell(core, "+failover-loss", payload);
+        }
+        self.tell_of(core, "+failover-state-reconf-slaves", &Who::Master);
+        self.run_reconfig_script(core, true, &old, to);
+        failover.stage = Stage::ReconfSlaves;
+        failover.since = core.now;
+        self.switch(core, to, Course::Failover(failover));
+        self.adopt_set(core, set);
+        self.show(core);
+        self.barren = 0;
+        if coordinated {
+            // It is master already; what is left is its file, and its clients' idea of it.
+            let command = Command::Reconfigure { follow: None };
+            core.send(self.server.node.link, Purpose::Reconfigure, command);
+        }
+        if old_alive {
+            let event = (!coordinated).then_some("+convert-to-slave");
+            self.order_to_follow(core, &old, event);
+        }
+        // A master writes each hello to its replication log. With one more there than the replica
+        // had, the old master would have to copy all data again.
+        self.publish_everywhere(core);
+    }
+
+    pub(crate) fn run_reconfig_script(
+        &self,
+        core: &mut Core,
+        leader: bool,
+        from: &Addr,
+        to: &Addr,
+    ) {
+        let Some(path) = self.settings.client_reconfig_script.clone() else {
+            return;
+        };
+        core.out.push(Effect::ReconfigScript(ReconfigScript {
+            path,
+            master: self.name.clone(),
+            leader,
+            from: core.hosts.told(from),
+            to: core.hosts.told(to),
+            stdin: self.script_facts(core),
+        }));
+    }
+
     /// Makes `to` the master and goes on with `course`. Connections are kept: the replica that
     /// became master is reachable in the same moment. What was concluded about the old address is
     /// forgotten, silence counts from now, and the old master is a replica like the others.

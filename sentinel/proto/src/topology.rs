@@ -1,5 +1,6 @@
 //! The topology record, and the moments at which it is published.
 
+use codis_core::in_sync::InSyncSet;
 use codis_core::time::Time;
 use codis_core::topology::{Replica as ReplicaRecord, Topology};
 
@@ -42,6 +43,8 @@ impl Master {
             blocked: self.obstacles.told.clone(),
             voters: self.counted_sentinels(),
             unmonitored: self.unmonitored(core),
+            in_sync: self.set().map(InSyncSet::addrs),
+            member_has_acks: !self.holders(core).is_empty(),
         }
     }
 
@@ -103,6 +106,7 @@ fn is_same(old: &Topology, new: &Topology) -> bool {
     let blocked = old.blocked.iter().map(|it| (&it.reason, &it.server));
     let rest = old.fence_epoch == new.fence_epoch
         && old.refused == new.refused
+        && old.in_sync == new.in_sync
         && blocked.eq(new.blocked.iter().map(|it| (&it.reason, &it.server)));
     replicas && state && master && rest
 }

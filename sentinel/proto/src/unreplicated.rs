@@ -17,9 +17,10 @@ use crate::schedule::Who;
 const HELLO_BYTES: u64 = 200;
 
 impl Master {
-    /// With `write_ack` no client has had such writes acknowledged.
+    /// With `write_ack` no client has had such writes acknowledged. With an in-sync set a loss is
+    /// reported at the promotion.
     const fn reports_unreplicated(&self) -> bool {
-        self.measures_lag() && self.settings.write_ack == 0
+        self.measures_lag() && self.settings.write_ack == 0 && self.set().is_none()
     }
 
     /// Whether a replica last reported the role of a master, and so must not be reconfigured before

@@ -6,6 +6,7 @@ use std::time::Duration;
 use codis_core::addr::Addr;
 use codis_core::api::Blocked;
 use codis_core::epoch::Epoch;
+use codis_core::in_sync::InSyncSet;
 use codis_core::table::Floor;
 
 use crate::ids::SentinelId;
@@ -50,6 +51,21 @@ pub struct RoleView {
     pub reported_for: Duration,
 }
 
+/// The in-sync set of a master.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct InSyncView {
+    /// Its write-ack-sync.
+    pub is_wanted: bool,
+    /// Its in-sync-min.
+    pub min: u8,
+    /// Its unclean-after; zero is never.
+    pub unclean_after: Duration,
+    /// The set of the config epoch.
+    pub set: Option<InSyncSet>,
+    /// For how long this sentinel has known the set to be empty.
+    pub empty_for: Option<Duration>,
+}
+
 /// A monitored master.
 #[derive(Clone, PartialEq, Debug)]
 pub struct MasterView {
@@ -84,6 +100,8 @@ pub struct MasterView {
     pub master_wait: Duration,
     /// Its write-ack-replicas.
     pub write_ack: u32,
+    /// Its in-sync set, and the settings for it.
+    pub in_sync: InSyncView,
     /// Its product-sentinels; zero is unknown.
     pub product_sentinels: u32,
     /// Its product-servers.

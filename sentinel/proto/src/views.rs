@@ -16,7 +16,7 @@ use crate::machine::Machine;
 use crate::master::Master;
 use crate::settings::MasterSettings;
 use crate::timing::Timing;
-use crate::view::{InstanceView, MasterView, ReplicaView, RoleView, SentinelView};
+use crate::view::{InSyncView, InstanceView, MasterView, ReplicaView, RoleView, SentinelView};
 
 impl Machine {
     fn find(&self, name: &str) -> Option<&Master> {
@@ -60,6 +60,13 @@ impl Machine {
             lease_floor: settings.lease_floor,
             master_wait: settings.master_wait,
             write_ack: settings.write_ack,
+            in_sync: InSyncView {
+                is_wanted: settings.write_ack_sync,
+                min: settings.in_sync_min,
+                unclean_after: settings.unclean_after,
+                set: master.set().cloned(),
+                empty_for: master.in_sync.empty_since.map(|at| now.since(at)),
+            },
             product_sentinels: settings.product_sentinels,
             product_servers: settings.product_servers.to_string(),
             notification_script: settings.notification_script.clone(),

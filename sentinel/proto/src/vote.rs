@@ -14,7 +14,7 @@ use crate::disk::PendingVote;
 use crate::effect::Effect;
 use crate::failover::Course;
 use crate::ids::{RequestId, SentinelId};
-use crate::input::Opinion;
+use crate::input::{Configuration, Opinion};
 use crate::master::{Master, Vote};
 use crate::schedule::Key;
 
@@ -77,6 +77,7 @@ impl Master {
                 down,
                 leader: None,
                 leader_epoch: Epoch::ZERO,
+                configuration: None,
             };
             if down && self.o_down.is_none() {
                 self.asked_by_peer = Some(core.now);
@@ -100,6 +101,10 @@ impl Master {
             down,
             leader: self.vote.leader.clone(),
             leader_epoch: self.vote.epoch,
+            configuration: self.uses_set().then(|| Configuration {
+                epoch: self.config_epoch,
+                set: self.set().cloned(),
+            }),
         };
         self.answer_candidate(core, request, opinion);
     }

@@ -130,6 +130,7 @@ fn monitor(config: &mut Config, args: &[&str]) -> Result<(), String> {
         sentinels: Vec::new(),
         forgotten: Vec::new(),
         replica_lags: BTreeMap::new(),
+        in_sync: None,
     };
     config.masters.insert((*name).to_owned(), master);
     Ok(())
@@ -169,6 +170,9 @@ fn apply_detail(config: &mut Config, keyword: &str, args: &[&str]) -> Result<(),
             master
                 .replica_lags
                 .insert(addr, number(bytes, 0, u64::MAX)?);
+        }
+        ("in-sync-set", [set]) => {
+            master.in_sync = Some(set.parse().map_err(|error| format!("`{set}`: {error}"))?);
         }
         ("known-sentinel", [_, _]) => {}
         ("known-sentinel", [host, port, id]) => {
@@ -211,6 +215,9 @@ fn apply_setting(
         ("product-sentinels", [n]) => settings.product_sentinels = number(n, 0, i32::MAX as u32)?,
         ("product-servers", [list]) => settings.product_servers = list.parse()?,
         ("write-ack-replicas", [n]) => settings.write_ack = number(n, 0, i32::MAX as u32)?,
+        ("write-ack-sync", [yes]) => settings.write_ack_sync = yes_no(yes)?,
+        ("in-sync-min", [n]) => settings.in_sync_min = number(n, 0, u8::MAX)?,
+        ("unclean-after-milliseconds", [ms]) => settings.unclean_after = millis(ms, 0)?,
         ("master-lost-data-failover", [yes]) => settings.lost_data_failover = yes_no(yes)?,
         ("master-write-check", [word]) => {
             settings.write_check =

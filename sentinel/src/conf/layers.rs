@@ -195,6 +195,7 @@ fn both(
         master.leader_epoch = master.leader_epoch.max(current_epoch);
         master.replicas.clear();
         master.replica_lags.clear();
+        master.in_sync = None;
     }
     master
 }

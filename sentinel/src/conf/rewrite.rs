@@ -21,6 +21,8 @@ const EXTENSIONS: &[&str] = &[
     "epoch-floor",
     "forget-after",
     "forgotten-sentinel",
+    "in-sync-min",
+    "in-sync-set",
     "lease-floor",
     "lease-milliseconds",
     "master-lost-data-failover",
@@ -34,7 +36,9 @@ const EXTENSIONS: &[&str] = &[
     "rejoining",
     "replica-lag",
     "script-stdin-json",
+    "unclean-after-milliseconds",
     "write-ack-replicas",
+    "write-ack-sync",
 ];
 
 /// Which form the file has.
@@ -299,6 +303,9 @@ fn master_lines(out: &mut Vec<Line>, name: &str, master: &PersistedMaster) {
     extension_lines(out, name, settings);
     out.push(Line::new(["config-epoch", name, &config_epoch.to_string()]));
     out.push(Line::new(["leader-epoch", name, &leader_epoch.to_string()]));
+    if let Some(set) = &master.in_sync {
+        out.push(Line::new(["in-sync-set", name, &set.to_string()]).extension());
+    }
     let port = |addr: &Addr| addr.port().to_string();
     for addr in replicas {
         out.push(Line::new(["known-replica", name, addr.host(), &port(addr)]));
@@ -369,7 +376,7 @@ fn setting_lines(out: &mut Vec<Line>, name: &str, settings: &MasterSettings) {
 
 fn extension_lines(out: &mut Vec<Line>, name: &str, settings: &MasterSettings) {
     let default = MasterSettings::default();
-    let texts: [Named<MasterSettings, String>; 11] = [
+    let texts: [Named<MasterSettings, String>; 14] = [
         ("forget-after", |s| s.forget_after.as_millis().to_string()),
         ("refused-after-milliseconds", |s| {
             s.refused_after.as_millis().to_string()
@@ -382,6 +389,11 @@ fn extension_lines(out: &mut Vec<Line>, name: &str, settings: &MasterSettings) {
         ("product-sentinels", |s| s.product_sentinels.to_string()),
         ("product-servers", |s| s.product_servers.to_string()),
         ("write-ack-replicas", |s| s.write_ack.to_string()),
+        ("write-ack-sync", |s| yes_no(s.write_ack_sync).to_owned()),
+        ("in-sync-min", |s| s.in_sync_min.to_string()),
+        ("unclean-after-milliseconds", |s| {
+            s.unclean_after.as_millis().to_string()
+        }),
         ("master-lost-data-failover", |s| {
             yes_no(s.lost_data_failover).to_owned()
         }),

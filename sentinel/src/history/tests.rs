@@ -6,6 +6,7 @@ use super::*;
 
 fn record(name: &str, epoch: u64, outcome: &str) -> Record {
     Record {
+        in_sync: None,
         name: name.into(),
         epoch: Epoch(epoch),
         first_epoch: Epoch(epoch),

@@ -5,14 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
+use codis_core::epoch::Epoch;
 use codis_core::resp::{Value, encode_command};
 use codis_sentinel_proto::effect::WRITE_PROBE_KEY;
 use codis_sentinel_proto::hello::CHANNEL;
 use codis_sentinel_proto::ids::{CommandId, SentinelId};
 use codis_sentinel_proto::info::Info;
 use codis_sentinel_proto::{
-    CannotTell, Command, Opinion, OrderProbe, OrderRefusal, PingReply, Reply, WriteProbe,
-    WriteRefusal,
+    CannotTell, Command, Configuration, Opinion, OrderProbe, OrderRefusal, PingReply, Reply,
+    WriteProbe, WriteRefusal,
 };
 
 use crate::conf::hosts;
@@ -279,14 +280,22 @@ fn order_probe(value: &Value) -> OrderProbe {
 }
 
 fn opinion(value: &Value) -> Option<Opinion> {
-    let [down, leader, epoch] = value.as_array()? else {
+    let [down, leader, epoch, rest @ ..] = value.as_array()? else {
         return None;
+    };
+    let number = |value: &Value| Some(Epoch(u64::try_from(value.as_int()?).ok()?));
+    let configuration = match rest {
+        [] => None,
+        [epoch] => Some((number(epoch)?, None)),
+        [epoch, set] => Some((number(epoch)?, Some(set.as_str()?.parse().ok()?))),
+        _ => return None,
     };
     let leader = leader.as_str()?;
     Some(Opinion {
         down: down.as_int()? == 1,
         leader: (leader != "*").then(|| SentinelId::new(leader)),
-        leader_epoch: codis_core::epoch::Epoch(u64::try_from(epoch.as_int()?).ok()?),
+        leader_epoch: number(epoch)?,
+        configuration: configuration.map(|(epoch, set)| Configuration { epoch, set }),
     })
 }
 

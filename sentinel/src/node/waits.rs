@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use codis_core::epoch::Epoch;
 use codis_core::resp::Value;
 use codis_sentinel_proto::Opinion;
 use codis_sentinel_proto::ids::{PersistId, RequestId, SentinelId};
@@ -88,18 +89,27 @@ impl Waits {
         let Some(waiter) = self.asked.remove(&id) else {
             return;
         };
-        let value = opinion.map_or_else(
-            || Value::error(NOT_SAVED),
-            |opinion| {
-                let leader = opinion.leader.as_ref().map_or("*", SentinelId::as_str);
-                let epoch = i64::try_from(opinion.leader_epoch.0).unwrap_or(i64::MAX);
-                Value::array([
-                    Value::Integer(i64::from(opinion.down)),
-                    Value::bulk(leader.to_owned().into_bytes()),
-                    Value::Integer(epoch),
-                ])
-            },
-        );
+        let value = opinion.map_or_else(|| Value::error(NOT_SAVED), render_opinion);
         give(waiter, value.into());
     }
+}
+
+/// The three elements of Redis Sentinel; with a configuration, its epoch and set follow.
+fn render_opinion(opinion: Opinion) -> Value {
+    let number = |epoch: Epoch| Value::Integer(i64::try_from(epoch.0).unwrap_or(i64::MAX));
+    let leader = opinion.leader.as_ref().map_or("*", SentinelId::as_str);
+    let mut values = vec![
+        Value::Integer(i64::from(opinion.down)),
+        Value::bulk(leader.to_owned().into_bytes()),
+        number(opinion.leader_epoch),
+    ];
+    if let Some(known) = opinion.configuration {
+        values.push(number(known.epoch));
+        values.extend(
+            known
+                .set
+                .map(|set| Value::bulk(set.to_string().into_bytes())),
+        );
+    }
+    Value::array(values)
 }

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use codis_core::resp::Value;
 use codis_sentinel_proto::ids::SentinelId;
-use codis_sentinel_proto::view::{InstanceView, MasterView, ReplicaView, RoleView, SentinelView};
+use codis_sentinel_proto::view::{
+    InSyncView, InstanceView, MasterView, ReplicaView, RoleView, SentinelView,
+};
 
 /// Names and values in order: a map in RESP3, a flat array in RESP2.
 #[derive(Debug, Default)]
@@ -66,6 +68,7 @@ pub fn master(view: &MasterView) -> Value {
         lease_floor,
         master_wait,
         write_ack,
+        in_sync,
         product_sentinels,
         product_servers,
         notification_script,
@@ -98,6 +101,7 @@ pub fn master(view: &MasterView) -> Value {
     map.number("write-ack-replicas", write_ack);
     map.number("product-sentinels", product_sentinels);
     map.text("product-servers", product_servers);
+    in_sync_part(&mut map, in_sync);
     if !blocked.is_empty() {
         let each = blocked.iter().map(|it| match it.server.as_str() {
             "" => it.reason.clone(),
@@ -110,6 +114,18 @@ pub fn master(view: &MasterView) -> Value {
         map.millis("restart-loss-time", *age);
     }
     map.into()
+}
+
+fn in_sync_part(map: &mut Map, view: &InSyncView) {
+    map.text("write-ack-sync", if view.is_wanted { "yes" } else { "no" });
+    map.number("in-sync-min", view.min);
+    map.millis("unclean-after-milliseconds", view.unclean_after);
+    if let Some(set) = &view.set {
+        map.text("in-sync-set", set.to_string());
+    }
+    if let Some(span) = view.empty_for {
+        map.millis("in-sync-empty-time", span);
+    }
 }
 
 /// A replica.
@@ -255,6 +271,7 @@ mod tests {
             lease_floor: codis_core::table::Floor::NONE,
             master_wait: Duration::ZERO,
             write_ack: 0,
+            in_sync: InSyncView::default(),
             product_sentinels: 0,
             product_servers: String::new(),
             notification_script: None,
@@ -269,6 +286,6 @@ mod tests {
         // The value at 33 of the flat array.
         assert_eq!(at(16), (Some("num-other-sentinels"), Some("4")));
         assert_eq!(at(20), (Some("refused-after-milliseconds"), Some("0")));
-        assert_eq!(fields.len(), 27);
+        assert_eq!(fields.len(), 30);
     }
 }

@@ -17,6 +17,7 @@ fn group(name: &str, epoch: u64, master: u16, replicas: &[u16]) -> Group {
         failing_over: false,
         voters: None,
         has_seen_master: true,
+        member_has_acks: None,
     }
 }
 

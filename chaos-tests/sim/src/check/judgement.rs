@@ -71,7 +71,10 @@ impl Judgement {
     pub fn new(plan: &Plan) -> Self {
         Self {
             down_after: plan.down_after,
-            refused_after: plan.refused_after,
+            refused_after: match plan.has_sets() {
+                true => plan.refused_after.min(Duration::from_millis(10)),
+                false => plan.refused_after,
+            },
             majority: plan.sentinels / 2 + 1,
             write_check: plan.write_check,
             sentinels: (0..plan.sentinels).map(|_| Evidence::default()).collect(),
@@ -166,7 +169,7 @@ impl Judgement {
         match name {
             "+sdown" => self.judge_s_down(who, local, &event.payload),
             "+odown" => self.judge_o_down(who, local, &event.payload),
-            "+master-lost-data" => {
+            "+master-lost-data" | "+master-yields" => {
                 let accused = addr_of(&event.payload);
                 self.sentinels[who].accused.extend(accused);
                 Ok(())

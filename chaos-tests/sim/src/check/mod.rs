@@ -78,6 +78,9 @@ pub enum Rule {
     LastCopy,
     /// A replica that is behind is not promoted before the master has had time to return.
     EarlyPromotion,
+    /// The master and the members of an in-sync set have every acknowledged write, and only a
+    /// member is promoted without a report.
+    InSync,
     /// A promotion that loses more than the last moments is reported.
     SilentLoss,
     /// Writes resume with a majority of the sentinels and one good server of each group.

@@ -19,7 +19,11 @@ impl Plan {
         self.sentinels = 3;
         self.stock = vec![false; 3];
         self.acquainted = true;
-        let nodes = if rng.chance(200) { 3 } else { 2 };
+        let nodes = if rng.chance(if self.has_sets() { 400 } else { 200 }) {
+            3
+        } else {
+            2
+        };
         self.draw_dashboards(rng, 2, nodes);
         (self.boards, self.proxies) = (2, 2);
         self.down_after = Duration::from_secs([2, 5, 5][rng.index(3)]);
@@ -28,7 +32,9 @@ impl Plan {
         self.lease = Duration::from_millis([500, 1_000, 1_000][rng.index(3)]);
         self.reads_need_lease = rng.chance(500);
         self.draw_sites(rng);
-        let mut at = FIRST_FAULT + rng.millis(0..2_000);
+        // The first replicas join their sets in that time.
+        let joined = Duration::from_secs(if self.has_sets() { 2 } else { 0 });
+        let mut at = FIRST_FAULT + joined + rng.millis(0..2_000);
         for _ in 0..2 + rng.index(2) {
             let scene = fault::draw_scene(rng, self, at);
             self.faults.extend(scene);

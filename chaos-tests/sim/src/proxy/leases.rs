@@ -6,6 +6,7 @@ use std::time::Duration;
 use codis_core::api::Slot;
 use codis_core::belief::{Answers, Listed};
 use codis_core::epoch::Epoch;
+use codis_core::in_sync::InSyncSet;
 use codis_core::lease::{Answer, Claim, Leases, Leave};
 use codis_core::mastership::Mastership;
 use codis_core::table::{Layout, TableState};
@@ -36,7 +37,7 @@ pub struct Cache {
 #[derive(Debug, Default)]
 pub(super) struct Keeper {
     sentinels: Vec<String>,
-    leases: Leases,
+    pub(super) leases: Leases,
     pub(super) table: TableState,
     /// The sentinels that have answered a claim.
     answered: BTreeSet<usize>,
@@ -63,6 +64,15 @@ impl Keeper {
 
     fn period(&self) -> Duration {
         self.lasts.map_or(PERIOD, |lasts| lasts / 3)
+    }
+
+    /// Reports members that delay writes; at once if that is new.
+    pub(super) fn report_late(&mut self, group: u32, members: u16) {
+        let before = self.leases.claims(Time::ZERO, "");
+        self.leases.late(group, members);
+        if self.leases.claims(Time::ZERO, "") != before {
+            self.hurry();
+        }
     }
 
     /// Has claims sent at once.
@@ -190,14 +200,17 @@ impl Proxy {
         &mut self,
         who: usize,
         sent: Time,
-        answers: impl Iterator<Item = ((u32, Claim), Answer)>,
+        answers: impl Iterator<Item = ((u32, Claim), (Answer, Option<InSyncSet>))>,
     ) {
         let keeper = &mut self.keeper;
         let Some(sentinel) = keeper.sentinels.get(who) else {
             return;
         };
         keeper.answered.insert(who);
-        for (claim, answer) in answers {
+        for (claim, (answer, set)) in answers {
+            if let Some(set) = set {
+                keeper.leases.hear_set(claim.0, &answer, set);
+            }
             keeper.leases.answered(sentinel, sent, claim, answer);
             keeper.lasts = Some(answer.lasts)
                 .filter(|lasts| !lasts.is_zero())
@@ -239,7 +252,9 @@ impl Proxy {
                 .table
                 .iter()
                 .filter(|it| it.backend_addr_group_id == group);
-            self.cut(&slots.map(|slot| slot.id).collect());
+            if self.keeper.leases.set(group).is_none() {
+                self.cut(&slots.map(|slot| slot.id).collect());
+            }
             self.keeper.leases.stop(now, group, epoch);
             self.keeper.hurry();
         }

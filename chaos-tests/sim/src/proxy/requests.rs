@@ -20,6 +20,9 @@ impl Proxy {
         let Some(Request { op, until, at }) = self.requests.get(&id).copied() else {
             return false;
         };
+        if result.is_ok() && self.keep(now, id) {
+            return false;
+        }
         let reply = match (at, result) {
             (At::Parked, _) => return false,
             (_, Err(())) => Reply::Failed,
@@ -91,11 +94,13 @@ impl Proxy {
 
     fn begin(&mut self, now: Time, op: Op, to: Server) -> At {
         self.send(op, Leg::Run, to);
+        self.begin_kept(op, to.group);
         let is_leased = self.may_write(now, to.group);
         At::Running { to, is_leased }
     }
 
-    fn end(&mut self, op: Op, reply: Reply) {
+    pub(super) fn end(&mut self, op: Op, reply: Reply) {
+        self.kept.remove(&op.id);
         self.requests.remove(&op.id);
         self.out.push(Do::Tell(op, reply));
     }

@@ -276,6 +276,8 @@ impl Master {
         let told = instance.published;
         if told.is_none_or(|at| core.age(at) > PUBLISH_PERIOD) {
             let hello = Hello {
+                wanted_min: None,
+                set: None,
                 from: core.addr.clone(),
                 id: core.id.clone(),
                 current_epoch: core.current_epoch,

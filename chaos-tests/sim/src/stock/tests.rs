@@ -20,6 +20,7 @@ fn master_addr() -> Addr {
 /// A stock sentinel with two peers.
 fn stock() -> Stock {
     let persisted = PersistedMaster {
+        in_sync: None,
         forgotten: Vec::new(),
         replica_lags: BTreeMap::new(),
         addr: master_addr(),

@@ -27,6 +27,7 @@ impl Stock {
     ) {
         let tilt = self.core.tilt.is_some();
         let mut opinion = Opinion {
+            configuration: None,
             down: false,
             leader: None,
             leader_epoch: Epoch::ZERO,

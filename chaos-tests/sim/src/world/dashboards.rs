@@ -82,6 +82,7 @@ pub(super) fn store<'a>(
         records.push(Change::PutFence(Fence {
             leases: true,
             proxies,
+            ..Fence::default()
         }));
     }
     let rate = 1_000_000 - plan.drift_ppm + plan.seed % 3 * plan.drift_ppm;

@@ -123,6 +123,12 @@ impl World {
         }
     }
 
+    /// Whether a sentinel has just reported a loss of a group.
+    pub(super) fn has_reported(&self, group: usize) -> bool {
+        let reported_at = self.groups[group].reported_at;
+        reported_at.is_some_and(|at| self.now.since(at) <= REPORT_WITHIN)
+    }
+
     /// Judges each new master when a sentinel first stores or publishes it.
     pub(super) fn follow_masters(&mut self, effect: &Effect) {
         if !matches!(effect, Effect::Topology(_) | Effect::Persist { .. }) {
@@ -136,6 +142,7 @@ impl World {
                 .filter(|it| *it != old)
             {
                 self.groups[group].master = new;
+                self.check_member(group, new);
                 self.check_promotion(group, (old, new));
             }
         }

@@ -3,6 +3,7 @@
 use codis_core::addr::Addr;
 use codis_sentinel_proto::ids::PersistId;
 
+use super::in_sync::Mark;
 use super::jobs::Job;
 use super::letters::Envelope;
 use super::proxies::Arrival;
@@ -38,6 +39,8 @@ pub(super) enum Happening {
     Step,
     /// The stream of a master, up to an offset, reaches its replicas.
     Stream { master: usize, offset: u64 },
+    /// A member of an in-sync set may deliver a mark.
+    Mark(Box<Mark>),
     /// `codis-server-start` asks the sentinels, or decides from their answers.
     Boot {
         node: usize,
@@ -152,6 +155,7 @@ impl World {
                 turn,
                 decides,
             } => self.boot(node, turn, decides),
+            Happening::Mark(mark) => self.deliver_mark(mark),
             Happening::Letter(envelope) => self.letter_arrives(*envelope),
             Happening::Board { board, life, input } => self.reach_board(board, life, input),
             Happening::Tick { board, life } => self.tick(board, life),

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use codis_core::belief::Listed;
 use codis_core::epoch::Epoch;
+use codis_core::in_sync::{HOLDER_SUFFIX, InSyncSet};
 use codis_core::lease::{Answer, Claim, FenceVerdict, Verdict};
 use codis_core::mastership::Mastership;
 use codis_core::table::Revision;
@@ -37,7 +38,7 @@ pub(super) enum Letter {
     /// Claims of a proxy, and when it sent them by its clock.
     Claims(Time, Vec<(u32, Claim)>),
     /// The answers to them.
-    Answers(Time, Vec<(u32, Claim)>, Vec<Answer>),
+    Answers(Time, Vec<(u32, Claim)>, Vec<(Answer, Option<InSyncSet>)>),
     /// `SENTINEL TOPOLOGY *`.
     List,
     /// The answer to it.
@@ -207,7 +208,7 @@ impl World {
                     (groups[*group as usize - 1].name.clone(), *claim)
                 };
                 let request = (
-                    &*format!("{peer}.{life}"),
+                    &*format!("{peer}.{life}{HOLDER_SUFFIX}"),
                     sent.since_origin().as_nanos() as u64,
                 );
                 let answers = lease(
@@ -295,7 +296,7 @@ fn lease(
     (holder, number): (&str, u64),
     mut claims: Vec<(String, Claim)>,
     sabotage: Sabotage,
-) -> Vec<Answer> {
+) -> Vec<(Answer, Option<InSyncSet>)> {
     for (name, claim) in &mut claims {
         match (sabotage, *claim, machine.current(name)) {
             (Sabotage::AnyEpoch, Claim::Applied(_), Some((own, _))) => *claim = Claim::Applied(own),
@@ -313,5 +314,8 @@ fn lease(
             answer.verdict = Verdict::Granted;
         }
     }
-    answers
+    let sets = claims
+        .iter()
+        .map(|(name, _)| machine.in_sync_set(name).cloned());
+    answers.into_iter().zip(sets).collect()
 }

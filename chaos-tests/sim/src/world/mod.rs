@@ -10,7 +10,7 @@
 //! | what the others ask of sentinels | `letters` |
 //! | servers | `boot`, `server`, `jobs`, `copy`, `replication` |
 //! | faults | `strike`, `outage` |
-//! | the way to the verdict | `phase`, `blow`, `rest`; the safety of data: `data`, `acks` |
+//! | the way to the verdict | `phase`, `blow`, `rest`; the safety of data: `data`, `acks`, `in_sync` |
 
 mod acks;
 mod blow;
@@ -21,6 +21,7 @@ mod copy;
 mod dashboards;
 mod data;
 mod happening;
+mod in_sync;
 mod jobs;
 mod letters;
 mod operator;
@@ -97,6 +98,7 @@ pub struct World {
     dirty: bool,
     /// By group: so much of the stream clients were promised.
     confirmed: BTreeMap<usize, u64>,
+    sets: in_sync::Sets,
     hosts: BTreeMap<Addr, Host>,
     phase: phase::Phase,
     safety: Safety,
@@ -208,6 +210,7 @@ impl World {
                 world.fail(Rule::Contract, "the run does not settle".to_owned());
             }
             world.happen(happening);
+            world.check_sets();
             if std::mem::take(&mut world.dirty) {
                 world.compare_routes();
             }

@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use codis_core::api::Slot;
 use codis_core::epoch::Epoch;
+use codis_core::in_sync::Member;
 use codis_core::records::Term;
 
+use super::in_sync::Mark;
 use super::jobs::{Done, RESEND, Task};
 use super::letters::{LIST_EVERY, Letter, listed};
 use super::{Happening, Sabotage, Undo, World, log};
@@ -56,6 +58,8 @@ pub(super) enum Arrival {
     Request(Op),
     /// The reply of a server.
     Done(u64, Done),
+    /// A member has delivered the mark behind a request (true), or refuses the subscription.
+    Marked(u64, u64, Member, bool),
     /// A letter of a sentinel.
     Letter(u64, usize, Letter),
     /// The time that it asked for.
@@ -216,9 +220,10 @@ impl World {
             Arrival::Wake(life) => {
                 stand.life != *life || stand.wake.take_if(|at| *at == now).is_none()
             }
-            Arrival::Done(life, _) | Arrival::Letter(life, ..) | Arrival::List(life) => {
-                stand.life != *life
-            }
+            Arrival::Done(life, _)
+            | Arrival::Marked(life, ..)
+            | Arrival::Letter(life, ..)
+            | Arrival::List(life) => stand.life != *life,
         }
     }
 
@@ -240,7 +245,11 @@ impl World {
             Arrival::Done(_, done) => {
                 let is_acked = process.answered(now, done.op.id, done.result);
                 executed = Some(done).filter(|done| is_acked && done.op.write.is_some());
+                if process.keeps(done.op.id) {
+                    self.sets.kept.insert(done.op.id, done);
+                }
             }
+            Arrival::Marked(_, id, member, has_it) => process.marked(id, member, has_it),
             Arrival::Letter(_, who, Letter::Answers(sent, claims, answers)) => {
                 let sent = if self.sabotage == Sabotage::LateCount {
                     now
@@ -308,7 +317,17 @@ impl World {
                     let at = self.now + self.delay();
                     self.queue.push(at, Happening::Job(node, job));
                 }
-                Do::Tell(op, reply) => self.reply(op, reply),
+                Do::Tell(op, reply) => self.tell_client(proxy, op, reply),
+                Do::Await(op, member) => {
+                    let pause = Duration::from_millis(1);
+                    self.deliver_mark(Box::new(Mark {
+                        proxy,
+                        life,
+                        op,
+                        member,
+                        pause,
+                    }));
+                }
                 Do::Claim(who, sent, claims) => {
                     self.post(who, (host, life), Letter::Claims(sent, claims))
                 }
@@ -334,6 +353,14 @@ impl World {
                 }
             }
         }
+    }
+
+    fn tell_client(&mut self, proxy: usize, op: Op, reply: Reply) {
+        if let (Some(done), Reply::Done(_)) = (self.sets.kept.remove(&op.id), reply) {
+            self.check_ack(proxy, op.key, (done.node, done.was_writer));
+            self.promise(done);
+        }
+        self.reply(op, reply);
     }
 
     fn reply(&mut self, op: Op, reply: Reply) {

@@ -50,6 +50,7 @@ impl World {
                     info.offset = 0;
                     info.data = Data::default();
                 }
+                self.falsify_member(node, &mut info);
                 Reply::Info(Some(Arc::new(info)))
             }
             Command::Publish(hello) => {

@@ -344,6 +344,7 @@ impl World {
         log!(self, "s{} -> {}", who + 1, crate::show::effect(&effect));
         self.safety.on_effect(self.now, who, &effect);
         self.follow_masters(&effect);
+        self.follow_sets(&effect);
         match effect {
             Effect::Connect {
                 link,

@@ -11,8 +11,8 @@ use codis_sentinel_proto::persist::{PersistedMaster, Snapshot};
 use codis_sentinel_proto::settings::{MasterSettings, Settings};
 
 use super::{
-    Happening, Member, Process, Sabotage, World, boot, clients, copy, dashboards, data, log, phase,
-    proxies,
+    Happening, Member, Process, Sabotage, World, boot, clients, copy, dashboards, data, in_sync,
+    log, phase, proxies,
 };
 use crate::brain::Brain;
 use crate::check::{History, Judgement, Safety};
@@ -66,6 +66,7 @@ impl World {
             trace: Trace::new(sink),
             stats: Stats::default(),
             confirmed: BTreeMap::new(),
+            sets: in_sync::Sets::default(),
             peer_rng: rng.fork("peers"),
             proxies: (0..plan.proxies)
                 .map(|_| proxies::Stand::default())
@@ -235,6 +236,13 @@ pub(super) fn settings(plan: &Plan, sabotage: Sabotage) -> MasterSettings {
         } else {
             Duration::ZERO
         },
+        write_ack_sync: plan.has_sets(),
+        // It stands in for the operator after a second fault.
+        unclean_after: Duration::from_secs(if plan.has_sets() {
+            6 + plan.seed % 15
+        } else {
+            0
+        }),
         write_check: plan.write_check,
         forget_after: plan.forget_after,
         lost_data_failover: plan.lost_data_failover,
@@ -267,6 +275,7 @@ fn snapshots(plan: &Plan, sabotage: Sabotage, nodes: &[Member], rng: &mut Rng) -
             config_epoch: Epoch::ZERO,
             leader_epoch: Epoch::ZERO,
             replicas: Vec::new(),
+            in_sync: None,
             replica_lags: BTreeMap::new(),
             forgotten: Vec::new(),
             sentinels: if plan.acquainted {

@@ -63,6 +63,7 @@ impl World {
         }
         let lands = self.shell_rng.chance(250);
         let done = self.sentinels[who].disk.finish(self.now, lands);
+        self.note_stored_sets(who);
         if self.sentinels[who].disk.next() {
             self.start_write(who);
         }

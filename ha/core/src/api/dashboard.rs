@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{ProxyStats, RemoteError};
+use crate::epoch::Epoch;
+use crate::write_ack::WriteAck;
 use crate::{json, model};
 
 fn is_zero<T: Default + PartialEq>(value: &T) -> bool {
@@ -46,6 +48,38 @@ pub struct Stats {
     /// Extension: why writes fail, and where data is at risk or was lost.
     #[serde(skip_serializing_if = "is_zero")]
     pub problems: Vec<super::Problem>,
+    /// Extension: when writes are acknowledged.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub write_ack: WriteAckSection,
+}
+
+/// The acknowledgement mode of a product, and the in-sync sets.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct WriteAckSection {
+    /// The configured mode.
+    pub mode: WriteAck,
+    /// It is stored with the product, and overrides `dashboard.toml`.
+    pub stored: bool,
+    /// Why the mode is not in force yet; empty if it is.
+    pub pending: Vec<String>,
+    /// By group id, in decimal. Groups without a set are absent.
+    pub sets: BTreeMap<String, GroupSet>,
+}
+
+/// The in-sync set of a group, as the sentinels report it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct GroupSet {
+    /// The epoch of the set.
+    pub epoch: Epoch,
+    /// The addresses of the members.
+    pub members: Vec<String>,
+    /// With fewer members, writes are refused.
+    pub min: u8,
+    /// For how long the set has been empty; absent if it has a member.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub single_copy_ms: Option<u64>,
 }
 
 impl Stats {

@@ -80,6 +80,10 @@ pub struct ProxyStats {
     /// Extension: the slot fence covers this proxy.
     #[serde(skip_serializing_if = "is_zero")]
     pub fenced: bool,
+    /// Extension: the number of replicas that the dashboard requires for a write. Proxies that omit
+    /// it do not support `proxy_write_ack = "sync"`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub write_ack: Option<u16>,
     /// Extension: whether `/ready` answers 200. Proxies that omit it report no problems either.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ready: Option<bool>,

@@ -223,6 +223,17 @@ impl Document {
         });
     }
 
+    /// Like [`Self::parsed`], for a value that may also be a number without quotes.
+    pub fn number_or_word<T: FromStr>(&mut self, key: &str, into: &mut T)
+    where
+        T::Err: Display,
+    {
+        self.read(key, into, |raw| {
+            let text = raw.quantity("a number, or a word in quotes")?;
+            text.parse().map_err(|error| format!("\"{text}\" {error}"))
+        });
+    }
+
     /// Accepts `key` without reading it: an old key that has no effect any more.
     pub fn ignore(&mut self, key: &str) {
         self.asked.insert(key.to_owned());

@@ -55,6 +55,10 @@ pub(super) fn record(value: &Value) -> Option<Record> {
             bytes: members.get("lost-bytes"),
             keys: members.get("lost-keys"),
         }),
+        in_sync: members.get("in-sync").map(|addrs: String| {
+            let addrs = addrs.split(',');
+            addrs.filter_map(|addr| addr.parse().ok()).collect()
+        }),
     })
 }
 

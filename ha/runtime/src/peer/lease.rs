@@ -3,13 +3,11 @@
 use std::time::Duration;
 
 use codis_core::epoch::Epoch;
+use codis_core::in_sync::InSyncSet;
 use codis_core::lease::{Answer, Claim, FenceVerdict, Verdict};
 use codis_core::table::Revision;
 
 use super::{Error, Peer};
-
-/// A row of the reply: name, verdict, milliseconds, epoch of the master, epoch of the last vote.
-type Row = (String, String, u64, u64, u64);
 
 impl Peer {
     /// `SENTINEL LEASE`: the answers to claims about monitored names, in their order. The requests
@@ -19,9 +17,22 @@ impl Peer {
     /// See [`Error`]; a stock sentinel refuses.
     pub async fn lease(
         &mut self,
-        (holder, number): (&str, u64),
+        request: (&str, u64),
         claims: &[(String, Claim)],
     ) -> Result<Vec<Answer>, Error> {
+        let answers = self.lease_with_sets(request, claims).await?;
+        Ok(answers.into_iter().map(|(answer, _)| answer).collect())
+    }
+
+    /// Like [`Self::lease`], with the in-sync set of each answer's epoch.
+    ///
+    /// # Errors
+    /// See [`Error`]; a stock sentinel refuses.
+    pub async fn lease_with_sets(
+        &mut self,
+        (holder, number): (&str, u64),
+        claims: &[(String, Claim)],
+    ) -> Result<Vec<(Answer, Option<InSyncSet>)>, Error> {
         let mut command = redis::cmd("SENTINEL");
         command.arg("LEASE").arg(holder).arg(number);
         for (name, claim) in claims {
@@ -32,14 +43,21 @@ impl Peer {
                     command.arg("TABLE").arg(name).arg(value);
                     continue;
                 }
+                Claim::Late(epoch, member) => {
+                    command
+                        .arg("LATE")
+                        .arg(name)
+                        .arg(format!("{epoch}/{member}"));
+                    continue;
+                }
                 Claim::Fenced(epoch) => ("FENCED", epoch),
                 Claim::Wrote(epoch) => ("WROTE", epoch),
                 Claim::Lost(epoch) => ("LOST", epoch),
             };
             command.arg(kind).arg(name).arg(epoch.0);
         }
-        let rows: Vec<Row> = self.call(&command).await?;
-        let answers: Option<Vec<Answer>> = rows.into_iter().map(answer).collect();
+        let rows: Vec<Vec<String>> = self.call(&command).await?;
+        let answers: Option<Vec<_>> = rows.iter().map(|row| answer(row)).collect();
         let answers = answers.filter(|answers| answers.len() == claims.len());
         answers.ok_or_else(|| Error::Broken {
             addr: self.addr.clone(),
@@ -68,11 +86,16 @@ impl Peer {
     }
 }
 
-fn answer((_, verdict, millis, config_epoch, fence_epoch): Row) -> Option<Answer> {
-    Some(Answer {
-        verdict: Verdict::parse(&verdict)?,
-        lasts: Duration::from_millis(millis),
-        config_epoch: Epoch(config_epoch),
-        fence_epoch: Epoch(fence_epoch),
-    })
+fn answer(row: &[String]) -> Option<(Answer, Option<InSyncSet>)> {
+    let [_name, verdict, millis, config_epoch, fence_epoch, rest @ ..] = row else {
+        return None;
+    };
+    let answer = Answer {
+        verdict: Verdict::parse(verdict)?,
+        lasts: Duration::from_millis(millis.parse().ok()?),
+        config_epoch: Epoch(config_epoch.parse().ok()?),
+        fence_epoch: Epoch(fence_epoch.parse().ok()?),
+    };
+    let set = rest.first().map(|set| set.parse()).transpose().ok()?;
+    Some((answer, set))
 }

@@ -70,6 +70,8 @@ fn a_hello_moves_the_master_only_with_a_higher_epoch() {
             master_name: NAME.into(),
             master: server(n),
             config_epoch: Epoch(epoch),
+            wanted_min: None,
+            set: None,
         })
     };
     world.inject(0, hello(0, 2));
@@ -103,6 +105,8 @@ fn a_replaced_master_gets_no_hello_right_after_the_switch() {
         master_name: NAME.into(),
         master: server(2),
         config_epoch: Epoch(3),
+        wanted_min: None,
+        set: None,
     };
     world.inject(0, Input::Hello(hello));
     world.run(ms(200));
@@ -122,6 +126,8 @@ fn a_sentinel_that_moved_is_followed_and_one_that_was_displaced_is_forgotten() {
             master_name: NAME.into(),
             master: server(1),
             config_epoch: Epoch::ZERO,
+            wanted_min: None,
+            set: None,
         })
     };
     world.events.clear();
@@ -168,6 +174,8 @@ fn an_epoch_that_no_elections_can_have_led_to_is_not_believed() {
                 master_name: NAME.into(),
                 master: server(2),
                 config_epoch: Epoch(epoch),
+                wanted_min: None,
+                set: None,
             }),
         );
         let now = world.now;

@@ -131,6 +131,8 @@ fn a_switch_that_a_hello_brings_is_recorded_and_an_order_has_its_cause() {
         master_name: NAME.into(),
         master: server(2),
         config_epoch: Epoch(7),
+        wanted_min: None,
+        set: None,
     };
     world.inject(0, Input::Hello(hello));
     let (_, n, record) = world.failovers.first().unwrap();

@@ -36,6 +36,8 @@ fn hello(name: &str) -> Input {
         master_name: name.into(),
         master: Addr::new(name, 1),
         config_epoch: Epoch::ZERO,
+        wanted_min: None,
+        set: None,
     })
 }
 

@@ -129,6 +129,8 @@ impl Fed {
             master_name: "m".into(),
             master,
             config_epoch: Epoch(config_epoch),
+            wanted_min: None,
+            set: None,
         }));
     }
 

@@ -37,6 +37,7 @@ fn machine() -> Machine {
             replicas: vec![addr("r")],
             forgotten: Vec::new(),
             replica_lags: BTreeMap::new(),
+            in_sync: None,
             sentinels: (1..3).map(|n| (sentinel_id(n), sentinel(n))).collect(),
         };
         snapshot.masters.insert(format!("demo-{n}"), master);

@@ -155,6 +155,7 @@ impl World {
                     sentinels: Vec::new(),
                     forgotten: Vec::new(),
                     replica_lags: BTreeMap::new(),
+                    in_sync: None,
                 },
             );
             world.boot(n, snapshot, seed);

@@ -54,6 +54,7 @@ fn render(record: &Record) -> Value {
         to,
         outcome,
         loss,
+        in_sync,
     } = record;
     let addr = |addr: &Option<Addr>| addr.as_ref().map(Addr::to_string).unwrap_or_default();
     let mut map = Map::default();
@@ -73,6 +74,10 @@ fn render(record: &Record) -> Value {
     map.value("votes", Value::array(votes.iter().map(vote)));
     let candidates = candidates.iter().map(candidate);
     map.value("candidates", Value::array(candidates));
+    if let Some(members) = in_sync {
+        let members: Vec<String> = members.iter().map(Addr::to_string).collect();
+        map.text("in-sync", members.join(","));
+    }
     if let Some(loss) = loss {
         map.text("loss", loss.to_string());
         for (name, size) in [("lost-bytes", loss.bytes), ("lost-keys", loss.keys)] {

@@ -1,6 +1,7 @@
 //! `SENTINEL LEASE` and `SENTINEL FENCE`: which proxies may write to a master.
 
 use codis_core::epoch::Epoch;
+use codis_core::in_sync::{HOLDER_SUFFIX, InSyncSet};
 use codis_core::lease::{Answer, Claim};
 use codis_core::resp::Value;
 
@@ -9,7 +10,8 @@ use super::{Context, Outcome};
 
 const SYNTAX: &str = "ERR syntax error: SENTINEL LEASE <holder> <number> \
                       [APPLIED|FENCED|WROTE|LOST <name> <epoch>] \
-                      [TABLE <name> <epoch>/<revision>/<sentinels>] ...";
+                      [TABLE <name> <epoch>/<revision>/<sentinels>] \
+                      [LATE <name> <epoch>/<member>] ...";
 const FENCE_SYNTAX: &str = "ERR syntax error: SENTINEL FENCE <name> <epoch> <term>.<count>";
 /// A holder is named by a token or an address.
 const HOLDER_BYTES_MAX: usize = 256;
@@ -26,7 +28,9 @@ pub(super) fn lease(context: &mut Context<'_>, words: &[String]) -> Outcome {
     let request = (holder.as_str(), number);
     let answers = context.machine.lease(context.now, request, &claims);
     let rows = claims.iter().zip(&answers);
-    Value::array(rows.map(|((name, _), answer)| row(name, answer))).into()
+    let takes_sets = holder.ends_with(HOLDER_SUFFIX);
+    let set = |name| context.machine.in_sync_set(name).filter(|_| takes_sets);
+    Value::array(rows.map(|((name, _), answer)| row(name, answer, set(name)))).into()
 }
 
 pub(super) fn fence(context: &mut Context<'_>, words: &[String]) -> Outcome {
@@ -53,6 +57,11 @@ fn claim(words: &[String]) -> Option<(String, Claim)> {
         let claim = Claim::Table(epoch, revision.parse().ok()?, sentinels.parse().ok()?);
         return Some((name.clone(), claim));
     }
+    if kind.eq_ignore_ascii_case("late") {
+        let (epoch, member) = epoch.split_once('/')?;
+        let claim = Claim::Late(Epoch(epoch.parse().ok()?), member.parse().ok()?);
+        return Some((name.clone(), claim));
+    }
     let epoch = Epoch(epoch.parse().ok()?);
     let claim = match kind.to_ascii_lowercase().as_str() {
         "applied" => Claim::Applied(epoch),
@@ -64,14 +73,16 @@ fn claim(words: &[String]) -> Option<(String, Claim)> {
     Some((name.clone(), claim))
 }
 
-fn row(name: &str, answer: &Answer) -> Value {
-    Value::array([
+fn row(name: &str, answer: &Answer, set: Option<&InSyncSet>) -> Value {
+    let fields = [
         bulk(name),
         bulk(answer.verdict.as_str()),
         bulk(answer.lasts.as_millis().to_string()),
         bulk(answer.config_epoch.to_string()),
         bulk(answer.fence_epoch.to_string()),
-    ])
+    ];
+    let set = set.map(|set| bulk(set.to_string()));
+    Value::array(fields.into_iter().chain(set))
 }
 
 #[cfg(test)]

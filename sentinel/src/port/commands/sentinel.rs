@@ -87,6 +87,7 @@ IS-MASTER-DOWN-BY-ADDR <ip> <port> <current-epoch> <id>
 LEASE <holder> <number> [APPLIED|FENCED <name> <epoch>] ...
     For proxies: asks for leave to write to masters at these epochs, or gives it back below them.
     TABLE <name> <epoch>/<revision>/<sentinels> is APPLIED with what the proxy routes by.
+    LATE <name> <epoch>/<index> reports that writes wait for a member of the in-sync set.
 MASTER <name>
     The state of a master.
 MASTERS

@@ -123,6 +123,9 @@ impl Draft {
             "product-sentinels" => settings.product_sentinels = count()?,
             "product-servers" => settings.product_servers = value.parse().map_err(|_| bad())?,
             "write-ack-replicas" => settings.write_ack = count()?,
+            "write-ack-sync" => settings.write_ack_sync = yes_no(value).map_err(|_| bad())?,
+            "in-sync-min" => settings.in_sync_min = value.parse().map_err(|_| bad())?,
+            "unclean-after-milliseconds" => settings.unclean_after = span()?,
             "master-lost-data-failover" => {
                 settings.lost_data_failover = yes_no(value).map_err(|_| bad())?;
             }

@@ -24,6 +24,7 @@ const TIMES: &[&str] = &[
 /// Rule "own field": what ours says of a master or a replica behind all that stock says.
 const OWN_FIELDS: &[&str] = &[
     "failover-blocked",
+    "in-sync-min",
     "lease-milliseconds",
     "lease-floor",
     "master-wait-milliseconds",
@@ -33,7 +34,9 @@ const OWN_FIELDS: &[&str] = &[
     "refused-after-milliseconds",
     "restart-loss",
     "restart-loss-time",
+    "unclean-after-milliseconds",
     "write-ack-replicas",
+    "write-ack-sync",
 ];
 
 /// Rule "client line": the fields of CLIENT LIST that are compared.

@@ -1,0 +1,233 @@
+//! In-sync sets: the marks that members deliver, and the invariant of design note 0019.
+//!
+//! After every step, the last acknowledged write of each group must be in the memory of the master
+//! and of each member of the latest set that a majority has stored, and of any later one, unless
+//! that process has ended. Replication keeps the order, so earlier writes are there too; each
+//! promotion of a member checks them all.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use codis_core::epoch::Epoch;
+use codis_core::in_sync::{InSyncSet, Member};
+use codis_sentinel_proto::Effect;
+use codis_sentinel_proto::info::Info;
+
+use super::jobs::Done;
+use super::proxies::Arrival;
+use super::{Happening, Sabotage, World};
+use crate::check::Rule;
+use crate::node::Life;
+use crate::proxy::Op;
+
+/// The longest pause between two looks at a member that lacks a write.
+const POLL_MAX: Duration = Duration::from_millis(50);
+
+/// What the checker knows of all sets.
+#[derive(Debug, Default)]
+pub(super) struct Sets {
+    /// By group and epoch: the set, and the sentinels that have it on disk.
+    known: BTreeMap<(usize, Epoch), (InSyncSet, BTreeSet<usize>)>,
+    /// By group: the highest epoch that a majority has stored.
+    stored: BTreeMap<usize, Epoch>,
+    /// By group: the acknowledged write that was executed last.
+    promised: BTreeMap<usize, Done>,
+    /// By request: the writes that wait in a proxy.
+    pub(super) kept: BTreeMap<u64, Done>,
+    /// By server: the run id that a broken shell shows.
+    first_ids: BTreeMap<usize, String>,
+}
+
+impl Sets {
+    /// The latest set of a group that a majority has stored, and all later ones.
+    fn binding(&self, group: usize) -> impl Iterator<Item = (Epoch, &InSyncSet)> {
+        let from = self.stored.get(&group).copied().unwrap_or_default();
+        let sets = self.known.range((group, from)..(group + 1, Epoch::ZERO));
+        sets.map(|((_, epoch), (set, _))| (*epoch, set))
+    }
+
+    fn is_in_a_set(&self, group: usize, run_id: &str) -> bool {
+        let mut sets = self.binding(group);
+        sets.any(|(_, set)| set.master == run_id || set.has(run_id))
+    }
+}
+
+/// A proxy waits until a member delivers the mark behind a write.
+#[derive(Debug)]
+pub(super) struct Mark {
+    pub(super) proxy: usize,
+    pub(super) life: u64,
+    pub(super) op: Op,
+    pub(super) member: Member,
+    pub(super) pause: Duration,
+}
+
+impl World {
+    /// Learns the sets that a sentinel is about to store.
+    pub(super) fn follow_sets(&mut self, effect: &Effect) {
+        let Effect::Persist { snapshot, .. } = effect else {
+            return;
+        };
+        for (name, master) in &snapshot.masters {
+            let Some((group, set)) = self.group_named(name).zip(master.in_sync.as_ref()) else {
+                continue;
+            };
+            let epoch = master.config_epoch;
+            match self.sets.known.get(&(group, epoch)) {
+                Some((known, _)) if known != set => {
+                    let text = format!("{name} has the sets {known} and {set} at {epoch}");
+                    self.fail(Rule::InSync, text);
+                }
+                Some(_) => {}
+                None => {
+                    if !self.sets.is_in_a_set(group, &set.master) {
+                        self.accept_outsider(group, set);
+                    }
+                    self.sets
+                        .known
+                        .insert((group, epoch), (set.clone(), BTreeSet::new()));
+                }
+            }
+        }
+    }
+
+    /// A set names a master that no earlier one vouches for. That needs a report of the loss while
+    /// a member runs.
+    fn accept_outsider(&mut self, group: usize, new: &InSyncSet) {
+        self.sets.promised.remove(&group);
+        let last = self.sets.binding(group).last().map(|(_, set)| set);
+        let mut nodes = self.plan.nodes_of(group).map(|node| &self.nodes[node].node);
+        let has_member =
+            nodes.any(|it| it.life != Life::Dead && last.is_some_and(|set| set.has(&it.run_id)));
+        if has_member && !self.has_reported(group) {
+            let text = format!("the set {new} follows {last:?} without a report");
+            self.fail(Rule::InSync, text);
+        }
+    }
+
+    /// Notes the sets that a disk has confirmed.
+    pub(super) fn note_stored_sets(&mut self, who: usize) {
+        for (group, shape) in self.plan.groups.iter().enumerate() {
+            let stored = self.sentinels[who].disk.confirmed.masters.get(&shape.name);
+            let epoch = stored
+                .filter(|it| it.in_sync.is_some())
+                .map(|it| it.config_epoch);
+            let known = epoch.and_then(|epoch| self.sets.known.get_mut(&(group, epoch)));
+            if let Some((epoch, (_, holders))) = epoch.zip(known) {
+                holders.insert(who);
+                if holders.len() > self.sentinels.len() / 2 {
+                    let latest = self.sets.stored.entry(group).or_default();
+                    *latest = epoch.max(*latest);
+                }
+            }
+        }
+    }
+
+    /// A proxy acknowledges a write.
+    pub(super) fn promise(&mut self, done: Done) {
+        let last = self.sets.promised.entry(self.nodes[done.node].node.group);
+        let last = last.or_insert(done);
+        if last.at < done.at {
+            *last = done;
+        }
+    }
+
+    /// The invariant.
+    pub(super) fn check_sets(&mut self) {
+        for group in 0..self.groups.len() {
+            let Some(Op { key, write, .. }) = self.sets.promised.get(&group).map(|it| it.op) else {
+                continue;
+            };
+            let lacks = |node: &usize| {
+                let server = &self.nodes[*node].node;
+                server.life != Life::Dead
+                    && server.keys.get(key) < write
+                    && self.sets.is_in_a_set(group, &server.run_id)
+            };
+            if self.owner_of(key.0) != group {
+                self.sets.promised.remove(&group);
+            } else if let Some(node) = self.plan.nodes_of(group).find(lacks) {
+                let sets: Vec<_> = self.sets.binding(group).collect();
+                let text = format!("n{} lacks {write:?} of {key:?}; {sets:?}", node + 1);
+                self.fail(Rule::InSync, text);
+            }
+        }
+    }
+
+    /// A promotion either is that of a member, which has all acknowledged writes, or is reported.
+    pub(super) fn check_member(&mut self, group: usize, new: usize) {
+        if self.sets.binding(group).next().is_none() || self.has_reported(group) {
+            return;
+        }
+        let server = &self.nodes[new].node;
+        let is_lost = |key: &_| {
+            let acked = self.history.last_acked(*key).map(|write| write.value);
+            self.owner_of(key.0) == group && server.keys.get(*key) < acked
+        };
+        let lost = self.history.keys().into_iter().find(is_lost);
+        let is_member = self.sets.is_in_a_set(group, &server.run_id);
+        if server.life != Life::Dead && (lost.is_some() || !is_member) {
+            let text = format!(
+                "n{} is promoted; member: {is_member}, lacks {lost:?}",
+                new + 1
+            );
+            self.fail(Rule::InSync, text);
+        }
+    }
+
+    /// Looks whether a member delivers a mark, or refuses the subscription.
+    pub(super) fn deliver_mark(&mut self, mut mark: Box<Mark>) {
+        let node = self.node_at(&mark.member.addr);
+        let stand = &self.proxies[mark.proxy];
+        let waits = stand
+            .process
+            .as_ref()
+            .is_some_and(|it| it.keeps(mark.op.id));
+        let Some(node) = node.filter(|_| waits && stand.life == mark.life) else {
+            return;
+        };
+        let hosts = (self.plan.proxy_host(mark.proxy), self.plan.node_host(node));
+        let server = &self.nodes[node].node;
+        let run_id = self.sets.first_ids.get(&node).unwrap_or(&server.run_id);
+        let is_gone = server.life == Life::Dead || *run_id != mark.member.run_id;
+        let has_it = server.life == Life::Running && server.keys.get(mark.op.key) >= mark.op.write;
+        if self.net.connects(hosts.0, hosts.1) && (is_gone || has_it) {
+            let arrival = Arrival::Marked(mark.life, mark.op.id, mark.member, !is_gone);
+            let at = self.now + self.delay();
+            return self
+                .queue
+                .push(at, Happening::Proxy(mark.proxy, Box::new(arrival)));
+        }
+        mark.pause = POLL_MAX.min(mark.pause * 2);
+        self.queue
+            .push(self.now + mark.pause, Happening::Mark(mark));
+    }
+
+    /// What a broken shell makes of the INFO of a replica.
+    pub(super) fn falsify_member(&mut self, node: usize, info: &mut Info) {
+        let group = self.nodes[node].node.group;
+        let master = &self.nodes[self.master_of(group)].node;
+        match self.sabotage {
+            Sabotage::SameRunId => {
+                let first = self
+                    .sets
+                    .first_ids
+                    .entry(node)
+                    .or_insert(info.run_id.clone());
+                info.run_id.clone_from(first);
+                info.data.history.clone_from(&master.data.history);
+            }
+            Sabotage::EarlyJoin => info.offset = info.offset.max(master.offset),
+            Sabotage::AnyMember if master.life == Life::Dead => {
+                let members = self.sets.binding(group).flat_map(|(_, set)| &set.members);
+                let first = members
+                    .take(1)
+                    .find(|_| !self.sets.is_in_a_set(group, &info.run_id));
+                if let Some(member) = first {
+                    info.run_id.clone_from(&member.run_id);
+                }
+            }
+            _ => {}
+        }
+    }
+}

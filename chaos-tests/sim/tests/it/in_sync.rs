@@ -1,0 +1,55 @@
+//! Products with `proxy_write_ack = "sync"`. The invariant is checked after every step.
+
+use codis_sim::check::Rule;
+use codis_sim::profile::{Parts, Profile};
+use codis_sim::runner;
+use codis_sim::sabotage::Sabotage;
+use codis_sim::trace::Sink;
+
+const SEEDS: u64 = 40;
+/// Seeds that a product without one of its safeguards may survive.
+const SEARCH: u64 = 2_000;
+
+/// Each safeguard, and a seed that breaks the invariant without it. The ignored test prints them.
+const SAFEGUARDS: [(Sabotage, u64); 4] = [
+    (Sabotage::AnyMember, 0),
+    (Sabotage::EarlyJoin, 0),
+    (Sabotage::LoneRemoval, 0),
+    (Sabotage::SameRunId, 0),
+];
+
+fn profile(seed: u64) -> Profile {
+    Profile::of_seed(seed, Some(Parts::InSync))
+}
+
+fn shows(seed: u64, sabotage: Sabotage) -> bool {
+    let broken = runner::run_with(seed, profile(seed), sabotage, Sink::Counted).violation;
+    broken.is_some_and(|it| it.rule == Rule::InSync)
+        && runner::run(seed, profile(seed)).violation.is_none()
+}
+
+#[test]
+fn members_have_every_acknowledged_write() {
+    for seed in 0..SEEDS {
+        let violation = runner::run(seed, profile(seed)).violation;
+        assert!(violation.is_none(), "seed {seed}: {violation:?}");
+    }
+}
+
+#[test]
+fn a_known_seed_fails_without_each_safeguard() {
+    for (sabotage, seed) in SAFEGUARDS {
+        assert!(shows(seed, sabotage), "{sabotage:?} at seed {seed}");
+    }
+}
+
+#[test]
+#[ignore = "searches up to 2,000 seeds for each safeguard"]
+fn a_search_finds_the_fault_without_each_safeguard() {
+    let found = SAFEGUARDS.map(|(sabotage, _)| {
+        let seed = (0..SEARCH).find(|seed| shows(*seed, sabotage));
+        println!("{sabotage:?} breaks the invariant at seed {seed:?}");
+        seed
+    });
+    assert!(!found.contains(&None), "{found:?}");
+}
