@@ -375,6 +375,7 @@ impl Control {
         let is_cached = self.is_fence_cached.load(Ordering::Relaxed);
         stats.fenced =
             self.leases.is_fenced() && (is_cached || self.settings().ha_cache.is_empty());
+        stats.write_ack = Some(self.shared.product_write_ack.load(Ordering::Relaxed));
         stats.ready = Some(self.readiness().is_ok());
         stats.problems = self.problems();
         stats

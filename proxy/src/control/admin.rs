@@ -13,6 +13,7 @@ use codis_core::api::Slot;
 use codis_core::model;
 use codis_core::records::{TERM_HEADER, Term};
 use codis_core::table::LAYOUT_HEADER;
+use codis_core::write_ack::WriteAck;
 use codis_runtime::http::{ApiError, Guard, Guarded, JsonBody, Standard, json, ok};
 use codis_runtime::metrics::Metrics;
 use codis_runtime::telemetry::{InvalidLevel, Level};
@@ -241,7 +242,8 @@ async fn lift_fence(State(control): Api, Path((xauth, stalls)): Path<(String, St
 async fn write_ack(State(control): Api, Path((xauth, replicas)): Path<(String, String)>) -> Answer {
     control.check_xauth(&xauth)?;
     control.check_open()?;
-    let replicas: u8 = replicas.parse()?;
+    // The sentinels announce in-sync sets, so `sync` only ends the wait for a number of replicas.
+    let replicas = replicas.parse::<WriteAck>()?.replicas();
     if replicas > 0 && !control.settings().has_time_for_acks() {
         let text = format!("proxy_write_ack_timeout of this proxy: {ACKS_TOO_LATE}");
         return Err(ApiError::new(text));

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use codis_core::epoch::Epoch;
+use codis_core::in_sync::{HOLDER_SUFFIX, InSyncSet};
 use codis_core::lease::{Answer, Claim, Leases, Leave};
 use codis_core::paths::{monitor_name, monitored_group};
 use codis_core::table::Revisions;
@@ -70,6 +71,9 @@ impl State {
     fn show(&self) {
         for (group, lease) in &self.shown {
             lease.set_outdated(self.leases.is_outdated(*group));
+            if let Some(set) = self.leases.set(*group) {
+                lease.set_in_sync(set);
+            }
             lease.set(self.leases.leave(*group));
         }
     }
@@ -86,7 +90,7 @@ impl Keeper {
     /// That of a proxy at this address, whose clocks count from `origin`.
     pub fn new(addr: &str, origin: Instant) -> Self {
         Self {
-            holder: format!("{addr}/{}.{}", std::process::id(), unix_ms()),
+            holder: format!("{addr}/{}.{}{HOLDER_SUFFIX}", std::process::id(), unix_ms()),
             origin,
             state: Mutex::default(),
             claimed: watch::Sender::default(),
@@ -193,6 +197,7 @@ impl Keeper {
             if lease.is_used() {
                 leases.wrote(*group);
             }
+            leases.late(*group, lease.late());
             if let Some(at) = lease.lost() {
                 leases.lost(*group, Time::from_origin(Duration::from_micros(at)));
             }
@@ -207,15 +212,18 @@ impl Keeper {
         sentinel: &str,
         sent: Time,
         claims: &[(u32, Claim)],
-        answers: &[Answer],
+        answers: &[(Answer, Option<InSyncSet>)],
     ) -> (bool, bool) {
         let now = self.now();
         let mut state = self.state();
         let could: Vec<u32> = state.stopped.iter().copied().collect();
         let groups = state.shown.keys().copied();
         let lacking: Vec<u32> = groups.filter(|it| !state.may_write(now, *it)).collect();
-        for (claim, answer) in claims.iter().zip(answers) {
+        for (claim, (answer, set)) in claims.iter().zip(answers) {
             let leases = &mut state.leases;
+            if let Some(set) = set {
+                leases.hear_set(claim.0, answer, set.clone());
+            }
             leases.answered(sentinel, sent, *claim, *answer);
         }
         state.show();
@@ -228,6 +236,13 @@ impl Keeper {
             self.heard.send_modify(|count| *count += 1);
         }
         (!lacks, is_regained)
+    }
+
+    /// Returns the groups whose in-sync set is too small to accept writes.
+    pub fn short_groups(&self) -> Vec<u32> {
+        let state = self.state();
+        let short = state.shown.iter().filter(|(_, lease)| lease.is_short());
+        short.map(|(group, _)| *group).collect()
     }
 
     /// Whether writes to the master of each group may leave: `held`, `lost`, `stale` (lost because
@@ -307,9 +322,15 @@ impl Control {
 
     /// Parks the requests of a group and waits until nothing is in flight. What a master that is
     /// down was sent is given up. Gives whether that has worked.
+    ///
+    /// With an in-sync set nothing is given up, because the next set judges it. The wait then only
+    /// spares clients the errors of a switchover.
     async fn park(&self, group: u32, is_down: bool) -> bool {
+        let lease = self.leases.state().shown.get(&group).cloned();
+        let in_sync = lease.filter(|lease| lease.in_sync().is_some());
+        let is_stuck = || in_sync.as_ref().is_some_and(|it| is_down || it.late() != 0);
         for (hold, limit) in [(Hold::Held, DRAIN_MAX), (Hold::Cut, APPLY_MAX)] {
-            if is_down && hold == Hold::Held {
+            if is_down && hold == Hold::Held && in_sync.is_none() {
                 continue;
             }
             let (slots, version) = {
@@ -318,8 +339,8 @@ impl Control {
                 (slots, self.publish(&mut routes))
             };
             let slots: SlotSet = slots.into_iter().collect();
-            let is_drained = |port: &Port| port.drained.is_drained(version, &slots);
-            if self.wait(is_drained, limit).await {
+            let is_drained = |port: &Port| port.drained.is_drained(version, &slots) || is_stuck();
+            if self.wait(is_drained, limit).await || in_sync.is_some() {
                 return true;
             }
         }
@@ -366,17 +387,20 @@ impl Control {
                 .map(|(id, claim)| (name(*id), *claim))
                 .collect();
             let number = sent.since_origin().as_nanos() as u64;
-            let answers = match peer.lease((&self.leases.holder, number), &named).await {
+            let answers = match peer
+                .lease_with_sets((&self.leases.holder, number), &named)
+                .await
+            {
                 Err(error) if error.is_refusal() => {
                     let reports = claims.iter().filter(|(_, claim)| claim.is_report());
                     let reports: Vec<_> = reports.copied().collect();
                     if !reports.is_empty() {
                         // An older sentinel refuses the whole request if it does not know a report.
-                        let unread = vec![Answer::OFF; reports.len()];
+                        let unread = vec![(Answer::OFF, None); reports.len()];
                         self.leases.answered(sentinel, sent, &reports, &unread);
                         continue;
                     }
-                    vec![Answer::OFF; claims.len()]
+                    vec![(Answer::OFF, None); claims.len()]
                 }
                 answers => answers?,
             };
@@ -385,7 +409,7 @@ impl Control {
                 self.shared.wake_workers();
             }
             self.stop_for_votes();
-            let lasts = answers.iter().map(|answer| answer.lasts).max();
+            let lasts = answers.iter().map(|(answer, _)| answer.lasts).max();
             let period = lasts.filter(|lasts| !lasts.is_zero()).map(|it| it / 3);
             let period = period.unwrap_or(OFF_PERIOD);
             let is_news = tokio::select! {

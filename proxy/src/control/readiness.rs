@@ -91,6 +91,10 @@ impl Control {
         let (now, masters, leases) = (self.uptime(), self.masters(), self.leases.words());
         let reads_need_lease = self.settings().ha_read_lease;
         let mut findings = self.judge().judge(now, &masters, &leases, reads_need_lease);
+        for group in self.leases.short_groups() {
+            let text = "fewer replicas are in sync than ha_min_sync requires (NOREPLICAS)";
+            findings.push(finding("noreplicas", group, text.to_owned(), &[]));
+        }
         let has_cause = !findings.is_empty();
         let clients = self.shared.alive.load(Ordering::Relaxed);
         findings.extend(judge::full(clients, self.settings().proxy_max_clients));

@@ -1,5 +1,6 @@
 //! The side of the servers: connections, what is in flight on them, and what is sent again.
 
+pub(crate) mod answered;
 pub mod conn;
 mod deadlines;
 pub mod dial;
@@ -7,6 +8,7 @@ pub mod held;
 pub mod lane;
 pub mod link;
 pub mod loss;
+pub(crate) mod marks;
 pub mod refused;
 pub mod retry;
 pub(crate) mod unleased;

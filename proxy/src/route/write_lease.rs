@@ -1,7 +1,9 @@
 //! Until when writes may leave for a master, for the workers to read.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
+use codis_core::in_sync::InSyncSet;
 use codis_core::lease::Leave;
 
 /// No lease is needed.
@@ -21,6 +23,10 @@ pub struct WriteLease {
     is_used: AtomicBool,
     /// When a connection to the master was last lost.
     lost: AtomicU64,
+    /// The in-sync set of the epoch.
+    in_sync: OnceLock<Arc<InSyncSet>>,
+    /// A bit for each member that delays writes.
+    late: AtomicU16,
 }
 
 impl WriteLease {
@@ -34,6 +40,8 @@ impl WriteLease {
             is_next: before.is_some(),
             is_used: AtomicBool::new(false),
             lost: AtomicU64::new(0),
+            in_sync: OnceLock::new(),
+            late: AtomicU16::new(0),
         }
     }
 
@@ -58,6 +66,34 @@ impl WriteLease {
         Some(self.lost.load(Ordering::Relaxed)).filter(|at| *at > 0)
     }
 
+    /// Returns the in-sync set. Without leases no sentinel could change it, so none applies.
+    #[inline]
+    pub fn in_sync(&self) -> Option<&Arc<InSyncSet>> {
+        let set = self.in_sync.get();
+        set.filter(|_| self.until.load(Ordering::Relaxed) != FREE)
+    }
+
+    /// Takes the in-sync set, before [`Self::set`] lets writes leave.
+    pub fn set_in_sync(&self, set: &InSyncSet) {
+        self.in_sync.get_or_init(|| Arc::new(set.clone()));
+    }
+
+    /// Returns true if the in-sync set has too few members to accept writes.
+    #[inline]
+    pub fn is_short(&self) -> bool {
+        self.in_sync().is_some_and(|set| set.is_short())
+    }
+
+    /// Writes wait for the member at this index.
+    pub fn note_late(&self, index: usize) {
+        self.late.fetch_or(1 << index, Ordering::Relaxed);
+    }
+
+    /// Returns a bit for each such member.
+    pub fn late(&self) -> u16 {
+        self.late.load(Ordering::Relaxed)
+    }
+
     /// Whether writes may leave.
     #[inline]
     pub fn lasts(&self, now: u64) -> bool {
@@ -71,8 +107,8 @@ impl WriteLease {
 
     /// For how long they have had to wait.
     pub fn lacked(&self, now: u64) -> u64 {
-        let end = self.until.load(Ordering::Acquire).max(self.began);
-        now.saturating_sub(end)
+        let until = Some(self.until.load(Ordering::Acquire)).filter(|_| !self.is_short());
+        now.saturating_sub(until.unwrap_or(0).max(self.began))
     }
 
     /// Returns true if a sentinel has refused the revision of the slot table.

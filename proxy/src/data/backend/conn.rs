@@ -16,6 +16,7 @@ use std::task::Waker;
 pub(crate) use self::life::run;
 use super::lane::Lane;
 use super::loss::Flight;
+use super::marks::Marks;
 use super::unleased::Aside;
 use super::write_acks::WriteAcks;
 use crate::data::client::session::Session;
@@ -105,6 +106,8 @@ pub struct Conn {
     pub(crate) bringing: Rc<RefCell<HashSet<Name>>>,
     /// What its writes wait for beside its replies, with `proxy_write_ack`.
     pub(crate) acks: OnceCell<Rc<WriteAcks>>,
+    /// The same with an in-sync set.
+    pub(crate) marks: Marks,
     /// It is the connection for `WAIT`, and has no requests of clients.
     pub(crate) is_for_acks: bool,
 }
@@ -151,6 +154,7 @@ impl Conn {
             state: RefCell::new(state),
             bringing: Rc::default(),
             acks: OnceCell::new(),
+            marks: Marks::new(),
             is_for_acks: false,
         }
     }
@@ -174,7 +178,10 @@ impl Conn {
     /// Whether nothing is queued or in flight.
     pub fn is_quiet(&self) -> bool {
         let state = self.state.borrow();
-        state.queue.is_empty() && state.flight.is_empty() && state.aside.is_empty()
+        state.queue.is_empty()
+            && state.flight.is_empty()
+            && state.aside.is_empty()
+            && self.marks.len() == 0
     }
 
     /// Gives back the memory of long queues.
@@ -182,6 +189,7 @@ impl Conn {
         let mut state = self.state.borrow_mut();
         state.queue.shrink_to(QUEUE_LEN_KEPT);
         state.flight.shrink_to(QUEUE_LEN_KEPT);
+        self.marks.trim(QUEUE_LEN_KEPT);
         if let Some(acks) = self.acks.get() {
             acks.trim(QUEUE_LEN_KEPT);
         }

@@ -169,6 +169,8 @@ impl Link {
             return;
         }
         let permit = self.worker.permit(self.conn.backend);
+        self.conn.follow_set(&self.worker);
+        let mut has_write = false;
         let mut state = self.conn.state.borrow_mut();
         let state = &mut *state;
         let now = self.worker.local.now();
@@ -180,8 +182,13 @@ impl Link {
                 break;
             };
             if !request.is_moot() {
+                has_write |= unleased::needs_lease(&request);
                 launch(&mut self.out, state, request, now);
             }
+        }
+        if let Some(mark) = self.conn.marks.next(has_write, state.taken) {
+            self.out.copy(&mark);
+            fly(state, None, mark.len(), now);
         }
         if !state.waiters.is_empty() {
             state.wake_waiters();
@@ -211,6 +218,7 @@ impl Link {
             replied |= self.read()?;
         }
         if replied {
+            self.conn.confirm_marked(&self.worker);
             self.worker.check_drained();
         }
         if self.readable {
@@ -254,6 +262,7 @@ impl Link {
         let mut at = 0;
         let mut replies = 0;
         let (permit, mut awaits_write) = self.worker.write_state(self.conn.backend);
+        self.conn.follow_set(&self.worker);
         loop {
             let scanned = self.scanner.scan(&self.buf[at..]);
             let Some(len) = scanned.map_err(io::Error::other)? else {
@@ -279,8 +288,12 @@ impl Link {
                 self.worker.note_write(self.conn.backend);
                 awaits_write = false;
             }
+            // A write that waits for an in-sync set is judged by the lease of that moment.
+            let waits = |it: &Request| self.conn.marks.concerns(it, &self.buf[at..]);
             if permit != Permit::All
-                && let Some(request) = flight.request.take_if(|it| permit.forbids_reply(it))
+                && let Some(request) = flight
+                    .request
+                    .take_if(|it| permit.forbids_reply(it) && !waits(it))
             {
                 unleased::answer_too_late(&self.worker, request, &self.buf[at..at + len]);
             }
@@ -309,17 +322,23 @@ impl Link {
 #[inline]
 fn launch(out: &mut Outgoing, state: &mut State, request: Request, now: u64) {
     let len = request.raw.len();
-    if state.flight.is_empty() {
-        state.progress_at = now;
-    }
     if len < SHARE_BYTES_MIN {
         out.copy(&request.raw);
     } else {
         out.push(&request.raw.to_bytes());
     }
+    fly(state, Some(request), len, now);
+}
+
+/// Notes that `len` bytes in the buffer await a reply. Without a request the reply is dropped.
+#[inline]
+fn fly(state: &mut State, request: Option<Request>, len: usize, now: u64) {
+    if state.flight.is_empty() {
+        state.progress_at = now;
+    }
     state.taken += len as u64;
     state.flight.push_back(Flight {
-        request: Some(request),
+        request,
         end: state.taken,
     });
 }
@@ -338,6 +357,12 @@ fn answer(worker: &Rc<Worker>, conn: &Conn, flight: &mut Flight, reply: Reply<'_
     }
     if worker.has_refused() {
         worker.keep_order(request);
+    }
+    if conn.marks.concerns(request, reply.bytes()) {
+        if let Some(request) = flight.request.take() {
+            conn.keep_marked(worker, (request, flight.end), reply);
+        }
+        return;
     }
     if let Some(acks) = conn.acks.get()
         && acks.concerns(request, reply.bytes())

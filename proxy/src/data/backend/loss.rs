@@ -52,6 +52,7 @@ impl Conn {
     pub(crate) fn lost(&self, worker: &Rc<Worker>, reason: &str) {
         let now = worker.local.now();
         let is_replica = !worker.is_master(self.backend);
+        self.lose_marks(worker, reason);
         let is_first;
         let (flights, sent, overdue) = {
             let mut state = self.state.borrow_mut();

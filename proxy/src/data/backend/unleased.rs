@@ -7,6 +7,7 @@
 use std::collections::{HashSet, VecDeque};
 use std::rc::Rc;
 
+use bytes::Bytes;
 use codis_core::command::Access;
 
 use super::conn::{Conn, State};
@@ -22,6 +23,10 @@ pub(crate) const REASON: &str =
 /// The same for a request that the slot fence has stopped.
 const REASON_OUTDATED: &str =
     "no lease: the slot table of this proxy is outdated, and no dashboard has updated it";
+
+/// The reply to a write while the in-sync set is smaller than `ha_min_sync`.
+const TOO_FEW: &str = "NOREPLICAS the group has fewer replicas in sync than ha_min_sync requires; \
+                       the write was not executed";
 
 /// Which requests of clients may leave for a backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -140,14 +145,13 @@ impl Conn {
             return;
         }
         let (now, limit) = (worker.local.now(), worker.lease_wait(self.backend));
-        let (permit, reason) = (worker.permit(self.backend), worker.reason(self.backend));
+        let permit = worker.permit(self.backend);
         let late = state.take_queue(|request| {
             permit.forbids(request) && now.saturating_sub(request.since) > limit
         });
         drop(state);
         for request in late {
-            let reply = Reply::Shared(reply::backend_failure(reason));
-            request.finish(reply, Outcome::Failed);
+            request.finish(Reply::Shared(worker.refusal(self.backend)), Outcome::Failed);
         }
     }
 }
@@ -158,7 +162,25 @@ impl Worker {
     pub(crate) fn may_write(&self, backend: BackendId) -> bool {
         let table = self.table.borrow();
         let lease = table.lease(backend);
-        lease.is_none_or(|lease| lease.lasts(self.local.now()))
+        lease.is_none_or(|lease| self.permit_of(lease) == Permit::All)
+    }
+
+    /// Returns true if the last lease of a backend has an in-sync set.
+    pub(crate) fn has_set(&self, backend: BackendId) -> bool {
+        let table = self.table.borrow();
+        table
+            .lease(backend)
+            .is_some_and(|it| it.in_sync().is_some())
+    }
+
+    /// Writes wait for the member at `index` of a backend's in-sync set.
+    pub(crate) fn note_late(&self, backend: BackendId, index: usize) {
+        if let Some(lease) = self.table.borrow().lease(backend) {
+            lease.note_late(index);
+            self.shared.noted.send_modify(|count| *count += 1);
+            // An election need not wait for these writes.
+            self.shared.acknowledged.notify_waiters();
+        }
     }
 
     /// Which requests may leave for a backend.
@@ -173,7 +195,11 @@ impl Worker {
     #[inline]
     fn permit_of(&self, lease: &WriteLease) -> Permit {
         if lease.lasts(self.local.now()) {
-            Permit::All
+            if lease.is_short() {
+                Permit::Reads
+            } else {
+                Permit::All
+            }
         } else if lease.is_outdated() || self.settings().ha_read_lease {
             Permit::Nothing
         } else {
@@ -181,11 +207,12 @@ impl Worker {
         }
     }
 
-    /// Why a backend has no lease, for clients.
-    fn reason(&self, backend: BackendId) -> &'static str {
+    /// Returns the error for a request that a backend's lease has kept back.
+    fn refusal(&self, backend: BackendId) -> Bytes {
         match self.table.borrow().lease(backend) {
-            Some(lease) if lease.is_outdated() => REASON_OUTDATED,
-            Some(_) | None => REASON,
+            Some(lease) if lease.is_outdated() => reply::backend_failure(REASON_OUTDATED),
+            Some(lease) if lease.is_short() => reply::error(TOO_FEW),
+            Some(_) | None => reply::backend_failure(REASON),
         }
     }
 
@@ -238,6 +265,7 @@ impl Worker {
     /// Lets go what waited for a lease that is there.
     pub(crate) fn check_leases(self: &Rc<Self>) {
         for conn in self.conns() {
+            conn.confirm_marked(self);
             let mut state = conn.state.borrow_mut();
             if !state.aside.is_empty() && self.may_write(conn.backend) {
                 state.take_back();

@@ -1,4 +1,4 @@
-//! Writes that wait until replicas have them: `proxy_write_ack`.
+//! Writes that wait until replicas have them: the numeric values of `proxy_write_ack`.
 //!
 //! A server answers a write before its replicas have it. With `proxy_write_ack = N` the reply is
 //! kept here until `WAIT N` says that they do. `WAIT` blocks its connection, so each worker has one
@@ -20,19 +20,17 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use codis_core::command::Access;
 use codis_core::resp::encode_command;
 use tokio::sync::Notify;
 
+use super::answered::{self, Answered};
 use super::conn::Conn;
 use crate::data::raw::Raw;
 use crate::data::reply::{self, Reply};
 use crate::data::request::{Origin, Outcome, Request};
 use crate::data::worker::{Local, Worker};
-use crate::route::{BackendId, Hold, Table};
+use crate::route::{BackendId, Table};
 
-/// A reply that is not longer is kept without memory of its own.
-const SHORT_BYTES_MAX: usize = 30;
 /// A write that only replicas get: no key changes, and the append-only file has no entry.
 const MARK: [&str; 3] = ["PUBLISH", "codis:ack", ""];
 
@@ -43,40 +41,6 @@ pub enum Step {
     Mark,
     /// `WAIT`.
     Wait,
-}
-
-#[derive(Debug)]
-enum Kept {
-    Short([u8; SHORT_BYTES_MAX], u8),
-    Long(Bytes),
-}
-
-impl Kept {
-    fn new(reply: Reply<'_>) -> Self {
-        let bytes = reply.bytes();
-        if bytes.len() > SHORT_BYTES_MAX {
-            return Self::Long(reply.into_bytes());
-        }
-        let mut short = [0; SHORT_BYTES_MAX];
-        short[..bytes.len()].copy_from_slice(bytes);
-        Self::Short(short, bytes.len() as u8)
-    }
-
-    /// Bytes that the session is charged for.
-    fn long_len(&self) -> usize {
-        match self {
-            Self::Short(..) => 0,
-            Self::Long(bytes) => bytes.len(),
-        }
-    }
-}
-
-/// A write that its server has answered.
-#[derive(Debug)]
-struct Answered {
-    request: Request,
-    reply: Kept,
-    since: u64,
 }
 
 #[derive(Debug, Default)]
@@ -131,21 +95,21 @@ impl WriteAcks {
     /// Whether the reply to a request has to wait. One that failed promises nothing.
     #[inline]
     pub(crate) fn concerns(&self, request: &Request, reply: &[u8]) -> bool {
-        let is_write = request.access == Access::Write && request.is_routed();
-        self.is_on.get()
-            && is_write
-            && reply.first() != Some(&b'-')
-            && !matches!(request.origin, Origin::Step(..))
+        self.is_on.get() && answered::is_promise(request, reply)
     }
 
     /// Keeps the reply to a write until replicas have it.
     pub(crate) fn keep(&self, request: Request, reply: Reply<'_>) {
-        let write = Answered {
-            request,
-            reply: Kept::new(reply),
-            since: self.local.now(),
-        };
-        write.charge(true);
+        self.push(Answered::new(request, reply, self.local.now()));
+    }
+
+    /// Returns true if replies wait for replicas.
+    pub(crate) fn is_on(&self) -> bool {
+        self.is_on.get()
+    }
+
+    /// Adds a write to the next round.
+    pub(crate) fn push(&self, write: Answered) {
         if !self.is_open.get() {
             return self.unknown(write, "the connection for WAIT is lost");
         }
@@ -238,12 +202,7 @@ impl WriteAcks {
         let mut writes = std::mem::take(&mut self.state.borrow_mut().writes);
         for write in writes.drain(..count.min(writes.len())) {
             waited += now.saturating_sub(write.since);
-            write.charge(false);
-            let reply = match &write.reply {
-                Kept::Short(bytes, len) => Reply::Slice(&bytes[..usize::from(*len)]),
-                Kept::Long(bytes) => Reply::Shared(bytes.clone()),
-            };
-            self.finish(&write, reply, Outcome::Answered);
+            write.confirm(&self.address);
         }
         self.state.borrow_mut().writes = writes;
         let counters = self.local.counters();
@@ -280,33 +239,21 @@ impl WriteAcks {
         counters.ack_failures.add(1);
         self.has_failed.set(true);
         counters.ack_micros.add(waited);
-        write.charge(false);
         let needed = self.local.write_ack.get();
         let reply = reply::no_replicas(needed, settings.proxy_write_ack_timeout);
-        self.finish(&write, Reply::Shared(reply), Outcome::Failed);
+        write.fail(&self.address, reply);
     }
 
-    fn finish(&self, write: &Answered, reply: Reply<'_>, outcome: Outcome) {
-        write.request.finish_from(&self.address, reply, outcome);
-    }
-
-    /// Tells a client that the master was lost before replicas confirmed its write.
     fn unknown(&self, write: Answered, reason: &str) {
-        self.local.counters().unknown.add(1);
-        write.charge(false);
-        let reply = Reply::Shared(reply::outcome_unknown(reason));
-        self.finish(&write, reply, Outcome::Failed);
+        write.give_up(&self.local, &self.address, reason);
     }
 
     /// Gives up the writes whose slots have another master in `next`.
     pub(crate) fn change_over(&self, next: &Table, reason: &str) {
-        let this = Some(self.backend);
-        let is_cut = |slot| {
-            let route = next.route(slot);
-            let source = route.migration.map(|migration| migration.source);
-            route.hold == Hold::Cut || (route.master != this && source != this)
-        };
-        self.give_up(|request| request.any_slot(is_cut), reason);
+        self.give_up(
+            |request| answered::is_cut(request, self.backend, next),
+            reason,
+        );
     }
 
     /// Gives up the writes that `test` names: their server is lost, or has another role.
@@ -396,16 +343,6 @@ impl WriteAcks {
         }
         self.give_up(|_| true, reason);
         self.changed.notify_waiters();
-    }
-}
-
-impl Answered {
-    /// Counts a long reply as memory of its session, as long as it is kept.
-    fn charge(&self, is_kept: bool) {
-        if let (len @ 1.., Some(session)) = (self.reply.long_len(), self.request.session()) {
-            let (before, after) = if is_kept { (0, len) } else { (len, 0) };
-            session.count_parts(before, after);
-        }
     }
 }
 

@@ -52,6 +52,7 @@ impl Worker {
         if let Some(acks) = conn.acks.get().filter(|_| conn.is_for_acks) {
             acks.change_over(next, REASON);
         }
+        conn.change_marked_over(self, next, REASON);
         let mut given_up = Vec::new();
         {
             let mut state = conn.state.borrow_mut();
@@ -153,6 +154,9 @@ impl Worker {
                 let state = conn.state.borrow();
                 let requests = state.flight.iter().filter_map(|f| f.request.as_ref());
                 requests.for_each(|request| {
+                    note(request);
+                });
+                conn.marks.for_each(|request| {
                     note(request);
                 });
             }

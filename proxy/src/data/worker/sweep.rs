@@ -33,7 +33,6 @@ impl Worker {
             self.local.tick();
             self.check_fence();
             self.sweep_refused();
-            self.sweep_write_acks();
             self.sweep_parked();
             self.sweep_queues();
             self.end_resp3();
@@ -42,14 +41,17 @@ impl Worker {
                 self.sweep_sessions();
             }
             let conns = self.conns();
-            let mut links = 0;
+            let (mut links, mut unconfirmed) = (0, self.sweep_write_acks());
             for conn in &conns {
                 conn.sweep(&self);
+                conn.sweep_marked(&self);
+                unconfirmed += conn.marks.len();
                 links += u64::from(conn.is_up());
             }
             self.count_held(&conns);
             let counters = self.local.counters();
             counters.links.set(links);
+            counters.ack_waiting.set(unconfirmed as u64);
             let (slot_waiting, slot_waiting_bytes) = self.slot_waiting();
             counters.slot_waiting.set(slot_waiting as u64);
             counters.slot_waiting_bytes.set(slot_waiting_bytes as u64);

@@ -66,6 +66,7 @@ pub(crate) async fn run(worker: Rc<Worker>, conn: Rc<Conn>) {
         }
     }
     conn.show_acks(&worker, Some("closed"));
+    conn.lose_marks(&worker, "closed");
 }
 
 /// Waits until the connection is needed: a request waits, or the link has been lost and is to be

@@ -71,8 +71,7 @@ impl Worker {
             return;
         }
         if needed == 0 {
-            self.all_write_acks().for_each(|acks| acks.turn_off());
-            return self.local.counters().ack_waiting.set(0);
+            return self.all_write_acks().for_each(|acks| acks.turn_off());
         }
         for conn in self.conns() {
             if let Some(acks) = self.write_acks(conn.backend) {
@@ -83,9 +82,10 @@ impl Worker {
         }
     }
 
-    pub(crate) fn sweep_write_acks(&self) {
+    /// Fails the writes that have waited too long. Returns how many still wait.
+    pub(crate) fn sweep_write_acks(&self) -> usize {
         if self.local.write_ack.get() == 0 {
-            return;
+            return 0;
         }
         let mut waiting = 0;
         for acks in self.all_write_acks() {
@@ -95,8 +95,8 @@ impl Worker {
             }
             waiting += acks.state.borrow().writes.len();
         }
-        self.local.counters().ack_waiting.set(waiting as u64);
         self.ask_replicas();
+        waiting
     }
 }
 

@@ -288,12 +288,17 @@ impl Worker {
 
     /// A server has run the request. A write may have to wait for its replicas.
     fn end_at(self: &Rc<Self>, job: &Rc<Job>, server: BackendId, reply: Bytes) {
-        let Some(acks) = self.write_acks(server) else {
+        let acks = self.write_acks(server);
+        if acks.is_none() && !self.has_set(server) {
             return self.end(job, reply, Outcome::Answered);
-        };
+        }
         if let Some(request) = self.detach(job) {
             self.queues.borrow_mut().leave(&request);
-            if acks.concerns(&request, &reply) {
+            let conn = self.conn(server, request.db, request.lane);
+            if conn.marks.concerns(&request, &reply) {
+                let end = conn.state.borrow().taken;
+                conn.keep_marked(self, (request, end), Reply::Shared(reply));
+            } else if let Some(acks) = acks.filter(|it| it.concerns(&request, &reply)) {
                 acks.keep(request, Reply::Shared(reply));
             } else {
                 request.finish(Reply::Shared(reply), Outcome::Answered);

@@ -1,0 +1,325 @@
+//! Writes that wait for the members of the in-sync set: `proxy_write_ack = "sync"`
+//! (`docs/design/0019-the-in-sync-set.md`).
+//!
+//! Behind each batch of writes a connection sends a *mark*: `PUBLISH` of its own position, the
+//! number of bytes that it has sent. A member delivers the mark to its subscriber only after it has
+//! applied those writes. A reply is released when all members have delivered a mark behind it, and
+//! only while a lease lasts. So a write that waits through an election is judged by the next set.
+
+mod subscriber;
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::hash::{BuildHasher, RandomState};
+use std::io::Write as _;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use codis_core::in_sync::{InSyncSet, LATE_AFTER};
+
+use self::subscriber::Subscriber;
+use super::answered::{self, Answered};
+use super::conn::Conn;
+use crate::data::reply::Reply;
+use crate::data::request::{Outcome, Request};
+use crate::data::worker::Worker;
+use crate::route::{Table, WriteLease};
+
+/// Writes wait at least this long, however short `ha_hold` is: a hung member leaves by then.
+const WAIT_MIN: Duration = Duration::from_secs(2);
+/// A mark: a position of 16 hex digits on a channel of 26 bytes.
+pub(super) type Mark = [u8; 73];
+
+const OTHER_MASTER: &str = "the master restarted or was replaced";
+const TIMED_OUT: &str = "the in-sync set has not confirmed it, and the sentinels have not replaced \
+                         the set in time";
+
+/// The marks of one connection, and the writes that wait for them.
+#[derive(Debug)]
+pub(crate) struct Marks {
+    channel: String,
+    /// The last lease had a set.
+    is_on: Cell<bool>,
+    state: RefCell<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The set of the last lease.
+    set: Option<Arc<InSyncSet>>,
+    /// One for each member, from the first write on.
+    subscribers: Vec<Subscriber>,
+    /// Each write with the position of its end, oldest first.
+    writes: VecDeque<(u64, Answered)>,
+    /// The position at which the present link began.
+    base: u64,
+    /// The position of the last mark.
+    marked: u64,
+    /// A mark must be sent although no write is.
+    is_due: bool,
+    /// Requests up to this position were sent to a master that may have lost them.
+    void_to: u64,
+    /// When the master was last found stalled. That is no fault of a member.
+    stalled_at: u64,
+}
+
+impl State {
+    /// Returns the position up to which all members have the writes.
+    fn confirmed(&self) -> u64 {
+        match &self.set {
+            Some(set) if set.is_short() || self.subscribers.len() < set.members.len() => 0,
+            _ => self
+                .subscribers
+                .iter()
+                .map(Subscriber::position)
+                .min()
+                .unwrap_or(u64::MAX),
+        }
+    }
+}
+
+impl Marks {
+    pub fn new() -> Self {
+        Self {
+            channel: format!("codis:ack:{:016x}", RandomState::new().hash_one(0)),
+            is_on: Cell::new(false),
+            state: RefCell::default(),
+        }
+    }
+
+    /// Returns true if the reply to a request has to wait for the set.
+    #[inline]
+    pub fn concerns(&self, request: &Request, reply: &[u8]) -> bool {
+        self.is_on.get() && answered::is_promise(request, reply)
+    }
+
+    /// Returns the number of writes that wait.
+    pub fn len(&self) -> usize {
+        self.state.borrow().writes.len()
+    }
+
+    /// Calls `visit` for each write that waits.
+    pub fn for_each(&self, mut visit: impl FnMut(&Request)) {
+        let state = self.state.borrow();
+        state
+            .writes
+            .iter()
+            .for_each(|(_, write)| visit(&write.request));
+    }
+
+    /// Frees the memory of a long queue.
+    pub fn trim(&self, kept: usize) {
+        self.state.borrow_mut().writes.shrink_to(kept);
+    }
+
+    /// Returns the mark to send after `taken` bytes of the link, if one is needed.
+    #[inline]
+    pub(super) fn next(&self, has_write: bool, taken: u64) -> Option<Mark> {
+        if !self.is_on.get() {
+            return None;
+        }
+        let mut state = self.state.borrow_mut();
+        let is_due = std::mem::take(&mut state.is_due) || has_write;
+        if !is_due || state.subscribers.is_empty() {
+            return None;
+        }
+        state.marked = state.base + taken;
+        let (mut mark, channel, position) = ([0; _], &self.channel, state.marked);
+        let encoded = write!(
+            &mut mark[..],
+            "*3\r\n$7\r\nPUBLISH\r\n$26\r\n{channel}\r\n$16\r\n{position:016x}\r\n"
+        );
+        encoded.ok().map(|()| mark)
+    }
+}
+
+impl Conn {
+    /// Adopts the set of the present epoch, once it is known. Returns false if no lease lasts.
+    #[inline]
+    pub(crate) fn follow_set(&self, worker: &Worker) -> bool {
+        let table = worker.table.borrow();
+        let lease = table.lease(self.backend);
+        // In this order: the set is stored before the lease begins.
+        let lasts = lease.is_none_or(|lease| lease.lasts(worker.local.now()));
+        let set = lease.and_then(WriteLease::in_sync);
+        let held = || self.marks.state.borrow().set.as_ref().map(Arc::as_ptr);
+        if (set.is_some() || (lasts && self.marks.is_on.get())) && held() != set.map(Arc::as_ptr) {
+            self.adopt_set(worker, set.cloned());
+        }
+        lasts
+    }
+
+    #[cold]
+    fn adopt_set(&self, worker: &Worker, set: Option<Arc<InSyncSet>>) {
+        self.marks.is_on.set(set.is_some());
+        let mut state = self.marks.state.borrow_mut();
+        let members = set.as_ref().map_or(&[][..], |set| &set.members);
+        state
+            .subscribers
+            .retain(|it| it.is_of(members) && !it.was_reported());
+        // The time for a new member counts from now.
+        state.stalled_at = worker.local.now();
+        let before = std::mem::replace(&mut state.set, set.clone());
+        if set
+            .zip(before)
+            .is_some_and(|(set, before)| !set.continues(&before))
+        {
+            state.void_to = state.base + self.state.borrow().taken;
+            drop(state);
+            self.give_up_marked(worker, |_| true, OTHER_MASTER);
+        }
+    }
+
+    /// Keeps the reply to a write that ended at byte `end` of the link until all members have it.
+    pub(crate) fn keep_marked(
+        &self,
+        worker: &Worker,
+        (request, end): (Request, u64),
+        reply: Reply<'_>,
+    ) {
+        let is_alone = || self.marks.state.borrow().confirmed() == u64::MAX;
+        // The lease may belong to a new set.
+        let is_done = is_alone() && self.follow_set(worker) && is_alone();
+        let mut state = self.marks.state.borrow_mut();
+        let end = state.base + end;
+        if is_done && end > state.void_to && self.acks.get().is_none() {
+            drop(state);
+            return request.finish_from(&self.address, reply, Outcome::Answered);
+        }
+        let write = Answered::new(request, reply, worker.local.now());
+        if end <= state.void_to {
+            drop(state);
+            return write.give_up(&worker.local, &self.address, OTHER_MASTER);
+        }
+        state.writes.push_back((end, write));
+    }
+
+    /// Releases the replies that all members have confirmed, and asks for what the others lack.
+    #[inline]
+    pub(crate) fn confirm_marked(self: &Rc<Self>, worker: &Rc<Worker>) {
+        if self.marks.len() > 0 && self.follow_set(worker) {
+            self.subscribe(worker);
+            self.release_marked(worker);
+            self.report_members(worker, false);
+        }
+    }
+
+    fn subscribe(self: &Rc<Self>, worker: &Rc<Worker>) {
+        let state = &mut *self.marks.state.borrow_mut();
+        let members = state.set.as_ref().map_or(&[][..], |set| &set.members);
+        if state.subscribers.len() < members.len() {
+            for member in members {
+                if !state.subscribers.iter().any(|it| it.member() == member) {
+                    state
+                        .subscribers
+                        .push(Subscriber::start(worker, self, member));
+                }
+            }
+        }
+        let is_unmarked = state.writes.back().is_some_and(|it| it.0 > state.marked);
+        if is_unmarked && !members.is_empty() {
+            state.is_due = true;
+            self.state.borrow_mut().wake();
+        }
+    }
+
+    fn release_marked(&self, worker: &Worker) {
+        let confirmed = self.marks.state.borrow().confirmed();
+        // No reply is kept meanwhile: that needs a turn of this connection.
+        let mut writes = std::mem::take(&mut self.marks.state.borrow_mut().writes);
+        let count = writes.partition_point(|(end, _)| *end <= confirmed);
+        let (now, mut waited) = (worker.local.now(), 0);
+        // The proxy's own `proxy_write_ack` applies in addition.
+        let counted = self.acks.get().filter(|acks| acks.is_on());
+        for (_, write) in writes.drain(..count) {
+            waited += now.saturating_sub(write.since);
+            match counted {
+                Some(acks) => acks.push(write),
+                None => write.confirm(&self.address),
+            }
+        }
+        self.marks.state.borrow_mut().writes = writes;
+        if count > 0 {
+            let counters = worker.local.counters();
+            counters.ack_writes.add(count as u64);
+            counters.ack_micros.add(waited);
+            worker.ask_replicas();
+            worker.check_drained();
+        }
+    }
+
+    /// Reports the members that delay the oldest write: those that cannot be subscribed to, and all
+    /// of them if it `is_late`.
+    fn report_members(&self, worker: &Worker, is_late: bool) {
+        let state = self.marks.state.borrow();
+        let (Some(set), Some((end, _))) = (&state.set, state.writes.front()) else {
+            return;
+        };
+        let delays = |it: &&Subscriber| (is_late || it.has_failed()) && it.position() < *end;
+        for subscriber in state.subscribers.iter().filter(delays) {
+            let index = set.members.iter().position(|it| it == subscriber.member());
+            if let Some(index) = index.filter(|_| subscriber.report()) {
+                let (master, member) = (&self.address, &subscriber.member().addr);
+                tracing::warn!(%master, %member, "writes wait for a member of the in-sync set");
+                worker.note_late(self.backend, index);
+            }
+        }
+    }
+
+    /// Reports late members, and gives up the writes that have waited too long.
+    pub(crate) fn sweep_marked(self: &Rc<Self>, worker: &Rc<Worker>) {
+        self.confirm_marked(worker);
+        let now = worker.local.now();
+        let mut state = self.marks.state.borrow_mut();
+        if self.state.borrow().stalled {
+            state.stalled_at = now;
+        }
+        let Some(oldest) = state.writes.front().map(|(_, write)| write.since) else {
+            return;
+        };
+        let waited = now.saturating_sub(oldest.max(state.stalled_at));
+        drop(state);
+        if waited > LATE_AFTER.as_micros() as u64 && self.follow_set(worker) {
+            self.report_members(worker, true);
+        }
+        let limit = worker.hold().max(WAIT_MIN.as_micros() as u64);
+        if now.saturating_sub(oldest) > limit {
+            let is_over = |write: &Answered| now.saturating_sub(write.since) > limit;
+            let count = self.give_up_marked(worker, is_over, TIMED_OUT);
+            worker.local.counters().ack_failures.add(count as u64);
+        }
+    }
+
+    /// Gives up the writes whose slots have another master in `next`.
+    pub(crate) fn change_marked_over(&self, worker: &Worker, next: &Table, reason: &str) {
+        let is_cut = |write: &Answered| answered::is_cut(&write.request, self.backend, next);
+        self.give_up_marked(worker, is_cut, reason);
+    }
+
+    /// The link is lost. A mark on the next one says nothing about the writes of this one.
+    pub(crate) fn lose_marks(&self, worker: &Worker, reason: &str) {
+        self.give_up_marked(worker, |_| true, reason);
+        let (mut state, conn) = (self.marks.state.borrow_mut(), self.state.borrow());
+        state.base += conn.taken;
+        if conn.closing {
+            state.subscribers.clear();
+        }
+    }
+
+    fn give_up_marked(
+        &self,
+        worker: &Worker,
+        test: impl Fn(&Answered) -> bool,
+        reason: &str,
+    ) -> usize {
+        let writes = std::mem::take(&mut self.marks.state.borrow_mut().writes);
+        let (lost, kept): (VecDeque<_>, _) = writes.into_iter().partition(|it| test(&it.1));
+        self.marks.state.borrow_mut().writes = kept;
+        let count = lost.len();
+        for (_, write) in lost {
+            write.give_up(&worker.local, &self.address, reason);
+        }
+        count
+    }
+}

@@ -1,0 +1,170 @@
+//! Receives the marks of one connection from one member of the in-sync set.
+
+use std::cell::Cell;
+use std::convert::Infallible;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use codis_core::in_sync::Member;
+use codis_core::resp::encode_command;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+use tokio::task::AbortHandle;
+
+use crate::data::backend::conn::Conn;
+use crate::data::backend::dial::{connect, read_reply};
+use crate::data::worker::Worker;
+
+/// How long a subscription may take to open.
+const OPEN_MAX: Duration = Duration::from_secs(2);
+/// The pause after one has failed.
+const RETRY: Duration = Duration::from_millis(100);
+const READ_BYTES: usize = 4096;
+
+/// The task ends when this value is dropped.
+#[derive(Debug)]
+pub(super) struct Subscriber {
+    shared: Rc<Shared>,
+    task: AbortHandle,
+}
+
+#[derive(Debug)]
+struct Shared {
+    member: Member,
+    position: Cell<u64>,
+    has_failed: Cell<bool>,
+    was_reported: Cell<bool>,
+}
+
+impl Subscriber {
+    pub fn start(worker: &Rc<Worker>, conn: &Rc<Conn>, member: &Member) -> Self {
+        let shared = Rc::new(Shared {
+            member: member.clone(),
+            position: Cell::new(0),
+            has_failed: Cell::new(false),
+            was_reported: Cell::new(false),
+        });
+        let task = tokio::task::spawn_local(run(worker.clone(), conn.clone(), shared.clone()));
+        let task = task.abort_handle();
+        Self { shared, task }
+    }
+
+    pub fn member(&self) -> &Member {
+        &self.shared.member
+    }
+
+    pub fn is_of(&self, members: &[Member]) -> bool {
+        members.contains(self.member())
+    }
+
+    /// Returns the last mark that the member has delivered.
+    pub fn position(&self) -> u64 {
+        self.shared.position.get()
+    }
+
+    /// Returns true if the last attempt to subscribe has failed.
+    pub fn has_failed(&self) -> bool {
+        self.shared.has_failed.get()
+    }
+
+    /// Notes that the member is reported to the sentinels. Returns true the first time.
+    pub fn report(&self) -> bool {
+        !self.shared.was_reported.replace(true)
+    }
+
+    pub fn was_reported(&self) -> bool {
+        self.shared.was_reported.get()
+    }
+}
+
+impl Drop for Subscriber {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+async fn run(worker: Rc<Worker>, conn: Rc<Conn>, shared: Rc<Shared>) {
+    let member = &shared.member;
+    loop {
+        let mut buf = BytesMut::new();
+        let opened = open(&worker, &conn.marks.channel, member, &mut buf);
+        let opened = tokio::time::timeout(OPEN_MAX, opened).await;
+        match opened.unwrap_or_else(|_| Err("i/o timeout".to_owned())) {
+            Ok(stream) => {
+                shared.has_failed.set(false);
+                // Earlier marks had no subscriber.
+                conn.marks.state.borrow_mut().is_due = true;
+                conn.state.borrow_mut().wake();
+                // A closed connection alone is no fault: `CLIENT KILL` does that too.
+                let Err(_closed) = receive(&worker, &conn, &shared, stream, buf).await;
+            }
+            Err(reason) => {
+                if !shared.has_failed.replace(true) {
+                    let member = &member.addr;
+                    tracing::warn!(%member, reason, "cannot subscribe to a member of the set");
+                }
+                worker.local.tick();
+                conn.confirm_marked(&worker);
+                tokio::time::sleep(RETRY).await;
+            }
+        }
+    }
+}
+
+/// Subscribes at the member's address, if the member's process still runs there.
+async fn open(
+    worker: &Worker,
+    channel: &str,
+    member: &Member,
+    buf: &mut BytesMut,
+) -> Result<TcpStream, String> {
+    let settings = worker.settings();
+    let stream = connect(&member.addr.to_string(), settings).await;
+    let mut stream = stream.map_err(|error| error.to_string())?;
+    let auth = ["AUTH", &settings.product_auth];
+    let commands = [auth, ["INFO", "server"], ["SUBSCRIBE", channel]];
+    let commands = &commands[usize::from(settings.product_auth.is_empty())..];
+    let mut out = Vec::new();
+    commands.iter().for_each(|it| encode_command(&mut out, it));
+    let written = stream.write_all(&out).await;
+    written.map_err(|error| error.to_string())?;
+    for [name, _] in commands {
+        let reply = read_reply(&mut stream, buf).await?;
+        let reply = String::from_utf8_lossy(&reply);
+        if let Some(error) = reply.strip_prefix('-') {
+            return Err(format!("{name}: {}", error.trim_end()));
+        }
+        let is_member = |line: &str| line.strip_prefix("run_id:") == Some(&member.run_id);
+        if *name == "INFO" && !reply.lines().any(is_member) {
+            return Err("it has restarted".to_owned());
+        }
+    }
+    Ok(stream)
+}
+
+async fn receive(
+    worker: &Rc<Worker>,
+    conn: &Rc<Conn>,
+    shared: &Shared,
+    mut stream: TcpStream,
+    mut buf: BytesMut,
+) -> Result<Infallible, String> {
+    loop {
+        if buf.capacity() < READ_BYTES / 4 {
+            buf.reserve(READ_BYTES);
+        }
+        let message = read_reply(&mut stream, &mut buf).await?;
+        let position = position(&message).unwrap_or(0);
+        shared.position.set(position.max(shared.position.get()));
+        worker.local.tick();
+        conn.confirm_marked(worker);
+    }
+}
+
+/// Returns the position in a message: its last 16 hex digits.
+fn position(message: &[u8]) -> Option<u64> {
+    let rest = message.strip_prefix(b"*3\r\n$7\r\nmessage\r\n")?;
+    let digits = rest.strip_suffix(b"\r\n")?.last_chunk::<16>()?;
+    u64::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
+}
