@@ -12,6 +12,7 @@ mod sentinels;
 mod slots;
 mod status;
 mod wait;
+mod write_ack;
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -66,6 +67,7 @@ pub async fn run(client: VerboseClient, invocation: &Invocation) -> anyhow::Resu
         "import" => import::run(&dashboard, options).await,
         "verify" => import::verify(&dashboard, options).await,
         "failovers" => failovers::run(&dashboard, options).await,
+        "write-ack" => write_ack::run(&dashboard, options).await,
         "rebalance" => rebalance::run(&dashboard, options).await,
         "list-proxy" | "create-proxy" | "online-proxy" | "remove-proxy" | "reinit-proxy"
         | "proxy-status" => proxies::run(&dashboard, invocation).await,

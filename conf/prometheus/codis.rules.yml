@@ -39,6 +39,18 @@ groups:
             failover. Start the server, or promote a replica with
             `codis-admin --promote-server --gid={{ $labels.group }} --addr=REPLICA --force`.
 
+      - alert: CodisSecondFault
+        # Only with proxy_write_ack = "sync". systemd restarts a master that has crashed within 30 s.
+        expr: max by (product, group) (codis_dashboard_problem{reason="no-member"}) == 1
+        for: 30s
+        keep_firing_for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: 'The master of group {{ $labels.group }} of {{ $labels.product }} is down, and no replica has its latest writes.'
+          description: >-
+            The in-sync set was empty, so the sentinels promote no replica. Start the master, or accept the
+            loss with `codis-admin --promote-server --gid={{ $labels.group }} --addr=REPLICA --force`.
+
       - alert: CodisNoProxy
         # Restarting one proxy after the other takes seconds each.
         expr: sum by (product) (up{job="codis-proxy"}) == 0
@@ -64,7 +76,7 @@ groups:
 
       - alert: CodisWritesFail
         # The other reasons have alerts of their own.
-        expr: max by (product, group, reason) (codis_dashboard_problem{kind="writes-fail", reason!~"master-down|no-lease|slots-offline"}) == 1
+        expr: max by (product, group, reason) (codis_dashboard_problem{kind="writes-fail", reason!~"master-down|no-lease|no-member|slots-offline"}) == 1
         for: 1m
         keep_firing_for: 1m
         labels: {severity: page}
@@ -249,14 +261,26 @@ groups:
 
       - alert: CodisOneCopy
         # Also when the link only drops packets, which the replica does not notice for a minute.
-        expr: max by (product, group, reason) (codis_dashboard_problem{kind="data-at-risk"}) == 1
+        expr: max by (product, group, reason) (codis_dashboard_problem{kind="data-at-risk", reason!="sync-pending"}) == 1
         for: 5m
         keep_firing_for: 2m
         labels: {severity: warn}
         annotations:
           summary: 'One more fault would lose data of group {{ $labels.group }} of {{ $labels.product }}: {{ $labels.reason }}.'
           description: >-
-            `codis-admin --group-status` prints the cause below its table.
+            `codis-admin --group-status` prints the cause below its table, and for how long an in-sync set
+            has been empty.
+
+      - alert: CodisSyncNotInForce
+        # A change of the mode takes seconds.
+        expr: max by (product) (codis_dashboard_problem{reason="sync-pending"}) == 1
+        for: 5m
+        keep_firing_for: 2m
+        labels: {severity: warn}
+        annotations:
+          summary: 'proxy_write_ack of {{ $labels.product }} is "sync", but not in force: a failover may lose writes.'
+          description: >-
+            `codis-admin --group-status` names the sentinels and proxies that prevent it.
 
       - alert: CodisProxyNotFenced
         # A rolling upgrade takes less than an hour.

@@ -161,6 +161,7 @@ pub fn router(app: App) -> Router {
         .route("/reload/{xauth}", put(reload))
         .route("/shutdown/{xauth}", put(shutdown))
         .route("/loglevel/{xauth}/{value}", put(loglevel))
+        .route("/write-ack/{xauth}/{mode}", put(write_ack))
         .merge(groups::routes())
         .merge(proxies::routes())
         .merge(sentinels::routes())
@@ -206,6 +207,17 @@ async fn shutdown(known: Known) -> Reply {
         .shutdown
         .request(format!("PUT shutdown from {}", known.audit.who));
     Ok(ok())
+}
+
+async fn write_ack(call: Call) -> Reply {
+    let mode = match call.text("mode")? {
+        "file" => None,
+        mode => Some(
+            mode.parse()
+                .map_err(|why| ApiError::new(format!("invalid mode: {why}, or \"file\"")))?,
+        ),
+    };
+    done(crate::write_ack::store(call.context.clone(), call.audit(), mode).await)
 }
 
 async fn loglevel(known: Known) -> Reply {

@@ -62,7 +62,7 @@ impl Caller {
             Call::Proxy { proxy, call } => {
                 Answer::Proxy(proxies::call(context, &self.proxies, &proxy, call).await)
             }
-            Call::Identify { addr } => Answer::Identity(context.proxies.identify(&addr).await),
+            Call::Identify { addr } => Answer::Identity(proxies::identify(context, &addr).await),
             Call::CanMove(slot) => Answer::Way(mover::way(context, &slot).await),
             Call::Search { slot, server } => Answer::Done(self.copies.search(slot, &server).await),
             Call::Sweep { slot, server } => {

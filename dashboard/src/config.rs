@@ -4,15 +4,18 @@ use codis_coordinator::BACKENDS;
 use codis_core::addr::lone_port;
 use codis_core::paths::check_product_name;
 use codis_core::units::{ByteSize, TimeSpan};
+use codis_core::write_ack::WriteAck;
 use codis_runtime::config::{Document, Problems};
 use codis_runtime::peer::Login;
 use serde::Serialize;
 
 mod ha_lease;
 mod refused_after;
+mod write_ack;
 
 pub use ha_lease::HaLease;
 pub use refused_after::RefusedAfter;
+pub use write_ack::UncleanAfter;
 
 /// A shorter lease ends with every slow answer of the store.
 const LEASE_MIN: TimeSpan = TimeSpan::from_secs(1);
@@ -98,8 +101,12 @@ pub struct Settings {
     pub sentinel_master_wait: TimeSpan,
     /// How long a proxy may write after it has asked the sentinels for leave.
     pub ha_lease: HaLease,
-    /// Replicas that must have a write before a proxy confirms it.
-    pub proxy_write_ack: u8,
+    /// When a proxy acknowledges a write, unless the product has a stored mode.
+    pub proxy_write_ack: WriteAck,
+    /// With fewer members in the in-sync set, writes are refused.
+    pub ha_min_sync: u8,
+    /// How long a master is down before a replica outside the in-sync set is promoted.
+    pub ha_unclean_after: UncleanAfter,
     /// How long a failover may take.
     pub sentinel_failover_timeout: TimeSpan,
     /// Run by the sentinels on events.
@@ -157,7 +164,9 @@ impl Default for Settings {
             sentinel_refused_after: RefusedAfter::default(),
             sentinel_master_wait: TimeSpan::from_secs(20),
             ha_lease: HaLease::default(),
-            proxy_write_ack: 0,
+            proxy_write_ack: WriteAck::default(),
+            ha_min_sync: 0,
+            ha_unclean_after: UncleanAfter::Off,
             sentinel_failover_timeout: TimeSpan::from_secs(300),
             sentinel_notification_script: String::new(),
             sentinel_client_reconfig_script: String::new(),
@@ -303,7 +312,7 @@ impl Settings {
 
     /// The settings that the original does not have, but for the sentinels' ones.
     fn read_additions(&mut self, d: &mut Document) {
-        d.integer("proxy_write_ack", &mut self.proxy_write_ack, 0..);
+        self.read_write_ack(d);
         let (lease, silent) = (&mut self.leader_lease, &mut self.proxy_silent_max);
         d.span("leader_lease", lease, LEASE_MIN..=LEASE_MAX);
         d.span("proxy_silent_max", silent, SILENT_MIN..=SILENT_MAX);

@@ -5,6 +5,7 @@
 
 use codis_core::model::Topom;
 use codis_core::records::Term;
+use codis_core::write_ack::WriteAck;
 
 use crate::audit::AuditLog;
 use crate::claims::Claims;
@@ -53,5 +54,10 @@ impl Context {
     /// The lease is over.
     pub fn order(&self) -> Result<Term, Failure> {
         self.lease.order()
+    }
+
+    /// Returns the acknowledgement mode of the product.
+    pub fn write_ack(&self) -> WriteAck {
+        codis_topom::write_ack::mode(&self.state.cluster(), self.settings.proxy_write_ack)
     }
 }

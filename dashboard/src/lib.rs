@@ -50,3 +50,4 @@ pub mod state;
 pub mod stats;
 pub mod store;
 pub mod timer;
+mod write_ack;

@@ -78,6 +78,7 @@ impl Collector for ClusterMetrics {
         let stats = stats::with_servers(&context, context.polls.figures());
         let (servers, blocked) = (stats.group.stats, stats.group.blocked);
         members::problems(out, &stats.problems)?;
+        members::sets(out, &stats.write_ack)?;
         members::losses(out, &cluster, &context.polls.losses())?;
         plain(out, &context, &cluster, blocked.len())?;
         let help = "Slots by state of their migration";

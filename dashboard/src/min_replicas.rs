@@ -45,13 +45,14 @@ pub async fn manage(context: Arc<Context>) {
     // The process at each address that has what it should: a later change by hand stands.
     let mut settled: BTreeMap<String, Option<String>> = BTreeMap::new();
     let mut pauses: BTreeMap<String, Instant> = BTreeMap::new();
+    let mut needed = context.write_ack().replicas();
     while views.has_changed().is_ok() {
+        if std::mem::replace(&mut needed, context.write_ack().replicas()) != needed {
+            settled.clear();
+        }
         let now = Instant::now();
         pauses.retain(|_, until| *until > now);
-        let mut duties = duties(
-            &context.state.cluster(),
-            u32::from(context.settings.proxy_write_ack),
-        );
+        let mut duties = duties(&context.state.cluster(), needed.into());
         duties.retain(|duty| {
             let run_id = context.polls.run_id(&duty.addr);
             let is_settled = run_id.is_some() && settled.get(&duty.addr) == Some(&run_id);

@@ -6,6 +6,7 @@ use codis_core::api::{ProxyStats, Slot};
 use codis_core::model::{Proxy, Sentinel};
 use codis_core::records::{TERM_HEADER, Term};
 use codis_core::table::{LAYOUT_HEADER, Layout};
+use codis_core::write_ack::WriteAck;
 use codis_core::xauth;
 use codis_runtime::http::{Client, ClientError, Connection};
 
@@ -32,8 +33,6 @@ pub struct ProxyApi {
     audit: AuditLog,
     product_name: String,
     product_auth: String,
-    /// `proxy_write_ack`.
-    write_ack: u8,
     run: u64,
 }
 
@@ -67,7 +66,6 @@ impl ProxyApi {
             audit,
             product_name: settings.product_name.clone(),
             product_auth: settings.product_auth.clone(),
-            write_ack: settings.proxy_write_ack,
             run: run(),
         }
     }
@@ -162,9 +160,6 @@ impl ProxyApi {
 
     /// Lets it take clients.
     pub async fn start(&self, audit: &Audit, proxy: &Proxy) -> Result<(), ClientError> {
-        if self.write_ack > 0 {
-            self.write_ack(proxy).await?;
-        }
         self.put(audit, proxy, "start").await
     }
 
@@ -173,36 +168,21 @@ impl ProxyApi {
         self.put(audit, proxy, "shutdown").await
     }
 
-    /// Gives it the number of replicas that must have a write. An original knows nothing of that.
-    async fn write_ack(&self, proxy: &Proxy) -> Result<(), ClientError> {
-        let replicas = self.write_ack;
-        let path = format!(
-            "/api/proxy/write-ack/{}/{replicas}",
-            self.xauth(&proxy.token)
-        );
-        match self
-            .change(self.client.put::<String>(&proxy.admin_addr, &path))
+    /// Sends the number of replicas that must have a write.
+    pub async fn write_ack(&self, proxy: &Proxy, mode: WriteAck) -> Result<(), ClientError> {
+        let (xauth, replicas) = (self.xauth(&proxy.token), mode.replicas());
+        let path = format!("/api/proxy/write-ack/{xauth}/{replicas}");
+        self.change(self.client.put::<String>(&proxy.admin_addr, &path))
             .await
-        {
-            Err(error) if error.is_answer() => {
-                if replicas > 0 {
-                    let (proxy, error) = (&proxy.admin_addr, error.to_string());
-                    tracing::warn!(proxy, error, "proxy does not take over proxy_write_ack");
-                }
-                Ok(())
-            }
-            outcome => outcome,
-        }
     }
 
-    /// Gives it the sentinels of the product, and the product's `proxy_write_ack`.
+    /// Gives it the sentinels of the product.
     pub async fn sentinels(
         &self,
         audit: &Audit,
         proxy: &Proxy,
         sentinel: &Sentinel,
     ) -> Result<(), ClientError> {
-        self.write_ack(proxy).await?;
         let (addr, words) = (&proxy.admin_addr, sentinel.servers.join(","));
         let path = format!("/api/proxy/sentinels/{}", self.xauth(&proxy.token));
         let call = self.client.put_json::<_, String>(addr, &path, sentinel);

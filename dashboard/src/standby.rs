@@ -12,6 +12,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method};
 use axum::response::{IntoResponse as _, Response};
 use codis_core::api::{
     GroupSection, Overview, ProxySection, SentinelSection, SlotActionSection, Stats,
+    WriteAckSection,
 };
 use codis_core::model::Topom;
 use codis_core::records::Term;
@@ -348,6 +349,7 @@ fn stats(cluster: &Cluster) -> Stats {
     let mut proxies: Vec<_> = cluster.proxies().cloned().collect();
     proxies.sort_by_key(|proxy| proxy.id);
     Stats {
+        write_ack: WriteAckSection::default(),
         closed: false,
         problems: Vec::new(),
         slots: cluster.slots().to_vec(),

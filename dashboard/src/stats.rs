@@ -12,7 +12,7 @@ use codis_topom::blocked::{self, ObservedProduct};
 use codis_topom::problems::{self, Product};
 
 use crate::context::Context;
-use crate::mover;
+use crate::{mover, write_ack};
 
 /// `GET /topom`.
 pub fn overview(context: &Context) -> Overview {
@@ -41,6 +41,7 @@ pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -
     let mut stats = Stats {
         closed: false,
         problems: Vec::new(),
+        write_ack: write_ack::observe(context, &cluster, |seen| seen.section()),
         slots: cluster.slots().to_vec(),
         group: GroupSection {
             models: cluster.groups().cloned().collect(),
@@ -63,7 +64,7 @@ pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -
     };
     let product = Product {
         name: &context.settings.product_name,
-        write_ack: context.settings.proxy_write_ack,
+        write_ack: stats.write_ack.mode.replicas(),
         doubted_slots: context.copying.doubted().len(),
         losses: &context.polls.losses(),
     };

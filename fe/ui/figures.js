@@ -84,6 +84,7 @@ function server(stats, group, index, now) {
     status: state.status, level: state.level, detail: state.detail,
     age: age(report, now),
     ha: haMark(stats, group, index),
+    in_sync: index === 0 ? undefined : stats.write_ack?.sets?.[group.id]?.members.includes(addr),
     action: action?.state ?? "", action_index: action?.index ?? 0,
     memory: Number(info.used_memory ?? 0), memory_max: Number(info.maxmemory ?? 0),
     databases: databases(info), keys: keys(info),
@@ -100,6 +101,7 @@ export function groups(stats) {
       id: group.id, servers, out_of_sync: Boolean(group.out_of_sync),
       promoting: group.promoting?.state ?? "", promoting_index: group.promoting?.index ?? 0,
       ha_elsewhere: master && !group.servers.some((s) => s.server === master) ? master : "",
+      single_copy_ms: stats.write_ack?.sets?.[group.id]?.single_copy_ms,
       ha_conflict: servers.some((s) => s.ha === "real_master"),
       slots: (stats.slots ?? []).filter((slot) => slot.group_id === group.id).length,
     };

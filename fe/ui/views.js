@@ -35,6 +35,7 @@ export function overview(shown) {
       ["Product", product],
       ["Dashboard", outside(topom.admin_addr ?? "", "/topom", topom.admin_addr ?? "")],
       ["Coordinator", `${config.coordinator_name ?? ""} ${config.coordinator_addr ?? ""}`],
+      ["Write acknowledgement", `${stats.write_ack?.mode ?? 0}${stats.write_ack?.pending?.length ? " (not in force)" : ""}`],
       ["Version", version],
       ["Running since", (topom.start_time ?? "").replace(/ m=.*$/, "")],
     ]),
@@ -121,6 +122,7 @@ function oneGroup({ stats, act, product }, group) {
       h("span", { class: "dim" }, `${group.slots} slots`),
       group.promoting && h("span", { class: "bad" }, `promoting: ${group.promoting}`),
       group.out_of_sync && h("span", { class: "bad" }, "OUT OF SYNC"),
+      group.single_copy_ms !== undefined && h("span", { class: "warn" }, `one copy for ${Math.floor(group.single_copy_ms / 1000)} s`),
       group.ha_elsewhere && h("span", { class: "bad" }, `[HA: ${group.ha_elsewhere}]`),
       h("div", { class: "actions" },
         button("SYNC", () => act(groupActions.resync(group.id, stats)), group.out_of_sync ? "needed danger" : ""),
@@ -143,7 +145,8 @@ function serverRow({ act, product }, group, server) {
   const info = () => showRead(`INFO of ${server.addr}`, api.read(product, `group/info/${encodeURIComponent(server.addr)}`));
   return [
     master ? "master" : server.index,
-    h("span", { class: "mono" }, server.addr, " ", h("span", { class: HA_LEVEL[server.ha] ?? "" }, HA[server.ha])),
+    h("span", { class: "mono" }, server.addr, " ", h("span", { class: HA_LEVEL[server.ha] ?? "" }, HA[server.ha]),
+      server.in_sync !== undefined && h("span", { class: server.in_sync ? "good" : "warn" }, server.in_sync ? " [in sync]" : " [not in sync]")),
     button("S", info),
     server.datacenter,
     server.link === null ? state(server.level, server.status, server.detail, server.age)

@@ -66,6 +66,7 @@ pub static ACTIONS: &[Action] = &[
     dashboard("shutdown"),
     dashboard("reload"),
     dashboard("log-level"),
+    dashboard("write-ack"),
     dashboard("slots-assign")
         .needs(&["beg", "end"])
         .one_of(&["gid", "offline"])

@@ -56,6 +56,13 @@ const VALUES: &[(&str, Option<char>, &str, &str)] = &[
         "error, warn, info, debug or none",
     ),
     (
+        "write-ack",
+        None,
+        "MODE",
+        "acknowledge a write when the in-sync set has it (sync), or so many replicas (0, 1, ...); \
+         stored with the product. `file`: use proxy_write_ack of dashboard.toml again",
+    ),
+    (
         "fillslots",
         None,
         "FILE",
@@ -306,12 +313,13 @@ pub fn command() -> Command {
         .mut_args(abbreviated)
 }
 
-/// Beginnings that were unique before --admin-auth, --verify and --import.
+/// Beginnings that were unique before --admin-auth, --verify, --import and --write-ack.
 fn abbreviated(arg: Arg) -> Arg {
     match arg.get_id().as_str() {
         "addr" => arg.alias("ad"),
         "version" => arg.aliases(["v", "ve", "ver"]),
         "interval" => arg.alias("i"),
+        "wait" => arg.alias("w"),
         _ => arg,
     }
 }

@@ -72,6 +72,14 @@ fn result(failover: &Failover) -> String {
         }
         (None, _) => format!("{cause}; not replaced: {}", failover.outcome),
     };
+    let result = match failover.in_sync.as_deref() {
+        None => result,
+        Some([]) => format!("{result}; in sync: none"),
+        Some(members) => {
+            let members: Vec<String> = members.iter().map(ToString::to_string).collect();
+            format!("{result}; in sync: {}", members.join(", "))
+        }
+    };
     match &failover.loss {
         Some(loss) => format!("{result}; data lost: {loss}"),
         None => result,

@@ -10,6 +10,7 @@
 mod claim;
 mod confirm;
 mod files;
+mod members;
 mod pause;
 mod preflight;
 mod running;
@@ -321,7 +322,9 @@ impl Import<'_> {
                 copy.complete().await?;
             }
             self.check_sources().await?;
-            compare_masters(&self.dashboard.fresh_stats().await?, masters)?;
+            let stats = self.dashboard.fresh_stats().await?;
+            compare_masters(&stats, masters)?;
+            note(&members::confirm(&stats, self.product).await?);
             let imported = sources::keys(self.sources).await?;
             let product = (masters, self.product);
             if let Some(warning) = self.unfinished.check(imported, product).await? {

@@ -14,6 +14,7 @@ mod relay;
 mod restore;
 mod sentinels;
 mod servers;
+mod write_ack;
 
 use std::path::Path;
 

@@ -5,6 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use codis_core::api::Slot;
 use codis_core::model::Proxy;
+use codis_core::write_ack::WriteAck;
 use codis_runtime::http::ClientError;
 use codis_topom::dashboard::{ProxyAnswer, ProxyCall, ProxyFailure, ProxyFigures};
 use codis_topom::pulse::CallResult;
@@ -45,12 +46,16 @@ pub async fn call(
             return lifted.map(done).map_err(failure);
         }
         ProxyCall::Start(audit) => {
+            if context.write_ack().replicas() > 0 {
+                send_write_ack(context, proxy).await?;
+            }
             return api.start(&audit, proxy).await.map(done).map_err(failure);
         }
         ProxyCall::Shutdown(audit) => {
             return api.shutdown(&audit, proxy).await.map(done).map_err(failure);
         }
         ProxyCall::Sentinels(audit, sentinel) => {
+            send_write_ack(context, proxy).await?;
             let told = api.sentinels(&audit, proxy, &sentinel).await;
             return told.map(done).map_err(failure);
         }
@@ -77,6 +82,36 @@ pub async fn call(
         context.counters.fills_failed.inc();
         failure(error)
     })
+}
+
+/// Returns the proxy at an address, if it accepts our secret and the mode of the product.
+///
+/// # Errors
+/// The step that failed, and why.
+pub async fn identify(context: &Context, addr: &str) -> Result<Box<Proxy>, (String, String)> {
+    let proxy = context.proxies.identify(addr).await?;
+    let checked = crate::write_ack::check_proxy(context, &proxy).await;
+    checked.map_err(|why| ("check of proxy_write_ack".to_owned(), why))?;
+    Ok(proxy)
+}
+
+/// Sends a numeric `proxy_write_ack`. A Codis 3.2 proxy refuses it, and still serves.
+async fn send_write_ack(context: &Context, proxy: &Proxy) -> Result<(), ProxyFailure> {
+    let mode = context.write_ack();
+    if mode == WriteAck::Sync {
+        // The number that it has must stay until the sets are in force.
+        return Ok(());
+    }
+    match context.proxies.write_ack(proxy, mode).await {
+        Err(error) if error.is_answer() => {
+            if mode.replicas() > 0 {
+                let (proxy, error) = (&proxy.admin_addr, error.to_string());
+                tracing::warn!(proxy, error, "proxy does not take over proxy_write_ack");
+            }
+            Ok(())
+        }
+        outcome => outcome.map_err(failure),
+    }
 }
 
 /// Asks for the figures of a proxy, and keeps them for those who read statistics.

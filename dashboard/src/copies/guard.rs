@@ -15,6 +15,7 @@ use tokio::sync::Notify;
 use super::lock;
 use super::stops::Stops;
 use crate::context::Context;
+use crate::write_ack;
 
 /// The pause between two checks of a group.
 pub const POLL: Duration = Duration::from_millis(100);
@@ -173,8 +174,24 @@ impl Records for Guard {
         let cluster = self.context.state.cluster();
         let group = cluster.find_server(master).map(|(group, _)| group);
         let servers = group.iter().flat_map(|group| &group.servers);
-        let others = servers.filter(|server| server.addr != master);
-        others.map(|server| server.addr.clone()).collect()
+        let set = group.filter(|_| cluster.fence().sync).and_then(|group| {
+            write_ack::observe(&self.context, &cluster, |seen| seen.set(group.id))
+        });
+        let members = set.map(|set| set.members).unwrap_or_default();
+        // Beside a member, a replica that is neither in the set nor about to join is not needed.
+        let is_needed = |addr: &String| {
+            let link = || {
+                self.context
+                    .polls
+                    .server(addr)?
+                    .remove("master_link_status")
+            };
+            members.is_empty() || members.contains(addr) || link().is_some_and(|it| it == "up")
+        };
+        let others = servers
+            .map(|server| &server.addr)
+            .filter(|addr| *addr != master);
+        others.filter(|addr| is_needed(addr)).cloned().collect()
     }
 
     fn completed(&self, slots: &[SlotId], mark: &Mark) {

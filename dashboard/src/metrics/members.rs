@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codis_core::api::{Blocked, Problem, ServerStats};
+use codis_core::api::{Blocked, Problem, ServerStats, WriteAckSection};
 use codis_core::model::Group;
 use codis_topom::Cluster;
 use codis_topom::problems::LostWrites;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
 
 use super::{Encoded, gauge};
 use crate::context::Context;
@@ -172,6 +173,32 @@ pub fn problems(out: &mut DescriptorEncoder<'_>, problems: &[Problem]) -> Encode
     };
     for labels in problems.iter().map(labels).collect::<BTreeSet<_>>() {
         gauge(1).encode(family.encode_family(&labels)?)?;
+    }
+    Ok(())
+}
+
+/// The acknowledgement mode and the in-sync sets.
+pub fn sets(out: &mut DescriptorEncoder<'_>, section: &WriteAckSection) -> Encoded {
+    let help = "1 if this configured value of proxy_write_ack is in force";
+    let mut family = out.encode_descriptor("write_ack", help, None, MetricType::Gauge)?;
+    let labels = [("mode", section.mode.to_string())];
+    gauge(section.pending.is_empty().into()).encode(family.encode_family(&labels)?)?;
+    let help = "1 for each member of the in-sync set";
+    let mut family = out.encode_descriptor("server_in_sync", help, None, MetricType::Gauge)?;
+    for (group, set) in &section.sets {
+        for server in &set.members {
+            let labels = [("group", group.as_str()), ("server", server.as_str())];
+            gauge(1).encode(family.encode_family(&labels)?)?;
+        }
+    }
+    let (name, help) = (
+        "group_single_copy_seconds",
+        "For how long the in-sync set has been empty",
+    );
+    let mut family = out.encode_descriptor(name, help, None, MetricType::Gauge)?;
+    for (group, set) in &section.sets {
+        let seconds = ConstGauge::new(set.single_copy_ms.unwrap_or(0) as f64 / 1e3);
+        seconds.encode(family.encode_family(&[("group", group.as_str())])?)?;
     }
     Ok(())
 }

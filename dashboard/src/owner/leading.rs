@@ -31,7 +31,7 @@ use crate::polls::Polls;
 use crate::proxies::ProxyApi;
 use crate::state::State;
 use crate::store::{self, Fence, Store};
-use crate::{groups, min_replicas, names, pollers, promote, sentinels};
+use crate::{groups, min_replicas, names, pollers, promote, sentinels, write_ack};
 
 /// How long reading all records may take.
 const LOAD_MAX: Duration = Duration::from_secs(30);
@@ -305,6 +305,7 @@ fn tasks_of(context: &Arc<Context>) -> JoinSet<()> {
     tasks.spawn(sentinels::keep_in_sync(context.clone()));
     tasks.spawn(sentinels::forget_who_left(context.clone()));
     tasks.spawn(sentinels::listen_all(context.clone()));
+    tasks.spawn(write_ack::manage(context.clone()));
     tasks
 }
 

@@ -68,7 +68,9 @@ pub async fn run(
             Err(Failed::Otherwise(failure)) => break Err(failure),
             Err(Failed::Refused(why)) => why,
         };
-        let may_be_old = why.contains(NO_CANDIDATE) && Instant::now() < deadline;
+        // A change of the in-sync set keeps all sentinels busy for a moment.
+        let is_busy = why.contains("INPROG") && context.state.cluster().fence().sync;
+        let may_be_old = (is_busy || why.contains(NO_CANDIDATE)) && Instant::now() < deadline;
         if !may_be_old || !fits(context, group, candidate).await {
             break Err(Failure::new(why));
         }

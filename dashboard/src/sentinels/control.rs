@@ -32,7 +32,7 @@ pub async fn add(context: &Context, audit: Audit, addr: String) -> Result<(), Fa
     let login = context.settings.sentinel_login();
     let limit = context.settings.sentinel_client_timeout.duration();
     // Every sentinel is told the password of the servers.
-    let (_, info) = match peer::meet(&addr, &login, limit).await {
+    let (mut met, info) = match peer::meet(&addr, &login, limit).await {
         Err(error @ Error::WrongPassword { .. }) => {
             return Err(Failure::new(format!(
                 "sentinel-[{addr}] can't be added: it refuses the password of the sentinels \
@@ -49,6 +49,7 @@ pub async fn add(context: &Context, audit: Audit, addr: String) -> Result<(), Fa
              (group/add, codis-admin --group-add)"
         )));
     }
+    crate::write_ack::check_sentinel(context, &mut met).await?;
     check_no_majority_is_silent(context, &addr).await?;
     let peer = (addr.as_str(), &login);
     orders::send::<redis::Value>(context, &audit, peer, limit, &command).await?;

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use codis_core::addr::Addr;
 use codis_core::paths;
 use codis_core::time::Time;
-use codis_topom::Cluster;
 use codis_topom::dashboard::Input;
 use codis_topom::watchlist::{self, Leasing, Options, Order, Plan, Wanted, Watchlist};
+use codis_topom::{Cluster, write_ack};
 use redis::{Cmd, Value};
 
 use super::witnesses::adopt_newer_masters;
@@ -203,7 +203,12 @@ fn options(settings: &Settings, cluster: &Cluster) -> Options {
         lease: settings.ha_lease.duration(),
         master_wait: settings.sentinel_master_wait.duration(),
         sentinels: cluster.sentinel().servers.len(),
-        write_ack: settings.proxy_write_ack.into(),
+        write_ack: write_ack::mode(cluster, settings.proxy_write_ack)
+            .replicas()
+            .into(),
+        sync: cluster.fence().sync,
+        min_sync: settings.ha_min_sync,
+        unclean_after: settings.ha_unclean_after.duration(),
         failover_timeout: settings.sentinel_failover_timeout.duration(),
         auth_pass: settings.product_auth.clone(),
         notification_script: settings.sentinel_notification_script.clone(),

@@ -171,6 +171,8 @@ impl SentinelDouble {
     /// Says that `master` leads `group` at `epoch`.
     pub fn say(&self, group: u32, epoch: u64, master: &str) {
         let record = Topology {
+            in_sync: None,
+            member_has_acks: false,
             name: format!("{PRODUCT}-{group}"),
             epoch: Epoch(epoch),
             master: master.parse().unwrap(),

@@ -119,6 +119,8 @@ pub struct Handover {
     group: u32,
     candidate: String,
     before: Epoch,
+    /// The master that stays at higher epochs while only its in-sync set changes.
+    confirmed: Option<String>,
     manner: Manner,
     untried: VecDeque<String>,
     stock: Vec<String>,
@@ -149,6 +151,10 @@ impl Handover {
             group,
             candidate: candidate.to_owned(),
             before: cluster.epoch(group),
+            confirmed: cluster
+                .fence()
+                .sync
+                .then(|| cluster.master(group).to_owned()),
             manner,
             stock: Vec::new(),
             untried: untried.into(),
@@ -204,9 +210,10 @@ impl Handover {
         let master = cluster.master(self.group);
         if master == self.candidate {
             self.end(Ok(()));
-        } else if cluster
-            .topology(self.group)
-            .is_some_and(|held| held.master == master)
+        } else if self.confirmed.as_deref() != Some(master)
+            && cluster
+                .topology(self.group)
+                .is_some_and(|held| held.master == master)
         {
             self.end(Err(Failure::Other {
                 server: self.candidate.clone(),

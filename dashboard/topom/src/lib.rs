@@ -31,6 +31,7 @@ pub mod rebalance;
 pub mod row;
 pub mod sync;
 pub mod watchlist;
+pub mod write_ack;
 
 mod change;
 mod cluster;

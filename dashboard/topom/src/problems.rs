@@ -7,9 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use codis_core::api::{Problem, ProxyStats, ServerStats, Stats};
+use codis_core::api::{GroupSet, Problem, ProxyStats, ServerStats, Stats};
 use codis_core::model::Group;
 use codis_core::paths::monitor_name;
+use codis_core::write_ack::WriteAck;
 
 /// A replica that has not acknowledged for so many seconds is not in sync. It does so each second.
 const ACK_AGE_MAX: u64 = 3;
@@ -66,6 +67,12 @@ pub fn judge(stats: &Stats, product: &Product<'_>) -> Vec<Problem> {
             0,
             text,
         ));
+    }
+    if stats.write_ack.mode == WriteAck::Sync && owners.iter().any(|group| *group != 0) {
+        problems.extend(stats.write_ack.pending.iter().map(|why| {
+            let text = format!("proxy_write_ack = \"sync\" is not in force: {why}");
+            Problem::new(Problem::DATA_AT_RISK, "sync-pending", 0, text)
+        }));
     }
     for group in groups.filter(|group| owners.contains(&group.id)) {
         problems.extend(of_group(stats, group, product.write_ack));
@@ -134,12 +141,19 @@ fn of_group(stats: &Stats, group: &Group, write_ack: u8) -> Vec<Problem> {
     let Some(polled) = stats.group.stats.get(addr) else {
         return Vec::new();
     };
+    let set = stats.write_ack.sets.get(&group.id.to_string());
     let Some(master) = info(polled) else {
         let why = polled.error.as_ref().map_or("timeout", |it| &it.cause);
         let is_full = why.contains("max number of clients");
         let reason = if is_full { "maxclients" } else { "master-down" };
         let text = format!("master {addr} does not answer the dashboard ({why})");
-        return vec![fails((reason, text))];
+        let alone = set.filter(|set| set.members.is_empty() && !is_full);
+        let alone = alone.map(|_| ("no-member", second_fault(group)));
+        return [(reason, text)]
+            .into_iter()
+            .chain(alone)
+            .map(fails)
+            .collect();
     };
     let mut problems: Vec<Problem> = refusals(addr, master).into_iter().map(fails).collect();
     let copies = replicas_in_sync(stats, group, master);
@@ -150,7 +164,9 @@ fn of_group(stats: &Stats, group: &Group, write_ack: u8) -> Vec<Problem> {
         );
         problems.push(fails(("noreplicas", text)));
     }
-    if copies == 0 {
+    if let Some(set) = set {
+        problems.extend(of_set(group.id, addr, set));
+    } else if copies == 0 {
         let text = format!("no replica is in sync: only master {addr} has the latest writes");
         problems.push(at_risk("single-copy", text));
     }
@@ -159,6 +175,39 @@ fn of_group(stats: &Stats, group: &Group, write_ack: u8) -> Vec<Problem> {
         problems.push(at_risk("save-fails", text));
     }
     problems
+}
+
+/// Describes the choice when a master is down and its in-sync set is empty.
+fn second_fault(group: &Group) -> String {
+    let force = group.servers.get(1).map(|replica| {
+        let (gid, addr) = (group.id, &replica.addr);
+        format!(
+            ", or accept the loss (codis-admin --promote-server --gid={gid} --addr={addr} --force)"
+        )
+    });
+    format!(
+        "its in-sync set is empty, so only the master has the latest writes: start it{}",
+        force.unwrap_or_default()
+    )
+}
+
+fn of_set(group: u32, master: &str, set: &GroupSet) -> Vec<Problem> {
+    let (members, min) = (set.members.len(), usize::from(set.min));
+    let short = (members < min).then(|| {
+        let text = format!(
+            "{members} replicas are in the in-sync set, and ha_min_sync is {min} (NOREPLICAS): \
+             start or add replicas"
+        );
+        Problem::new(Problem::WRITES_FAIL, "noreplicas", group, text)
+    });
+    let alone = set.single_copy_ms.map(|millis| {
+        let text = format!(
+            "no replica is in sync: only master {master} has the writes of the last {} s",
+            millis.div_ceil(1000).max(1)
+        );
+        Problem::new(Problem::DATA_AT_RISK, "single-copy", group, text)
+    });
+    short.into_iter().chain(alone).collect()
 }
 
 /// Returns why a master that answers refuses writes.
@@ -337,6 +386,27 @@ mod tests {
         ] {
             assert_eq!(reasons(&stats(fields), 1), expected, "{fields}");
         }
+    }
+
+    #[test]
+    fn a_group_with_a_set_is_judged_by_it() {
+        let mut stats = stats("");
+        stats.write_ack.mode = WriteAck::Sync;
+        stats.write_ack.pending.push("why".to_owned());
+        assert_eq!(reasons(&stats, 0), "sync-pending");
+        let set = GroupSet {
+            min: 1,
+            single_copy_ms: Some(0),
+            ..GroupSet::default()
+        };
+        stats.write_ack.pending.clear();
+        stats.write_ack.sets.insert("1".to_owned(), set);
+        assert_eq!(reasons(&stats, 0), "noreplicas single-copy");
+        stats
+            .group
+            .stats
+            .insert("a".to_owned(), ServerStats::default());
+        assert_eq!(reasons(&stats, 0), "master-down no-member");
     }
 
     #[test]

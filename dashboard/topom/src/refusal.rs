@@ -6,6 +6,8 @@ use codis_core::model::ActionState;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[allow(missing_docs, reason = "the text of each variant says what it means")]
 pub enum Refusal {
+    #[error("proxy_write_ack can't be {0}, and nothing was changed: {1}")]
+    WriteAck(codis_core::write_ack::WriteAck, String),
     #[error("invalid group id = {0}, out of range")]
     GroupIdOutOfRange(i64),
     #[error("group-[{0}] already exists")]

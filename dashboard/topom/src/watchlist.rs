@@ -41,6 +41,8 @@ const LEASE: &str = "lease-milliseconds";
 /// Its options for promotions that would lose data.
 pub(crate) const MASTER_WAIT: &str = "master-wait-milliseconds";
 const WRITE_ACK: &str = "write-ack-replicas";
+/// The option of codis-sentinel that turns in-sync sets on.
+pub(crate) const WRITE_ACK_SYNC: &str = "write-ack-sync";
 /// Its option for the servers on record.
 const SERVERS: &str = "product-servers";
 

@@ -4,7 +4,7 @@ use codis_bed::product::{Bed, Dashboard, Redis, redis_call};
 use codis_core::slot::SlotId;
 use redis::Value;
 
-use super::operator::{commands, edited_page, refused, run, slot_error, until_served_by};
+use super::operator::{commands, edited_page, refused, run, until_served_by};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn advice_about_keys_and_memory_of_a_move_works() {

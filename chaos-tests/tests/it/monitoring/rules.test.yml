@@ -257,6 +257,8 @@ tests:
       - {series: 'codis_dashboard_problem{product="p", kind="writes-fail", reason="maxmemory", group="1"}', values: '1x280'}
       - {series: 'codis_dashboard_problem{product="p", kind="writes-fail", reason="noreplicas", group="2"}', values: '_x255 1 1 stale'}
       - {series: 'codis_dashboard_problem{product="p", kind="data-at-risk", reason="single-copy", group="1"}', values: '1x280'}
+      - {series: 'codis_dashboard_problem{product="p", kind="data-at-risk", reason="sync-pending", group="0"}', values: '1x280'}
+      - {series: 'codis_dashboard_problem{product="p", kind="writes-fail", reason="no-member", group="3"}', values: '1x280'}
       - {series: 'codis_dashboard_problem{product="p", kind="not-fenced", reason="old-proxy", group="0", proxy="a"}', values: '1x280'}
       - {series: 'codis_dashboard_problem{product="p", kind="data-lost", reason="failover", group="2"}', values: '1x280'}
       - {series: 'codis_dashboard_group_lost_bytes{product="p", group="1"}', values: '0x280'}
@@ -271,6 +273,8 @@ tests:
           - {labels: 'ALERTS{alertname="CodisProxyNotReady", alertstate="firing", severity="page", product="p", node="n4"}', value: 1}
           - {labels: 'ALERTS{alertname="CodisDataLost", alertstate="firing", severity="page", product="p", group="2"}', value: 1}
           - {labels: 'ALERTS{alertname="CodisOneCopy", alertstate="firing", severity="warn", product="p", group="1", reason="single-copy"}', value: 1}
+          - {labels: 'ALERTS{alertname="CodisSecondFault", alertstate="firing", severity="page", product="p", group="3"}', value: 1}
+          - {labels: 'ALERTS{alertname="CodisSyncNotInForce", alertstate="firing", severity="warn", product="p"}', value: 1}
           - {labels: 'ALERTS{alertname="CodisProxyNotFenced", alertstate="firing", severity="warn", product="p"}', value: 1}
 
   - name: a backup that is too old or was never taken, but not a recent one or a first one that takes minutes

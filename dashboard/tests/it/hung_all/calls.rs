@@ -151,6 +151,7 @@ impl<'a> Calls<'a> {
             "slots/action/cancel/X/320",
             "slots/action/cancel-range/X/320/321",
             "slots/action/disabled/X/0",
+            "write-ack/X/file",
         ];
         for change in changes {
             self.put(change, "", End::Well).await;

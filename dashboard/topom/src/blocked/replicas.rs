@@ -100,6 +100,10 @@ fn explain<'a>(
             why("it may lack data")
         ),
         (_, Some(own)) => return own,
+        ("no-replica-in-step", None) if seen.cluster.fence().sync => format!(
+            "server-[{addr}] is not in the in-sync set: it joins when it has kept up with its \
+             master for some seconds (check the network between them, and from the proxies)"
+        ),
         ("no-replica-in-step", None) => format!(
             "server-[{addr}] is not in sync: {}",
             why("it is behind its master (check the network between them)")

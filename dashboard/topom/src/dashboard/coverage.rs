@@ -64,9 +64,17 @@ impl Coverage {
             return;
         }
         let proxies = covered.into_iter().cloned().collect();
-        let change = Change::PutFence(Fence { leases, proxies });
         self.is_storing = true;
-        let decide = Box::new(move |_: &Cluster| Ok(vec![change]));
+        let decide = Box::new(move |cluster: &Cluster| {
+            let held = cluster.fence();
+            Ok(vec![Change::PutFence(Fence {
+                leases,
+                proxies,
+                write_ack: held.write_ack,
+                // In-sync sets need leases.
+                sync: held.sync && leases,
+            })])
+        });
         cx.records.ask(Caller::Fence, Audit::own("fence"), decide);
     }
 

@@ -221,7 +221,11 @@ impl Sentinels {
                 "cannot adopt the master that the sentinels report"
             );
         }
-        cx.calls.push(Effect::Count(Figure::Adoption));
+        // An epoch that only changes the in-sync set is no failover.
+        let is_same = self.masters.get(&group) == Some(&master);
+        if !(is_same && cx.records.cluster().fence().sync) {
+            cx.calls.push(Effect::Count(Figure::Adoption));
+        }
         let took_ms = cx.now.since(begun).as_millis() as u64;
         tracing::info!(
             group,

@@ -199,7 +199,9 @@ impl Starts {
         let addr = &start.addr;
         tracing::warn!(addr, step, cause, "cannot reach the proxy");
         let mut text = format!("proxy@{addr} {step} failed");
-        if start.step == (Step::Identifying { is_new: true }) {
+        // These two errors of `online` have no cause in Codis 3.2.
+        let is_original = ["fetch model", "check xauth"].contains(&step);
+        if !is_original || start.step == (Step::Identifying { is_new: true }) {
             text = format!("{text}, {cause}");
         }
         self.end(cx, id, Err(text));

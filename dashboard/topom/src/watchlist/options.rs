@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::{Fields, LEASE, MASTER_WAIT, REFUSED_AFTER, WRITE_ACK};
+use super::{Fields, LEASE, MASTER_WAIT, REFUSED_AFTER, WRITE_ACK, WRITE_ACK_SYNC};
 
 const SENTINELS: &str = "product-sentinels";
 
@@ -24,6 +24,12 @@ pub struct Options {
     pub master_wait: Duration,
     /// How many replicas have each acknowledged write.
     pub write_ack: u32,
+    /// Each epoch has an in-sync set.
+    pub sync: bool,
+    /// With fewer members in the set, writes are refused.
+    pub min_sync: u8,
+    /// How long a master is down before a replica outside the set is promoted; zero is never.
+    pub unclean_after: Duration,
     /// How many sentinels the product has on record; zero is unknown.
     pub sentinels: usize,
     /// How long a failover may take.
@@ -51,11 +57,18 @@ impl Options {
             (LEASE, self.lease.as_millis()),
             (MASTER_WAIT, self.master_wait.as_millis()),
             (WRITE_ACK, u128::from(self.write_ack)),
+            ("in-sync-min", u128::from(self.min_sync)),
+            ("unclean-after-milliseconds", self.unclean_after.as_millis()),
             (SENTINELS, self.sentinels as u128),
         ];
-        let listed = own.into_iter().filter(|it| fields.contains_key(it.0));
-        let all = all.into_iter().chain(listed);
-        all.map(|(option, value)| (option, value.to_string()))
+        let as_text = |(option, value): (_, u128)| (option, value.to_string());
+        let sync = (
+            WRITE_ACK_SYNC,
+            if self.sync { "yes" } else { "no" }.to_owned(),
+        );
+        let own = own.into_iter().map(as_text).chain([sync]);
+        let listed = own.filter(|it| fields.contains_key(it.0));
+        all.into_iter().map(as_text).chain(listed)
     }
 
     /// Repeats the number of sentinels to one that counts more while the master is down. It then
@@ -79,6 +92,7 @@ impl fmt::Debug for Options {
             .field("lease", &self.lease)
             .field("master_wait", &self.master_wait)
             .field("write_ack", &self.write_ack)
+            .field("sync", &self.sync)
             .field("failover_timeout", &self.failover_timeout)
             .finish_non_exhaustive()
     }

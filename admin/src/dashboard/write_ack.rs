@@ -1,0 +1,99 @@
+//! `--write-ack`: changes when the proxies acknowledge a write.
+
+use std::time::{Duration, Instant};
+
+use anyhow::bail;
+use codis_core::api::Stats;
+use codis_core::model::Group;
+use codis_core::write_ack::WriteAck;
+
+use super::Dashboard;
+use crate::cli::Options;
+use crate::output::Answer;
+
+/// How long the mode may take to come into force, and then the replicas to join.
+const IN_FORCE_MAX: Duration = Duration::from_secs(20);
+const JOIN_MAX: Duration = Duration::from_secs(5);
+/// The dashboard refuses `sync` until it has polled a new sentinel or proxy.
+const FIRST_POLL_MAX: Duration = Duration::from_secs(3);
+const POLL: Duration = Duration::from_millis(100);
+
+/// Stores the mode, and waits until it is in force.
+pub async fn run(dashboard: &Dashboard, options: &Options) -> anyhow::Result<Answer> {
+    until(dashboard, FIRST_POLL_MAX, are_all_polled).await?;
+    dashboard
+        .put("write-ack", &[options.needed("write-ack")?])
+        .await?;
+    let stats = until(dashboard, IN_FORCE_MAX, |stats| pending(stats).is_empty()).await?;
+    let (mode, pending) = (stats.write_ack.mode, pending(&stats));
+    if !pending.is_empty() {
+        bail!(
+            "proxy_write_ack = {mode} is stored, but not in force yet; the dashboard keeps \
+             trying: {}",
+            pending.join("; ")
+        );
+    }
+    let has_no_joiner = |stats: &Stats| alone(stats).all(|group| group.servers.len() < 2);
+    let stats = until(dashboard, JOIN_MAX, has_no_joiner).await?;
+    let note = |group: &Group| format!("group-{}: no replica is in sync yet\n", group.id);
+    let notes = alone(&stats).map(note).collect();
+    Answer::lines_and_notes(
+        format!("proxy_write_ack = {mode}\n"),
+        notes,
+        &stats.write_ack,
+    )
+}
+
+/// Returns the statistics once they pass `test`, or after `limit`.
+async fn until(
+    dashboard: &Dashboard,
+    limit: Duration,
+    test: impl Fn(&Stats) -> bool,
+) -> anyhow::Result<Stats> {
+    let deadline = Instant::now() + limit;
+    loop {
+        let stats = dashboard.fresh_stats().await?;
+        if test(&stats) || Instant::now() >= deadline {
+            return Ok(stats);
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+fn are_all_polled(stats: &Stats) -> bool {
+    let (sentinels, proxies) = (&stats.sentinels, &stats.proxy);
+    sentinels
+        .model
+        .servers
+        .iter()
+        .all(|it| sentinels.stats.contains_key(it))
+        && proxies
+            .models
+            .iter()
+            .all(|it| proxies.stats.contains_key(&it.token))
+}
+
+/// Returns why the mode is not known to be in force.
+fn pending(stats: &Stats) -> Vec<String> {
+    let section = &stats.write_ack;
+    if !section.pending.is_empty() || section.mode != WriteAck::Sync {
+        return section.pending.clone();
+    }
+    let groups = stats
+        .group
+        .models
+        .iter()
+        .filter(|it| !it.servers.is_empty());
+    let unknown = groups.filter(|it| !section.sets.contains_key(&it.id.to_string()));
+    unknown
+        .map(|it| format!("no sentinel reports a set of group-[{}]", it.id))
+        .collect()
+}
+
+/// Returns the groups whose in-sync set is empty.
+pub(super) fn alone(stats: &Stats) -> impl Iterator<Item = &Group> {
+    stats.group.models.iter().filter(|group| {
+        let set = stats.write_ack.sets.get(&group.id.to_string());
+        set.is_some_and(|set| set.members.is_empty())
+    })
+}

@@ -1,0 +1,252 @@
+//! `proxy_write_ack = "sync"` from the operator's side: changes of the mode, and second faults.
+
+use std::path::Path;
+
+use codis_bed::process::Signal;
+use codis_bed::product::{Bed, Dashboard, Process, Redis, figure, neighbour, redis_call, until};
+use codis_core::slot::SlotId;
+
+use super::operator::{
+    Alert, advised, commands, follow_alert, notes_with, refused, run, shown, until_figure,
+    until_gone, until_served_by, until_writes,
+};
+
+/// Groups with their replicas, three sentinels and a proxy. Group 1 has all slots.
+struct Product {
+    groups: Vec<Vec<Redis>>,
+    board: Dashboard,
+    data: String,
+    proxy_admin: String,
+    sentinels: Vec<Redis>,
+    _proxy: Process,
+    bed: Bed,
+}
+
+impl Product {
+    async fn start(settings: &str, replicas: &[usize]) -> Self {
+        let bed = Bed::with_settings(settings);
+        let board = bed.dashboard().await;
+        let mut groups = Vec::new();
+        for (id, count) in (1..).zip(replicas) {
+            let servers = bed.replicated(*count).await;
+            board.fill_group(id, &servers).await;
+            groups.push(servers);
+        }
+        board.give(0..=1023, 1).await;
+        let sentinels = bed
+            .sentinels(&neighbour("codis-sentinel"), &board, replicas[0])
+            .await;
+        let (proxy, proxy_admin, data) = bed.proxy().await;
+        board.put(&format!("proxy/create/X/{proxy_admin}")).await;
+        Self {
+            groups,
+            board,
+            data,
+            proxy_admin,
+            sentinels,
+            _proxy: proxy,
+            bed,
+        }
+    }
+
+    async fn in_sync(settings: &str, replicas: &[usize]) -> Self {
+        let product =
+            Self::start(&format!("proxy_write_ack = \"sync\"\n{settings}"), replicas).await;
+        product.until_members(replicas.iter().sum()).await;
+        product
+    }
+
+    fn admin(&self, flags: &str) -> String {
+        shown(&self.board, &format!("codis-admin {flags}"), &[])
+    }
+
+    async fn until_members(&self, count: usize) {
+        until(&format!("{count} members"), async || {
+            self.admin("--group-status").matches("[in sync]").count() == count
+        })
+        .await;
+    }
+
+    async fn set(&self, key: &str) {
+        redis_call(&self.data, &["SET", key, "v"]).await.unwrap();
+    }
+
+    /// The replica of group 1 hangs and misses a write; then the master dies, and the replica returns.
+    async fn second_fault(&mut self) {
+        self.set("kept").await;
+        let servers = &self.groups[0];
+        servers[1].process.signal(Signal::STOP);
+        self.set("waits for the removal").await;
+        servers[0]
+            .call(&["CLIENT", "KILL", "TYPE", "replica"])
+            .await
+            .unwrap();
+        self.set("lost").await;
+        notes_with(&self.board, "has the writes of the last 3 s").await;
+        self.groups[0][0].process.kill();
+        self.groups[0][1].process.signal(Signal::CONT);
+    }
+}
+
+async fn has(server: &Redis, key: &str) -> bool {
+    server.call(&["EXISTS", key]).await.unwrap() == redis::Value::Int(1)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_mode_changes_without_a_restart_and_is_stored() {
+    let mut product = Product::start("", &[1]).await;
+    let required = "codis_proxy_write_ack_replicas";
+    refused(
+        &product.board,
+        "codis-admin --write-ack=2",
+        "group-[1] has too few replicas",
+    );
+    refused(
+        &product.board,
+        "codis-admin --write-ack=all",
+        "invalid mode",
+    );
+    assert_eq!(product.admin("--write-ack=1"), "proxy_write_ack = 1\n");
+    assert_eq!(figure(&product.proxy_admin, required).await, Some(1.0));
+    product.set("a").await;
+
+    assert!(
+        product
+            .admin("--write-ack=sync")
+            .starts_with("proxy_write_ack = sync\n")
+    );
+    assert_eq!(figure(&product.proxy_admin, required).await, Some(0.0));
+    product.board.process.stop();
+    product.board = product.bed.dashboard().await;
+    product.until_members(1).await;
+    until_figure(
+        &product.board.addr,
+        "codis_dashboard_write_ack{mode=\"sync\"}",
+        1.0,
+    )
+    .await;
+
+    assert_eq!(product.admin("--write-ack=file"), "proxy_write_ack = 0\n");
+    assert!(!product.admin("--group-status").contains("[in sync]"));
+    product.groups[0][1].process.signal(Signal::STOP);
+    product.set("b").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stock_sentinel_and_the_mode_exclude_each_other() {
+    let mut product = Product::in_sync("", &[1]).await;
+    let stock = product.bed.sentinel(Path::new("redis-sentinel")).await;
+    let add = format!("codis-admin --sentinel-add --addr={}", stock.addr);
+    let cause = format!("sentinel-[{}] is redis-sentinel", stock.addr);
+    let message = refused(&product.board, &add, &cause);
+    run(
+        &product.board,
+        commands(&message, "codis-admin --write-ack")[0],
+        &[],
+    );
+    run(&product.board, &add, &[]);
+    until("the stock sentinel monitors the group", async || {
+        let mut polled = product.board.stats().await.sentinels.stats;
+        polled
+            .remove(&stock.addr)
+            .is_some_and(|it| !it.sentinel.is_empty())
+    })
+    .await;
+    refused(&product.board, "codis-admin --write-ack=sync", &cause);
+    product.admin(&format!("--sentinel-del --addr={}", stock.addr));
+    product.admin("--write-ack=sync");
+
+    // It takes the place of one of ours without asking the dashboard.
+    let replaced = &mut product.sentinels[0];
+    replaced.process.kill();
+    product
+        .bed
+        .restart_sentinel(replaced, Path::new("redis-sentinel"))
+        .await;
+    let cause = format!(
+        "is not in force: sentinel-[{}] is redis-sentinel",
+        replaced.addr
+    );
+    notes_with(&product.board, &cause).await;
+    assert!(follow_alert(&product.board, "CodisSyncNotInForce", &[]).contains(&cause));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_second_fault_only_force_promotes() {
+    let mut product = Product::in_sync("sentinel_master_wait = \"100ms\"\n", &[1]).await;
+    product.second_fault().await;
+    let (board, replica) = (&product.board, &product.groups[0][1]);
+    let advice = advised(board, "its in-sync set is empty").await;
+    notes_with(board, "only a forced promotion accepts the loss").await;
+    let promote = advice[0].replace(" --force", "");
+    refused(board, &promote, "");
+    assert_eq!(replica.info("role").await.unwrap(), "slave");
+
+    let values = [("{{ $labels.group }}", "1"), ("REPLICA", &replica.addr)];
+    Alert::new("CodisSecondFault").run(board, "--force", &values);
+    until_writes(&product.data, "k").await;
+    assert!(has(replica, "kept").await && !has(replica, "lost").await);
+    notes_with(board, "Data was lost").await;
+    let failovers = product.admin("--failovers");
+    assert!(
+        failovers.contains("in sync: none; data lost"),
+        "{failovers}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ha_unclean_after_accepts_the_loss_and_reports_it() {
+    let mut product = Product::in_sync("ha_unclean_after = \"2s\"\n", &[1]).await;
+    product.second_fault().await;
+    until_writes(&product.data, "k").await;
+    notes_with(&product.board, "Data was lost").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ha_min_sync_refuses_writes_until_a_replica_has_joined() {
+    let mut product = Product::in_sync("ha_min_sync = 1\n", &[1]).await;
+    product.groups[0][1].process.kill();
+    // Its outcome is unknown; it makes the proxy report the member.
+    drop(redis_call(&product.data, &["SET", "first", "v"]).await);
+    notes_with(&product.board, "ha_min_sync is 1").await;
+    let error = redis_call(&product.data, &["SET", "k", "v"])
+        .await
+        .unwrap_err();
+    assert_eq!(error.code(), Some("NOREPLICAS"), "{error}");
+    assert!(!has(&product.groups[0][0], "k").await);
+    redis_call(&product.data, &["GET", "k"]).await.unwrap();
+
+    let spare = product.bed.redis().await;
+    let values = [("{{ $labels.group }}", "1"), ("SERVER", &spare.addr)];
+    follow_alert(&product.board, "CodisNoReplica", &values);
+    until_gone(&product.board, "Writes are failing").await;
+    product.set("k").await;
+    assert!(has(&spare, "k").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn moves_imports_and_switchovers_use_the_members() {
+    let mut product = Product::in_sync("", &[1, 2]).await;
+    product.groups[1][2].process.kill();
+    let slot = SlotId::of_key(b"moved").get();
+    product.set("moved").await;
+    product.set("{moved}2").await;
+    product.admin(&format!("--slot-action --create --sid={slot} --gid=2"));
+    until_served_by(&product.board, slot, 2).await;
+    let member = &product.groups[1][1];
+    assert!(has(member, "moved").await);
+
+    let source = product.bed.redis().await;
+    source.call(&["SET", "{moved}imported", "v"]).await.unwrap();
+    product.admin(&format!("--import --from={} --cut-over", source.addr));
+    assert!(has(member, "{moved}imported").await);
+
+    product.admin(&format!("--promote-server --gid=2 --addr={}", member.addr));
+    product.set("moved").await;
+    product.until_members(2).await;
+    let failovers = product.admin("--failovers");
+    assert!(
+        failovers.contains(&format!("in sync: {}", member.addr)),
+        "{failovers}"
+    );
+}

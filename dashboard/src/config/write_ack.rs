@@ -1,0 +1,90 @@
+//! The settings of the acknowledgement mode.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use codis_core::in_sync::MEMBERS_MAX;
+use codis_core::units::{InvalidTimeSpan, TimeSpan};
+use codis_core::write_ack::WriteAck;
+use codis_runtime::config::Document;
+use serde::{Serialize, Serializer};
+
+use super::{HaLease, Settings};
+
+/// The setting `ha_unclean_after`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd)]
+pub enum UncleanAfter {
+    /// Only an operator accepts the loss.
+    Off,
+    /// The sentinels accept it after this time.
+    Fixed(TimeSpan),
+}
+
+impl UncleanAfter {
+    /// Returns it in the form of the sentinels, for which zero is off.
+    pub fn duration(self) -> Duration {
+        match self {
+            Self::Off => Duration::ZERO,
+            Self::Fixed(span) => span.duration(),
+        }
+    }
+}
+
+/// Text that is no value of `ha_unclean_after`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Invalid {
+    /// Not a span of time.
+    #[error("{0}, or \"off\"")]
+    Span(#[from] InvalidTimeSpan),
+    /// Zero could mean "at once" as well as "never".
+    #[error("shorter than 1s; \"off\" disables it")]
+    Short,
+}
+
+impl FromStr for UncleanAfter {
+    type Err = Invalid;
+
+    fn from_str(text: &str) -> Result<Self, Invalid> {
+        if text.trim().eq_ignore_ascii_case("off") {
+            return Ok(Self::Off);
+        }
+        let span: TimeSpan = text.parse()?;
+        let is_long = span >= TimeSpan::from_secs(1);
+        is_long.then_some(Self::Fixed(span)).ok_or(Invalid::Short)
+    }
+}
+
+impl fmt::Display for UncleanAfter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Off => f.write_str("off"),
+            Self::Fixed(span) => span.fmt(f),
+        }
+    }
+}
+
+impl Serialize for UncleanAfter {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl Settings {
+    /// Reads these settings, after `ha_lease`.
+    pub(super) fn read_write_ack(&mut self, d: &mut Document) {
+        d.number_or_word("proxy_write_ack", &mut self.proxy_write_ack);
+        d.integer("ha_min_sync", &mut self.ha_min_sync, 0..=MEMBERS_MAX as u8);
+        d.span(
+            "ha_unclean_after",
+            &mut self.ha_unclean_after,
+            UncleanAfter::Off..,
+        );
+        if self.proxy_write_ack == WriteAck::Sync && self.ha_lease == HaLease::Off {
+            d.problem(
+                "proxy_write_ack",
+                "\"sync\" needs leases: set ha_lease to \"auto\"",
+            );
+        }
+    }
+}

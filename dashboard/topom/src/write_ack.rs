@@ -1,0 +1,287 @@
+//! The acknowledgement mode of a product: which one applies, what prevents it, and the in-sync sets
+//! (`docs/design/0019-the-in-sync-set.md`).
+//!
+//! A change never leaves writes without both guards: the new one is in force before the old one
+//! ends.
+
+use std::collections::BTreeMap;
+
+use codis_core::api::{GroupSet, MasterFields, ProxyReport, SentinelStats, WriteAckSection};
+use codis_core::epoch::Epoch;
+use codis_core::in_sync::InSyncSet;
+use codis_core::model::{Group, Proxy};
+use codis_core::paths::monitor_name;
+use codis_core::records::Fence;
+use codis_core::write_ack::WriteAck;
+
+use crate::aliases::Aliases;
+use crate::edit::Edit;
+use crate::watchlist::WRITE_ACK_SYNC;
+use crate::{Change, Cluster, Refusal};
+
+/// The records, the settings, and the last polls.
+#[derive(Clone, Copy, Debug)]
+pub struct Observed<'a> {
+    /// `product_name`.
+    pub product: &'a str,
+    /// `proxy_write_ack` in `dashboard.toml`.
+    pub file: WriteAck,
+    /// `ha_lease` is not off.
+    pub has_leases: bool,
+    /// The records.
+    pub cluster: &'a Cluster,
+    /// By address.
+    pub sentinels: &'a BTreeMap<String, SentinelStats>,
+    /// By token.
+    pub proxies: &'a BTreeMap<String, ProxyReport>,
+    /// The other addresses of the servers.
+    pub aliases: &'a Aliases,
+}
+
+/// Returns the mode of a product whose `dashboard.toml` has `file`.
+pub fn mode(cluster: &Cluster, file: WriteAck) -> WriteAck {
+    cluster.fence().write_ack.unwrap_or(file)
+}
+
+/// Describes a sentinel or a proxy that does not support in-sync sets.
+pub fn unsupported(kind: &str, addr: &str) -> String {
+    let what = match kind {
+        "sentinel" => "redis-sentinel or an older codis-sentinel",
+        _ => "a Codis 3.2 proxy or an older codis-proxy",
+    };
+    format!("{kind}-[{addr}] is {what}: upgrade or remove it")
+}
+
+/// Records whether the sentinels are to keep sets.
+pub fn set_sync(cluster: &Cluster, sync: bool) -> Edit {
+    let fence = cluster.fence().clone();
+    let sync = sync && fence.leases;
+    Ok(vec![Change::PutFence(Fence { sync, ..fence })])
+}
+
+impl Observed<'_> {
+    fn mode(&self) -> WriteAck {
+        mode(self.cluster, self.file)
+    }
+
+    /// Stores the mode of the product; `None` returns to `dashboard.toml`.
+    pub fn store(&self, write_ack: Option<WriteAck>) -> Edit {
+        let mode = write_ack.unwrap_or(self.file);
+        let obstacles = match mode {
+            WriteAck::Sync => self.obstacles(),
+            WriteAck::Replicas(count) => self.short_groups(count),
+        };
+        if !obstacles.is_empty() {
+            return Err(Refusal::WriteAck(mode, obstacles.join("; ")));
+        }
+        let fence = self.cluster.fence().clone();
+        Ok(vec![Change::PutFence(Fence { write_ack, ..fence })])
+    }
+
+    /// Returns whether the sentinels should keep sets now.
+    pub fn wants_sets(&self) -> bool {
+        let has_sets = self.cluster.fence().sync;
+        match self.mode() {
+            WriteAck::Sync => has_sets || self.not_ready().is_empty(),
+            WriteAck::Replicas(count) => has_sets && self.other_than(count).next().is_some(),
+        }
+    }
+
+    /// Returns the proxies that are to be sent the mode now.
+    pub fn outdated_proxies(&self) -> Vec<&Proxy> {
+        let mode = self.mode();
+        if mode == WriteAck::Sync && !self.without_set(&self.sets()).is_empty() {
+            return Vec::new();
+        }
+        self.other_than(mode.replicas()).collect()
+    }
+
+    /// Returns the mode, why it is not in force, and the sets.
+    pub fn section(&self) -> WriteAckSection {
+        let (mode, sets) = (self.mode(), self.sets());
+        let mut pending = match mode {
+            WriteAck::Sync if !self.cluster.fence().sync => self.not_ready(),
+            WriteAck::Sync => self.unsupported(),
+            WriteAck::Replicas(_) => Vec::new(),
+        };
+        if pending.is_empty() {
+            pending = self.in_progress(&sets);
+        }
+        WriteAckSection {
+            mode,
+            stored: self.cluster.fence().write_ack.is_some(),
+            pending,
+            sets,
+        }
+    }
+
+    /// Returns the steps of a change that are not done yet.
+    fn in_progress(&self, sets: &BTreeMap<String, GroupSet>) -> Vec<String> {
+        let mode = self.mode();
+        let groups: Vec<String> = match mode {
+            WriteAck::Sync => self.without_set(sets),
+            WriteAck::Replicas(_) => sets.keys().cloned().collect(),
+        };
+        let groups = groups.iter().map(|group| {
+            format!("group-[{group}] changes its mode when its master and most sentinels answer")
+        });
+        let proxies = self.other_than(mode.replicas()).map(|proxy| {
+            let addr = &proxy.admin_addr;
+            format!("proxy-[{addr}] has not accepted the mode (see the log of the dashboard)")
+        });
+        groups.chain(proxies).collect()
+    }
+
+    /// Returns why sets cannot begin now. Only a monitor shows what a sentinel supports.
+    fn not_ready(&self) -> Vec<String> {
+        let obstacles = self.obstacles();
+        let has_monitors = |addr: &String| {
+            self.answer_of(addr)
+                .is_some_and(|it| !it.sentinel.is_empty())
+        };
+        let are_ready = self.cluster.sentinel().servers.iter().all(has_monitors);
+        if obstacles.is_empty() && !(are_ready && self.cluster.fence().leases) {
+            return vec!["the sentinels monitor no group yet (codis-admin --group-add)".to_owned()];
+        }
+        obstacles
+    }
+
+    /// Returns why `sync` is refused. A peer that does not answer may not support it.
+    fn obstacles(&self) -> Vec<String> {
+        if !self.has_leases {
+            return vec!["ha_lease is \"off\" in dashboard.toml: set it to \"auto\"".to_owned()];
+        }
+        if !self.cluster.has_sentinels() {
+            return vec!["the product has no sentinels (codis-admin --sentinel-add)".to_owned()];
+        }
+        let silent = |kind, addr| format!("{kind}-[{addr}] does not answer: start or remove it");
+        let sentinels = self.cluster.sentinel().servers.iter();
+        let sentinels = sentinels.filter(|addr| self.answer_of(addr).is_none());
+        let proxies = self
+            .cluster
+            .proxies()
+            .filter(|it| self.replicas_of(it).is_none());
+        let mut obstacles = self.unsupported();
+        obstacles.extend(sentinels.map(|addr| silent("sentinel", addr)));
+        obstacles.extend(proxies.map(|proxy| silent("proxy", &proxy.admin_addr)));
+        obstacles
+    }
+
+    fn unsupported(&self) -> Vec<String> {
+        let is_older = |addr: &&String| {
+            let mut monitors = self
+                .answer_of(addr)
+                .into_iter()
+                .flat_map(|it| it.sentinel.values());
+            monitors.any(|it| !it.master.contains_key(WRITE_ACK_SYNC))
+        };
+        let sentinels = self.cluster.sentinel().servers.iter().filter(is_older);
+        let proxies = self
+            .cluster
+            .proxies()
+            .filter(|it| self.replicas_of(it) == Some(None));
+        let sentinels = sentinels.map(|addr| unsupported("sentinel", addr));
+        sentinels
+            .chain(proxies.map(|it| unsupported("proxy", &it.admin_addr)))
+            .collect()
+    }
+
+    /// Describes the groups whose writes would all fail with `count` required replicas.
+    fn short_groups(&self, count: u8) -> Vec<String> {
+        let has_slots = |group: &&Group| !self.cluster.slot_ids(group.id).is_empty();
+        let is_short = |group: &&Group| count > 0 && group.servers.len() <= usize::from(count);
+        let short = self.cluster.groups().filter(is_short).filter(has_slots);
+        short
+            .map(|it| format!("group-[{}] has too few replicas: add some", it.id))
+            .collect()
+    }
+
+    fn answer_of(&self, sentinel: &str) -> Option<&SentinelStats> {
+        self.sentinels
+            .get(sentinel)
+            .filter(|it| it.error.is_none() && !it.timeout)
+    }
+
+    /// Returns what a proxy reports as its required number of replicas, if it answers.
+    fn replicas_of(&self, proxy: &Proxy) -> Option<Option<u16>> {
+        let report = self
+            .proxies
+            .get(&proxy.token)
+            .filter(|it| it.age_ms.is_none())?;
+        Some(report.stats.as_ref()?.write_ack)
+    }
+
+    /// Returns the proxies that report another number than `count`.
+    fn other_than(&self, count: u8) -> impl Iterator<Item = &Proxy> {
+        let differs = move |it: &&Proxy| {
+            self.replicas_of(it)
+                .flatten()
+                .is_some_and(|it| it != u16::from(count))
+        };
+        self.cluster.proxies().filter(differs)
+    }
+
+    fn monitors(&self, group: u32) -> Vec<&MasterFields> {
+        let name = monitor_name(self.product, group);
+        let answers = self
+            .cluster
+            .sentinel()
+            .servers
+            .iter()
+            .filter_map(|it| self.answer_of(it));
+        answers
+            .filter_map(|it| Some(&it.sentinel.get(&name)?.master))
+            .collect()
+    }
+
+    /// Returns the groups that a sentinel reports without a set.
+    fn without_set(&self, sets: &BTreeMap<String, GroupSet>) -> Vec<String> {
+        let groups = self
+            .cluster
+            .groups()
+            .filter(|it| !self.monitors(it.id).is_empty());
+        groups
+            .map(|it| it.id.to_string())
+            .filter(|id| !sets.contains_key(id))
+            .collect()
+    }
+
+    /// Returns the set of each group that has one, by group id.
+    pub fn sets(&self) -> BTreeMap<String, GroupSet> {
+        let of_group = |group: &Group| Some((group.id.to_string(), self.set(group.id)?));
+        self.cluster.groups().filter_map(of_group).collect()
+    }
+
+    /// Returns the set of the highest epoch that a sentinel reports.
+    pub fn set(&self, group: u32) -> Option<GroupSet> {
+        let number = |fields: &MasterFields, name| fields.get(name)?.parse::<u64>().ok();
+        let mut monitors = self.monitors(group);
+        let epoch = monitors
+            .iter()
+            .filter_map(|it| number(it, "config-epoch"))
+            .max()?;
+        monitors.retain(|it| number(it, "config-epoch") == Some(epoch));
+        let set: InSyncSet = monitors
+            .iter()
+            .find_map(|it| it.get("in-sync-set")?.parse().ok())?;
+        let on_record = |addr: String| self.aliases.server_at(&addr).unwrap_or(&addr).to_owned();
+        // A sentinel counts from its own start.
+        let empty_for = monitors
+            .iter()
+            .filter_map(|it| number(it, "in-sync-empty-time"))
+            .max();
+        Some(GroupSet {
+            epoch: Epoch(epoch),
+            members: set
+                .members
+                .iter()
+                .map(|it| on_record(it.addr.to_string()))
+                .collect(),
+            min: set.min,
+            single_copy_ms: set.members.is_empty().then(|| empty_for.unwrap_or(0)),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;
