@@ -31,7 +31,7 @@ help:
 	@echo 'make sim-long  simulate 20,000 seeds, and search for the fault without each safeguard'
 	@echo 'make upgrade  test a rolling upgrade from the last release under load'
 	@echo 'make versions  import and move all data types between Redis 6.2, 7.0, 8 and Valkey 9'
-	@echo 'make drills  run each combination of faults five times, and 200 random ones; needs root'
+	@echo 'make drills  run each single fault and each combination of faults, and 400 random ones; needs root'
 	@echo 'make crashes  kill a dashboard at each store write while sentinels are added, removed and promote a replica'
 	@echo 'make kills  move all slots there and back under checked clients, and kill each kind of process, 20 times'
 	@echo 'make fmt    format the code'
@@ -108,7 +108,8 @@ test-long:
 sim-long:
 	@scripts/setup run
 	@cargo run --release -p codis-sim --bin sim -- run --seeds 20000
-	@scripts/test-run --ignored product::a_search_finds
+	@cargo run --release -p codis-sim --bin sim -- run --seeds 20000 --world in-sync
+	@scripts/test-run --ignored ::a_search_finds
 
 upgrade: build setup
 	@old=$$(scripts/build-release $(RELEASED)) && CODIS_RELEASED_BIN="$$old" \
@@ -121,6 +122,8 @@ versions: setup
 drills: build setup
 	@$(DRILL) run combinations --times 5 --jobs 8
 	@$(DRILL) run pairs --seed 1-200 --jobs 8
+	@$(DRILL) run single-faults --times 10 --jobs 4
+	@$(DRILL) run pairs --seed 1-200 --jobs 8 --write-ack sync
 
 crashes: setup
 	@scripts/test-run --ignored codis-dashboard::crash::

@@ -14,6 +14,7 @@ use codis_cluster::Options;
 use codis_cluster::layout::Net;
 use codis_cluster::plans::Settings;
 use codis_core::units::TimeSpan;
+use codis_core::write_ack::WriteAck;
 use codis_harness::programs::Programs;
 use codis_harness::progress::Progress;
 use codis_harness::table::table;
@@ -47,6 +48,9 @@ enum Command {
         /// Directory for data, config and logs.
         #[arg(long, default_value = "run/up")]
         state: PathBuf,
+        /// `proxy_write_ack` of the product.
+        #[arg(long, default_value = "sync", value_name = "MODE")]
+        write_ack: WriteAck,
         #[command(flatten)]
         cluster: ClusterArgs,
     },
@@ -157,7 +161,15 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     let is_up = matches!(cli.command, Command::Up { .. });
     let work = async {
         match cli.command {
-            Command::Up { state, cluster } => up::run(&cluster.options(state)?, &progress).await,
+            Command::Up {
+                state,
+                write_ack,
+                cluster,
+            } => {
+                let mut options = cluster.options(state)?;
+                options.settings.write_ack = write_ack;
+                up::run(&options, &progress).await
+            }
             Command::Run {
                 scenario,
                 selection,

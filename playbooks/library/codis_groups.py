@@ -25,6 +25,7 @@ options:
     type: str
     choices: [nothing, sync, failover, healthy]
     default: sync
+  member: {description: A replica that must be in the in-sync set if its group has one., type: str}
   seconds: {description: Fail after this time., type: int, default: 60}
   env: {description: Variables for codis-admin., type: dict, default: {}}
 """
@@ -47,6 +48,7 @@ def main() -> None:
     module = AnsibleModule(
         argument_spec={
             "require": {"type": "str", "choices": LEVELS, "default": "sync"},
+            "member": {"type": "str"},
             "seconds": {"type": "int", "default": 60},
             "env": SECRET_ENVIRONMENT,
         },
@@ -58,7 +60,9 @@ def main() -> None:
 
     def find_faults() -> list[str]:
         servers[:] = admin("--group-status")
-        return [describe(line) for line in servers if level_of(line) not in accepted]
+        faults = [describe(line) for line in servers if level_of(line) not in accepted]
+        outside = [line["server"] for line in servers if line.get("in_sync") is False]
+        return faults + [f"{it} is not in the in-sync set" for it in outside if it == module.params["member"]]
 
     wait_for(module, "not all groups are ready", find_faults)
     module.exit_json(changed=False, servers=servers)

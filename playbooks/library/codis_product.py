@@ -42,6 +42,9 @@ options:
     description: Give out the slots if no group has any.
     type: bool
     default: true
+  write_ack:
+    description: C(proxy_write_ack) of the inventory. It replaces a stored mode. Without it a new product gets C(sync).
+    type: str
 """
 
 EXAMPLES = r"""
@@ -100,10 +103,18 @@ class Product:
             if known[0] != address:
                 self.change("--sync-action", "--create", f"--addr={address}")
 
+    def has_slots(self):
+        return any(slot["group_id"] for slot in self.stats["slots"])
+
+    def set_write_ack(self, mode, is_new):
+        present = self.stats.get("write_ack", {})
+        if mode is None and is_new and not present.get("stored"):
+            self.change("--write-ack=sync")
+        elif mode is not None and present.get("stored") and str(present["mode"]) != mode:
+            self.change(f"--write-ack={mode}")
+
     def assign_slots(self):
         """Gives each group a run of slots of the same length."""
-        if any(slot["group_id"] for slot in self.stats["slots"]):
-            return
         gids = sorted(gid for gid, servers in self.groups.items() if servers)
         for index, gid in enumerate(gids):
             first = SLOTS * index // len(gids)
@@ -148,6 +159,7 @@ def main():
             "remove_host": {"type": "str"},
             "has_served": {"type": "bool", "default": False},
             "assign": {"type": "bool", "default": True},
+            "write_ack": {"type": "str"},
         },
         supports_check_mode=True,
     )
@@ -163,9 +175,12 @@ def main():
         product.remove_host(module.params["remove_host"])
     for gid, addresses in module.params["groups"].items():
         product.add_servers(int(gid), addresses)
-    if module.params["assign"]:
-        product.assign_slots()
     product.add_sentinels(module.params["sentinels"])
+    # The slots come last, so that a run that is interrupted leaves a product that is still new.
+    is_new = module.params["assign"] and not product.has_slots()
+    product.set_write_ack(module.params["write_ack"], is_new and any(module.params["sentinels"]))
+    if is_new:
+        product.assign_slots()
     module.exit_json(changed=bool(product.acts), acts=product.acts)
 
 

@@ -5,7 +5,7 @@
 
 A write that the old master confirms after the new one has opened would be lost for certain. With the
 leases of the sentinels there is none; without them the same clients see many. With
-`proxy_write_ack = 1` none is lost either that the old master confirmed before.
+`proxy_write_ack` "sync" or 1 none is lost either that the old master confirmed before.
 """
 
 import json
@@ -134,9 +134,9 @@ def install():
 
 
 def with_leases():
-    """a master and a proxy are cut off from all others: no write after the new master opens"""
-    wrong, _, text = rounds(ROUNDS)
-    if wrong:
+    """a master and a proxy are cut off from all others: a new product loses no write"""
+    wrong, lost, text = rounds(ROUNDS)
+    if wrong or lost:
         raise Failed(text)
     return text
 

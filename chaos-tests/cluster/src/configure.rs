@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use codis_core::addr::Addr;
 use codis_core::api::Stats;
 use codis_core::model::{self, SlotMapping};
+use codis_core::write_ack::WriteAck;
 use codis_harness::progress::Progress;
 use codis_harness::query;
 use codis_runtime::http::ClientError;
@@ -238,4 +239,25 @@ async fn watches_as_wanted(cluster: &Cluster, sentinel: &Addr) -> bool {
         }
     }
     true
+}
+
+/// With `proxy_write_ack = "sync"`, waits until every replica is in the in-sync set.
+pub async fn wait_for_sets(cluster: &Cluster) -> anyhow::Result<()> {
+    if cluster.planner().settings().write_ack != WriteAck::Sync {
+        return Ok(());
+    }
+    let deadline = Instant::now() + AGREE_MAX;
+    loop {
+        let section = cluster.control().stats().await?.write_ack;
+        let is_full = |group: &Group| {
+            let set = section.sets.get(&group.id.to_string());
+            set.is_some_and(|set| set.members.len() + 1 == group.servers.len())
+        };
+        if cluster.layout().groups.iter().all(is_full) {
+            return Ok(());
+        }
+        let is_early = Instant::now() < deadline;
+        anyhow::ensure!(is_early, "the in-sync sets are incomplete: {section:?}");
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
 }

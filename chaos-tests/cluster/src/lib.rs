@@ -139,6 +139,7 @@ impl Cluster {
         }
         progress.step("waiting until all processes agree on the masters");
         cluster.agree(configure::AGREE_MAX).await?;
+        configure::wait_for_sets(&cluster).await?;
         progress.rest();
         Ok(cluster)
     }
@@ -187,7 +188,8 @@ impl Cluster {
         let group = group.context("no such group")?;
         group.servers.push(spare.context("no spare server")?);
         configure::add_group(&self.control, group).await?;
-        self.agree(configure::AGREE_MAX).await.map(drop)
+        self.agree(configure::AGREE_MAX).await?;
+        configure::wait_for_sets(self).await
     }
 
     /// The dashboard that says that it leads.

@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use codis_core::lex::quote;
+use codis_core::write_ack::WriteAck;
 use codis_harness::process::Plan;
 use codis_harness::programs::Programs;
 
@@ -37,7 +38,7 @@ pub struct Settings {
     /// Whether two more servers run, for a group that is added later.
     pub has_spare: bool,
     /// `proxy_write_ack` of the product.
-    pub write_ack: usize,
+    pub write_ack: WriteAck,
     /// `ha_read_lease` of the proxies.
     pub has_read_lease: bool,
 }
@@ -49,7 +50,7 @@ impl Default for Settings {
             failover_timeout: Duration::from_secs(10),
             leader_lease: Duration::from_secs(10),
             has_spare: false,
-            write_ack: 0,
+            write_ack: WriteAck::default(),
             has_read_lease: false,
         }
     }
@@ -239,8 +240,11 @@ impl Planner {
             .set("coordinator_addr", text(&self.state.join("coordinator")))
             .set("leader_lease", millis(self.settings.leader_lease))
             .set_number("sentinel_quorum", quorum)
-            .set("sentinel_down_after", millis(self.settings.down_after))
-            .set_number("proxy_write_ack", self.settings.write_ack);
+            .set("sentinel_down_after", millis(self.settings.down_after));
+        let rendering = match self.settings.write_ack {
+            WriteAck::Replicas(count) => rendering.set_number("proxy_write_ack", count.into()),
+            WriteAck::Sync => rendering.set("proxy_write_ack", WriteAck::Sync),
+        };
         if self.layout.net.is_isolated() {
             return rendering;
         }

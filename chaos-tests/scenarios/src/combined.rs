@@ -7,6 +7,7 @@ mod fault;
 mod named;
 mod operator;
 mod pairs;
+mod singles;
 mod stage;
 mod verdict;
 
@@ -14,6 +15,7 @@ use std::time::Duration;
 
 use codis_cluster::layout::Net;
 use codis_cluster::{Cluster, Options};
+use codis_core::write_ack::WriteAck;
 use codis_harness::progress::Progress;
 
 use fault::Fault;
@@ -21,6 +23,7 @@ use stage::Stage;
 
 pub use named::named;
 pub use pairs::{PAIRS_ABOUT, pairs};
+pub use singles::singles;
 pub use verdict::{Outcome, Verdict};
 
 /// What happens in one run.
@@ -31,9 +34,12 @@ pub struct Script {
     /// What it does, in one line.
     pub about: String,
     /// `proxy_write_ack` of the product.
-    pub write_ack: usize,
+    pub write_ack: WriteAck,
     /// Whether reads need a lease, and stale reads break the promise.
     has_read_lease: bool,
+    /// If set, the only client errors allowed are on one write in flight per client of this group.
+    /// Group 0 has no clients.
+    errors_only_in: Option<u32>,
     steps: Vec<Step>,
 }
 

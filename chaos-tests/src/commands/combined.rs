@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::Args;
 use codis_cluster::{Options, hosts};
+use codis_core::write_ack::WriteAck;
 use codis_harness::process::{Plan, Process};
 use codis_harness::progress::Progress;
 use codis_harness::state;
@@ -22,6 +23,8 @@ use serde::Serialize;
 pub const PAIRS: &str = "pairs";
 /// The name of all named combinations together.
 pub const ALL: &str = "combinations";
+/// The name of all single faults together.
+pub const SINGLES: &str = "single-faults";
 const VERDICT_FILE: &str = "verdict.json";
 
 /// Options of the scenarios on isolated hosts.
@@ -31,11 +34,16 @@ pub struct Selection {
     #[arg(long, value_parser = seeds, value_name = "N[-M]")]
     seed: Option<RangeInclusive<u64>>,
     /// `proxy_write_ack` [default: that of the scenario; 1 for odd seeds, 0 for even ones].
-    #[arg(long, value_parser = clap::value_parser!(u8).range(0..=1))]
-    write_ack: Option<u8>,
+    #[arg(long, value_parser = mode, value_name = "0|1|sync")]
+    write_ack: Option<WriteAck>,
     /// Clusters that run side by side [default: 1].
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=32))]
     jobs: Option<u8>,
+}
+
+fn mode(text: &str) -> Result<WriteAck, &'static str> {
+    let mode = text.parse().ok().filter(|it: &WriteAck| it.replicas() <= 1);
+    mode.ok_or("expected 0, 1 or sync")
 }
 
 fn seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
@@ -52,9 +60,16 @@ pub fn list() -> Vec<(&'static str, String)> {
     let sets = [
         (ALL, "each of the scenarios above that need root"),
         (PAIRS, combined::PAIRS_ABOUT),
+        (
+            SINGLES,
+            "each of the scenarios below, with proxy_write_ack = \"sync\"",
+        ),
     ];
     let sets = sets.map(|(name, about)| (name, about.to_owned()));
-    named.chain(sets).collect()
+    let singles = combined::singles()
+        .into_iter()
+        .map(|it| (it.name, it.about));
+    named.chain(sets).chain(singles).collect()
 }
 
 #[derive(Serialize)]
@@ -62,7 +77,7 @@ struct Run {
     scenario: &'static str,
     seed: Option<u64>,
     faults: String,
-    write_ack: usize,
+    write_ack: WriteAck,
     state: PathBuf,
     verdict: Option<Verdict>,
     /// Why the run could not be carried out.
@@ -82,12 +97,16 @@ impl Selection {
             seeds.map(|it| (Some(it), combined::pairs(it))).collect()
         } else {
             anyhow::ensure!(self.seed.is_none(), "--seed applies only to `{PAIRS}`");
-            let named = combined::named().into_iter();
-            let named = named.filter(|it| name == ALL || name == it.name);
+            let of = |set, scripts: Vec<Script>| {
+                scripts
+                    .into_iter()
+                    .filter(move |it| name == set || name == it.name)
+            };
+            let named = of(ALL, combined::named()).chain(of(SINGLES, combined::singles()));
             named.map(|it| (None, it)).collect()
         };
         for (_, script) in &mut scripts {
-            script.write_ack = self.write_ack.map_or(script.write_ack, usize::from);
+            script.write_ack = self.write_ack.unwrap_or(script.write_ack);
         }
         Ok(scripts)
     }
@@ -241,7 +260,11 @@ impl fmt::Display for Runs {
         let mut counts: BTreeMap<_, (u64, u64, u64)> = BTreeMap::new();
         for run in &self.runs {
             let verdict = run.verdict.as_ref();
-            let key = (run.scenario, run.write_ack, verdict.map(|it| it.outcome));
+            let key = (
+                run.scenario,
+                run.write_ack.to_string(),
+                verdict.map(|it| it.outcome),
+            );
             let (runs, lost, slowest) = counts.entry(key).or_default();
             *runs += 1;
             *lost += verdict.map_or(0, |it| it.lost);
@@ -252,7 +275,7 @@ impl fmt::Display for Runs {
         for ((scenario, write_ack, outcome), (runs, lost, slowest)) in counts {
             shown.add_row([
                 scenario.to_owned(),
-                write_ack.to_string(),
+                write_ack,
                 outcome.map_or("ERROR", Outcome::text).to_owned(),
                 runs.to_string(),
                 lost.to_string(),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use codis_cluster::hosts::Block::{Drop, Reject};
 use codis_cluster::layout::{Host, Member, PROXY_ADMIN_PORT, Role, SENTINEL_PORT};
+use codis_core::write_ack::WriteAck;
 
 use super::Condition::{
     FirstProxyUnready, Replaced, SlotsIdle, StatusReportsFailingWrites, StatusWarns, WritesResume,
@@ -17,12 +18,13 @@ pub fn named() -> Vec<Script> {
     [moves(), last_copy(), one_writer(), recovery(), status()].concat()
 }
 
-fn script(name: &'static str, about: &str, write_ack: usize, steps: &[Step]) -> Script {
+fn script(name: &'static str, about: &str, replicas: u8, steps: &[Step]) -> Script {
     Script {
         name,
         about: about.to_owned(),
-        write_ack,
+        write_ack: WriteAck::Replicas(replicas),
         has_read_lease: false,
+        errors_only_in: None,
         steps: steps.to_vec(),
     }
 }

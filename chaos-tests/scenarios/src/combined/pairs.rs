@@ -7,6 +7,7 @@ use std::time::Duration;
 use codis_cluster::hosts::Block;
 use codis_cluster::layout::{Host, Member, PROXY_ADMIN_PORT, Role, SENTINEL_PORT};
 use codis_core::rng::SplitMix64;
+use codis_core::write_ack::WriteAck;
 
 use super::fault::{Fault, Partition, master, members, others, replica};
 use super::{Script, Step};
@@ -34,7 +35,8 @@ pub fn pairs(seed: u64) -> Script {
     Script {
         name: "pairs",
         about: texts.join("; "),
-        write_ack: (seed % 2) as usize,
+        write_ack: WriteAck::Replicas((seed % 2) as u8),
+        errors_only_in: None,
         has_read_lease: false,
         steps: draw.schedule(faults),
     }
@@ -154,7 +156,9 @@ mod tests {
     #[test]
     fn two_hundred_seeds_draw_every_kind_of_fault_in_both_modes() {
         for mode in 0..2 {
-            let scripts = (1..=200).map(pairs).filter(|it| it.write_ack == mode);
+            let scripts = (1..=200)
+                .map(pairs)
+                .filter(|it| it.write_ack.replicas() == mode);
             let all: String = scripts.map(|script| script.about + "\n").collect();
             assert_eq!(all.lines().count(), 100);
             let kinds = "kill,freeze,power off,empty,fill,stall,drop,reject, -> ,flapping,move a,\

@@ -32,7 +32,7 @@ const SAMPLE_EVERY: Duration = Duration::from_secs(3);
 const WARM_UP_MAX: Duration = Duration::from_secs(30);
 /// Each group has two slots with clients: one stays, and one may move. The lanes of the moving slot
 /// are named by the group's id plus this.
-const MOVING: u32 = 10;
+pub const MOVING: u32 = 10;
 
 pub struct Stage<'a> {
     cluster: &'a mut Cluster,
@@ -81,7 +81,8 @@ impl<'a> Stage<'a> {
         let pace = Pace {
             writers: 1,
             has_readers: script.has_read_lease,
-            pause: Duration::from_millis(100),
+            // Several writes of each client must fall into 100 ms without replication.
+            pause: Duration::from_millis(script.errors_only_in.map_or(100, |_| 30)),
             patience: Duration::from_secs(3),
         };
         let mut stage = Self {

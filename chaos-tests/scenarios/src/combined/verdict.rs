@@ -1,6 +1,6 @@
 //! Judges a run by the promises of its mode. Pure: facts, history and final lists in.
 //!
-//! Every lost write needs an excuse. In both modes the faults may have destroyed each copy, or the
+//! Every lost write needs an excuse. In all modes the faults may have destroyed each copy, or the
 //! operator may have accepted the loss. With `proxy_write_ack = 0` a lost master also takes its
 //! last moments with it; a longer loss must be reported, and the old master's files must be kept.
 
@@ -9,9 +9,11 @@ use std::time::{Duration, Instant};
 
 use codis_cluster::layout::Host;
 use codis_core::addr::Addr;
+use codis_core::write_ack::WriteAck;
 use serde::{Deserialize, Serialize};
 
 use super::Script;
+use super::stage::MOVING;
 use crate::checker::{self, Gap};
 use crate::workload::{self, History, Lane, LaneKind, Op};
 
@@ -90,7 +92,7 @@ pub struct Sample {
 /// What the drill did and saw, besides the history.
 #[derive(Clone, Debug)]
 pub struct Facts {
-    pub write_ack: usize,
+    pub write_ack: WriteAck,
     pub began: Instant,
     /// Writes acknowledged before this were on the disks of both servers before the first fault.
     pub durable_before: Instant,
@@ -102,6 +104,8 @@ pub struct Facts {
     pub damages: Vec<Damage>,
     /// Groups that had an election, or whose master restarted.
     pub disturbed: BTreeSet<u32>,
+    /// Groups whose in-sync set was empty at some time.
+    pub single_copy: BTreeSet<u32>,
     /// Groups with a reported loss.
     pub reported: BTreeSet<u32>,
     /// Groups in which a server kept its old files.
@@ -129,6 +133,7 @@ impl Facts {
             owners: BTreeMap::new(),
             damages: Vec::new(),
             disturbed: BTreeSet::new(),
+            single_copy: BTreeSet::new(),
             reported: BTreeSet::new(),
             set_aside: BTreeSet::new(),
             forced: BTreeSet::new(),
@@ -186,13 +191,13 @@ impl Facts {
         if gap.first < self.durable_before {
             return Err("P3: writes that were on both disks before the faults were lost");
         }
-        if destroyed >= 2 {
+        if destroyed >= 2 || (destroyed == 1 && any(&self.single_copy)) {
             return Ok(Outcome::AllCopiesDestroyed);
         }
         if any(&self.forced) || self.has_followed_advice {
             return Ok(Outcome::LossAccepted);
         }
-        if self.write_ack > 0 {
+        if self.write_ack != WriteAck::Replicas(0) {
             return Err("P3: writes that a replica had acknowledged were lost");
         }
         if !any(&self.disturbed) {
@@ -264,6 +269,18 @@ pub fn is_tail(gap: &Gap) -> bool {
     gap.last_sent.saturating_duration_since(gap.first) <= TAIL
 }
 
+/// Returns a client error that is not on the one write that was in flight to `group`.
+fn avoidable_error(history: &History, group: u32) -> Option<String> {
+    history.lanes.iter().find_map(|(lane, ops)| {
+        let mut errors = ops.iter().filter_map(Op::error).peekable();
+        errors
+            .next_if(|text| lane.group % MOVING == group && text.contains("the write is unknown"));
+        errors
+            .next()
+            .map(|text| format!("P4: lane {} got: {text}", lane.group))
+    })
+}
+
 /// `lists` lacks the keys that could not be read; that is already among the broken promises.
 pub fn judge(
     script: &Script,
@@ -301,6 +318,11 @@ pub fn judge(
     if facts.has_followed_advice && facts.damages.is_empty() {
         broken.push("P4: recovery needed --force although no data was destroyed".to_owned());
     }
+    broken.extend(
+        script
+            .errors_only_in
+            .and_then(|group| avoidable_error(history, group)),
+    );
     broken.extend(facts.concealed(history));
     broken.append(&mut facts.broken);
     if !broken.is_empty() {

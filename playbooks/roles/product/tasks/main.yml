@@ -6,6 +6,10 @@
     sentinels: "{{ codis_sentinel_addresses.split(',') }}"
     remove_host: "{{ product_remove_host | default(omit) }}"
     has_served: "{{ proxies_run | default(false) }}"
+    write_ack: "{{ product_write_ack | string if product_write_ack | string else omit }}"
+  vars:
+    product_write_ack: "{{ codis_dashboard_settings.proxy_write_ack
+      | default(0 if codis_dashboard_settings.ha_lease | default('auto') in ['off', false] else '') }}"
   register: product_acts
 
 - name: Wait until each group has a replica in sync

@@ -27,7 +27,9 @@
       vars:
         restart_servers: "{{ restart_status.servers | default([]) }}"
         restart_group: "{{ restart_servers | selectattr('server', 'eq', restart_address) | map(attribute='group') | list }}"
-        restart_others: "{{ restart_servers | selectattr('group', 'in', restart_group)
+        restart_peers: "{{ restart_servers | selectattr('group', 'in', restart_group) | list }}"
+        # Members of the in-sync set first: only they are promoted.
+        restart_others: "{{ (restart_peers | selectattr('in_sync', 'defined') | selectattr('in_sync') | list + restart_peers)
           | map(attribute='server') | reject('eq', restart_address) | list }}"
       register: restart_promotion
       until: restart_promotion.rc == 0
@@ -50,6 +52,10 @@
       retries: 600
       delay: 1
       when: not ansible_check_mode
+
+    - name: Wait until it is in the in-sync set
+      codis_groups: {require: nothing, member: "{{ restart_address }}", seconds: 120, env: "{{ codis_environment }}"}
+      when: not ansible_check_mode and 'slave_priority:0' not in restart_link.stdout
 
     - name: Leave it alone from now on
       ansible.builtin.set_fact:

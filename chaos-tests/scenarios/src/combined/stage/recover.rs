@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 
 use codis_cluster::Cluster;
 use codis_cluster::control::Control;
-use codis_cluster::layout::{Member, Role};
+use codis_cluster::layout::{Group, Member, Role};
 use codis_core::api::Problem;
+use codis_core::write_ack::WriteAck;
 use codis_harness::query;
 
 use super::{Condition, Fault, POLL, RESTART_AFTER, Script, Stage};
@@ -138,6 +139,19 @@ impl Stage<'_> {
             if member.role == Role::Sentinel {
                 let switches = log.matches("+switch-master").count();
                 self.facts.failovers = self.facts.failovers.max(switches);
+                // Each group has one replica, and a new master begins with an empty set.
+                let empties =
+                    |line: &&str| line.contains("-in-sync ") || line.contains("+switch-master");
+                let was_alone = |group: &&Group| {
+                    log.lines()
+                        .filter(empties)
+                        .any(|it| it.contains(&group.monitor()))
+                };
+                let groups = self.cluster.layout().groups.iter().filter(was_alone);
+                let is_sync = self.facts.write_ack == WriteAck::Sync;
+                self.facts
+                    .single_copy
+                    .extend(groups.filter(|_| is_sync).map(|it| it.id));
             }
         }
     }

@@ -15,9 +15,9 @@ struct Case {
 }
 
 impl Case {
-    fn new(write_ack: usize, lost: Range<u64>) -> Self {
+    fn new(replicas: u8, lost: Range<u64>) -> Self {
         let script = Script {
-            write_ack,
+            write_ack: WriteAck::Replicas(replicas),
             ..pairs(1)
         };
         let mut facts = Facts::new(&script);
