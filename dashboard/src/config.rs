@@ -4,7 +4,6 @@ use codis_coordinator::BACKENDS;
 use codis_core::addr::lone_port;
 use codis_core::paths::check_product_name;
 use codis_core::units::{ByteSize, TimeSpan};
-use codis_core::write_ack::WriteAck;
 use codis_runtime::config::{Document, Problems};
 use codis_runtime::peer::Login;
 use serde::Serialize;
@@ -101,8 +100,11 @@ pub struct Settings {
     pub sentinel_master_wait: TimeSpan,
     /// How long a proxy may write after it has asked the sentinels for leave.
     pub ha_lease: HaLease,
-    /// When a proxy acknowledges a write, unless the product has a stored mode.
-    pub proxy_write_ack: WriteAck,
+    /// Replicas that must have a write before a proxy confirms it. See [`Self::write_ack`].
+    pub proxy_write_ack: u8,
+    /// `proxy_write_ack` is `"sync"`.
+    #[serde(skip)]
+    pub is_write_ack_sync: bool,
     /// With fewer members in the in-sync set, writes are refused.
     pub ha_min_sync: u8,
     /// How long a master is down before a replica outside the in-sync set is promoted.
@@ -164,7 +166,8 @@ impl Default for Settings {
             sentinel_refused_after: RefusedAfter::default(),
             sentinel_master_wait: TimeSpan::from_secs(20),
             ha_lease: HaLease::default(),
-            proxy_write_ack: WriteAck::default(),
+            proxy_write_ack: 0,
+            is_write_ack_sync: false,
             ha_min_sync: 0,
             ha_unclean_after: UncleanAfter::Off,
             sentinel_failover_timeout: TimeSpan::from_secs(300),
@@ -350,7 +353,9 @@ impl Settings {
 
     /// The settings by their name in the file, without passwords.
     pub fn shown(&self) -> serde_json::Value {
-        serde_json::to_value(self).unwrap_or_default()
+        let mut shown = serde_json::to_value(self).unwrap_or_default();
+        shown["proxy_write_ack"] = serde_json::json!(self.write_ack());
+        shown
     }
 }
 

@@ -58,6 +58,6 @@ impl Context {
 
     /// Returns the acknowledgement mode of the product.
     pub fn write_ack(&self) -> WriteAck {
-        codis_topom::write_ack::mode(&self.state.cluster(), self.settings.proxy_write_ack)
+        codis_topom::write_ack::mode(&self.state.cluster(), self.settings.write_ack())
     }
 }

@@ -25,7 +25,7 @@ pub fn observe<T>(context: &Context, cluster: &Cluster, ask: impl FnOnce(Observe
     let settings = &context.settings;
     ask(Observed {
         product: &settings.product_name,
-        file: settings.proxy_write_ack,
+        file: settings.write_ack(),
         has_leases: !settings.ha_lease.duration().is_zero(),
         cluster,
         sentinels: &context.polls.sentinels(),

@@ -71,16 +71,28 @@ impl Serialize for UncleanAfter {
 }
 
 impl Settings {
+    /// Returns `proxy_write_ack`, which applies unless the product has a stored mode.
+    pub const fn write_ack(&self) -> WriteAck {
+        if self.is_write_ack_sync {
+            WriteAck::Sync
+        } else {
+            WriteAck::Replicas(self.proxy_write_ack)
+        }
+    }
+
     /// Reads these settings, after `ha_lease`.
     pub(super) fn read_write_ack(&mut self, d: &mut Document) {
-        d.number_or_word("proxy_write_ack", &mut self.proxy_write_ack);
+        let mut mode = self.write_ack();
+        d.number_or_word("proxy_write_ack", &mut mode);
+        self.proxy_write_ack = mode.replicas();
+        self.is_write_ack_sync = mode == WriteAck::Sync;
         d.integer("ha_min_sync", &mut self.ha_min_sync, 0..=MEMBERS_MAX as u8);
         d.span(
             "ha_unclean_after",
             &mut self.ha_unclean_after,
             UncleanAfter::Off..,
         );
-        if self.proxy_write_ack == WriteAck::Sync && self.ha_lease == HaLease::Off {
+        if self.is_write_ack_sync && self.ha_lease == HaLease::Off {
             d.problem(
                 "proxy_write_ack",
                 "\"sync\" needs leases: set ha_lease to \"auto\"",

@@ -203,7 +203,7 @@ fn options(settings: &Settings, cluster: &Cluster) -> Options {
         lease: settings.ha_lease.duration(),
         master_wait: settings.sentinel_master_wait.duration(),
         sentinels: cluster.sentinel().servers.len(),
-        write_ack: write_ack::mode(cluster, settings.proxy_write_ack)
+        write_ack: write_ack::mode(cluster, settings.write_ack())
             .replicas()
             .into(),
         sync: cluster.fence().sync,

@@ -246,6 +246,8 @@ impl Master {
                 let mut fresh_by = core.now + FRESH_INFO_MAX;
                 if self.compares_acks() {
                     fresh_by = core.now + FINAL_OFFSETS_MAX;
+                }
+                if self.compares_acks() || self.set().is_some() {
                     for addr in self.replicas.keys().cloned().collect::<Vec<_>>() {
                         self.ask_info_now(core, &Who::Replica(addr));
                     }

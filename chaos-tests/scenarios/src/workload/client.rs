@@ -1,11 +1,12 @@
 //! A client connection that hides nothing: one command, one answer, no retry, no reconnect behind
 //! the caller's back.
 
+use std::io::{self, Read, Write as _};
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use codis_core::addr::Addr;
-use codis_harness::query;
-use redis::{Connection, ErrorKind, RedisError, RedisResult};
+use redis::{ErrorKind, RedisError, RedisResult};
 
 /// How long a client waits for one answer before it gives the connection up. Longer than a proxy
 /// may hold a request, so that only a lost request runs into it.
@@ -66,7 +67,7 @@ impl Client {
             Some(connection) => connection,
             None => self.connect()?,
         };
-        let answer = command.query(&mut connection);
+        let answer = connection.query(&command);
         let usable = answer.as_ref().err().is_none_or(is_reply);
         if usable {
             self.connection = Some(connection);
@@ -75,9 +76,33 @@ impl Client {
     }
 
     fn connect(&self) -> RedisResult<Connection> {
-        let connection = query::client(&self.addr)?.get_connection_with_timeout(CONNECT_MAX)?;
-        connection.set_read_timeout(Some(self.patience))?;
-        Ok(connection)
+        let addr = self.addr.to_string().parse().map_err(io::Error::other)?;
+        let stream = TcpStream::connect_timeout(&addr, CONNECT_MAX)?;
+        stream.set_read_timeout(Some(self.patience))?;
+        Ok(Connection(stream))
+    }
+}
+
+/// A signal interrupts a read with a timeout. This connection reads on, where that of the `redis`
+/// crate fails and drops the reply.
+struct Connection(TcpStream);
+
+impl Connection {
+    fn query<T: redis::FromRedisValue>(&mut self, command: &redis::Cmd) -> RedisResult<T> {
+        self.0.write_all(&command.get_packed_command())?;
+        let value = redis::Parser::new().parse_value(self)?.extract_error()?;
+        Ok(redis::from_redis_value(value)?)
+    }
+}
+
+impl Read for Connection {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        loop {
+            match self.0.read(buf) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                outcome => return outcome,
+            }
+        }
     }
 }
 
