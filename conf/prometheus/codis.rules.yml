@@ -261,15 +261,18 @@ groups:
 
       - alert: CodisOneCopy
         # Also when the link only drops packets, which the replica does not notice for a minute.
-        expr: max by (product, group, reason) (codis_dashboard_problem{kind="data-at-risk", reason!="sync-pending"}) == 1
+        # With an in-sync set the value is the time with one copy.
+        expr: |
+          max by (product, group, reason) (codis_dashboard_problem{reason="single-copy"})
+          * on (product, group) group_left () max by (product, group) (codis_dashboard_group_single_copy_seconds)
+          or max by (product, group, reason) (codis_dashboard_problem{kind="data-at-risk", reason!="sync-pending"}) == 1
         for: 5m
         keep_firing_for: 2m
         labels: {severity: warn}
         annotations:
-          summary: 'One more fault would lose data of group {{ $labels.group }} of {{ $labels.product }}: {{ $labels.reason }}.'
+          summary: 'One more fault would lose data of group {{ $labels.group }} of {{ $labels.product }}: {{ $labels.reason }}{{ if gt $value 1.0 }} for {{ $value | humanizeDuration }}{{ end }}.'
           description: >-
-            `codis-admin --group-status` prints the cause below its table, and for how long an in-sync set
-            has been empty.
+            `codis-admin --group-status` prints the cause below its table.
 
       - alert: CodisSyncNotInForce
         # A change of the mode takes seconds.

@@ -16,6 +16,7 @@ use codis_core::api::{
 };
 use codis_core::model::Topom;
 use codis_core::records::Term;
+use codis_core::write_ack::WriteAck;
 use codis_runtime::build;
 use codis_runtime::http::forward::{ForwardError, Forwarder, Hop};
 use codis_runtime::http::{self, ApiError, json};
@@ -348,8 +349,16 @@ fn view<'a>(method: &Method, path: &'a str) -> Option<(View, Option<&'a str>)> {
 fn stats(cluster: &Cluster) -> Stats {
     let mut proxies: Vec<_> = cluster.proxies().cloned().collect();
     proxies.sort_by_key(|proxy| proxy.id);
+    let fence = cluster.fence();
     Stats {
-        write_ack: WriteAckSection::default(),
+        write_ack: WriteAckSection {
+            mode: fence
+                .write_ack
+                .or(fence.sync.then_some(WriteAck::Sync))
+                .unwrap_or_default(),
+            stored: fence.write_ack.is_some(),
+            ..WriteAckSection::default()
+        },
         closed: false,
         problems: Vec::new(),
         slots: cluster.slots().to_vec(),

@@ -84,3 +84,16 @@ test("bytes are for people", () => {
   assert.deepEqual([0, 1023, 1024, 4188616, "", undefined].map(model.bytes),
     ["0 B", "1023 B", "1.0 KiB", "4.0 MiB", "0 B", "0 B"]);
 });
+
+test("replicas are marked by the in-sync set, if their group has one", () => {
+  const stats = healthy();
+  const shown = () => {
+    const [group] = model.groups(stats);
+    return [...group.servers.map((server) => server.in_sync), group.single_copy_ms];
+  };
+  assert.deepEqual(shown(), [undefined, undefined, undefined]);
+  stats.write_ack = { mode: "sync", sets: { 1: { members: ["b:1"] } } };
+  assert.deepEqual(shown(), [undefined, true, undefined]);
+  stats.write_ack.sets[1] = { members: [], single_copy_ms: 4200 };
+  assert.deepEqual(shown(), [undefined, false, 4200]);
+});

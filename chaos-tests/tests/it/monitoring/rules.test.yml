@@ -277,6 +277,20 @@ tests:
           - {labels: 'ALERTS{alertname="CodisSyncNotInForce", alertstate="firing", severity="warn", product="p"}', value: 1}
           - {labels: 'ALERTS{alertname="CodisProxyNotFenced", alertstate="firing", severity="warn", product="p"}', value: 1}
 
+  - name: the time with an empty in-sync set
+    interval: 15s
+    input_series:
+      - {series: 'codis_dashboard_problem{product="p", kind="data-at-risk", reason="single-copy", group="1"}', values: '1x40'}
+      - {series: 'codis_dashboard_group_single_copy_seconds{product="p", group="1"}', values: '0+15x40'}
+    alert_rule_test:
+      - alertname: CodisOneCopy
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warn, product: p, group: "1", reason: single-copy}
+            exp_annotations:
+              summary: 'One more fault would lose data of group 1 of p: single-copy for 6m 0s.'
+              description: '`codis-admin --group-status` prints the cause below its table.'
+
   - name: a backup that is too old or was never taken, but not a recent one or a first one that takes minutes
     interval: 15s
     input_series:
