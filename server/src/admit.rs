@@ -52,7 +52,7 @@ pub fn admit(facts: &Facts<'_>) -> Decision {
     if let Some(name) = awaits_member(facts) {
         return Decision::AskAgain(format!(
             "a replica in the in-sync set of {name} may have writes that this server lacks, and \
-             is not promoted yet (see codis-admin --group-status)"
+             is not promoted yet"
         ));
     }
     let decision = decide(facts.sentinels, facts.answers, facts.own, facts.before);
@@ -78,7 +78,7 @@ pub fn admit(facts: &Facts<'_>) -> Decision {
 
 /// Returns the group whose master this server is, if a member must replace it. No timeout ends that
 /// wait: the member would copy this server. One sentinel that has seen all members restart does.
-fn awaits_member<'a>(facts: &Facts<'a>) -> Option<&'a str> {
+pub(crate) fn awaits_member<'a>(facts: &Facts<'a>) -> Option<&'a str> {
     let mut groups = facts.answers.iter().flatten();
     let awaits = |group: &&Group| {
         let is_outdated = |other: &Group| {

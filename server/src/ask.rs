@@ -12,7 +12,7 @@ use sd_notify::NotifyState;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::admit::{Facts, Probed, admit, emptied, is_unwatched, to_probe};
+use crate::admit::{Facts, Probed, admit, awaits_member, emptied, is_unwatched, to_probe};
 use crate::decide::{Before, Decision, FAILING_OVER, Group, Role, is_majority};
 use crate::endpoint::Endpoint;
 use crate::followers;
@@ -104,7 +104,9 @@ pub async fn settle(question: &Question, server: &Starting<'_>) -> Settled {
         };
         let left = question.wait.saturating_sub(begun.elapsed());
         let (last, seconds) = (&before.role, left.as_secs_f64().ceil());
-        let status = if facts.has_data {
+        let status = if awaits_member(&facts).is_some() {
+            format!("{missing}; waits without a limit (see codis-admin --group-status)")
+        } else if facts.has_data {
             format!("{missing}; asks again for {seconds} s, then starts as {last}")
         } else {
             format!(

@@ -126,6 +126,9 @@ impl Master {
             let text = format!("its INFO is {} old", text(age));
             reasons.push(Unfit::new(unfit::OTHER, text));
         }
+        if self.uses_set() && self.is_off_record(core, replica) {
+            reasons.push(Unfit::new(unfit::OTHER, "it is not a server of the group"));
+        }
         if is_member || self.promotes_members_only(core) {
             return reasons.extend((!is_member).then(|| self.refusal_by_set()));
         }

@@ -137,15 +137,16 @@ impl Master {
     }
 
     /// Returns true if a member may still have the acknowledged writes. One that does not answer
-    /// may, until an operator removes it from the group or `unclean-after-milliseconds` has passed.
+    /// may, until `unclean-after-milliseconds` has passed. One that an operator has removed from the
+    /// group does not count.
     fn may_have_acks(&self, core: &Core, set: &InSyncSet, member: &Member) -> bool {
         let replica = self.replica_of(core, member);
         let report = replica.and_then(|it| self.report(&it.server));
         let has_diverged = report.is_some_and(|it| !it.loading && !has_stream(set, it));
         let is_silent = replica.is_none_or(|it| it.server.node.s_down.is_some());
-        let who = Who::Replica(self.known(core, &member.addr));
-        let is_given_up = self.in_sync.is_waived || self.is_off_record(core, &who);
-        !(self.has_restarted(core, member) || has_diverged || (is_silent && is_given_up))
+        let is_removed = replica.is_some_and(|it| self.is_off_record(core, it));
+        let is_given_up = is_removed || (is_silent && self.in_sync.is_waived);
+        !(self.has_restarted(core, member) || has_diverged || is_given_up)
     }
 
     /// Returns the members that may still have the acknowledged writes.
@@ -181,11 +182,11 @@ impl Master {
     }
 
     /// Returns true if only members may be promoted without an operator. Otherwise the rules of
-    /// [`crate::loss`] apply: there is no set, or no member is left and either the operator allows
+    /// [`crate::loss`] apply: sets are off, or no member is left and either the operator allows
     /// the loss or the master has lost the data.
     pub(crate) fn promotes_members_only(&self, core: &Core) -> bool {
         let may_lose = self.in_sync.is_waived || self.lost_data().is_some();
-        self.set().is_some() && !(may_lose && self.holders(core).is_empty())
+        self.uses_set() && !(may_lose && self.holders(core).is_empty())
     }
 
     /// Returns true if `unclean-after-milliseconds` has passed.
@@ -215,7 +216,7 @@ impl Master {
     pub(crate) fn judge_waiver(&mut self, core: &mut Core) -> Option<Time> {
         let (limit, down) = (self.settings.unclean_after, self.server.node.s_down);
         let due = down.map(|since| since + limit);
-        let due = due.filter(|_| !limit.is_zero() && self.set().is_some());
+        let due = due.filter(|_| !limit.is_zero() && self.uses_set());
         let is_kept = self.in_sync.is_waived && self.has_left_set();
         let is_waived = is_kept || due.is_some_and(|at| at <= core.now);
         if std::mem::replace(&mut self.in_sync.is_waived, is_waived) != is_waived {

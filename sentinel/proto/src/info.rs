@@ -37,6 +37,8 @@ pub struct Info {
     pub loading: bool,
     /// What it says of its data.
     pub data: Data,
+    /// `aof_current_size`; `None` without an append-only file, or during its rewrite.
+    pub aof_bytes: Option<u64>,
     /// What it says of writes that it refuses or would refuse.
     pub trouble: Trouble,
     /// `master_failover_state`.
@@ -142,6 +144,9 @@ impl Info {
                 "redis_version" => {
                     let major = value.split('.').next().unwrap_or_default();
                     info.version_major = major.parse().unwrap_or(0);
+                }
+                "aof_current_size" if !text.contains("aof_rewrite_in_progress:1") => {
+                    info.aof_bytes = value.parse().ok();
                 }
                 "replica_announced" => info.announced = value != "0",
                 "loading" | "async_loading" => info.loading |= value == "1",

@@ -14,6 +14,7 @@ use crate::info::{Data, Info, Role};
 use crate::input::Opinion;
 use crate::lag::Lag;
 use crate::orders::Orders;
+use crate::restart::Aof;
 
 /// What all instances have.
 #[derive(Debug)]
@@ -78,6 +79,7 @@ pub(crate) struct Server {
     pub(crate) run_id: String,
     /// The last INFO and when it came.
     pub(crate) info: Option<(Time, Arc<Info>)>,
+    pub(crate) aof: Aof,
     /// The command that `info` answered.
     pub(crate) info_id: CommandId,
     /// When INFO was last sent on the present connection.
@@ -105,6 +107,7 @@ impl Server {
             node,
             run_id: String::new(),
             info: None,
+            aof: Aof::default(),
             info_id: CommandId::default(),
             info_sent: None,
             info_command: None,

@@ -85,12 +85,12 @@ impl Master {
 
     /// What the promotion of a replica would lose. None if it has all that the master reported.
     pub(crate) fn loss(&self, core: &Core, replica: &Replica) -> Option<Loss> {
-        match self.set() {
-            None => self.measured_loss(core, replica),
-            Some(_) if self.is_member(replica) => None,
-            // The master has acknowledged writes without it, also after its last report.
-            Some(_) => Some(self.measured_loss(core, replica).unwrap_or_default()),
+        let measured = self.measured_loss(core, replica);
+        if !self.uses_set() {
+            return measured;
         }
+        // The master may have acknowledged writes without it, also after its last report.
+        (!self.is_member(replica)).then(|| measured.unwrap_or_default())
     }
 
     fn measured_loss(&self, core: &Core, replica: &Replica) -> Option<Loss> {

@@ -10,6 +10,7 @@ use std::str::FromStr;
 use codis_core::addr::Addr;
 
 use crate::core::Core;
+use crate::instance::{Replica, Server};
 use crate::master::{INSTANCES_MAX, Master};
 use crate::schedule::Who;
 
@@ -57,9 +58,19 @@ impl Master {
         matches!(who, Who::Replica(addr) if recorded.any(|it| self.known(core, it) == *addr))
     }
 
-    /// Returns true if there is a record, and it does not list this replica.
-    pub(crate) fn is_off_record(&self, core: &Core, who: &Who) -> bool {
-        !self.settings.product_servers.0.is_empty() && !self.is_recorded(core, who)
+    /// Returns true if the record does not list this replica, under any address.
+    pub(crate) fn is_off_record(&self, core: &Core, replica: &Replica) -> bool {
+        let recorded = &self.settings.product_servers.0;
+        let is_another = |addr: &Addr| {
+            let known = self.known(core, addr);
+            let listed = self.replicas.get(&known).map(|it| &it.server);
+            let own = &replica.server;
+            let is_same = |it: &Server| {
+                it.node.addr == own.node.addr || (!own.run_id.is_empty() && it.run_id == own.run_id)
+            };
+            known == *self.addr() || listed.is_some_and(|it| !is_same(it))
+        };
+        !recorded.is_empty() && recorded.iter().all(is_another)
     }
 
     /// Forgets sentinels that are down until no more are left than a dashboard has just counted.

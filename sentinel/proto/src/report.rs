@@ -157,6 +157,7 @@ impl Master {
         let role = info.role;
         if let Some(server) = self.server_mut(who) {
             server.info_id = id;
+            server.aof.note(&info);
             let before = server.info.replace((now, Arc::clone(&info)));
             let before = before.map(|(_, before)| before);
             server.raised = match (&before, role) {

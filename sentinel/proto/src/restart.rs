@@ -20,9 +20,11 @@ use crate::master::Master;
 use crate::schedule::Who;
 use crate::unfit::{self, Unfit};
 
+mod aof;
 mod compare;
 mod report;
 
+pub(crate) use aof::Aof;
 use compare::{continues, follows_present_run, missing};
 
 /// A master that has been ready for this long without a verdict is accepted: by then its replicas
@@ -207,6 +209,9 @@ impl Master {
     /// history; its stored lag then shows that its data is this group's.
     fn surplus(&self, restart: &Restart, master: &Data, replica: &Replica) -> Option<String> {
         let info = replica.info()?;
+        if self.has_better_aof(replica) && !follows_present_run(master, &info.data) {
+            return Some("has its whole append-only file, the master has not".to_owned());
+        }
         let is_known = self.measures_lag() && replica.lag.was_in_sync;
         let has_restarted = is_known && info.master_link_down_ms < 0;
         let histories: &[String] = if has_restarted {
@@ -308,7 +313,7 @@ impl Master {
             match fresh {
                 None if usable => open.push(addr.clone()),
                 None => {}
-                Some((at, info)) if is_witness(*at, info) => {
+                Some((at, info)) if is_witness(*at, info) || self.has_better_aof(replica) => {
                     let found = self.surplus(&restart, &master, replica);
                     let text = found.map(|what| format!("{addr} {what}"));
                     if usable && !info.loading {
@@ -325,6 +330,7 @@ impl Master {
         }
         if self.measures_lag() {
             gone = gone.or_else(|| restart.shrinkage(&master, self.replicas.is_empty()));
+            gone = gone.or_else(|| self.aof_shrinkage());
         }
         for addr in &open {
             let info = |replica: &Replica| replica.server.info_command;
@@ -339,7 +345,7 @@ impl Master {
         }
         match (lacks, gone) {
             (Some(what), _) => Finding::Lacks(what),
-            (None, _) if !open.is_empty() => Finding::Open,
+            (None, _) if !open.is_empty() || self.must_yield(core) => Finding::Open,
             (None, Some(what)) => Finding::Gone(what),
             (None, None) => Finding::Whole,
         }

@@ -134,6 +134,7 @@ impl Master {
         follows
             && replica.follows.as_ref() == Some(self.addr())
             && replica.lag.is_in_sync()
+            && !self.is_off_record(core, replica)
             && replica.server.orders.refusal.is_none()
             && node.s_down.is_none()
             && core.link_is_up(node.link)

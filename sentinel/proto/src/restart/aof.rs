@@ -1,0 +1,54 @@
+//! Compares the size of a server's append-only file before and after its restart.
+//!
+//! Such a file has no replication offset, and key counts do not show changed values. A file that
+//! has become shorter is the only sign that the last writes are gone.
+
+use crate::info::Info;
+use crate::instance::Replica;
+use crate::master::Master;
+
+/// The append-only file of one server.
+#[derive(Debug, Default)]
+pub(crate) struct Aof {
+    /// The run that has reported `bytes`.
+    run_id: String,
+    bytes: Option<u64>,
+    /// The bytes that it lost in the last restart; `None` if that is unknown.
+    lost: Option<u64>,
+}
+
+impl Aof {
+    /// Takes a report of the server.
+    pub(crate) fn note(&mut self, info: &Info) {
+        if info.loading {
+            self.lost = self.lost.filter(|_| self.run_id == info.run_id);
+            return;
+        }
+        if self.run_id != info.run_id {
+            self.run_id.clone_from(&info.run_id);
+            let sizes = self.bytes.zip(info.aof_bytes);
+            self.lost = sizes.map(|(before, now)| before.saturating_sub(now));
+        }
+        self.bytes = info.aof_bytes;
+    }
+}
+
+impl Master {
+    /// Describes what the file of a restarted master with an in-sync set has lost.
+    pub(super) fn aof_shrinkage(&self) -> Option<String> {
+        let lost = self
+            .server
+            .aof
+            .lost
+            .filter(|lost| *lost > 0 && self.set().is_some())?;
+        Some(format!("its append-only file is {lost} bytes shorter"))
+    }
+
+    /// Returns true if a member has restarted with its whole file, and the master has not.
+    pub(super) fn has_better_aof(&self, replica: &Replica) -> bool {
+        let mut members = self.set().into_iter().flat_map(|set| &set.members);
+        self.aof_shrinkage().is_some()
+            && replica.server.aof.lost == Some(0)
+            && members.any(|member| member.addr == replica.server.node.shown)
+    }
+}
