@@ -48,8 +48,9 @@ groups:
         annotations:
           summary: 'The master of group {{ $labels.group }} of {{ $labels.product }} is down, and no replica has its latest writes.'
           description: >-
-            The in-sync set was empty, so the sentinels promote no replica. Start the master, or accept the
-            loss with `codis-admin --promote-server --gid={{ $labels.group }} --addr=REPLICA --force`.
+            No member of the in-sync set is left, so the sentinels promote no replica. Start the master and
+            the members, or accept the loss with
+            `codis-admin --promote-server --gid={{ $labels.group }} --addr=REPLICA --force`.
 
       - alert: CodisNoProxy
         # Restarting one proxy after the other takes seconds each.
@@ -281,7 +282,7 @@ groups:
         keep_firing_for: 2m
         labels: {severity: warn}
         annotations:
-          summary: 'proxy_write_ack of {{ $labels.product }} is "sync", but not in force: a failover may lose writes.'
+          summary: 'proxy_write_ack of {{ $labels.product }} is "sync", but not fully in force.'
           description: >-
             `codis-admin --group-status` names the sentinels and proxies that prevent it.
 

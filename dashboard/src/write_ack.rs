@@ -8,7 +8,7 @@ use codis_core::epoch::Epoch;
 use codis_core::lease::Claim;
 use codis_core::model::Proxy;
 use codis_core::write_ack::WriteAck;
-use codis_runtime::peer::Peer;
+use codis_runtime::peer::{Error, Peer};
 use codis_topom::Cluster;
 use codis_topom::write_ack::{Observed, set_sync, unsupported};
 use futures_util::future::join_all;
@@ -93,19 +93,28 @@ async fn switch_sets(context: &Arc<Context>) {
     }
 }
 
-/// Refuses a new sentinel that cannot keep the sets of the product.
-pub async fn check_sentinel(context: &Context, peer: &mut Peer) -> Result<(), Failure> {
+/// Returns why a sentinel cannot keep the sets of the product, if the product has sets.
+pub async fn check_sentinel(context: &Context, peer: &mut Peer) -> Result<Option<String>, Error> {
     if !context.state.cluster().fence().sync {
-        return Ok(());
+        return Ok(None);
     }
-    // It has no monitors yet. A report on a name without one changes nothing.
+    // It may have no monitors yet. A report on a name without one changes nothing.
     let claim = (
         context.settings.product_name.clone(),
         Claim::Late(Epoch(0), 0),
     );
+    // Another refusal, such as that of an ACL, says nothing about its version.
+    let is_unknown = |text: &str| {
+        ["syntax error", "subcommand"]
+            .iter()
+            .any(|it| text.contains(it))
+    };
     match peer.lease(("dashboard", 0), &[claim]).await {
-        Err(error) if error.is_refusal() => Err(Failure::new(refusal("sentinel", peer.addr()))),
-        answered => Ok(answered.map(drop)?),
+        Err(Error::Refused(text)) => {
+            let is_older = is_unknown(&text) && !text.contains("NOPERM");
+            Ok(is_older.then(|| refusal("sentinel", peer.addr())))
+        }
+        answered => answered.map(|_| None),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::bail;
+use anyhow::{Context as _, bail};
 use codis_core::api::Stats;
 use codis_core::model::Group;
 use codis_core::write_ack::WriteAck;
@@ -24,7 +24,9 @@ pub async fn run(dashboard: &Dashboard, options: &Options) -> anyhow::Result<Ans
     dashboard
         .put("write-ack", &[options.needed("write-ack")?])
         .await?;
-    let stats = until(dashboard, IN_FORCE_MAX, |stats| pending(stats).is_empty()).await?;
+    let stats = until(dashboard, IN_FORCE_MAX, |stats| pending(stats).is_empty()).await;
+    let stats =
+        stats.context("the mode is stored, but could not be verified; repeat the command")?;
     let (mode, pending) = (stats.write_ack.mode, pending(&stats));
     if !pending.is_empty() {
         bail!(
@@ -52,9 +54,10 @@ async fn until(
 ) -> anyhow::Result<Stats> {
     let deadline = Instant::now() + limit;
     loop {
-        let stats = dashboard.fresh_stats().await?;
-        if test(&stats) || Instant::now() >= deadline {
-            return Ok(stats);
+        // Another dashboard may be taking over.
+        let stats = dashboard.fresh_stats().await;
+        if stats.as_ref().is_ok_and(&test) || Instant::now() >= deadline {
+            return stats;
         }
         tokio::time::sleep(POLL).await;
     }

@@ -106,11 +106,15 @@ async fn promote(
     );
     // A master that is dead has nothing to hand over. And proxies with leases stop their writes by
     // themselves, in milliseconds; a master that holds them back needs up to a second.
-    let manner = match answers {
+    let manner = match &answers {
         Ok(_) if !has_leases => Manner::Coordinated,
         Ok(_) | Err(_) => Manner::Plain,
     };
-    let mut handover = Handover::start(&cluster, group, candidate, manner, &quiet)?;
+    let start = match (silent, answers) {
+        (Silent::IsDead, Err(_)) => Handover::start_forced,
+        _ => Handover::start,
+    };
+    let mut handover = start(&cluster, group, candidate, manner, &quiet)?;
     let name = paths::monitor_name(&context.settings.product_name, group);
     loop {
         while let Some(effect) = handover.poll_effect() {

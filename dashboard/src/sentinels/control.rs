@@ -49,7 +49,9 @@ pub async fn add(context: &Context, audit: Audit, addr: String) -> Result<(), Fa
              (group/add, codis-admin --group-add)"
         )));
     }
-    crate::write_ack::check_sentinel(context, &mut met).await?;
+    if let Some(why) = crate::write_ack::check_sentinel(context, &mut met).await? {
+        return Err(Failure::new(why));
+    }
     check_no_majority_is_silent(context, &addr).await?;
     let peer = (addr.as_str(), &login);
     orders::send::<redis::Value>(context, &audit, peer, limit, &command).await?;

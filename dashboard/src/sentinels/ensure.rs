@@ -69,6 +69,11 @@ impl SentinelSync {
         let mut wanted = wanted(context, cluster).await?;
         by_other_names(context, cluster, &mut wanted);
         let mut peer = connect(&self.addr, settings).await?;
+        if let Some(why) = crate::write_ack::check_sentinel(context, &mut peer).await? {
+            // It has replaced one of ours. With monitors it could promote any replica.
+            forget(context, audit, &self.addr).await?;
+            return Err(Error::Refused(why));
+        }
         let info = peer.info().await?;
         let run_id = info.get("run_id").map_or("", String::as_str);
         self.list.handle_connected(run_id);

@@ -140,11 +140,24 @@ impl Handover {
         manner: Manner,
         quiet: &BTreeSet<String>,
     ) -> Result<Self, Refusal> {
+        let handover = Self::start_forced(cluster, group, candidate, manner, quiet)?;
+        crate::promote::no_migration(cluster, group)?;
+        Ok(handover)
+    }
+
+    /// Like [`Self::start`], also while slots move. For a master that is dead: the moves wait for
+    /// its successor, as in any failover.
+    pub fn start_forced(
+        cluster: &Cluster,
+        group: u32,
+        candidate: &str,
+        manner: Manner,
+        quiet: &BTreeSet<String>,
+    ) -> Result<Self, Refusal> {
         let record = cluster.group(group)?;
         if crate::edit::place(record, candidate)? == 0 {
             return Err(Refusal::AlreadyMaster(group));
         }
-        crate::promote::no_migration(cluster, group)?;
         let mut untried: Vec<String> = cluster.sentinel().servers.clone();
         untried.sort_by_key(|sentinel| quiet.contains(sentinel));
         let mut handover = Self {

@@ -70,7 +70,7 @@ pub fn judge(stats: &Stats, product: &Product<'_>) -> Vec<Problem> {
     }
     if stats.write_ack.mode == WriteAck::Sync && owners.iter().any(|group| *group != 0) {
         problems.extend(stats.write_ack.pending.iter().map(|why| {
-            let text = format!("proxy_write_ack = \"sync\" is not in force: {why}");
+            let text = format!("proxy_write_ack = \"sync\" is not fully in force: {why}");
             Problem::new(Problem::DATA_AT_RISK, "sync-pending", 0, text)
         }));
     }
@@ -147,8 +147,10 @@ fn of_group(stats: &Stats, group: &Group, write_ack: u8) -> Vec<Problem> {
         let is_full = why.contains("max number of clients");
         let reason = if is_full { "maxclients" } else { "master-down" };
         let text = format!("master {addr} does not answer the dashboard ({why})");
-        let alone = set.filter(|set| set.members.is_empty() && !is_full);
-        let alone = alone.map(|_| ("no-member", second_fault(group)));
+        let alone = set
+            .filter(|_| !is_full)
+            .and_then(|set| second_fault(stats, group, set));
+        let alone = alone.map(|text| ("no-member", text));
         return [(reason, text)]
             .into_iter()
             .chain(alone)
@@ -177,18 +179,56 @@ fn of_group(stats: &Stats, group: &Group, write_ack: u8) -> Vec<Problem> {
     problems
 }
 
-/// Describes the choice when a master is down and its in-sync set is empty.
-fn second_fault(group: &Group) -> String {
-    let force = group.servers.get(1).map(|replica| {
-        let (gid, addr) = (group.id, &replica.addr);
+/// Describes the choice when a master is down, and no member of its in-sync set can replace it.
+fn second_fault(stats: &Stats, group: &Group, set: &GroupSet) -> Option<String> {
+    let gid = group.id;
+    let is_silent = |addr: &String| {
+        stats
+            .group
+            .stats
+            .get(addr)
+            .is_some_and(|it| info(it).is_none())
+    };
+    if let Some(member) = set.members.first() {
+        return set.members.iter().all(is_silent).then(|| {
+            format!(
+                "no member of its in-sync set answers, and a restarted master waits for them: \
+                 start {member}, or if it is gone for good remove it (codis-admin --group-del \
+                 --gid={gid} --addr={member})"
+            )
+        });
+    }
+    let master = stats.group.stats.get(&group.servers.first()?.addr)?;
+    let stream = master
+        .last
+        .as_ref()
+        .and_then(|it| it.stats.get("master_replid"));
+    // A replica that follows another master has none of this group's data.
+    let is_astray =
+        |it: &Info| is(it, "master_link_status", "up") && it.get("master_replid") != stream;
+    let has_data = |addr: &&String| {
+        stats
+            .group
+            .stats
+            .get(*addr)
+            .and_then(info)
+            .is_some_and(|it| !is_astray(it))
+    };
+    let replica = group
+        .servers
+        .iter()
+        .skip(1)
+        .map(|it| &it.addr)
+        .find(has_data);
+    let force = replica.map(|addr| {
         format!(
             ", or accept the loss (codis-admin --promote-server --gid={gid} --addr={addr} --force)"
         )
     });
-    format!(
-        "its in-sync set is empty, so only the master has the latest writes: start it{}",
+    Some(format!(
+        "no replica is in its in-sync set, so only the master has the latest writes: start it{}",
         force.unwrap_or_default()
-    )
+    ))
 }
 
 fn of_set(group: u32, master: &str, set: &GroupSet) -> Vec<Problem> {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use codis_core::api::{GroupSet, MasterFields, ProxyReport, SentinelStats, WriteAckSection};
 use codis_core::epoch::Epoch;
-use codis_core::in_sync::InSyncSet;
+use codis_core::in_sync::{InSyncSet, Member};
 use codis_core::model::{Group, Proxy};
 use codis_core::paths::monitor_name;
 use codis_core::records::Fence;
@@ -101,7 +101,7 @@ impl Observed<'_> {
         let (mode, sets) = (self.mode(), self.sets());
         let mut pending = match mode {
             WriteAck::Sync if !self.cluster.fence().sync => self.not_ready(),
-            WriteAck::Sync => self.unsupported(),
+            WriteAck::Sync => [self.unsupported(), self.idle_sentinels()].concat(),
             WriteAck::Replicas(_) => Vec::new(),
         };
         if pending.is_empty() {
@@ -186,6 +186,25 @@ impl Observed<'_> {
             .collect()
     }
 
+    /// Describes the sentinels without a monitor. The dashboard keeps older ones that way.
+    fn idle_sentinels(&self) -> Vec<String> {
+        let has_servers = self.cluster.groups().any(|it| !it.servers.is_empty());
+        let is_idle = |addr: &&String| {
+            has_servers
+                && self
+                    .answer_of(addr)
+                    .is_some_and(|it| it.sentinel.is_empty())
+        };
+        let idle = self.cluster.sentinel().servers.iter().filter(is_idle);
+        let describe = |addr| {
+            format!(
+                "sentinel-[{addr}] monitors no group: if it is redis-sentinel or an older \
+                 codis-sentinel, upgrade or remove it"
+            )
+        };
+        idle.map(describe).collect()
+    }
+
     /// Describes the groups whose writes would all fail with `count` required replicas.
     fn short_groups(&self, count: u8) -> Vec<String> {
         let has_slots = |group: &&Group| !self.cluster.slot_ids(group.id).is_empty();
@@ -252,6 +271,26 @@ impl Observed<'_> {
         self.cluster.groups().filter_map(of_group).collect()
     }
 
+    /// Returns true if the sentinels know that a member no longer has the acknowledged writes. It
+    /// stays in the set while its master is down.
+    fn is_void(&self, group: u32, member: &Member) -> bool {
+        let name = monitor_name(self.product, group);
+        let answers = self
+            .cluster
+            .sentinel()
+            .servers
+            .iter()
+            .filter_map(|it| self.answer_of(it));
+        let replicas = answers
+            .filter_map(|it| it.sentinel.get(&name))
+            .flat_map(|it| &it.slaves);
+        let mut own = replicas.filter(|it| it.get("name") == Some(&member.addr.to_string()));
+        own.any(|it| {
+            it.get("promotion-refused")
+                .is_some_and(|it| it.contains("needs-force"))
+        })
+    }
+
     /// Returns the set of the highest epoch that a sentinel reports.
     pub fn set(&self, group: u32) -> Option<GroupSet> {
         let number = |fields: &MasterFields, name| fields.get(name)?.parse::<u64>().ok();
@@ -261,9 +300,10 @@ impl Observed<'_> {
             .filter_map(|it| number(it, "config-epoch"))
             .max()?;
         monitors.retain(|it| number(it, "config-epoch") == Some(epoch));
-        let set: InSyncSet = monitors
+        let mut set: InSyncSet = monitors
             .iter()
             .find_map(|it| it.get("in-sync-set")?.parse().ok())?;
+        set.members.retain(|member| !self.is_void(group, member));
         let on_record = |addr: String| self.aliases.server_at(&addr).unwrap_or(&addr).to_owned();
         // A sentinel counts from its own start.
         let empty_for = monitors

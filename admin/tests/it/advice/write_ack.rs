@@ -1,9 +1,13 @@
 //! `proxy_write_ack = "sync"` from the operator's side: changes of the mode, and second faults.
 
+use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::Duration;
 
 use codis_bed::process::Signal;
-use codis_bed::product::{Bed, Dashboard, Process, Redis, figure, neighbour, redis_call, until};
+use codis_bed::product::{
+    Bed, Dashboard, PRODUCT, Process, Redis, figure, neighbour, redis_call, until,
+};
 use codis_core::slot::SlotId;
 
 use super::operator::{
@@ -163,20 +167,24 @@ async fn a_stock_sentinel_and_the_mode_exclude_each_other() {
         .bed
         .restart_sentinel(replaced, Path::new("redis-sentinel"))
         .await;
-    let cause = format!(
-        "is not in force: sentinel-[{}] is redis-sentinel",
-        replaced.addr
-    );
+    let cause = format!("sentinel-[{}] monitors no group", replaced.addr);
     notes_with(&product.board, &cause).await;
     assert!(follow_alert(&product.board, "CodisSyncNotInForce", &[]).contains(&cause));
+    product.until_members(1).await;
+    product.set("k").await;
+    product.groups[0][0].process.kill();
+    until_writes(&product.data, "after").await;
+    assert!(product.admin("--failovers").contains("in sync: 127."));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_second_fault_only_force_promotes() {
-    let mut product = Product::in_sync("sentinel_master_wait = \"100ms\"\n", &[1]).await;
+    let mut product = Product::in_sync("sentinel_master_wait = \"100ms\"\n", &[1, 0]).await;
     product.second_fault().await;
+    // A move that waits for the master does not prevent its replacement.
+    product.admin("--slot-action --create --sid=0 --gid=2");
     let (board, replica) = (&product.board, &product.groups[0][1]);
-    let advice = advised(board, "its in-sync set is empty").await;
+    let advice = advised(board, "no replica is in its in-sync set").await;
     notes_with(board, "only a forced promotion accepts the loss").await;
     let promote = advice[0].replace(" --force", "");
     refused(board, &promote, "");
@@ -249,4 +257,87 @@ async fn moves_imports_and_switchovers_use_the_members() {
         failovers.contains(&format!("in sync: {}", member.addr)),
         "{failovers}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_member_is_not_promoted() {
+    let mut product = Product::in_sync("", &[2]).await;
+    let removed = &product.groups[0][1];
+    removed
+        .call(&["CONFIG", "SET", "replica-priority", "1"])
+        .await
+        .unwrap();
+    product.set("k").await;
+    product.admin(&format!("--group-del --gid=1 --addr={}", removed.addr));
+    until("the sentinels have the record", async || {
+        let asked = ["SENTINEL", "MASTER", &format!("{PRODUCT}-1")];
+        let shown = product.sentinels[0].call(&asked).await.unwrap();
+        let fields: BTreeMap<String, String> = redis::from_redis_value(shown).unwrap();
+        !fields["product-servers"].contains(&removed.addr)
+    })
+    .await;
+    product.groups[0][0].process.kill();
+    until_writes(&product.data, "after").await;
+    assert!(has(&product.groups[0][2], "after").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_restart_of_all_servers_the_whole_file_wins() {
+    let mut product = Product::in_sync("", &[1]).await;
+    for server in &product.groups[0] {
+        server
+            .call(&["CONFIG", "SET", "appendonly", "yes"])
+            .await
+            .unwrap();
+        server.call(&["CONFIG", "REWRITE"]).await.unwrap();
+        until("the file is written", async || {
+            server.info("aof_rewrite_in_progress").await.as_deref() == Some("0")
+                && server.info("aof_rewrite_scheduled").await.as_deref() == Some("0")
+        })
+        .await;
+    }
+    for value in ["old", "new"] {
+        redis_call(&product.data, &["SET", "k", value])
+            .await
+            .unwrap();
+    }
+    // The sentinels read the sizes each second.
+    tokio::time::sleep(Duration::from_millis(2500)).await;
+    product.groups[0][1].process.kill();
+    product.groups[0][0].process.kill();
+    let advice = advised(&product.board, "no member of its in-sync set answers").await;
+    assert!(
+        advice[0].ends_with(&product.groups[0][1].addr),
+        "{advice:?}"
+    );
+
+    let folder = product
+        .bed
+        .redis_dir(&product.groups[0][0])
+        .join("appendonlydir");
+    let mut files = std::fs::read_dir(folder)
+        .unwrap()
+        .map(|it| it.unwrap().path());
+    let file = files
+        .find(|it| it.to_string_lossy().ends_with("incr.aof"))
+        .unwrap();
+    let text = std::fs::read_to_string(&file).unwrap();
+    std::fs::write(&file, &text[..text.rfind("*3").unwrap()]).unwrap();
+    product.bed.redis_again(&mut product.groups[0][1]).await;
+    product.bed.redis_again(&mut product.groups[0][0]).await;
+    until_writes(&product.data, "after").await;
+    let value = redis_call(&product.data, &["GET", "k"]).await.unwrap();
+    assert_eq!(value, redis::Value::BulkString(b"new".to_vec()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restarted_master_serves_once_its_dead_member_is_removed() {
+    let mut product = Product::in_sync("", &[1]).await;
+    product.groups[0][1].process.kill();
+    product.groups[0][0].process.kill();
+    let advice = advised(&product.board, "no member of its in-sync set answers").await;
+    product.bed.redis_again(&mut product.groups[0][0]).await;
+    run(&product.board, &advice[0], &[]);
+    until_writes(&product.data, "k").await;
+    notes_with(&product.board, "Data was lost").await;
 }

@@ -101,8 +101,8 @@ fn explain<'a>(
         ),
         (_, Some(own)) => return own,
         ("no-replica-in-step", None) if seen.cluster.fence().sync => format!(
-            "server-[{addr}] is not in the in-sync set: it joins when it has kept up with its \
-             master for some seconds (check the network between them, and from the proxies)"
+            "server-[{addr}] joins the in-sync set when it has kept up with its master for some \
+             seconds; if it does not stay there, the log of the proxies has the reason"
         ),
         ("no-replica-in-step", None) => format!(
             "server-[{addr}] is not in sync: {}",
