@@ -166,6 +166,14 @@ impl Master {
         both.is_some_and(|(set, info)| set.has(&info.run_id) && has_stream(set, info))
     }
 
+    /// Returns true if there is a set, and no member had this replica's address. It may then be
+    /// behind, whatever this sentinel has measured.
+    pub(crate) fn is_outside_set(&self, replica: &Replica) -> bool {
+        let addr = &replica.server.node.shown;
+        self.set()
+            .is_some_and(|set| set.members.iter().all(|it| it.addr != *addr))
+    }
+
     /// Returns true if the master is another process than the set names, or has another stream.
     fn has_left_set(&self) -> bool {
         let both = self.set().zip(self.report(&self.server));

@@ -354,7 +354,7 @@ impl Master {
     /// Whether a replica's surplus shows that the restarted master lost data. The extra keys of one
     /// that is behind may have been deleted since, so it counts only against an emptied master, or
     /// where offsets decide.
-    const fn is_witness(
+    fn is_witness(
         &self,
         replica: &Replica,
         was_linked: bool,
@@ -363,7 +363,7 @@ impl Master {
     ) -> bool {
         match replica.lag.bytes {
             _ if !self.measures_lag() => was_linked,
-            0 => was_linked || replica.lag.was_in_sync,
+            0 if !self.is_outside_set(replica) => was_linked || replica.lag.was_in_sync,
             _ if is_emptied => replica.lag.was_in_sync,
             _ => has_offsets,
         }

@@ -53,3 +53,10 @@ fn a_search_finds_the_fault_without_each_safeguard() {
     });
     assert!(!found.contains(&None), "{found:?}");
 }
+
+/// A restarted master has fewer keys than a replica that missed a slot move.
+#[test]
+fn extra_keys_do_not_promote_a_replica_outside_the_set() {
+    let violation = runner::run(907, profile(907)).violation;
+    assert!(violation.is_none(), "{violation:?}");
+}

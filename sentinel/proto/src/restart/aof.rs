@@ -46,9 +46,8 @@ impl Master {
 
     /// Returns true if a member has restarted with its whole file, and the master has not.
     pub(super) fn has_better_aof(&self, replica: &Replica) -> bool {
-        let mut members = self.set().into_iter().flat_map(|set| &set.members);
         self.aof_shrinkage().is_some()
             && replica.server.aof.lost == Some(0)
-            && members.any(|member| member.addr == replica.server.node.shown)
+            && !self.is_outside_set(replica)
     }
 }
