@@ -94,7 +94,11 @@ impl Master {
     /// When a restarted master has been loading for too long beside a replica that has all its
     /// data. A replica that is behind is no reason: the master is about to return with more.
     fn slow_load_at(&self, core: &Core) -> Option<Time> {
-        let since = self.loading_since().filter(|_| self.measures_lag())?;
+        // A report that ends the load is judged here before it ends the wait.
+        let is_loading = self.server.info.as_ref().is_some_and(|(_, it)| it.loading);
+        let since = self
+            .loading_since()
+            .filter(|_| self.measures_lag() && is_loading)?;
         let is_whole = |it: &Replica| {
             it.lag.is_in_sync() && self.stream_offset(it).is_some() && self.is_usable(core, it)
         };

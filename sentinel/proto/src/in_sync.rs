@@ -222,7 +222,8 @@ impl Master {
 
     /// Applies `unclean-after-milliseconds`. Returns when it passes.
     pub(crate) fn judge_waiver(&mut self, core: &mut Core) -> Option<Time> {
-        let (limit, down) = (self.settings.unclean_after, self.server.node.s_down);
+        // From O_DOWN: a master that only this sentinel cannot reach still takes writes.
+        let (limit, down) = (self.settings.unclean_after, self.o_down);
         let due = down.map(|since| since + limit);
         let due = due.filter(|_| !limit.is_zero() && self.uses_set());
         let is_kept = self.in_sync.is_waived && self.has_left_set();

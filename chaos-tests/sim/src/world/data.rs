@@ -292,7 +292,10 @@ impl World {
             self.demand_report(group);
         }
         let keys = self.nodes[node].node.keys.keys();
-        let is_doomed = |key: &Key| self.is_last_copy(node, *key) && !self.is_saved(node, *key);
+        let is_unfinished = |key: Key| group != self.owner_of(key.0) && self.is_lost_at_source(key);
+        let is_doomed = |key: &Key| {
+            self.is_last_copy(node, *key) && !self.is_saved(node, *key) && !is_unfinished(*key)
+        };
         let doomed = keys.filter(is_doomed).min();
         if let Some(key) = doomed.filter(|_| self.plan.is_product()) {
             let (node, master) = (node + 1, master + 1);

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
 use codis_core::in_sync::{InSyncSet, Member};
 use codis_sentinel_proto::Effect;
@@ -30,6 +31,8 @@ pub(super) struct Sets {
     known: BTreeMap<(usize, Epoch), (InSyncSet, BTreeSet<usize>)>,
     /// By group: the highest epoch that a majority has stored.
     stored: BTreeMap<usize, Epoch>,
+    /// By group: the master of that epoch.
+    stored_master: BTreeMap<usize, Addr>,
     /// By group: the acknowledged write that was executed last.
     promised: BTreeMap<usize, Done>,
     /// By request: the writes that wait in a proxy.
@@ -117,7 +120,10 @@ impl World {
                 holders.insert(who);
                 if holders.len() > self.sentinels.len() / 2 {
                     let latest = self.sets.stored.entry(group).or_default();
-                    *latest = epoch.max(*latest);
+                    if let Some(master) = stored.filter(|_| epoch >= *latest) {
+                        *latest = epoch;
+                        self.sets.stored_master.insert(group, master.addr.clone());
+                    }
                 }
             }
         }
@@ -157,6 +163,11 @@ impl World {
     /// A promotion either is that of a member, which has all acknowledged writes, or is reported.
     pub(super) fn check_member(&mut self, group: usize, new: usize) {
         if self.sets.binding(group).next().is_none() || self.has_reported(group) {
+            return;
+        }
+        // A power cut has undone a failover that no disk had. Its old master is no successor.
+        let stored = self.sets.stored_master.get(&group);
+        if stored.and_then(|addr| self.node_at(addr)) == Some(new) {
             return;
         }
         let server = &self.nodes[new].node;

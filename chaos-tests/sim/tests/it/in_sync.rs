@@ -54,9 +54,14 @@ fn a_search_finds_the_fault_without_each_safeguard() {
     assert!(!found.contains(&None), "{found:?}");
 }
 
-/// A restarted master has fewer keys than a replica that missed a slot move.
 #[test]
-fn extra_keys_do_not_promote_a_replica_outside_the_set() {
-    let violation = runner::run(907, profile(907)).violation;
-    assert!(violation.is_none(), "{violation:?}");
+fn seeds_that_have_found_a_defect_hold() {
+    for (seed, defect) in [
+        (907, "extra keys promote a replica outside the set"),
+        (11_595, "a master that has loaded its data counts as down"),
+        (19_995, "one sentinel's silence counts for ha_unclean_after"),
+    ] {
+        let violation = runner::run(seed, profile(seed)).violation;
+        assert!(violation.is_none(), "{defect}: {violation:?}");
+    }
 }
