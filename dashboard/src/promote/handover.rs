@@ -7,6 +7,7 @@ use codis_core::paths;
 use codis_core::time::Time;
 use codis_topom::handover::{self, Answer, Effect, Handover, Manner};
 use codis_topom::inquiry::{Inquiry, Silent};
+use codis_topom::{Cluster, Refusal};
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
@@ -88,19 +89,14 @@ async fn fits(context: &Context, group: u32, candidate: &str) -> bool {
         && inquire::inquire(context, &master, fits).await.is_ok()
 }
 
-async fn promote(
+async fn start(
     context: &Context,
-    audit: &Audit,
+    cluster: &Cluster,
     (group, candidate): (u32, &str),
     silent: Silent,
-) -> Result<(), Failed> {
-    let origin = Instant::now();
-    let now = || Time::from_origin(origin.elapsed());
-    let mut views = context.state.subscribe();
-    let cluster = views.borrow_and_update().cluster.clone();
-    let master = cluster.master(group).to_owned();
+) -> Result<Handover, Refusal> {
     let (answers, quiet, has_leases) = tokio::join!(
-        servers::info(context, &master),
+        servers::info(context, cluster.master(group)),
         sentinels::quiet(context, &cluster.sentinel().servers),
         has_leases(context, group)
     );
@@ -114,7 +110,21 @@ async fn promote(
         (Silent::IsDead, Err(_)) => Handover::start_forced,
         _ => Handover::start,
     };
-    let mut handover = start(&cluster, group, candidate, manner, &quiet)?;
+    start(cluster, group, candidate, manner, &quiet)
+}
+
+async fn promote(
+    context: &Context,
+    audit: &Audit,
+    (group, candidate): (u32, &str),
+    silent: Silent,
+) -> Result<(), Failed> {
+    let origin = Instant::now();
+    let now = || Time::from_origin(origin.elapsed());
+    let mut views = context.state.subscribe();
+    let cluster = views.borrow_and_update().cluster.clone();
+    let master = cluster.master(group).to_owned();
+    let mut handover = start(context, &cluster, (group, candidate), silent).await?;
     let name = paths::monitor_name(&context.settings.product_name, group);
     loop {
         while let Some(effect) = handover.poll_effect() {

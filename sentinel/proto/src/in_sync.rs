@@ -137,8 +137,8 @@ impl Master {
     }
 
     /// Returns true if a member may still have the acknowledged writes. One that does not answer
-    /// may, until `unclean-after-milliseconds` has passed. One that an operator has removed from the
-    /// group does not count.
+    /// may, until `unclean-after-milliseconds` has passed. One that an operator has removed from
+    /// the group does not count.
     fn may_have_acks(&self, core: &Core, set: &InSyncSet, member: &Member) -> bool {
         let replica = self.replica_of(core, member);
         let report = replica.and_then(|it| self.report(&it.server));

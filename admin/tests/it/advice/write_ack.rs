@@ -75,7 +75,7 @@ impl Product {
         redis_call(&self.data, &["SET", key, "v"]).await.unwrap();
     }
 
-    /// The replica of group 1 hangs and misses a write; then the master dies, and the replica returns.
+    /// A replica hangs and misses a write; then its master dies, and the replica returns.
     async fn second_fault(&mut self) {
         self.set("kept").await;
         let servers = &self.groups[0];

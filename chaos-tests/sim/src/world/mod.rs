@@ -10,7 +10,7 @@
 //! | what the others ask of sentinels | `letters` |
 //! | servers | `boot`, `server`, `jobs`, `copy`, `replication` |
 //! | faults | `strike`, `outage` |
-//! | the way to the verdict | `phase`, `blow`, `rest`; the safety of data: `data`, `acks`, `in_sync` |
+//! | the way to the verdict | `phase`, `blow`, `rest`; data safety: `data`, `acks`, `in_sync` |
 
 mod acks;
 mod blow;

@@ -105,7 +105,7 @@ impl Draft {
         };
         let small = || number(value, 1, i32::MAX as u32).map_err(|_| bad());
         let count = || number(value, 0, i32::MAX as u32).map_err(|_| bad());
-        let revision = || value.parse().map_err(|_| bad());
+        let flag = || yes_no(value).map_err(|_| bad());
         let settings = &mut self.settings;
         match lower {
             "down-after-milliseconds" => settings.down_after = Duration::from_millis(positive()?),
@@ -118,17 +118,17 @@ impl Draft {
             "forget-after" => settings.forget_after = span()?,
             "refused-after-milliseconds" => settings.refused_after = span()?,
             "lease-milliseconds" => settings.lease = lease(value).map_err(|_| bad())?,
-            "lease-floor" => settings.lease_floor.raise(revision()?),
+            "lease-floor" => settings
+                .lease_floor
+                .raise(value.parse().map_err(|_| bad())?),
             "master-wait-milliseconds" => settings.master_wait = span()?,
             "product-sentinels" => settings.product_sentinels = count()?,
             "product-servers" => settings.product_servers = value.parse().map_err(|_| bad())?,
             "write-ack-replicas" => settings.write_ack = count()?,
-            "write-ack-sync" => settings.write_ack_sync = yes_no(value).map_err(|_| bad())?,
+            "write-ack-sync" => settings.write_ack_sync = flag()?,
             "in-sync-min" => settings.in_sync_min = value.parse().map_err(|_| bad())?,
             "unclean-after-milliseconds" => settings.unclean_after = span()?,
-            "master-lost-data-failover" => {
-                settings.lost_data_failover = yes_no(value).map_err(|_| bad())?;
-            }
+            "master-lost-data-failover" => settings.lost_data_failover = flag()?,
             "master-write-check" => {
                 settings.write_check = WriteCheck::parse(value).ok_or_else(bad)?;
             }
