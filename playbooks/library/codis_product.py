@@ -109,7 +109,10 @@ class Product:
     def set_write_ack(self, mode, is_new):
         present = self.stats.get("write_ack", {})
         if mode is None and is_new and not present.get("stored"):
-            self.change("--write-ack=sync")
+            if "--write-ack" in self.admin("--help"):
+                self.change("--write-ack=sync")
+            else:
+                self.module.warn("These packages are too old for proxy_write_ack = sync. Upgrade, then set it.")
         elif mode is not None and present.get("stored") and str(present["mode"]) != mode:
             self.change(f"--write-ack={mode}")
 
