@@ -98,7 +98,7 @@ pub enum Sabotage {
     AnySourceEpoch,
     /// The reports of promotions that lose data are dropped.
     HideLosses,
-    /// While a master is dead, every replica shows the run id of a member of the in-sync set.
+    /// A replica outside the in-sync set is promoted like a member: at once, and without a report.
     AnyMember,
     /// Every replica shows the offset of its master, so it joins before it has caught up.
     EarlyJoin,

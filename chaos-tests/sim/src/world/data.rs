@@ -112,7 +112,8 @@ impl World {
 
     /// Notes the report of a loss.
     pub(super) fn note_report(&mut self, event: &Event) {
-        if event.name == "+failover-loss" && self.sabotage != Sabotage::HideLosses {
+        let is_hidden = matches!(self.sabotage, Sabotage::HideLosses | Sabotage::AnyMember);
+        if event.name == "+failover-loss" && !is_hidden {
             let group = event
                 .payload
                 .split(' ')

@@ -229,15 +229,6 @@ impl World {
                 info.data.history.clone_from(&master.data.history);
             }
             Sabotage::EarlyJoin => info.offset = info.offset.max(master.offset),
-            Sabotage::AnyMember if master.life == Life::Dead => {
-                let members = self.sets.binding(group).flat_map(|(_, set)| &set.members);
-                let first = members
-                    .take(1)
-                    .find(|_| !self.sets.is_in_a_set(group, &info.run_id));
-                if let Some(member) = first {
-                    info.run_id.clone_from(&member.run_id);
-                }
-            }
             _ => {}
         }
     }

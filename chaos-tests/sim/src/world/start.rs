@@ -238,11 +238,11 @@ pub(super) fn settings(plan: &Plan, sabotage: Sabotage) -> MasterSettings {
         },
         write_ack_sync: plan.has_sets(),
         // It stands in for the operator after a second fault.
-        unclean_after: Duration::from_secs(if plan.has_sets() {
-            6 + plan.seed % 15
-        } else {
-            0
-        }),
+        unclean_after: match sabotage {
+            _ if !plan.has_sets() => Duration::ZERO,
+            Sabotage::AnyMember => Duration::from_millis(1),
+            _ => Duration::from_secs(6 + plan.seed % 15),
+        },
         write_check: plan.write_check,
         forget_after: plan.forget_after,
         lost_data_failover: plan.lost_data_failover,

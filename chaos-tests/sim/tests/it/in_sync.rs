@@ -12,7 +12,7 @@ const SEARCH: u64 = 2_000;
 
 /// Each safeguard, and a seed that breaks the invariant without it. The ignored test prints them.
 const SAFEGUARDS: [(Sabotage, u64); 4] = [
-    (Sabotage::AnyMember, 11),
+    (Sabotage::AnyMember, 1),
     (Sabotage::EarlyJoin, 1),
     (Sabotage::LoneRemoval, 0),
     (Sabotage::SameRunId, 2),

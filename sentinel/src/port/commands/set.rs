@@ -105,6 +105,7 @@ impl Draft {
         };
         let small = || number(value, 1, i32::MAX as u32).map_err(|_| bad());
         let count = || number(value, 0, i32::MAX as u32).map_err(|_| bad());
+        let write_check = || WriteCheck::parse(value).ok_or_else(bad);
         let flag = || yes_no(value).map_err(|_| bad());
         let settings = &mut self.settings;
         match lower {
@@ -129,9 +130,7 @@ impl Draft {
             "in-sync-min" => settings.in_sync_min = value.parse().map_err(|_| bad())?,
             "unclean-after-milliseconds" => settings.unclean_after = span()?,
             "master-lost-data-failover" => settings.lost_data_failover = flag()?,
-            "master-write-check" => {
-                settings.write_check = WriteCheck::parse(value).ok_or_else(bad)?;
-            }
+            "master-write-check" => settings.write_check = write_check()?,
             "notification-script" => {
                 const MISSING: &str =
                     "ERR Notification script seems non existing or non executable";
@@ -142,9 +141,7 @@ impl Draft {
                     "ERR Client reconfiguration script seems non existing or non executable";
                 settings.client_reconfig_script = script(value, self.deny_scripts, MISSING)?;
             }
-            "script-stdin-json" => {
-                settings.script_stdin_json = yes_no(value).map_err(|_| bad())?;
-            }
+            "script-stdin-json" => settings.script_stdin_json = flag()?,
             "auth-pass" => settings.auth_pass = text(),
             "auth-user" => settings.auth_user = text(),
             "rename-command" => self.rename(option, values)?,
