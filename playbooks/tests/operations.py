@@ -4,6 +4,7 @@
 `playbooks/test` starts it. Arguments name the steps to run.
 """
 
+import base64
 import contextlib
 import json
 import os
@@ -13,7 +14,7 @@ import sys
 import time
 import zlib
 from urllib.error import HTTPError
-from urllib.request import urlopen
+from urllib.request import Request, urlopen
 
 import hosts
 import product
@@ -159,7 +160,9 @@ def coordinator_login():
         play("restart.yml")
         play("backup.yml")
     ssh("codis03", "systemctl restart codis-fe")
-    wait_until("the page lists the product", lambda: b"own" in urlopen(f"http://{ADDRESS['codis03']}:18090/list").read())
+    login = base64.b64encode(f"any:{product.variables()['codis_admin_auth']}".encode()).decode()
+    page = Request(f"http://{ADDRESS['codis03']}:18090/list", headers={"Authorization": f"Basic {login}"})
+    wait_until("the page lists the product", lambda: b"own" in urlopen(page).read())
     return expect_clean(load)
 
 
