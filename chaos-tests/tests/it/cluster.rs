@@ -11,6 +11,7 @@ use codis_cluster::plans::Settings;
 use codis_cluster::ports;
 use codis_cluster::{Cluster, Options};
 use codis_core::addr::Addr;
+use codis_core::write_ack::WriteAck;
 use codis_harness::programs::Programs;
 use codis_harness::progress::Progress;
 use codis_harness::query;
@@ -101,7 +102,8 @@ async fn it_serves_through_both_proxies_and_a_second_start_continues() {
 async fn a_start_after_a_failover_and_a_stop_keeps_the_new_master() {
     let _turn = ONE_AT_A_TIME.lock().await;
     let state = tempfile::tempdir().unwrap();
-    let options = options(net(32), state.path());
+    let mut options = options(net(32), state.path());
+    options.settings.write_ack = WriteAck::Sync;
     let mut cluster = Cluster::up(&options, &Progress::silent()).await.unwrap();
     let group = cluster.layout().groups[0].clone();
     let prometheus = Prometheus::start(cluster.layout(), state.path()).await;

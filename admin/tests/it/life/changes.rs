@@ -169,6 +169,8 @@ pub async fn shrink(life: &mut Life) {
     life.done(&["--remove-group", "--gid=3"]);
     assert_eq!(life.record(&paths::group(PRODUCT, 3)).await, None);
     life.done(&["--reload"]);
+    let mode = life.asked(&["--write-ack=file", "--output=json"]);
+    assert_eq!(mode["mode"], 0);
 
     let list = life.asked(&["--list-proxy"]);
     let token = list[1]["token"].as_str().unwrap().to_owned();
