@@ -176,7 +176,7 @@ impl ProxyApi {
             .await
     }
 
-    /// Gives it the sentinels of the product.
+    /// Sends the sentinels of the product.
     pub async fn sentinels(
         &self,
         audit: &Audit,

@@ -193,7 +193,7 @@ fn second_fault(stats: &Stats, group: &Group, set: &GroupSet) -> Option<String> 
         return set.members.iter().all(is_silent).then(|| {
             format!(
                 "no member of its in-sync set answers, and a restarted master waits for them: \
-                 start {member}, or if it is gone for good remove it (codis-admin --group-del \
+                 start {member}, or if it is lost remove it (codis-admin --group-del \
                  --gid={gid} --addr={member})"
             )
         });

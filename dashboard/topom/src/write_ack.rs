@@ -215,6 +215,11 @@ impl Observed<'_> {
             .collect()
     }
 
+    fn answers(&self) -> impl Iterator<Item = &SentinelStats> {
+        let sentinels = self.cluster.sentinel().servers.iter();
+        sentinels.filter_map(|addr| self.answer_of(addr))
+    }
+
     fn answer_of(&self, sentinel: &str) -> Option<&SentinelStats> {
         self.sentinels
             .get(sentinel)
@@ -242,12 +247,7 @@ impl Observed<'_> {
 
     fn monitors(&self, group: u32) -> Vec<&MasterFields> {
         let name = monitor_name(self.product, group);
-        let answers = self
-            .cluster
-            .sentinel()
-            .servers
-            .iter()
-            .filter_map(|it| self.answer_of(it));
+        let answers = self.answers();
         answers
             .filter_map(|it| Some(&it.sentinel.get(&name)?.master))
             .collect()
@@ -275,12 +275,7 @@ impl Observed<'_> {
     /// stays in the set while its master is down.
     fn is_void(&self, group: u32, member: &Member) -> bool {
         let name = monitor_name(self.product, group);
-        let answers = self
-            .cluster
-            .sentinel()
-            .servers
-            .iter()
-            .filter_map(|it| self.answer_of(it));
+        let answers = self.answers();
         let replicas = answers
             .filter_map(|it| it.sentinel.get(&name))
             .flat_map(|it| &it.slaves);

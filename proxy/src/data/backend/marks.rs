@@ -291,7 +291,7 @@ impl Conn {
         }
     }
 
-    /// Gives up the writes whose slots have another master in `next`.
+    /// Fails the writes whose slots have another master in `next`.
     pub(crate) fn change_marked_over(&self, worker: &Worker, next: &Table, reason: &str) {
         let is_cut = |write: &Answered| answered::is_cut(&write.request, self.backend, next);
         self.give_up_marked(worker, is_cut, reason);
