@@ -70,7 +70,7 @@ bench-quick: build
 
 bench-dashboard:
 	@scripts/setup run
-	@cargo bench -p codis-dashboard --bench scale
+	@cargo bench -p codis-dashboard --bench scale -- $(OPTIONS)
 
 bench-slots: build
 	@cargo bench -p codis-dashboard --bench moves -- $(OPTIONS)

@@ -2,8 +2,11 @@
 //! 1024 slots, all of them simulated by this process but for the dashboard.
 //!
 //! Run it with `cargo bench -p codis-dashboard --bench scale`; behind `--` may stand `--servers=N
-//! --groups=N --proxies=N --seconds=N --dashboard=PROGRAM --output=json`. It prints the figures
-//! beside what they should be, and fails only when one is off by a factor that no noise explains.
+//! --groups=N --proxies=N --seconds=N --dashboard=PROGRAM --output=json`, and
+//! `--baseline=PROGRAM` to measure another build at the same time, with a fleet of its own.
+//!
+//! It prints the figures beside what they should be, and fails only when one is off by a factor
+//! that no noise explains.
 //!
 //! The dashboard is a process of its own, as an operator runs it, and only its processor time is
 //! counted. The peers share the processors with it, so on a small machine their work is in the
@@ -38,6 +41,8 @@ const PUSHES: usize = 5;
 struct Scale {
     /// The program under test.
     dashboard: String,
+    /// The program to compare it with.
+    baseline: Option<String>,
     servers: usize,
     groups: usize,
     proxies: usize,
@@ -49,6 +54,7 @@ impl Scale {
     fn from_args() -> anyhow::Result<Self> {
         let mut scale = Self {
             dashboard: env!("CARGO_BIN_EXE_codis-dashboard").to_owned(),
+            baseline: None,
             servers: 400,
             groups: 200,
             proxies: 100,
@@ -63,6 +69,7 @@ impl Scale {
             let number = || value.parse().with_context(|| format!("read {arg}"));
             match name {
                 "--dashboard" => value.clone_into(&mut scale.dashboard),
+                "--baseline" => scale.baseline = Some(value.to_owned()),
                 "--servers" => scale.servers = number()?,
                 "--groups" => scale.groups = number()?,
                 "--proxies" => scale.proxies = number()?,
@@ -88,10 +95,32 @@ impl Scale {
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let scale = Scale::from_args()?;
-    let mut results = Results::of(&scale);
+    let baseline = async {
+        let Some(dashboard) = scale.baseline.clone() else {
+            return Ok(None);
+        };
+        measure(&Scale {
+            dashboard,
+            ..scale.clone()
+        })
+        .await
+        .map(Some)
+    };
+    let (mut results, baseline) = tokio::try_join!(measure(&scale), baseline)?;
+    if let Some(baseline) = baseline {
+        results.compare_with(&baseline);
+    }
+    results.print(scale.as_json);
+    let absurd = results.absurd();
+    ensure!(absurd == 0, "{absurd} figures are far off");
+    Ok(())
+}
+
+async fn measure(scale: &Scale) -> anyhow::Result<Results> {
+    let mut results = Results::of(scale);
     let servers = Servers::start(scale.servers).await?;
     let proxies = Proxies::start(scale.proxies).await?;
-    let dashboard = Dashboard::start(&scale, &servers, &proxies).await?;
+    let dashboard = Dashboard::start(scale, &servers, &proxies).await?;
     let online = Instant::now();
     proxies.until_filled(1).await?;
     let took = online.elapsed().as_secs_f64();
@@ -136,10 +165,7 @@ async fn main() -> anyhow::Result<()> {
     results.take("all slots to all proxies again", took, "s", Some(2.0));
     let resident = dashboard.resident()? as f64 / f64::from(1 << 20);
     results.take("resident memory", resident, "MiB", None);
-    results.print(scale.as_json);
-    let absurd = results.absurd();
-    ensure!(absurd == 0, "{absurd} figures are far off");
-    Ok(())
+    Ok(results)
 }
 
 /// The times of a hundred answers, and how large one is.

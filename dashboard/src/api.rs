@@ -6,6 +6,7 @@ mod audited;
 mod call;
 mod groups;
 mod guard;
+mod health;
 mod leader;
 mod mappings;
 mod open;
@@ -168,12 +169,14 @@ pub fn router(app: App) -> Router {
         .merge(slots::routes())
         .merge(actions::routes())
         .merge(audit::routes())
+        .merge(health::routes())
         .layer(from_fn_with_state(app.clone(), audited::audited));
     Router::new()
         .route("/", get(async || found("/topom")))
         .route("/debug", any(no_profiler))
         .route("/debug/{*page}", any(no_profiler))
         .merge(open::pages())
+        .merge(health::pages())
         .merge(leader::routes())
         .nest("/api/topom", api)
         .route_layer(from_fn_with_state(app.clone(), leader::by_role))

@@ -268,17 +268,26 @@ fn log(entry: &Entry) {
         entry.from.forwarded.as_deref().unwrap_or_default(),
     );
     let (what, took_ms) = (entry.what.as_str(), entry.took_ms);
+    let user = entry.from.user.as_deref();
     for changed in entry.records.iter().take(LOGGED_MAX) {
         let (before, after) = (changed.before.to_string(), changed.after.to_string());
         let (record, epoch) = (changed.record.as_str(), changed.epoch);
         let outcome = entry.outcome.name();
         tracing::info!(
-            peer, origin, what, record, epoch, before, after, took_ms, outcome, "changed"
+            peer, origin, user, what, record, epoch, before, after, took_ms, outcome, "changed"
         );
     }
     let more = entry.records.len().saturating_sub(LOGGED_MAX);
     if more > 0 {
-        tracing::info!(peer, origin, what, more, took_ms, "changed more records");
+        tracing::info!(
+            peer,
+            origin,
+            user,
+            what,
+            more,
+            took_ms,
+            "changed more records"
+        );
     }
     if entry.kind == Kind::Change {
         return;
@@ -288,12 +297,16 @@ fn log(entry: &Entry) {
         None => (None, None),
     };
     match &entry.outcome {
-        Outcome::Done => tracing::info!(peer, origin, what, to, order, took_ms, "done"),
+        Outcome::Done => tracing::info!(peer, origin, user, what, to, order, took_ms, "done"),
         Outcome::Refused(cause) => {
-            tracing::info!(peer, origin, what, to, order, took_ms, cause, "refused");
+            tracing::info!(
+                peer, origin, user, what, to, order, took_ms, cause, "refused"
+            );
         }
         Outcome::Failed(cause) => {
-            tracing::warn!(peer, origin, what, to, order, took_ms, cause, "failed");
+            tracing::warn!(
+                peer, origin, user, what, to, order, took_ms, cause, "failed"
+            );
         }
     }
 }

@@ -13,6 +13,7 @@ use crate::config::Settings;
 use crate::copies::Copying;
 use crate::counters::Counters;
 use crate::failure::Failure;
+use crate::health::Health;
 use crate::lease::Lease;
 use crate::polls::Polls;
 use crate::proxies::ProxyApi;
@@ -36,6 +37,8 @@ pub struct Context {
     pub proxies: ProxyApi,
     /// What the pollers saw last.
     pub polls: Polls,
+    /// The state behind findings and charts.
+    pub health: Health,
     /// The counters.
     pub counters: Counters,
     /// The audit log.

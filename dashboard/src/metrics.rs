@@ -77,6 +77,7 @@ impl Collector for ClusterMetrics {
         let cluster = context.state.cluster();
         let stats = stats::with_servers(&context, context.polls.figures());
         let (servers, blocked) = (stats.group.stats, stats.group.blocked);
+        members::findings(out, &stats.findings.unwrap_or_default())?;
         members::problems(out, &stats.problems)?;
         members::sets(out, &stats.write_ack)?;
         members::losses(out, &cluster, &context.polls.losses())?;

@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use codis_core::api::{ProxyReport, ProxyStats, SentinelStats, ServerStats};
+use codis_core::findings::LostWrites;
 use tokio::sync::Notify;
 
 pub use pace::{EVERY, Pace};
@@ -21,7 +22,6 @@ use self::movers::Movers;
 use self::names::Names;
 use codis_runtime::peer::{Fields, Info};
 use codis_topom::Cluster;
-use codis_topom::problems::LostWrites;
 
 /// For so long after it read the figures a codis-ha is taken to run; it reads them every five
 /// seconds unless it is told otherwise.
@@ -123,6 +123,15 @@ impl Polls {
         answers.shown()
     }
 
+    /// Returns how many requests the proxies that answer are holding.
+    pub fn held_requests(&self) -> u64 {
+        let proxies = held(&self.proxies);
+        let answering = proxies
+            .good()
+            .filter_map(|(token, _)| proxies.newest(token));
+        answering.flat_map(|it| &it.traffic).map(|it| it.held).sum()
+    }
+
     /// A proxy gave its figures, or did not.
     pub fn handle_proxy(&self, token: &str, outcome: Outcome<ProxyStats>) {
         held(&self.proxies).insert(token, outcome, unixtime());
@@ -219,7 +228,7 @@ fn held<T>(polls: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// Seconds since 1970, for people.
-fn unixtime() -> i64 {
+pub(crate) fn unixtime() -> i64 {
     let since = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default();

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use codis_core::api::{ProxyStats, Slot};
+use codis_core::api::{ProxyStats, Slot, SlowRequest};
 use codis_core::model::{Proxy, Sentinel};
 use codis_core::records::{TERM_HEADER, Term};
 use codis_core::table::{LAYOUT_HEADER, Layout};
@@ -111,6 +111,12 @@ impl ProxyApi {
     /// The slots that it holds.
     pub async fn slots(&self, proxy: &Proxy) -> Result<Vec<Slot>, ClientError> {
         let path = format!("/api/proxy/slots/{}", self.xauth(&proxy.token));
+        self.client.get(&proxy.admin_addr, &path).await
+    }
+
+    /// Returns its slow log.
+    pub async fn slow_log(&self, proxy: &Proxy) -> Result<Vec<SlowRequest>, ClientError> {
+        let path = format!("/api/proxy/slowlog/{}", self.xauth(&proxy.token));
         self.client.get(&proxy.admin_addr, &path).await
     }
 

@@ -11,9 +11,10 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method};
 use axum::response::{IntoResponse as _, Response};
 use codis_core::api::{
-    GroupSection, Overview, ProxySection, SentinelSection, SlotActionSection, Stats,
+    GroupSection, Overview, ProxySection, SentinelSection, SlotActionSection, Stats, Status,
     WriteAckSection,
 };
+use codis_core::findings;
 use codis_core::model::Topom;
 use codis_core::records::Term;
 use codis_core::write_ack::WriteAck;
@@ -27,6 +28,7 @@ use tokio::sync::watch;
 use crate::config::Settings;
 use crate::counters::{Forwarded, Forwards};
 use crate::failure::Failure;
+use crate::polls::unixtime;
 use crate::store::Store;
 use proof::Proof;
 
@@ -278,7 +280,8 @@ impl Standby {
         let cluster = &records.cluster;
         let mut response = match view {
             View::Overview => json(&self.overview(cluster)),
-            View::Stats => json(&stats(cluster)),
+            View::Stats => json(&self.overview(cluster).stats),
+            View::Status => json(&Status::of(self.overview(cluster), unixtime())),
             View::Slots => {
                 let method = self.settings.migration_method.forward_method();
                 json(&form::all(cluster, method, None))
@@ -294,12 +297,16 @@ impl Standby {
     }
 
     fn overview(&self, cluster: &Cluster) -> Overview {
+        // A leader that does not answer is still on record, and has been for a long time.
+        let known = self.known.borrow();
+        let vacant = known.leader.is_none().then(|| known.since.elapsed());
+        let since = unixtime().saturating_sub_unsigned(vacant.unwrap_or_default().as_secs());
         Overview {
             version: build::version(),
             compile: build::compile(),
             config: self.settings.shown(),
             model: self.model.clone(),
-            stats: stats(cluster),
+            stats: stats(cluster, since),
         }
     }
 
@@ -323,6 +330,7 @@ impl Standby {
 enum View {
     Overview,
     Stats,
+    Status,
     Slots,
 }
 
@@ -334,6 +342,7 @@ fn view<'a>(method: &Method, path: &'a str) -> Option<(View, Option<&'a str>)> {
     match path {
         "/topom" => return Some((View::Overview, None)),
         "/topom/stats" => return Some((View::Stats, None)),
+        "/topom/status" => return Some((View::Status, None)),
         "/topom/slots" => return Some((View::Slots, None)),
         _ => {}
     }
@@ -346,7 +355,7 @@ fn view<'a>(method: &Method, path: &'a str) -> Option<(View, Option<&'a str>)> {
 }
 
 /// Statistics without a single figure: a standby watches nobody.
-fn stats(cluster: &Cluster) -> Stats {
+fn stats(cluster: &Cluster, since: i64) -> Stats {
     let mut proxies: Vec<_> = cluster.proxies().cloned().collect();
     proxies.sort_by_key(|proxy| proxy.id);
     let fence = cluster.fence();
@@ -360,6 +369,7 @@ fn stats(cluster: &Cluster) -> Stats {
             ..WriteAckSection::default()
         },
         closed: false,
+        findings: Some(vec![findings::no_leader(since)]),
         problems: Vec::new(),
         slots: cluster.slots().to_vec(),
         group: GroupSection {

@@ -1,17 +1,18 @@
-//! The overview and the statistics, with what would leave a group without a master.
+//! The overview, the statistics and the status, with their findings.
 
 use std::collections::BTreeMap;
 
 use codis_core::api::{
     Blocked, GroupSection, Overview, ProxyReport, ProxySection, SentinelSection, SentinelStats,
-    ServerStats, SlotRange, Stats,
+    ServerStats, SlotRange, Stats, Status,
 };
+use codis_core::findings::Facts;
 use codis_core::model::SlotMapping;
 use codis_runtime::build;
 use codis_topom::blocked::{self, ObservedProduct};
-use codis_topom::problems::{self, Product};
 
 use crate::context::Context;
+use crate::polls::unixtime;
 use crate::{mover, write_ack};
 
 /// `GET /topom`.
@@ -25,6 +26,11 @@ pub fn overview(context: &Context) -> Overview {
     }
 }
 
+/// `GET /topom/status`.
+pub fn status(context: &Context) -> Status {
+    Status::of(overview(context), unixtime())
+}
+
 /// `GET /topom/stats`, from the newest snapshot and the last answers.
 pub fn stats(context: &Context) -> Stats {
     with_servers(context, context.polls.servers())
@@ -32,7 +38,11 @@ pub fn stats(context: &Context) -> Stats {
 
 /// The same with these answers of the servers.
 pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -> Stats {
-    let cluster = context.state.cluster();
+    // Taken first, so that the judge sees the records and the counters of proxies in order.
+    let mut judge = context.health.judge();
+    let (cluster, now) = (context.state.cluster(), unixtime());
+    let paused = cluster.maintenance().paused.iter();
+    let paused = paused.filter(|(_, pause)| now < pause.until);
     let mut proxies: Vec<_> = cluster.proxies().cloned().collect();
     proxies.sort_by_key(|proxy| proxy.id);
     let masters = context.state.shown().sentinels.masters.clone();
@@ -40,6 +50,7 @@ pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -
     let blocked = blocked_by(context, &servers, &sentinels);
     let mut stats = Stats {
         closed: false,
+        findings: None,
         problems: Vec::new(),
         write_ack: write_ack::observe(context, &cluster, |seen| seen.section()),
         slots: cluster.slots().to_vec(),
@@ -47,6 +58,9 @@ pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -
             models: cluster.groups().cloned().collect(),
             stats: servers,
             blocked,
+            paused: paused
+                .map(|(gid, it)| (gid.to_string(), it.clone()))
+                .collect(),
         },
         proxy: ProxySection {
             models: proxies,
@@ -62,13 +76,15 @@ pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -
                 .collect::<BTreeMap<_, _>>(),
         },
     };
-    let product = Product {
-        name: &context.settings.product_name,
-        write_ack: stats.write_ack.mode.replicas(),
+    let facts = Facts {
+        product: &context.settings.product_name,
+        now,
+        acknowledged: Some(&cluster.maintenance().acknowledged),
         doubted_slots: context.copying.doubted().len(),
         losses: &context.polls.losses(),
     };
-    stats.problems = problems::judge(&stats, &product);
+    let verdict = judge.judge(&stats, &facts);
+    (stats.findings, stats.problems) = (Some(verdict.findings), verdict.problems);
     stats
 }
 
@@ -103,25 +119,5 @@ fn blocked_by(
 
 /// `GET /topom/slots/ranges`: neighbours with the same group and action are one.
 pub fn ranges(slots: &[SlotMapping]) -> Vec<SlotRange> {
-    let mut ranges: Vec<SlotRange> = Vec::new();
-    for slot in slots {
-        let next = SlotRange {
-            begin: slot.id,
-            end: slot.id,
-            group_id: slot.group_id,
-            state: slot.action.state,
-            target_id: slot.action.target_id,
-        };
-        match ranges.last_mut() {
-            Some(last) if goes_on(last, &next) => last.end = next.end,
-            _ => ranges.push(next),
-        }
-    }
-    ranges
-}
-
-fn goes_on(last: &SlotRange, next: &SlotRange) -> bool {
-    last.end + 1 == next.begin
-        && (last.group_id, last.state, last.target_id)
-            == (next.group_id, next.state, next.target_id)
+    SlotRange::of(slots)
 }

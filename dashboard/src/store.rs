@@ -102,6 +102,10 @@ impl Store {
                 .read(&paths::ha_fence(product), "ha fence")
                 .await?
                 .unwrap_or_default(),
+            maintenance: self
+                .read(&paths::ha_maintenance(product), "ha maintenance")
+                .await?
+                .unwrap_or_default(),
             topologies: self
                 .read_all::<GroupTopology>(&ha, "ha", paths::is_ha_group)
                 .await?,
@@ -248,6 +252,7 @@ impl Store {
             Change::PutSentinel(_) => paths::sentinel(product),
             Change::PutLeaving(_) => paths::ha_sentinel_leaving(product),
             Change::PutLeavingProxies(_) => paths::ha_proxy_leaving(product),
+            Change::PutMaintenance(_) => paths::ha_maintenance(product),
             Change::PutFence(_) => paths::ha_fence(product),
             Change::PutTopology(topology) => paths::ha_group(product, topology.group_id),
             Change::PutSlotActions(_) => paths::ha_slot_action(product),
@@ -303,6 +308,7 @@ pub fn value(change: &Change) -> Option<Vec<u8>> {
         Change::PutSentinel(sentinel) => Some(json::encode(sentinel)),
         Change::PutLeaving(leaving) => Some(json::encode(leaving)),
         Change::PutLeavingProxies(leaving) => Some(json::encode(leaving)),
+        Change::PutMaintenance(record) => Some(json::encode(record)),
         Change::PutFence(fence) => Some(json::encode(fence)),
         Change::PutTopology(topology) => Some(json::encode(topology)),
         Change::PutSlotActions(actions) => Some(json::encode(actions)),

@@ -378,6 +378,7 @@ impl Control {
         stats.write_ack = Some(self.shared.product_write_ack.load(Ordering::Relaxed));
         stats.ready = Some(self.readiness().is_ok());
         stats.problems = self.problems();
+        stats.traffic = Some(self.metrics.traffic(self.since.elapsed()));
         stats
     }
 

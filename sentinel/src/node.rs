@@ -193,6 +193,8 @@ pub async fn run(parts: Parts) -> End {
 impl Node {
     async fn serve(&mut self, inlets: &mut Inlets) -> End {
         loop {
+            let wall = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+            self.machine.set_wall_clock(self.now(), wall);
             self.carry_out_all();
             self.take_deferred();
             for event in self.scripts.advance() {

@@ -2,6 +2,7 @@
 //! ports.
 
 mod asking;
+mod findings;
 mod leading;
 mod variants;
 

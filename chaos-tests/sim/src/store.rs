@@ -23,6 +23,7 @@ enum Key {
     Sentinel,
     Leaving,
     LeavingProxies,
+    Maintenance,
     Topology(u32),
     Actions,
     Fence,
@@ -240,6 +241,7 @@ impl Store {
             Key::Sentinel
             | Key::Leaving
             | Key::LeavingProxies
+            | Key::Maintenance
             | Key::Topology(_)
             | Key::Fence
             | Key::Actions => section == Section::Ha,
@@ -258,6 +260,7 @@ impl Store {
             Change::PutLeavingProxies(_) => Key::LeavingProxies,
             Change::PutTopology(topology) => Key::Topology(topology.group_id),
             Change::PutSlotActions(_) => Key::Actions,
+            Change::PutMaintenance(_) => Key::Maintenance,
             Change::PutFence(_) => Key::Fence,
             Change::DeleteGroup(id) => {
                 self.records.remove(&Key::Group(*id));
@@ -284,6 +287,7 @@ pub fn take(records: &mut Records, change: Change) {
         Change::PutLeavingProxies(leaving) => records.leaving_proxies = leaving,
         Change::PutTopology(topology) => records.topologies.push(topology),
         Change::PutSlotActions(actions) => records.slot_actions = actions,
+        Change::PutMaintenance(record) => records.maintenance = record,
         Change::PutFence(fence) => records.fence = fence,
         Change::DeleteGroup(_)
         | Change::DeleteProxy(_)

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::extract::Path;
 use axum::routing::{get, put};
 use axum::{Json, Router};
-use codis_core::api::{ProxyStats, Slot, slots_digest};
+use codis_core::api::{ProxyStats, Slot, Traffic, slots_digest};
 use codis_core::model;
 use codis_runtime::http::{self, json, ok};
 use codis_runtime::shutdown::Shutdown;
@@ -105,7 +105,17 @@ impl Proxy {
     }
 
     fn stats(&self) -> ProxyStats {
+        let millis = std::time::UNIX_EPOCH
+            .elapsed()
+            .unwrap_or_default()
+            .as_millis() as u64;
         ProxyStats {
+            traffic: Some(Traffic {
+                uptime_ms: millis,
+                requests: millis,
+                latency: Traffic::encode_latency((1..20).map(|it| (32 << it, millis >> it))),
+                ..Traffic::default()
+            }),
             online: true,
             stall_fence: true,
             stalls: self.state().stalls,

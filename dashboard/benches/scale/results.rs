@@ -15,6 +15,9 @@ struct Figure {
     unit: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     aim: Option<f64>,
+    /// The value divided by that of the baseline.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ratio: Option<f64>,
 }
 
 /// All figures of a run.
@@ -45,7 +48,15 @@ impl Results {
             value,
             unit,
             aim,
+            ratio: None,
         });
+    }
+
+    /// Adds the ratio to each figure of another run.
+    pub fn compare_with(&mut self, baseline: &Self) {
+        for (figure, base) in self.figures.iter_mut().zip(&baseline.figures) {
+            figure.ratio = Some(figure.value / base.value);
+        }
     }
 
     /// The middle and the slowest but one in a hundred of these times.
@@ -76,7 +87,11 @@ impl Results {
             let aim = figure.aim.map_or(String::new(), |aim| format!("< {aim}"));
             let missed = figure.aim.is_some_and(|aim| *value >= aim);
             let mark = if missed { "  missed" } else { "" };
-            println!("{name:<34} {value:>10.2}  {unit:<12} {aim:>8}{mark}");
+            let ratio = figure
+                .ratio
+                .map(|ratio| format!("  {ratio:.2} of the baseline"));
+            let ratio = ratio.unwrap_or_default();
+            println!("{name:<34} {value:>10.2}  {unit:<12} {aim:>8}{ratio}{mark}");
         }
     }
 

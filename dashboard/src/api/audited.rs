@@ -8,6 +8,7 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
+use codis_core::audit::USER_HEADER;
 use codis_runtime::http::{Cause, percent_decoded};
 
 use super::App;
@@ -74,10 +75,13 @@ fn who(parts: &Parts) -> Origin {
             .and_then(|value| value.to_str().ok())
     };
     let forwarded = header("x-real-ip").or_else(|| header("x-forwarded-for"));
+    let user = header(USER_HEADER).filter(|name| !name.is_empty());
+    let user = user.and_then(percent_decoded);
     Origin {
         peer,
         forwarded: forwarded.map(shortened),
         agent: header("user-agent").map(shortened),
+        user: user.map(|name| shortened(&name.replace(char::is_control, " "))),
     }
 }
 

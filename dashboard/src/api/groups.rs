@@ -13,7 +13,7 @@ use codis_topom::{Refusal, edit};
 use super::call::{Call, is_forced};
 use super::{App, Reply, done};
 use crate::groups::{self, NewServer};
-use crate::promote;
+use crate::{maintenance, promote};
 use codis_runtime::peer::Peer;
 
 /// The header of what an operator should know of a change that was made.
@@ -93,6 +93,7 @@ async fn del(call: Call) -> Reply {
 /// With `force` the caller answers for it that a master that does not answer is dead.
 async fn promote(call: Call, RawQuery(query): RawQuery) -> Reply {
     let whom = (call.group()?, call.text("addr")?.to_owned());
+    maintenance::check_promotion(&call.context, &call.audit(), whom.0)?;
     let silent = match is_forced(query.as_deref())? {
         true => Silent::IsDead,
         false => Silent::MayLive,

@@ -148,6 +148,7 @@ fn one(cluster: &Cluster, change: &Change) -> Changed {
         Change::PutLeavingProxies(leaving) => {
             replaced("ha proxy-leaving", cluster.leaving_proxies(), leaving)
         }
+        Change::PutMaintenance(record) => replaced("ha maintenance", cluster.maintenance(), record),
         Change::PutFence(fence) => replaced("ha fence", cluster.fence(), fence),
         Change::PutTopology(topology) => told(
             format!("ha group-[{}]", topology.group_id),

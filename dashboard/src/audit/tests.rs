@@ -11,6 +11,7 @@ use super::*;
 fn audit(what: &str) -> Audit {
     Audit {
         who: Origin {
+            user: None,
             forwarded: Some("10.9.9.9".to_owned()),
             ..Origin::peer("10.0.0.1:4000")
         },

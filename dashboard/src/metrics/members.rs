@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use codis_core::api::{Blocked, Problem, ServerStats, WriteAckSection};
+use codis_core::api::{Blocked, Finding, Problem, ServerStats, WriteAckSection};
+use codis_core::findings::LostWrites;
 use codis_core::model::Group;
 use codis_topom::Cluster;
-use codis_topom::problems::LostWrites;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
@@ -172,6 +172,22 @@ pub fn problems(out: &mut DescriptorEncoder<'_>, problems: &[Problem]) -> Encode
         ]
     };
     for labels in problems.iter().map(labels).collect::<BTreeSet<_>>() {
+        gauge(1).encode(family.encode_family(&labels)?)?;
+    }
+    Ok(())
+}
+
+/// The findings, without their consequences.
+pub fn findings(out: &mut DescriptorEncoder<'_>, findings: &[Finding]) -> Encoded {
+    let help = "1 for each finding";
+    let mut family = out.encode_descriptor("finding", help, None, MetricType::Gauge)?;
+    for finding in findings {
+        let labels = [
+            ("code", finding.code.clone()),
+            ("severity", finding.severity.to_string()),
+            ("object", finding.object.clone()),
+            ("acknowledged", finding.acknowledged.is_some().to_string()),
+        ];
         gauge(1).encode(family.encode_family(&labels)?)?;
     }
     Ok(())

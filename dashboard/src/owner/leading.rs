@@ -31,7 +31,9 @@ use crate::polls::Polls;
 use crate::proxies::ProxyApi;
 use crate::state::State;
 use crate::store::{self, Fence, Store};
-use crate::{groups, min_replicas, names, pollers, promote, sentinels, write_ack};
+use crate::{
+    groups, health, maintenance, min_replicas, names, pollers, promote, sentinels, write_ack,
+};
 
 /// How long reading all records may take.
 const LOAD_MAX: Duration = Duration::from_secs(30);
@@ -137,6 +139,7 @@ impl Owner {
             proxies: ProxyApi::new(&parts.settings, lease.clone(), parts.audit.clone()),
             lease,
             polls: Polls::default(),
+            health: health::Health::default(),
             counters: parts.counters.clone(),
             audit: parts.audit.clone(),
             copying: Copying::default(),
@@ -298,6 +301,8 @@ pub(super) async fn look_again(lock: Option<&Lock>) {
 fn tasks_of(context: &Arc<Context>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(groups::reattach(context.clone()));
+    tasks.spawn(health::watch(context.clone()));
+    tasks.spawn(maintenance::expire(context.clone()));
     tasks.spawn(min_replicas::manage(context.clone()));
     tasks.spawn(names::resolve_all(context.clone()));
     tasks.spawn(pollers::watch(context.clone()));

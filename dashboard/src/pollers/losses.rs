@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use codis_core::failovers::Failover;
+use codis_core::findings::{LOSS_SHOWN_FOR, LostWrites};
 use codis_core::paths::monitored_group;
-use codis_topom::problems::{LOSS_SHOWN_FOR, LostWrites};
 
 use crate::context::Context;
 use crate::sentinels::failovers;
@@ -36,6 +36,7 @@ pub async fn poll(context: Arc<Context>) {
                 from: failover.from.to_string(),
                 size: loss.to_string(),
                 bytes: loss.bytes.unwrap_or(0),
+                at: i64::try_from(failover.start_unix_ms / 1000).ok()?,
             })
         };
         let losses = recent.iter().filter_map(lost).collect();

@@ -164,6 +164,7 @@ pub async fn wanted(context: &Context, cluster: &Cluster) -> Result<Vec<Wanted>,
             let host = ip.as_deref().unwrap_or(addr.host());
             replicas.insert(Addr::new(host, addr.port()).to_string());
         }
+        let pause = cluster.maintenance().paused.get(&group.id);
         wanted.push(Wanted {
             replicas,
             name: paths::monitor_name(&settings.product_name, group.id),
@@ -174,6 +175,7 @@ pub async fn wanted(context: &Context, cluster: &Cluster) -> Result<Vec<Wanted>,
             also: BTreeSet::new(),
             epoch: cluster.epoch(group.id),
             table,
+            paused_until: pause.map_or(0, |pause| pause.until),
         });
     }
     Ok(wanted)

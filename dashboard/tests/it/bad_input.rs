@@ -15,8 +15,9 @@ use codis_bed::product::{Answer, Bed, Dashboard, PRODUCT, call};
 /// How long an answer to nonsense may take.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 /// Parameters that are whole numbers.
-const NUMBERS: [&str; 12] = [
-    "gid", "sid", "src", "dst", "num", "beg", "end", "force", "confirm", "n", "value", "state",
+const NUMBERS: [&str; 13] = [
+    "seconds", "gid", "sid", "src", "dst", "num", "beg", "end", "force", "confirm", "n", "value",
+    "state",
 ];
 /// Those of them that name a group, a slot, or so many of them.
 const IDS: [&str; 7] = ["gid", "sid", "src", "dst", "num", "beg", "end"];

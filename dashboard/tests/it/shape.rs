@@ -39,8 +39,9 @@ fn members(value: &Value, path: &str, into: &mut BTreeSet<String>) {
                     format!("{path}.{name}")
                 };
                 into.insert(below.clone());
-                // What a sentinel says of a master is not ours to name.
-                if !path.ends_with(".sentinel.*") {
+                // What a sentinel says of a master is not ours to name, and which members a finding
+                // has depends on its cause.
+                if !path.ends_with(".sentinel.*") && below != "stats.findings" {
                     members(member, &below, into);
                 }
             }

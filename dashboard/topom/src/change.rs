@@ -1,7 +1,9 @@
 //! What an edit does to the records, one record at a time.
 
 use codis_core::model::{Group, Proxy, Sentinel, SlotMapping};
-use codis_core::records::{Fence, GroupTopology, LeavingProxies, LeavingSentinels, SlotActions};
+use codis_core::records::{
+    Fence, GroupTopology, LeavingProxies, LeavingSentinels, Maintenance, SlotActions,
+};
 
 /// One record written or removed. A list of changes is stored in order, then applied in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +24,8 @@ pub enum Change {
     PutLeaving(LeavingSentinels),
     /// Writes which proxies are being removed.
     PutLeavingProxies(LeavingProxies),
+    /// Writes the pauses and the acknowledged findings.
+    PutMaintenance(Maintenance),
     /// Writes the slot fence.
     PutFence(Fence),
     /// Writes the adopted topology of a group. There is no removal: the epoch of a removed group is
@@ -66,6 +70,7 @@ impl Change {
             Self::PutSentinel(_) => "store: update sentinel failed".to_owned(),
             Self::PutLeaving(_) => "store: update ha sentinel-leaving failed".to_owned(),
             Self::PutLeavingProxies(_) => "store: update ha proxy-leaving failed".to_owned(),
+            Self::PutMaintenance(_) => "store: update ha maintenance failed".to_owned(),
             Self::PutFence(_) => "store: update ha fence failed".to_owned(),
             Self::PutTopology(topology) => {
                 format!("store: update ha group-[{}] failed", topology.group_id)

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::epoch::Epoch;
 use codis_core::model::{ActionState, Group, Proxy, Sentinel, SlotMapping};
-use codis_core::records::{Fence, GroupTopology, LeavingProxies, LeavingSentinels, SlotActions};
+use codis_core::records::{
+    Fence, GroupTopology, LeavingProxies, LeavingSentinels, Maintenance, SlotActions,
+};
 use codis_core::slot::SLOTS;
 
 use crate::{Change, Refusal};
@@ -26,6 +28,8 @@ pub struct Records {
     pub leaving_proxies: LeavingProxies,
     /// The slot fence.
     pub fence: Fence,
+    /// Pauses and acknowledged findings.
+    pub maintenance: Maintenance,
     /// The adopted topologies.
     pub topologies: Vec<GroupTopology>,
     /// How slot actions are carried out.
@@ -42,6 +46,7 @@ pub struct Cluster {
     leaving: LeavingSentinels,
     leaving_proxies: LeavingProxies,
     fence: Fence,
+    maintenance: Maintenance,
     topologies: BTreeMap<u32, GroupTopology>,
     slot_actions: SlotActions,
     locked: BTreeSet<u32>,
@@ -81,6 +86,7 @@ impl Cluster {
             leaving: records.leaving,
             leaving_proxies: records.leaving_proxies,
             fence: records.fence,
+            maintenance: records.maintenance,
             topologies: records
                 .topologies
                 .into_iter()
@@ -126,6 +132,7 @@ impl Cluster {
             Change::PutSentinel(sentinel) => self.sentinel = sentinel.clone(),
             Change::PutLeaving(leaving) => self.leaving = leaving.clone(),
             Change::PutLeavingProxies(leaving) => self.leaving_proxies = leaving.clone(),
+            Change::PutMaintenance(record) => self.maintenance = record.clone(),
             Change::PutFence(fence) => self.fence = fence.clone(),
             Change::PutTopology(topology) => {
                 assert!(
@@ -262,6 +269,11 @@ impl Cluster {
     /// The slot fence.
     pub const fn fence(&self) -> &Fence {
         &self.fence
+    }
+
+    /// Returns the pauses and the acknowledged findings. A pause may have ended.
+    pub const fn maintenance(&self) -> &Maintenance {
+        &self.maintenance
     }
 
     /// Whether sentinels decide who is master.

@@ -24,7 +24,6 @@ pub mod handover;
 pub mod inquiry;
 pub mod leader;
 pub mod mover;
-pub mod problems;
 pub mod promote;
 pub mod pulse;
 pub mod rebalance;

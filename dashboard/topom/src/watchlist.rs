@@ -43,6 +43,8 @@ pub(crate) const MASTER_WAIT: &str = "master-wait-milliseconds";
 const WRITE_ACK: &str = "write-ack-replicas";
 /// The option of codis-sentinel that turns in-sync sets on.
 pub(crate) const WRITE_ACK_SYNC: &str = "write-ack-sync";
+/// Its option for the end of a pause of automatic failover.
+pub const PAUSED_UNTIL: &str = "failover-paused-until";
 /// Its option for the servers on record.
 const SERVERS: &str = "product-servers";
 
@@ -66,6 +68,8 @@ pub struct Wanted {
     pub epoch: Epoch,
     /// The revision of the slot table: the floor for a monitor that has none.
     pub table: Revision,
+    /// The end of a pause of automatic failover, in seconds since 1970; 0 without one.
+    pub paused_until: i64,
 }
 
 impl Wanted {
@@ -392,8 +396,10 @@ impl Watchlist {
         // One command sets the floor and the lease, so no lease is granted without the floor.
         let lacks_floor = fields.contains_key(leasing::FLOOR) && leasing::floor(fields).is_none();
         let floor = lacks_floor.then(|| (leasing::FLOOR, wanted.table.to_string()));
+        let can_pause = fields.contains_key(PAUSED_UNTIL);
         let differs: Vec<_> = floor
             .into_iter()
+            .chain(can_pause.then(|| (PAUSED_UNTIL, wanted.paused_until.to_string())))
             .chain(options.settings(fields))
             .chain(wanted.servers(fields).map(|servers| (SERVERS, servers)))
             .filter(|(option, value)| field(option) != value)

@@ -2,8 +2,11 @@
 
 mod dashboard;
 mod digest;
+mod finding;
 mod problem;
 mod proxy;
+mod status;
+mod traffic;
 
 pub use dashboard::{
     Blocked, CopyProgress, GroupSection, GroupSet, MasterFields, Overview, Progress, ProxyReport,
@@ -11,11 +14,14 @@ pub use dashboard::{
     SlotActionSection, SlotProgress, SlotRange, Stats, WriteAckSection,
 };
 pub use digest::slots_digest;
+pub use finding::{Finding, Severity};
 pub use problem::Problem;
 pub use proxy::{
     Backend, CommandStats, Ops, OpsRedis, ProxyOverview, ProxySentinels, ProxyStats, Runtime,
     RuntimeGc, RuntimeGeneral, RuntimeHeap, Rusage, RusageRaw, Sessions, Slot,
 };
+pub use status::{GroupStatus, Health, ProxyStatus, SentinelStatus, ServerStatus, Status};
+pub use traffic::{Point, SlowLog, SlowRequest, Traffic};
 
 use serde::{Deserialize, Serialize};
 

@@ -4,6 +4,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+/// The header that names the person behind a call, percent-encoded.
+pub const USER_HEADER: &str = "x-codis-user";
+
 /// Who asked.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Origin {
@@ -17,6 +20,9 @@ pub struct Origin {
     /// Which program the peer says that it is.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub agent: Option<String>,
+    /// The person that the peer names: the login at codis-fe, or the account that runs codis-admin.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
 }
 
 impl Origin {
@@ -26,6 +32,7 @@ impl Origin {
             peer: peer.into(),
             forwarded: None,
             agent: None,
+            user: None,
         }
     }
 
@@ -37,6 +44,19 @@ impl Origin {
     /// The sentinel at `source`, or the `majority` of them.
     pub fn sentinels(source: &str) -> Self {
         Self::peer(format!("sentinel {source}"))
+    }
+
+    /// Returns the user, or else the host that the call came from.
+    pub fn name(&self) -> &str {
+        let first = self
+            .forwarded
+            .as_deref()
+            .and_then(|it| it.split(',').next());
+        let host = || match self.peer.strip_prefix("sentinel ") {
+            Some(_) => "sentinels",
+            None => self.peer.rsplit_once(':').map_or(&*self.peer, |it| it.0),
+        };
+        self.user.as_deref().or(first).unwrap_or_else(host)
     }
 
     /// Whether nobody from outside asked.

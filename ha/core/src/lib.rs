@@ -12,6 +12,7 @@ pub mod command;
 pub mod copy;
 pub mod epoch;
 pub mod failovers;
+pub mod findings;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod history;
@@ -26,6 +27,7 @@ pub mod paths;
 pub mod records;
 pub mod resp;
 pub mod rng;
+pub mod series;
 pub mod slot;
 pub mod table;
 pub mod time;

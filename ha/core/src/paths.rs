@@ -98,6 +98,11 @@ pub fn ha_fence(product: &str) -> String {
     format!("{ROOT}/{product}/ha/fence")
 }
 
+/// Paused failovers and acknowledged findings.
+pub fn ha_maintenance(product: &str) -> String {
+    format!("{ROOT}/{product}/ha/maintenance")
+}
+
 /// Whether a record of [`ha_groups`] is an adopted topology.
 pub fn is_ha_group(path: &str) -> bool {
     path.rsplit('/')

@@ -1,14 +1,15 @@
 //! What Codis HA stores beside the records of Codis, under `/codis3/{product}/ha/`: the adopted
 //! topology of each group in `group-%04d`, whose turn it is to lead in `leader`, how slot actions
 //! are carried out in `slot-action`, which sentinels are still to forget the product in
-//! `sentinel-leaving`, which proxies are being removed in `proxy-leaving`, and the slot fence with
-//! the acknowledgement mode in `fence`.
+//! `sentinel-leaving`, which proxies are being removed in `proxy-leaving`, the slot fence with
+//! the acknowledgement mode in `fence`, and pauses and acknowledged findings in `maintenance`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::api::Severity;
 use crate::copy::Mark;
 use crate::epoch::Epoch;
 use crate::write_ack::WriteAck;
@@ -167,6 +168,44 @@ pub struct Fence {
     /// The mode is `sync`, and all sentinels and proxies were found to support it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub sync: bool,
+}
+
+/// What operators have set for a limited time.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Maintenance {
+    /// By group id.
+    pub paused: BTreeMap<u32, Pause>,
+    /// By the id of the finding.
+    pub acknowledged: BTreeMap<String, Acknowledgement>,
+}
+
+/// A pause of the automatic failover of a group. Times are seconds since 1970.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Pause {
+    /// Who has paused it.
+    pub by: String,
+    /// When.
+    pub at: i64,
+    /// When it ends.
+    pub until: i64,
+    /// Why.
+    pub note: String,
+}
+
+/// An operator has seen a finding.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Acknowledgement {
+    /// Who.
+    pub by: String,
+    /// When, in seconds since 1970.
+    pub at: i64,
+    /// The severity at that time. The acknowledgement does not apply to a higher one.
+    pub severity: Severity,
+    /// A note for the other operators.
+    pub note: String,
 }
 
 /// The header of a call to a proxy that says under which [`Term`] its dashboard leads.

@@ -25,7 +25,7 @@ mod wrap;
 pub use client::{Client, ClientError, RESPONSE_BYTES_MAX, STALE, WARNING, without_login};
 pub use connection::Connection;
 pub use guard::{Guard, Guarded};
-pub use percent::percent_decoded;
+pub use percent::{percent_decoded, percent_encoded};
 pub use reply::{ApiError, Cause, JsonBody, json, not_found, ok};
 pub use serve::{CONNECTIONS_MAX, DRAIN_MAX, bind, serve};
 pub use standard::Standard;

@@ -37,6 +37,23 @@ async fn a_killed_master_is_replaced_and_follows_when_it_returns() {
     assert_eq!(order, [replica.addr.clone(), returned.addr.clone()]);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_master_is_not_replaced_while_failover_is_paused() {
+    let bed = Bed::new().await;
+    let [mut master, replica] = bed.pair().await;
+    let ha = bed.ha(&[]);
+    sees(&ha, &format!("[ ] group-1 [0] {}", master.addr), 2).await;
+    bed.put("group/pause/X/1/600").await;
+    master.process.kill();
+    says(&ha, "is paused by").await;
+    assert_eq!(bed.order().await[0], master.addr);
+    bed.put("group/resume/X/1").await;
+    until("the replica leads", async || {
+        bed.order().await[0] == replica.addr
+    })
+    .await;
+}
+
 /// A server whose SLAVEOF was renamed can be no master; the next best one can.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_that_cannot_be_ordered_is_passed_over() {

@@ -9,12 +9,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use codis_core::api::{
-    CommandStats, Ops, OpsRedis, ProxyStats, Runtime, RuntimeGeneral, RuntimeHeap, Rusage, Sessions,
+    CommandStats, Ops, OpsRedis, ProxyStats, Runtime, RuntimeGeneral, RuntimeHeap, Rusage,
+    Sessions, Traffic,
 };
 use codis_runtime::{host, process};
 
 use crate::data::worker::Shared;
-use crate::data::worker::counters::{Counter, Counters, command_name};
+use crate::data::worker::counters::{Counter, Counters, ERROR_CODES, command_name};
 use crate::data::worker::latency::{self, CLASSES, Class, Sums};
 
 /// How often [`Metrics::sample`] is to be called.
@@ -27,6 +28,18 @@ pub const FLAG_COMMANDS: i64 = 1;
 pub const FLAG_RUNTIME: i64 = 4;
 /// All parts of the statistics.
 pub const FLAG_ALL: i64 = FLAG_COMMANDS | FLAG_RUNTIME;
+
+/// The codes of errors from servers that the client has not caused.
+const UNSERVED: [&str; 8] = [
+    "BUSY",
+    "CLUSTERDOWN",
+    "LOADING",
+    "MASTERDOWN",
+    "MISCONF",
+    "NOREPLICAS",
+    "OOM",
+    "READONLY",
+];
 
 /// By address: connections, those that are up, queued and in-flight requests, replies, losses.
 pub type Backends = BTreeMap<Arc<str>, [u64; 6]>;
@@ -105,6 +118,30 @@ impl Metrics {
             port.counters.latency.add_to(class, &mut sums);
         }
         sums
+    }
+
+    /// Returns the counters from which the dashboard computes charts and findings.
+    pub fn traffic(&self, uptime: Duration) -> Traffic {
+        let mut sums = latency::EMPTY;
+        for port in &self.shared.ports {
+            for (class, _) in CLASSES {
+                port.counters.latency.add_to(class, &mut sums);
+            }
+        }
+        let buckets = sums.into_iter().enumerate();
+        let buckets = buckets.map(|(bucket, count)| (latency::bound_micros(bucket), count));
+        let codes = ERROR_CODES.iter().enumerate();
+        let refused = codes.filter(|(_, code)| UNSERVED.contains(code));
+        let refused: u64 = refused.map(|(at, _)| self.sum(|c| &c.codes[at])).sum();
+        let (requests, errors) = (self.sum(|c| &c.total), self.sum(|c| &c.errors));
+        Traffic {
+            uptime_ms: u64::try_from(uptime.as_millis()).unwrap_or(u64::MAX),
+            requests,
+            errors,
+            unserved: self.sum(|c| &c.fails) + refused,
+            held: self.sum(|c| &c.waiting),
+            latency: Traffic::encode_latency(buckets),
+        }
     }
 
     /// Seconds that requests of each class took, summed.

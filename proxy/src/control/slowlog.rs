@@ -1,23 +1,12 @@
 //! The slow log over HTTP.
 
-use serde::Serialize;
+use codis_core::api::SlowRequest;
 
 use super::Control;
 use crate::data::worker::slow::{self, Entry};
 
-/// An entry as the admin API shows it. Bytes that are no UTF-8 are replaced.
-#[derive(Debug, Serialize)]
-pub struct Shown {
-    id: u64,
-    /// Seconds since 1970.
-    time: u64,
-    usecs: u64,
-    args: Vec<String>,
-    client: String,
-    name: String,
-    /// Empty when the proxy answered.
-    backend: String,
-}
+/// An entry as the admin API shows it.
+pub type Shown = SlowRequest;
 
 impl From<&Entry> for Shown {
     fn from(entry: &Entry) -> Self {
@@ -30,6 +19,7 @@ impl From<&Entry> for Shown {
             client: entry.client.clone(),
             name: text(&entry.name),
             backend: entry.backend.clone(),
+            proxy: String::new(),
         }
     }
 }

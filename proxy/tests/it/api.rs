@@ -22,14 +22,15 @@ fn names(value: &Value) -> Vec<String> {
     out
 }
 
-/// The line from `stall_fence` to `ready` is ours, as is `sentinels.unfollowed`, there once a
+/// From `stall_fence` to `traffic` they are ours, as is `sentinels.unfollowed`, there once a
 /// sentinel was not reached; originals skip members that they do not know.
 const STATS: &str = "\
     online closed sentinels.servers sentinels.masters.1 ops.total ops.fails ops.redis.errors \
     ops.qps ops.cmd sessions.total sessions.alive rusage.now rusage.cpu rusage.mem \
     rusage.raw.utime rusage.raw.stime rusage.raw.cutime rusage.raw.cstime \
     rusage.raw.num_threads rusage.raw.vm_size rusage.raw.vm_rss backend.primary_only \
-    stall_fence table_revision write_ack ready \
+    stall_fence table_revision write_ack ready traffic.uptime_ms traffic.requests \
+    traffic.errors traffic.unserved traffic.held traffic.latency \
     runtime.general.alloc runtime.general.sys runtime.general.lookups runtime.general.mallocs \
     runtime.general.frees runtime.heap.alloc runtime.heap.sys runtime.heap.idle \
     runtime.heap.inuse runtime.heap.objects runtime.gc.num runtime.gc.cpu_fraction \

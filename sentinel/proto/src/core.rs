@@ -31,6 +31,8 @@ const RESOLVE_PERIOD: Duration = Duration::from_secs(1);
 pub(crate) struct Core {
     /// The time of the present step.
     pub(crate) now: Time,
+    /// The wall clock at `Time` zero, as time since 1970. Only the end of a pause depends on it.
+    pub(crate) wall_origin: Duration,
     pub(crate) settings: Settings,
     pub(crate) timing: Timing,
     pub(crate) current_epoch: Epoch,
@@ -65,6 +67,7 @@ impl Core {
         stall.called(now, None, Duration::MAX);
         Self {
             now,
+            wall_origin: Duration::ZERO,
             rng: Rng::new(settings.seed),
             settings,
             timing: Timing::default(),

@@ -35,6 +35,8 @@ const RETRY_MS_MAX: u64 = 450;
 /// How long a candidate waits for the master to refuse one more connection. A host that refused the
 /// last one answers in a round trip, so this costs time only when the master is back.
 const LOOK_MAX: Duration = Duration::from_millis(100);
+/// How often a sentinel checks whether a pause has ended while the master is down.
+const PAUSE_CHECK: Duration = Duration::from_millis(250);
 /// Attempts lost in a row that still count.
 const LOST_MAX: u32 = 16;
 
@@ -81,6 +83,9 @@ impl Master {
             let changes = (self.course == Course::Idle).then(|| self.change_set_if_due(core));
             return sooner(confirms, changes.flatten());
         }
+        if self.is_paused(core) {
+            return Some(core.now + PAUSE_CHECK);
+        }
         if let Some(again) = self.await_master(core) {
             return Some(again);
         }
@@ -96,6 +101,13 @@ impl Master {
         let looks_until = if looks { core.now + LOOK_MAX } else { core.now };
         self.course = Course::Candidate { at, looks_until };
         None
+    }
+
+    /// Returns true while an operator has paused failovers. A master that has lost data is replaced
+    /// anyway: its replicas would otherwise copy it and lose the data too.
+    fn is_paused(&self, core: &Core) -> bool {
+        let wall = core.wall_origin + core.now.since(Time::default());
+        wall.as_secs() < self.settings.paused_until && self.lost_data().is_none()
     }
 
     /// Raises the epoch, votes for us, and so opens a failover.

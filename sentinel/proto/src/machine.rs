@@ -5,6 +5,7 @@
 //! (masters). At most one snapshot is asked for in a step, at its end.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
@@ -124,6 +125,11 @@ impl Machine {
             Input::Persisted { id, ok } => self.persisted(id, ok),
         }
         self.settle();
+    }
+
+    /// Sets the wall clock: at `now`, so much time has passed since 1970.
+    pub fn set_wall_clock(&mut self, now: Time, since_1970: Duration) {
+        self.core.wall_origin = since_1970.saturating_sub(now.since(Time::default()));
     }
 
     /// Does what is due.

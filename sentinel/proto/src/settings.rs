@@ -55,6 +55,9 @@ pub struct MasterSettings {
     /// `unclean-after-milliseconds`: how long a master may be down before a replica outside the set
     /// is promoted; zero is never.
     pub unclean_after: Duration,
+    /// `failover-paused-until`: before this time, in seconds since 1970, the sentinel starts no
+    /// failover by itself, unless the master has lost data.
+    pub paused_until: u64,
     /// `product-sentinels`: how many sentinels a dashboard has on record; zero is unknown.
     /// Majorities are of at least this many.
     pub product_sentinels: u32,
@@ -156,6 +159,7 @@ impl Default for MasterSettings {
             write_ack_sync: false,
             in_sync_min: 0,
             unclean_after: Duration::ZERO,
+            paused_until: 0,
             product_sentinels: 0,
             product_servers: ServerList::default(),
             lost_data_failover: true,

@@ -98,6 +98,8 @@ pub struct MasterView {
     pub lease_floor: Floor,
     /// Its master-wait; zero is off.
     pub master_wait: Duration,
+    /// Its failover-paused-until.
+    pub paused_until: u64,
     /// Its write-ack-replicas.
     pub write_ack: u32,
     /// Its in-sync set, and the settings for it.

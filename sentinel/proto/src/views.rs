@@ -59,6 +59,7 @@ impl Machine {
             lease: settings.lease,
             lease_floor: settings.lease_floor,
             master_wait: settings.master_wait,
+            paused_until: settings.paused_until,
             write_ack: settings.write_ack,
             in_sync: InSyncView {
                 is_wanted: settings.write_ack_sync,

@@ -217,6 +217,9 @@ fn apply_setting(
         ("write-ack-replicas", [n]) => settings.write_ack = number(n, 0, i32::MAX as u32)?,
         ("write-ack-sync", [yes]) => settings.write_ack_sync = yes_no(yes)?,
         ("in-sync-min", [n]) => settings.in_sync_min = number(n, 0, u8::MAX)?,
+        ("failover-paused-until", [time]) => {
+            settings.paused_until = number(time, 0, i64::MAX as u64)?;
+        }
         ("unclean-after-milliseconds", [ms]) => settings.unclean_after = millis(ms, 0)?,
         ("master-lost-data-failover", [yes]) => settings.lost_data_failover = yes_no(yes)?,
         ("master-write-check", [word]) => {

@@ -19,6 +19,7 @@ const HIDDEN: &str = "# codis-ha ";
 /// The directives that only this crate knows. Most have a name and a value.
 const EXTENSIONS: &[&str] = &[
     "epoch-floor",
+    "failover-paused-until",
     "forget-after",
     "forgotten-sentinel",
     "in-sync-min",
@@ -376,7 +377,7 @@ fn setting_lines(out: &mut Vec<Line>, name: &str, settings: &MasterSettings) {
 
 fn extension_lines(out: &mut Vec<Line>, name: &str, settings: &MasterSettings) {
     let default = MasterSettings::default();
-    let texts: [Named<MasterSettings, String>; 14] = [
+    let texts: [Named<MasterSettings, String>; 15] = [
         ("forget-after", |s| s.forget_after.as_millis().to_string()),
         ("refused-after-milliseconds", |s| {
             s.refused_after.as_millis().to_string()
@@ -390,6 +391,7 @@ fn extension_lines(out: &mut Vec<Line>, name: &str, settings: &MasterSettings) {
         ("product-servers", |s| s.product_servers.to_string()),
         ("write-ack-replicas", |s| s.write_ack.to_string()),
         ("write-ack-sync", |s| yes_no(s.write_ack_sync).to_owned()),
+        ("failover-paused-until", |s| s.paused_until.to_string()),
         ("in-sync-min", |s| s.in_sync_min.to_string()),
         ("unclean-after-milliseconds", |s| {
             s.unclean_after.as_millis().to_string()

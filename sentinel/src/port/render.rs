@@ -67,6 +67,7 @@ pub fn master(view: &MasterView) -> Value {
         lease,
         lease_floor,
         master_wait,
+        paused_until,
         write_ack,
         in_sync,
         product_sentinels,
@@ -98,6 +99,7 @@ pub fn master(view: &MasterView) -> Value {
     map.millis("lease-milliseconds", *lease);
     map.number("lease-floor", lease_floor);
     map.millis("master-wait-milliseconds", *master_wait);
+    map.number("failover-paused-until", paused_until);
     map.number("write-ack-replicas", write_ack);
     map.number("product-sentinels", product_sentinels);
     map.text("product-servers", product_servers);
@@ -269,6 +271,7 @@ mod tests {
             refused_after: Duration::ZERO,
             lease: Duration::ZERO,
             lease_floor: codis_core::table::Floor::NONE,
+            paused_until: 0,
             master_wait: Duration::ZERO,
             write_ack: 0,
             in_sync: InSyncView::default(),

@@ -77,8 +77,15 @@ impl Bed {
             dir.display()
         );
         std::fs::write(&config, text).unwrap();
+        self.sentinel_again(sentinel, binary).await;
+    }
+
+    /// Starts a sentinel that was killed, with its file as it left it.
+    pub async fn sentinel_again(&self, sentinel: &mut Redis, binary: &Path) {
+        let port = sentinel.addr.rsplit(':').next().unwrap();
+        let dir = self.path(&format!("sentinel-{port}"));
         let mut command = Command::new(binary);
-        command.arg(config).current_dir(&dir);
+        command.arg(dir.join("sentinel.conf")).current_dir(&dir);
         sentinel.process = Process::start(command, &dir.join("log"));
         until("sentinel answers again", async || {
             sentinel.call(&["PING"]).await.is_ok()

@@ -54,6 +54,7 @@ fn every_kind_of_entry_is_read_as_it_was_written() {
     let order = Entry {
         kind: Kind::Order,
         from: Origin {
+            user: None,
             forwarded: Some("10.9.9.9".to_owned()),
             agent: Some("codis-admin/3.3".to_owned()),
             ..plain.from.clone()

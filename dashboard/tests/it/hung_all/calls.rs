@@ -76,12 +76,21 @@ impl<'a> Calls<'a> {
         for page in ["/topom/slots/ranges", "/topom/leader", "/api/topom/model"] {
             self.get(page, End::Well).await;
         }
-        self.get("/topom/failovers", End::Well).await;
+        for page in ["/topom/failovers", "/topom/status", "/topom/series"] {
+            self.get(page, End::Well).await;
+        }
         for page in ["/metrics", "/live", "/ready"] {
             self.get(page, End::Well).await;
         }
         let secret = xauth::dashboard(PRODUCT);
-        for what in ["stats/X", "slots/X", "xping/X", "audit/X", "audit/X/10"] {
+        for what in [
+            "stats/X",
+            "slots/X",
+            "slowlog/X",
+            "xping/X",
+            "audit/X",
+            "audit/X/10",
+        ] {
             let path = format!("/api/topom/{}", what.replace('X', &secret));
             self.get(&path, End::Well).await;
         }
@@ -191,6 +200,14 @@ impl<'a> Calls<'a> {
     /// stays in the others' count of a majority for a while, so no promotion comes after that.
     pub async fn last(&mut self) {
         self.limit = MUCH_MAX;
+        let id = self.world.board.finding("proxy-down").await.id;
+        for call in ["findings/ack", "findings/unack"] {
+            self.put(&format!("{call}/X/{id}"), "", End::Well).await;
+        }
+        // The sentinel that hangs does not confirm them.
+        for call in ["group/pause/X/1/60", "group/resume/X/1"] {
+            self.put(call, "", End::Refused).await;
+        }
         let more = &self.world.more.addr;
         for change in [
             &format!("sentinels/add/X/{more}"),

@@ -182,5 +182,6 @@ async fn a_flip_waits_for_the_disk_and_a_lost_copy_is_a_problem() {
         problems.iter().any(|it| it.reason == "copy-in-doubt")
     })
     .await;
-    stage.run_advice("`codis-admin stats`", "stats");
+    let finding = stage.dashboard.finding("copy-in-doubt").await;
+    stage.run_advice(&format!("`{}`", finding.command), "stats");
 }

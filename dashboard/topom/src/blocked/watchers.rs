@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use codis_core::addr::Addr;
 use codis_core::api::{Blocked, MasterFields, SentinelStats};
+use codis_core::findings::votes_needed;
 use codis_core::model::Group;
 use jiff::Timestamp;
 
@@ -42,7 +43,7 @@ pub(super) fn judge(seen: &ObservedProduct<'_>, group: &Group) -> Vec<Blocked> {
             Some((addr.as_str(), &monitored.master))
         })
         .collect();
-    let needed = needed(sentinels.len(), watching.values().copied());
+    let needed = votes_needed(sentinels.len(), watching.values().copied());
     if alive.len() < needed {
         return vec![too_few(needed, &alive, &dead)];
     }
@@ -65,19 +66,6 @@ pub(super) fn judge(seen: &ObservedProduct<'_>, group: &Group) -> Vec<Blocked> {
 
 fn answers(stats: &SentinelStats) -> bool {
     stats.error.is_none() && !stats.timeout && !stats.stats.is_empty()
-}
-
-/// How many sentinels it takes: the quorum finds that a master is down, and a majority of all that
-/// they count elects who promotes.
-fn needed<'a>(on_record: usize, watching: impl Iterator<Item = &'a MasterFields>) -> usize {
-    let number = |fields: &MasterFields, name: &str| fields.get(name)?.parse::<usize>().ok();
-    let of_one = |fields: &MasterFields| {
-        let counted = number(fields, "num-other-sentinels").unwrap_or(0) + 1;
-        let quorum = number(fields, "quorum").unwrap_or(1);
-        (counted / 2 + 1).max(quorum)
-    };
-    let most = watching.map(of_one).max().unwrap_or(0);
-    most.max(on_record / 2 + 1)
 }
 
 fn too_few(needed: usize, alive: &[&String], dead: &[&String]) -> Blocked {

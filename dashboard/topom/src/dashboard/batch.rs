@@ -180,6 +180,7 @@ fn is_known(cluster: &Cluster, change: &Change) -> bool {
         | Change::PutLeaving(_)
         | Change::PutLeavingProxies(_)
         | Change::PutFence(_)
+        | Change::PutMaintenance(_)
         | Change::PutTopology(_)
         | Change::PutSlotActions(_)
         | Change::Hold { .. }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ProxyStats, RemoteError};
 use crate::epoch::Epoch;
+use crate::records::Pause;
 use crate::write_ack::WriteAck;
 use crate::{json, model};
 
@@ -45,6 +46,9 @@ pub struct Stats {
     pub slot_action: SlotActionSection,
     /// Sentinels.
     pub sentinels: SentinelSection,
+    /// Extension: what is wrong, one finding per cause. Older dashboards omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub findings: Option<Vec<super::Finding>>,
     /// Extension: why writes fail, and where data is at risk or was lost.
     #[serde(skip_serializing_if = "is_zero")]
     pub problems: Vec<super::Problem>,
@@ -104,6 +108,9 @@ pub struct GroupSection {
     /// By group id, in decimal: what would leave the group without a master if its master died now.
     /// A group without an entry could replace it. The original has no such member.
     pub blocked: BTreeMap<String, Vec<Blocked>>,
+    /// Extension: the groups whose automatic failover is paused, by id in decimal.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub paused: BTreeMap<String, Pause>,
 }
 
 /// Why the master of a group could not be replaced.
@@ -307,4 +314,20 @@ pub struct SlotRange {
     /// The group that takes the slots over; 0 without a migration.
     #[serde(skip_serializing_if = "is_zero")]
     pub target_id: u32,
+}
+
+impl SlotRange {
+    /// Joins neighbouring slots that have the same group and action.
+    pub fn of(slots: &[model::SlotMapping]) -> Vec<Self> {
+        let key = |it: &model::SlotMapping| (it.group_id, it.action.state, it.action.target_id);
+        let runs = slots.chunk_by(|a, b| a.id + 1 == b.id && key(a) == key(b));
+        let range = |run: &[model::SlotMapping]| Self {
+            begin: run[0].id,
+            end: run[run.len() - 1].id,
+            group_id: run[0].group_id,
+            state: run[0].action.state,
+            target_id: run[0].action.target_id,
+        };
+        runs.map(range).collect()
+    }
 }

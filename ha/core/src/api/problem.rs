@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// One finding of a proxy or of the dashboard. Codis 3.2 has no such member.
+/// The effect of a finding on one group or proxy. Codis 3.2 has no such member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Problem {

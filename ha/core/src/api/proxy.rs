@@ -90,6 +90,9 @@ pub struct ProxyStats {
     /// Extension: why writes through this proxy fail.
     #[serde(skip_serializing_if = "is_zero")]
     pub problems: Vec<super::Problem>,
+    /// Extension: the counters for the dashboard's charts and findings.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub traffic: Option<super::Traffic>,
     /// The language's runtime; only with flag 4.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub runtime: Option<Runtime>,

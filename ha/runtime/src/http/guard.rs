@@ -73,6 +73,13 @@ impl Guard {
         }
     }
 
+    /// Notes that the routes ask for a login themselves, so that no password is missing.
+    #[must_use]
+    pub const fn before_login(mut self) -> Self {
+        self.guards_changes = false;
+        self
+    }
+
     /// Answers by the host of this address too, which the operator gave.
     #[must_use]
     pub fn with_address(mut self, addr: &str) -> Self {
@@ -87,6 +94,11 @@ impl Guard {
     pub fn with_records(mut self, is_known: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
         self.names.record(is_known);
         self
+    }
+
+    /// Returns the answer that makes a browser ask for the password.
+    pub fn challenge() -> Response {
+        Refusal::Password.into_response()
     }
 
     /// Puts it before all routes.

@@ -24,6 +24,18 @@ pub fn percent_decoded(text: &str) -> Option<String> {
         .filter(|text| !text.contains('\0'))
 }
 
+/// Escapes all that may not stand in a path segment, a query value or a header.
+pub fn percent_encoded(text: &str) -> String {
+    text.bytes().fold(String::new(), |mut encoded, byte| {
+        if byte.is_ascii_alphanumeric() || b"-._~:@[]".contains(&byte) {
+            encoded.push(char::from(byte));
+        } else {
+            encoded.push_str(&format!("%{byte:02X}"));
+        }
+        encoded
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

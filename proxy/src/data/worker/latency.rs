@@ -127,13 +127,17 @@ pub fn bound(bucket: usize) -> f64 {
     if bucket >= FINITE {
         return f64::INFINITY;
     }
+    bound_micros(bucket) as f64 / 1e6
+}
+
+/// Returns the upper bound of a bucket in microseconds, as if the last one were finite too.
+pub const fn bound_micros(bucket: usize) -> u64 {
     let octave = 1u64 << (SHORTEST_LOG2 as usize + bucket / 2);
-    let micros = if bucket.is_multiple_of(2) {
+    if bucket.is_multiple_of(2) {
         octave + octave / 2
     } else {
         octave * 2
-    };
-    micros as f64 / 1e6
+    }
 }
 
 #[cfg(test)]

@@ -249,3 +249,18 @@ fn a_promotion_that_is_carried_out_late_is_completed() {
     (replica.stubborn, replica.master) = (false, None);
     world.until(ms(3000), "a switch", |world| world.all_say(&server(2)));
 }
+
+#[test]
+fn a_pause_delays_the_failover_until_its_end() {
+    let mut world = World::with(3, 2, 1, |settings| settings.paused_until = 1_000_020);
+    world.settle();
+    for sentinel in &mut world.sentinels {
+        sentinel
+            .machine
+            .set_wall_clock(world.now, ms(1_000_000_000));
+    }
+    world.kill(1);
+    world.run(ms(19_000));
+    assert_eq!(world.count("+try-failover"), 0);
+    world.until(ms(3000), "a switch", |world| world.all_say(&server(2)));
+}

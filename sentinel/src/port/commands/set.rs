@@ -99,10 +99,8 @@ impl Draft {
         let text = || (!value.is_empty()).then(|| value.to_owned());
         // The ranges are those of the config file, which must be readable afterwards.
         let positive = || number(value, 1, i64::MAX as u64).map_err(|_| bad());
-        let span = || {
-            let millis = number(value, 0, i64::MAX as u64);
-            millis.map(Duration::from_millis).map_err(|_| bad())
-        };
+        let whole = || number(value, 0, i64::MAX as u64).map_err(|_| bad());
+        let span = || whole().map(Duration::from_millis);
         let small = || number(value, 1, i32::MAX as u32).map_err(|_| bad());
         let count = || number(value, 0, i32::MAX as u32).map_err(|_| bad());
         let write_check = || WriteCheck::parse(value).ok_or_else(bad);
@@ -129,6 +127,7 @@ impl Draft {
             "write-ack-sync" => settings.write_ack_sync = flag()?,
             "in-sync-min" => settings.in_sync_min = value.parse().map_err(|_| bad())?,
             "unclean-after-milliseconds" => settings.unclean_after = span()?,
+            "failover-paused-until" => settings.paused_until = whole()?,
             "master-lost-data-failover" => settings.lost_data_failover = flag()?,
             "master-write-check" => settings.write_check = write_check()?,
             "notification-script" => {

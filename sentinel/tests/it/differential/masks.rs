@@ -28,6 +28,7 @@ const OWN_FIELDS: &[&str] = &[
     "lease-milliseconds",
     "lease-floor",
     "master-wait-milliseconds",
+    "failover-paused-until",
     "product-sentinels",
     "product-servers",
     "promotion-refused",

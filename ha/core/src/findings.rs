@@ -1,0 +1,253 @@
+//! Judges the health of a product. No other code does: the API, the metrics, the web page, the
+//! command line, the playbooks and the drills all show this result.
+//!
+//! Each file below checks one kind of object and reports every symptom that it sees.
+//! [`Judge`] then withholds the symptoms that an outdated poll may explain, and `causes` folds the
+//! rest into one finding per cause.
+//!
+//! `fe/ui/zh.js` translates the sentences by their format strings, so these use named arguments.
+
+mod causes;
+mod code;
+mod copies;
+mod groups;
+mod masters;
+mod observed;
+mod proxies;
+mod replicas;
+mod requests;
+mod sentinels;
+mod slots;
+mod symptom;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+pub use code::Code;
+pub(crate) use observed::{Info, Poll};
+pub use sentinels::votes_needed;
+
+use crate::api::{Finding, Problem, Severity, Stats, Traffic};
+use crate::model::{GroupServer, Promoting};
+use crate::records::Acknowledgement;
+use crate::write_ack::WriteAck;
+use observed::Observed;
+use requests::Requests;
+use symptom::Symptom;
+
+/// How long a loss of data stays a finding.
+pub const LOSS_SHOWN_FOR: Duration = Duration::from_secs(15 * 60);
+/// How many seconds servers, sentinels and proxies have to follow a change of the records.
+const SETTLE_SECONDS: i64 = 6;
+
+/// A recent failover that lost writes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LostWrites {
+    /// The group.
+    pub group: u32,
+    /// The old master.
+    pub from: String,
+    /// The size of the loss as text.
+    pub size: String,
+    /// Bytes of the replication stream that were lost at least; 0 if unknown.
+    pub bytes: u64,
+    /// When, in seconds since 1970.
+    pub at: i64,
+}
+
+/// What a dashboard knows besides its statistics.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Facts<'a> {
+    /// `product_name`.
+    pub product: &'a str,
+    /// Seconds since 1970, on the clock that has dated the polls.
+    pub now: i64,
+    /// The number of moved slots whose new owner may lack the copy.
+    pub doubted_slots: usize,
+    /// Recent losses.
+    pub losses: &'a [LostWrites],
+    /// By the id of the finding.
+    pub acknowledged: Option<&'a BTreeMap<String, Acknowledgement>>,
+}
+
+/// The result of [`Judge::judge`].
+#[derive(Clone, Debug, Default)]
+pub struct Verdict {
+    /// One for each cause, worst first.
+    pub findings: Vec<Finding>,
+    /// The same symptoms by group and proxy, as far as they affect writes or data.
+    pub problems: Vec<Problem>,
+}
+
+/// A part of the records, and when it was first seen in this form.
+#[derive(Debug)]
+struct Dated<T> {
+    value: T,
+    since: i64,
+}
+
+/// The records that all groups depend on: sentinels, proxy tokens, offline slots and the mode.
+type Shared = (Vec<String>, Vec<String>, usize, WriteAck);
+
+/// Computes findings, and remembers what one set of statistics cannot show: when records changed,
+/// when findings began, and how many requests failed recently.
+#[derive(Debug, Default)]
+pub struct Judge {
+    /// The time of change that the first records get.
+    started: i64,
+    shared: Option<Dated<Shared>>,
+    groups: BTreeMap<u32, Dated<(Vec<GroupServer>, Promoting)>>,
+    since: BTreeMap<String, i64>,
+    requests: Requests,
+}
+
+impl Judge {
+    /// Creates the judge of a dashboard that becomes the leader at `now`.
+    pub fn starting(now: i64) -> Self {
+        Self {
+            started: now,
+            ..Self::default()
+        }
+    }
+
+    /// Records the counters of a proxy between two judgements.
+    pub fn note_traffic(&mut self, token: &str, traffic: &Traffic) {
+        self.requests.note(token, traffic);
+    }
+
+    /// Judges the statistics of a dashboard that computes no findings itself.
+    pub fn judge_older(&mut self, product: &str, stats: &Stats, now: i64) -> Vec<Finding> {
+        let now = observed::newest_poll(stats).unwrap_or(now);
+        let facts = Facts {
+            product,
+            now,
+            ..Facts::default()
+        };
+        self.judge(stats, &facts).findings
+    }
+
+    /// Judges the product.
+    pub fn judge(&mut self, stats: &Stats, facts: &Facts<'_>) -> Verdict {
+        let seen = Observed::new(stats, *facts);
+        self.note_records(&seen);
+        let mut symptoms = Vec::new();
+        slots::check(&seen, &mut symptoms);
+        groups::check(&seen, &mut symptoms);
+        sentinels::check(&seen, &mut symptoms);
+        proxies::check(&seen, &mut symptoms);
+        symptoms.extend(self.requests.check(&seen));
+        symptoms.extend(causes::dead_hosts(&seen));
+
+        // A poll that fails is never too old, and it confirms the symptoms that it explains.
+        let certain = symptoms.iter().filter(|it| !it.needs_new_poll);
+        let certain: BTreeSet<String> = certain.map(|it| it.finding.id.clone()).collect();
+        let is_early = |symptom: &Symptom| {
+            symptom.needs_new_poll
+                && !symptom.causes.iter().any(|id| certain.contains(id))
+                && self.is_early(&seen, symptom)
+        };
+        let (early, mut symptoms): (Vec<_>, Vec<_>) = symptoms.into_iter().partition(is_early);
+        // Writes and copies must not look fine too early, but a proxy's old error must end at once.
+        let unconfirmed = early.iter().filter(|it| it.code != Code::ProxyFails);
+        let problems = symptom::problems(symptoms.iter().chain(unconfirmed));
+        symptoms.extend(settling(&seen, &early));
+        self.date(facts.now, &mut symptoms);
+
+        let mut findings = causes::fold(symptoms);
+        for finding in &mut findings {
+            let stored = facts.acknowledged.and_then(|all| all.get(&finding.id));
+            finding.acknowledged = stored.filter(|it| it.severity >= finding.severity).cloned();
+        }
+        Verdict { findings, problems }
+    }
+
+    fn note_records(&mut self, seen: &Observed<'_>) {
+        let (stats, now) = (seen.stats, seen.facts.now);
+        let changed = self.shared.as_ref().map_or(self.started, |_| now);
+        let tokens = stats.proxy.models.iter().map(|it| it.token.clone());
+        let shared = (
+            stats.sentinels.model.servers.clone(),
+            tokens.collect(),
+            seen.slots_of(0),
+            stats.write_ack.mode,
+        );
+        self.shared = Some(Dated::update(self.shared.take(), shared, changed));
+        let mut known = std::mem::take(&mut self.groups);
+        for group in &stats.group.models {
+            let record = (group.servers.clone(), group.promoting.clone());
+            let dated = Dated::update(known.remove(&group.id), record, changed);
+            self.groups.insert(group.id, dated);
+        }
+    }
+
+    /// Returns true if a poll behind the symptom may be older than the effects of a change.
+    fn is_early(&self, seen: &Observed<'_>, symptom: &Symptom) -> bool {
+        let group = symptom.finding.groups.first().copied();
+        let of_groups = match group {
+            Some(group) => self.groups.get(&group).map(|it| it.since),
+            None => self.groups.values().map(|it| it.since).max(),
+        };
+        let changed = of_groups.max(self.shared.as_ref().map(|it| it.since));
+        changed.is_some_and(|changed| seen.oldest_poll(group) < changed + SETTLE_SECONDS)
+    }
+
+    /// Sets `since`, which stays the same for as long as a symptom lasts.
+    fn date(&mut self, now: i64, symptoms: &mut [Symptom]) {
+        let known = std::mem::take(&mut self.since);
+        for symptom in symptoms {
+            let id = &symptom.finding.id;
+            let since = known.get(id).copied().or(symptom.began).unwrap_or(now);
+            symptom.finding.since = since;
+            self.since.insert(id.clone(), since);
+        }
+    }
+}
+
+impl<T: PartialEq> Dated<T> {
+    fn update(old: Option<Self>, value: T, now: i64) -> Self {
+        let same = old.filter(|old| old.value == value);
+        // The clock may have been set back.
+        let since = same.map_or(now, |old| old.since.min(now));
+        Self { value, since }
+    }
+}
+
+/// Reports that there is no verdict yet on the `early` symptoms, or on peers without a poll.
+fn settling(seen: &Observed<'_>, early: &[Symptom]) -> Option<Symptom> {
+    (!early.is_empty() || seen.lacks_polls()).then(|| {
+        let mut symptom = Symptom::new(Severity::Info, Code::Settling, "")
+            .summary("The dashboard is waiting for new polls after a change.")
+            .effect("The state of some processes is not confirmed yet.")
+            .advice("Wait a few seconds.");
+        let groups = early.iter().flat_map(|it| &it.finding.groups);
+        symptom.finding.groups.extend(groups);
+        symptom
+    })
+}
+
+/// Returns the finding of a standby that reaches no leader.
+pub fn no_leader(since: i64) -> Finding {
+    let symptom = Symptom::new(Severity::Warning, Code::NoLeader, "")
+        .summary("No dashboard is the leader.")
+        .effect("The state of the product is unknown, and it cannot be changed.")
+        .advice("A standby takes over within seconds. If none does, check the coordinator.");
+    Finding {
+        since,
+        ..symptom.finding
+    }
+}
+
+/// Returns the finding of a reader that gets no answer from any dashboard.
+pub fn no_dashboard(since: i64, error: &str) -> Finding {
+    let symptom = Symptom::new(Severity::Critical, Code::NoDashboard, "")
+        .summary("No dashboard answers.")
+        .effect("The state of the product is unknown, and it cannot be changed.")
+        .advice("Start codis-dashboard, or check its address and password.")
+        .detail(error);
+    Finding {
+        since,
+        ..symptom.finding
+    }
+}

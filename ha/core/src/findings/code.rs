@@ -1,0 +1,82 @@
+//! The kinds of findings. `docs/troubleshooting.md` describes each.
+
+macro_rules! codes {
+    ($($variant:ident $name:literal,)+) => {
+        /// The kind of a finding.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub enum Code {
+            $(#[doc = concat!("`", $name, "`")] $variant,)+
+        }
+
+        impl Code {
+            /// All codes.
+            pub const ALL: &[Self] = &[$(Self::$variant,)+];
+
+            /// Returns its name in JSON and in metrics.
+            pub const fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $name,)+
+                }
+            }
+        }
+    };
+}
+
+codes! {
+    NoDashboard "no-dashboard",
+    NoLeader "no-leader",
+    Settling "settling",
+    HostDown "host-down",
+    GroupLost "group-lost",
+    GroupEmpty "group-empty",
+    GroupOutOfSync "group-out-of-sync",
+    FailoverPaused "failover-paused",
+    NoFailover "no-failover",
+    MasterDown "master-down",
+    MasterFollows "master-follows",
+    MasterRefuses "master-refuses",
+    MasterElsewhere "master-elsewhere",
+    MemoryFull "memory-full",
+    SaveFails "save-fails",
+    DataLost "data-lost",
+    NoReplica "no-replica",
+    SingleCopy "single-copy",
+    TooFewReplicas "too-few-replicas",
+    SyncPending "sync-pending",
+    ReplicaDown "replica-down",
+    ReplicaStrays "replica-strays",
+    ReplicaSyncing "replica-syncing",
+    ReplicaBehind "replica-behind",
+    SyncFailed "sync-failed",
+    NoGroup "no-group",
+    SlotsOffline "slots-offline",
+    SlotsLost "slots-lost",
+    SlotsMove "slots-move",
+    MigrationFails "migration-fails",
+    CopyInDoubt "copy-in-doubt",
+    NoProxy "no-proxy",
+    OneProxy "one-proxy",
+    ProxyDown "proxy-down",
+    ProxyFails "proxy-fails",
+    ProxyBehind "proxy-behind",
+    ProxyUnfollowing "proxy-unfollowing",
+    ProxyNotFenced "proxy-not-fenced",
+    RequestsFail "requests-fail",
+    NoSentinels "no-sentinels",
+    NoQuorum "no-quorum",
+    NoSpareSentinel "no-spare-sentinel",
+    SentinelDown "sentinel-down",
+    SentinelDiffers "sentinel-differs",
+    MasterDownThere "master-down-there",
+}
+
+impl Code {
+    /// Returns the id of the finding about `object`.
+    pub fn id(self, object: &str) -> String {
+        match object {
+            "" => self.as_str().to_owned(),
+            object => format!("{}:{object}", self.as_str()),
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! The records of each group, and whether its master could be replaced.
+
+use super::observed::Observed;
+use super::symptom::{group_name, quoted};
+use super::{Code, LOSS_SHOWN_FOR, Symptom, copies, masters, replicas};
+use crate::api::Problem;
+use crate::api::Severity::{Critical, Warning};
+use crate::findings::Info;
+use crate::model::{ActionState, Group};
+
+/// Reasons in `blocked` that other checks report.
+const REPORTED_ELSEWHERE: [&str; 5] = [
+    "no-replica",
+    "no-sentinels",
+    "too-few-sentinels",
+    "not-monitored",
+    "address-mismatch",
+];
+
+pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
+    for group in &seen.stats.group.models {
+        let has_slots = seen.slots_of(group.id) > 0;
+        let mut found = Vec::new();
+        record(seen, group, &mut found);
+        found.extend(paused(seen, group.id));
+        masters::check(seen, group, &mut found);
+        replicas::check(seen, group, &mut found);
+        if has_slots {
+            copies::check(seen, group, &mut found);
+            no_failover(seen, group, &mut found);
+            out.extend(found);
+        } else {
+            out.extend(found.into_iter().map(Symptom::without_clients));
+        }
+    }
+    losses(seen, out);
+    copies::check_mode(seen, out);
+}
+
+fn record(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) {
+    let (gid, slots) = (group.id, seen.slots_of(group.id));
+    if group.servers.is_empty() && slots > 0 {
+        out.push(
+            Symptom::of_group(Critical, Code::GroupEmpty, gid)
+                .summary(format!("Group {gid} has slots but no server."))
+                .effect(format!("Requests for {slots} of 1024 slots wait or fail."))
+                .advice("Add a server.")
+                .admin(format!("--group-add --gid={gid} --addr=HOST:PORT"))
+                .problem(Problem::WRITES_FAIL, "no-server"),
+        );
+    }
+    let unfinished = || Symptom::of_group(Warning, Code::GroupOutOfSync, gid).needs_new_poll();
+    let promoted = group.servers.get(group.promoting.index);
+    if let Some(server) = promoted.filter(|_| group.promoting.state != ActionState::Nothing) {
+        out.push(
+            unfinished()
+                .summary(format!("A promotion in group {gid} has not finished."))
+                .effect(format!("Requests for {slots} of 1024 slots wait or fail."))
+                .advice("Repeat the promotion.")
+                .admin(format!(
+                    "--promote-server --gid={gid} --addr={}",
+                    quoted(&server.addr)
+                )),
+        );
+    } else if group.out_of_sync {
+        let symptom = unfinished()
+            .summary(format!(
+                "Not all proxies have confirmed the servers of group {gid}."
+            ))
+            .effect("A proxy may use the previous servers.")
+            .advice("Send the slots to the proxies again.")
+            .admin(format!("--resync-group --gid={gid}"));
+        let proxies = seen.stats.proxy.models.iter();
+        out.push(proxies.fold(symptom, |symptom, proxy| {
+            symptom.caused_by(Code::ProxyDown, &proxy.admin_addr)
+        }));
+    }
+    let elected = seen.stats.sentinels.masters.get(&gid.to_string());
+    let is_foreign = |addr: &&String| group.servers.iter().all(|it| it.addr != **addr);
+    if let Some(addr) = elected
+        .filter(is_foreign)
+        .filter(|_| !group.servers.is_empty())
+    {
+        out.push(
+            Symptom::of_group(Critical, Code::MasterElsewhere, gid)
+                .summary(format!(
+                    "The sentinels have promoted {addr}, which is not in group {gid}."
+                ))
+                .effect("Writes fail, because the dashboard does not adopt that master.")
+                .advice("Add the server to the group.")
+                .admin(format!("--group-add --gid={gid} --addr={}", quoted(addr)))
+                .needs_new_poll(),
+        );
+    }
+}
+
+fn paused(seen: &Observed<'_>, gid: u32) -> Option<Symptom> {
+    let pause = seen.stats.group.paused.get(&gid.to_string())?;
+    let seconds = (pause.until - seen.facts.now).max(1).unsigned_abs();
+    let (by, minutes) = (&pause.by, seconds.div_ceil(60));
+    let symptom = Symptom::of_group(Warning, Code::FailoverPaused, gid)
+        .summary(format!(
+            "Automatic failover of group {gid} is paused by {by} for another {minutes} min."
+        ))
+        .effect("If the master dies, it is not replaced.")
+        .advice("Resume failover when the maintenance is over.")
+        .admin(format!("group resume {gid}"));
+    Some(symptom.detail(&pause.note).began(pause.at))
+}
+
+/// Reports the reasons for which a master that answers could not be replaced.
+fn no_failover(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) {
+    let gid = group.id;
+    let master = group.servers.first();
+    if master.is_none_or(|it| seen.stats.server_poll(&it.addr).up().is_none()) {
+        return;
+    }
+    let reasons = seen.blocked(gid).iter();
+    for blocked in reasons.filter(|it| !REPORTED_ELSEWHERE.contains(&it.reason.as_str())) {
+        let symptom = Symptom::of_group(Warning, Code::NoFailover, gid)
+            .summary(format!(
+                "No replica could replace the master of group {gid}."
+            ))
+            .effect("If the master dies, it is not replaced.")
+            .advice("Remove the cause that the detail names.")
+            .detail(&blocked.text)
+            .needs_new_poll();
+        let symptom = replicas::caused_by(symptom, &blocked.server);
+        out.push(symptom.caused_by(Code::SingleCopy, &group_name(gid)));
+    }
+}
+
+fn losses(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
+    let lost = |gid, at| {
+        Symptom::of_group(Critical, Code::DataLost, gid)
+            .effect("Writes that clients saw acknowledged are gone.")
+            .began(at)
+    };
+    for loss in seen.facts.losses {
+        let (gid, from, size) = (loss.group, &loss.from, &loss.size);
+        out.push(
+            lost(gid, loss.at)
+                .summary(format!(
+                    "In group {gid}, the failover from {from} lost {size}."
+                ))
+                .advice("Read the timeline. The old master may still have the writes in its files.")
+                .admin(format!("--failovers --gid={gid}"))
+                .problem(Problem::DATA_LOST, "failover"),
+        );
+    }
+    for gid in seen.owners() {
+        let monitors = seen.monitors(gid).into_iter().filter_map(|it| it.1);
+        let losses = monitors.filter_map(|it| {
+            Some((
+                Info(it).number("restart-loss-time") / 1000,
+                it.get("restart-loss")?,
+            ))
+        });
+        let recent = losses.min().filter(|it| it.0 < LOSS_SHOWN_FOR.as_secs());
+        out.extend(recent.map(|(age, size)| {
+            lost(gid, seen.facts.now.saturating_sub_unsigned(age))
+                .summary(format!(
+                    "The master of group {gid} lost data in a restart: {size}."
+                ))
+                .advice("Restore it from a backup.")
+                .problem(Problem::DATA_LOST, "restart")
+        }));
+    }
+}

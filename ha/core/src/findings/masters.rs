@@ -1,0 +1,273 @@
+//! The master of a group: whether it answers, and whether it accepts writes.
+
+use super::observed::{Down, Info, Observed, Poll, host};
+use super::symptom::quoted;
+use super::{Code, Symptom, sentinels};
+use crate::api::Problem;
+use crate::api::Severity::{Critical, Warning};
+use crate::model::Group;
+
+/// The part of its memory above which a server is nearly full; `CodisMemoryNearFull` has it too.
+const NEARLY_FULL_PERCENT: u64 = 90;
+/// After so many seconds without an answer, every sentinel has noticed a dead master.
+const NOTICED_SECONDS: i64 = 10;
+
+pub(super) fn check(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) {
+    let Some(master) = group.servers.first() else {
+        return;
+    };
+    let (gid, addr) = (group.id, master.addr.as_str());
+    match seen.stats.server_poll(addr) {
+        Poll::Pending => {}
+        Poll::Down(down) if down.error.contains("max number of clients") => {
+            out.push(too_many_clients(gid, addr));
+        }
+        Poll::Down(down) => out.push(is_down(seen, group, addr, down)),
+        Poll::Up(info) => {
+            refusals(gid, addr, info, out);
+            out.extend(memory(gid, addr, info));
+            out.extend(disk(gid, addr, info));
+        }
+    }
+}
+
+fn is_down(seen: &Observed<'_>, group: &Group, addr: &str, down: Down<'_>) -> Symptom {
+    let (gid, slots) = (group.id, seen.slots_of(group.id));
+    let is_silent = |addr: &str| seen.stats.server_poll(addr).down().is_some();
+    let is_lost = group.servers.len() > 1 && group.servers.iter().all(|it| is_silent(&it.addr));
+    let silent_master = |severity| {
+        Symptom::new(severity, Code::MasterDown, addr)
+            .group(gid)
+            .summary(format!("Master {addr} of group {gid} does not answer."))
+            .down(addr, down)
+    };
+    if seen.facts.now - down.since >= NOTICED_SECONDS && answers_sentinels(seen, gid) {
+        return silent_master(Warning)
+            .effect("The sentinels reach it, so clients may be served.")
+            .advice("Check the network from the dashboard to the server, and product_auth.")
+            .problem(Problem::WRITES_FAIL, "master-down");
+    }
+    let symptom = if is_lost {
+        let mut lost = Symptom::of_group(Critical, Code::GroupLost, gid)
+            .summary(format!("Group {gid} is lost: none of its servers answers."))
+            .down(addr, down);
+        if group.servers.iter().any(|it| host(&it.addr) != host(addr)) {
+            lost.causes.clear();
+        }
+        lost
+    } else {
+        silent_master(Critical)
+    };
+    let symptom = symptom
+        .effect(format!("Requests for {slots} of 1024 slots wait or fail."))
+        .redis_cli(addr, "PING");
+    let members = seen.in_sync_set(gid).map(|set| &set.members);
+    match members.filter(|members| members.iter().all(|it| is_silent(it))) {
+        Some(members) => second_fault(seen, group, members.first(), symptom)
+            .problem(Problem::WRITES_FAIL, "no-member"),
+        None => replacement(seen, group, symptom),
+    }
+    .problem(Problem::WRITES_FAIL, "master-down")
+}
+
+/// Returns true if the master has answered all sentinels in the last seconds.
+fn answers_sentinels(seen: &Observed<'_>, gid: u32) -> bool {
+    let monitors = seen.monitors(gid);
+    let is_answered = |fields| {
+        let silence = Info(fields).text("last-ok-ping-reply").parse::<u64>();
+        silence.is_ok_and(|millis| millis < 3000) && !Info(fields).text("flags").contains("down")
+    };
+    !monitors.is_empty() && monitors.iter().all(|it| it.1.is_some_and(is_answered))
+}
+
+fn promotion(gid: u32, addr: &str) -> String {
+    format!("--promote-server --gid={gid} --addr={}", quoted(addr))
+}
+
+/// Returns a replica that answers and does not have the data of another master.
+fn candidate<'a>(seen: &Observed<'_>, group: &'a Group) -> Option<&'a str> {
+    let (master, replicas) = group.servers.split_first()?;
+    let last = seen.stats.group.stats.get(&master.addr)?.last.as_ref();
+    let stream = last.map(|it| Info(&it.stats).text("master_replid"));
+    let is_astray = |info: Info<'_>| {
+        info.text("master_link_status") == "up"
+            && info.text("master_addr") != master.addr
+            && Some(info.text("master_replid")) != stream
+    };
+    let is_fit = |addr: &&str| {
+        seen.stats
+            .server_poll(addr)
+            .up()
+            .is_some_and(|it| !is_astray(it))
+    };
+    replicas.iter().map(|it| it.addr.as_str()).find(is_fit)
+}
+
+/// Adds the advice for a master that no member of its in-sync set can replace.
+fn second_fault(
+    seen: &Observed<'_>,
+    group: &Group,
+    member: Option<&String>,
+    symptom: Symptom,
+) -> Symptom {
+    let gid = group.id;
+    match (member, candidate(seen, group)) {
+        (Some(member), _) => symptom
+            .advice(format!(
+                "Start {member}: no member of its in-sync set answers, and a restarted master \
+                 waits for them. Remove that server only if it is permanently lost."
+            ))
+            .redis_cli(member, "PING")
+            .last_resort(format!("--group-del --gid={gid} --addr={}", quoted(member))),
+        (None, Some(replica)) => symptom
+            .advice(
+                "Start the master: no replica is in its in-sync set, so only it has the latest \
+                 writes. Or accept their loss and promote a replica.",
+            )
+            .last_resort(promotion(gid, replica) + " --force"),
+        (None, None) => symptom.advice(
+            "Start the master: no replica is in its in-sync set, so only it has the latest writes.",
+        ),
+    }
+}
+
+/// Adds the advice that says whether a failover will follow.
+fn replacement(seen: &Observed<'_>, group: &Group, symptom: Symptom) -> Symptom {
+    let gid = group.id;
+    let Some(replica) = candidate(seen, group) else {
+        return symptom.advice("Start the master: no replica can take over.");
+    };
+    let blocked = seen.blocked(gid);
+    let mut lossy = blocked.iter();
+    let lossy = lossy.find(|it| ["needs-force", "waiting-for-master"].contains(&&*it.reason));
+    if seen.stats.group.paused.contains_key(&gid.to_string()) {
+        symptom
+            .advice("Automatic failover is paused. Start the master, or resume failover.")
+            .admin(format!("group resume {gid}"))
+    } else if sentinels::Quorum::of(seen).is_lost() {
+        symptom.advice("Too few sentinels answer to promote a replica. Start them, or the master.")
+    } else if let Some(lossy) = lossy {
+        symptom
+            .advice(
+                "The replica may lack data. Start the master, or accept the loss and promote it.",
+            )
+            .last_resort(promotion(gid, &lossy.server) + " --force")
+            .detail(&lossy.text)
+    } else if let Some(reason) = blocked.first() {
+        symptom
+            .advice("It is not replaced automatically. Start the master, or promote a replica.")
+            .admin(promotion(gid, replica))
+            .detail(&reason.text)
+    } else {
+        symptom
+            .advice("A replica should take over within seconds. If none does, promote one.")
+            .admin(promotion(gid, replica))
+    }
+}
+
+fn too_many_clients(gid: u32, addr: &str) -> Symptom {
+    Symptom::new(Critical, Code::MasterRefuses, addr)
+        .group(gid)
+        .summary(format!("Master {addr} is at maxclients."))
+        .effect("It refuses new connections, also those of proxies and sentinels.")
+        .advice("Stop some of its clients, then raise the limit.")
+        .problem(Problem::WRITES_FAIL, "maxclients")
+}
+
+fn refusals(gid: u32, addr: &str, info: Info<'_>, out: &mut Vec<Symptom>) {
+    if info.text("role") == "slave" {
+        let followed = info.text("master_addr");
+        out.push(
+            Symptom::new(Critical, Code::MasterFollows, addr)
+                .group(gid)
+                .summary(format!(
+                    "Master {addr} of group {gid} is a replica of {followed}."
+                ))
+                .effect("It refuses writes (READONLY).")
+                .advice("Make it a master again, or promote the server that it replicates.")
+                .admin(format!("--sync-action --create --addr={}", quoted(addr)))
+                .problem(Problem::WRITES_FAIL, "master-is-replica")
+                .needs_new_poll(),
+        );
+    } else if info.text("loading") == "1" {
+        out.push(
+            Symptom::new(Critical, Code::MasterRefuses, addr)
+                .group(gid)
+                .summary(format!("Master {addr} is loading its data."))
+                .effect("It refuses requests (LOADING).")
+                .advice("Wait until it has finished.")
+                .redis_cli(addr, "INFO persistence")
+                .problem(Problem::WRITES_FAIL, "loading"),
+        );
+    }
+    let clients = info.number("connected_clients") + info.number("connected_slaves");
+    if (1..=clients).contains(&info.number("maxclients")) {
+        out.push(too_many_clients(gid, addr));
+    }
+}
+
+fn memory(gid: u32, addr: &str, info: Info<'_>) -> Option<Symptom> {
+    let full = |severity| Symptom::new(severity, Code::MemoryFull, addr).group(gid);
+    let raise = |symptom: Symptom| {
+        symptom
+            .advice("Raise the limit, or move slots to other groups.")
+            .redis_cli(addr, "CONFIG SET maxmemory BYTES")
+    };
+    let percent = |part: u64, whole: u64| part.saturating_mul(100).checked_div(whole);
+    let buffers = info.number("mem_not_counted_for_evict");
+    let used = info.number("used_memory").saturating_sub(buffers);
+    let evicts = !["", "noeviction"].contains(&info.text("maxmemory_policy"));
+    let of_host = percent(
+        info.number("used_memory_rss"),
+        info.number("total_system_memory"),
+    );
+    match (percent(used, info.number("maxmemory")), of_host) {
+        (Some(100..), _) if !evicts => Some(
+            raise(full(Critical).summary(format!("Master {addr} is at maxmemory.")))
+                .effect("It refuses writes (OOM).")
+                .problem(Problem::WRITES_FAIL, "maxmemory"),
+        ),
+        (Some(percent @ NEARLY_FULL_PERCENT..), _) => {
+            let summary = format!("Master {addr} uses {percent} % of its maxmemory.");
+            Some(raise(full(Warning).summary(summary)).effect(match evicts {
+                true => "At the limit it evicts keys.",
+                false => "At the limit it refuses writes.",
+            }))
+        }
+        (_, Some(percent @ NEARLY_FULL_PERCENT..)) => Some(
+            full(Warning)
+                .summary(format!(
+                    "Master {addr} uses {percent} % of the memory of its host."
+                ))
+                .effect("The kernel may kill it.")
+                .advice("Move slots to other groups.")
+                .admin(format!(
+                    "--slot-action --create-some --gid-from={gid} --gid-to=GROUP --num-slots=COUNT"
+                )),
+        ),
+        _ => None,
+    }
+}
+
+fn disk(gid: u32, addr: &str, info: Info<'_>) -> Option<Symptom> {
+    let fails = |severity| Symptom::new(severity, Code::SaveFails, addr).group(gid);
+    let retry = |command| {
+        fails(Warning)
+            .summary(format!("Master {addr} cannot save its data."))
+            .effect("It may refuse writes (MISCONF), and would restart with old data.")
+            .advice("Check its log and its free space, then save again.")
+            .redis_cli(addr, command)
+            .problem(Problem::DATA_AT_RISK, "save-fails")
+    };
+    if info.text("aof_last_write_status") == "err" {
+        let symptom = fails(Critical)
+            .summary(format!("Master {addr} cannot write its append-only file."))
+            .effect("It refuses writes (MISCONF).")
+            .advice("Check its log and its free space.");
+        Some(symptom.problem(Problem::WRITES_FAIL, "misconf"))
+    } else if info.text("rdb_last_bgsave_status") == "err" {
+        Some(retry("BGSAVE"))
+    } else {
+        (info.text("aof_last_bgrewrite_status") == "err").then(|| retry("BGREWRITEAOF"))
+    }
+}

@@ -1,0 +1,164 @@
+//! The proxies: whether they answer, and what they report about themselves.
+
+use super::observed::{Observed, Poll};
+use super::sentinels::Quorum;
+use super::symptom::{group_name, quoted};
+use super::{Code, Symptom};
+use crate::api::Severity::{Critical, Warning};
+use crate::api::{Problem, ProxyStats};
+use crate::model::Proxy;
+
+pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
+    let (stats, all) = (seen.stats, &seen.stats.proxy.models);
+    let add = |symptom: Symptom| {
+        symptom
+            .advice("Start a proxy and register it.")
+            .admin("--create-proxy --addr=HOST:11080")
+    };
+    let may_serve = |proxy: &&Proxy| match stats.proxy_poll(proxy) {
+        Poll::Pending => true,
+        Poll::Down(_) => false,
+        Poll::Up(figures) => figures.online,
+    };
+    let serving = all.iter().filter(may_serve).count();
+    if all.is_empty() {
+        out.push(add(Symptom::new(Critical, Code::NoProxy, "")
+            .summary("There is no proxy.")
+            .effect("Clients cannot connect.")));
+    } else if all.len() == 1 && serving == 1 {
+        out.push(add(Symptom::new(Warning, Code::OneProxy, "")
+            .summary("There is only one proxy.")
+            .effect("If it dies, clients cannot connect.")));
+    }
+    let quorum = Quorum::of(seen);
+    let mut reports = stats.proxy.stats.values().flat_map(|it| &it.stats);
+    let has_leases = reports.any(|it| !it.sentinels.leases.is_empty());
+    for proxy in all {
+        let addr = proxy.admin_addr.as_str();
+        let unavailable = || {
+            let (severity, effect) = match serving {
+                0 => (Critical, "Clients cannot connect."),
+                _ => (Warning, "Its clients must connect to another proxy."),
+            };
+            Symptom::new(severity, Code::ProxyDown, addr).effect(effect)
+        };
+        match stats.proxy_poll(proxy) {
+            Poll::Pending => {}
+            Poll::Down(down) => out.push(
+                reinit(unavailable(), proxy)
+                    .summary(format!("Proxy {addr} does not answer."))
+                    .advice("Start it. If it runs but stays offline, send it the slots again.")
+                    .down(addr, down),
+            ),
+            Poll::Up(figures) => {
+                out.extend((!figures.online).then(|| {
+                    reinit(unavailable(), proxy)
+                        .summary(format!("Proxy {addr} is not online."))
+                        .needs_new_poll()
+                }));
+                let failures = reported(figures).map(|it| fails(seen, &quorum, proxy, it));
+                out.extend(failures);
+                out.extend(behind(seen, proxy, figures));
+                out.extend(unfollowing(addr, figures));
+                out.extend((has_leases && !figures.fenced).then(|| not_fenced(addr)));
+            }
+        }
+    }
+}
+
+fn reinit(symptom: Symptom, proxy: &Proxy) -> Symptom {
+    symptom
+        .advice("Send it the slots again.")
+        .admin(format!("--reinit-proxy --token={}", quoted(&proxy.token)))
+}
+
+/// Returns the problems that a proxy reports. An older one reports only its leases.
+fn reported(figures: &ProxyStats) -> impl Iterator<Item = Problem> {
+    let leases = figures.sentinels.leases.iter();
+    let lost = leases.filter(|(_, state)| *state == "lost" && figures.ready.is_none());
+    let lost = lost.filter_map(|(group, _)| group.parse().ok());
+    let problem = |group| Problem::new(Problem::WRITES_FAIL, "no-lease", group, "no lease");
+    figures.problems.iter().cloned().chain(lost.map(problem))
+}
+
+fn fails(seen: &Observed<'_>, quorum: &Quorum<'_>, proxy: &Proxy, problem: Problem) -> Symptom {
+    let (addr, gid) = (&proxy.admin_addr, problem.group);
+    let mut problem = Problem {
+        proxy: addr.clone(),
+        ..problem
+    };
+    let mut symptom = Symptom::new(Critical, Code::ProxyFails, addr)
+        .summary(format!("Writes through proxy {addr} fail."))
+        .effect("Its clients get errors.")
+        .advice("Remove the cause that the detail names.")
+        .detail(&problem.text)
+        .needs_new_poll();
+    let group = seen.stats.group.models.iter().find(|it| it.id == gid);
+    if let Some(master) = group.and_then(|it| it.servers.first()) {
+        symptom = symptom
+            .group(gid)
+            .caused_by(Code::GroupLost, &group_name(gid))
+            .caused_by(Code::MasterDown, &master.addr)
+            .caused_by(Code::MasterRefuses, &master.addr)
+            .caused_by(Code::MasterElsewhere, &group_name(gid));
+        symptom = match problem.reason.as_str() {
+            "maxmemory" => symptom.caused_by(Code::MemoryFull, &master.addr),
+            "misconf" => symptom.caused_by(Code::SaveFails, &master.addr),
+            "noreplicas" => symptom.caused_by(Code::TooFewReplicas, &group_name(gid)),
+            _ => symptom,
+        };
+    }
+    let silent = quorum.first_silent.filter(|_| quorum.lacks_majority());
+    if let Some(silent) = silent.filter(|_| problem.reason == "no-lease") {
+        let (answering, all) = (quorum.answering, quorum.all);
+        problem.text = format!(
+            "no lease: {answering} of {all} sentinels answer. Start the others, or remove those \
+             that are permanently gone (codis-admin --sentinel-del --addr={} --force)",
+            quoted(silent)
+        );
+        symptom = symptom.caused_by(Code::NoQuorum, "");
+    }
+    symptom.with_problem(problem)
+}
+
+fn behind(seen: &Observed<'_>, proxy: &Proxy, figures: &ProxyStats) -> Option<Symptom> {
+    let addr = &proxy.admin_addr;
+    let error = &seen.stats.proxy.stats.get(&proxy.token)?.slots_error;
+    (!error.is_empty() || figures.sentinels.switched).then(|| {
+        let symptom = Symptom::new(Warning, Code::ProxyBehind, addr)
+            .summary(format!("Proxy {addr} has other routes than the dashboard."))
+            .effect("Its clients may get errors for slots that have moved.");
+        reinit(symptom, proxy).detail(error).needs_new_poll()
+    })
+}
+
+fn unfollowing(addr: &str, figures: &ProxyStats) -> Option<Symptom> {
+    let sentinels = figures.sentinels.servers.iter();
+    let errors = sentinels.map(|it| figures.sentinels.unfollowed.get(it));
+    let error = *errors.collect::<Option<Vec<_>>>()?.first()?;
+    let rejections = ["NOAUTH", "WRONGPASS", "NOPERM", "authentication failed"];
+    let symptom = Symptom::new(Warning, Code::ProxyUnfollowing, addr)
+        .summary(format!("Proxy {addr} is connected to no sentinel."))
+        .effect("While no dashboard runs, it does not switch to a new master.")
+        .advice(match rejections.iter().any(|it| error.contains(it)) {
+            true => "Set sentinel_auth_pass (and sentinel_auth_user) in its proxy.toml.",
+            false => "Check the network from the proxy to the sentinels.",
+        });
+    let symptom = symptom.detail(error).caused_by(Code::NoQuorum, "");
+    Some(symptom.caused_by(Code::ProxyFails, addr).needs_new_poll())
+}
+
+fn not_fenced(addr: &str) -> Symptom {
+    let text = "a slot move waits for this proxy while it is unreachable: upgrade it, or check in \
+                its log that it can write its ha_cache";
+    let problem = Problem {
+        proxy: addr.to_owned(),
+        ..Problem::new(Problem::NOT_FENCED, "old-proxy", 0, text)
+    };
+    Symptom::new(Warning, Code::ProxyNotFenced, addr)
+        .summary(format!("The slot fence does not cover proxy {addr}."))
+        .effect("A migration of slots waits for it while it is unreachable.")
+        .advice("Upgrade it, or check in its log that it can write its ha_cache.")
+        .with_problem(problem)
+        .needs_new_poll()
+}

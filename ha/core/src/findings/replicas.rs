@@ -1,0 +1,102 @@
+//! Each replica: whether it answers, and whether it replicates its master.
+
+use super::observed::{Info, Observed, Poll};
+use super::symptom::{group_name, quoted};
+use super::{Code, Symptom};
+use crate::api::Severity;
+use crate::model::{ActionState, Group, GroupServer};
+
+/// The `repl-backlog-size` of the shipped `redis.conf`; `CodisReplicaBehind` has it too.
+const BEHIND_BYTES: u64 = 64 << 20;
+const UNPROTECTED: &str = "It could not replace the master now.";
+
+pub(super) fn check(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) {
+    let Some((master, replicas)) = group.servers.split_first() else {
+        return;
+    };
+    let gid = group.id;
+    let master_info = seen.stats.server_poll(&master.addr).up();
+    for replica in replicas {
+        let addr = replica.addr.as_str();
+        match (seen.stats.server_poll(addr), master_info) {
+            (Poll::Down(down), _) => out.push(
+                Symptom::new(Severity::Warning, Code::ReplicaDown, addr)
+                    .group(gid)
+                    .summary(format!("Replica {addr} of group {gid} does not answer."))
+                    .effect(UNPROTECTED)
+                    .advice("Start it, or replace it with another server.")
+                    .redis_cli(addr, "PING")
+                    .down(addr, down)
+                    .caused_by(Code::GroupLost, &group_name(gid)),
+            ),
+            (Poll::Up(info), Some(master_info)) => {
+                let found = link(replica, info, (&master.addr, master_info));
+                out.extend(found.map(|it| it.group(gid).needs_new_poll()));
+            }
+            // No replica can have a link to a master that is down.
+            (Poll::Pending | Poll::Up(_), _) => {}
+        }
+    }
+}
+
+fn link(replica: &GroupServer, info: Info<'_>, master: (&str, Info<'_>)) -> Option<Symptom> {
+    let addr = replica.addr.as_str();
+    let (master, master_info) = master;
+    let warning = |code| Symptom::new(Severity::Warning, code, addr).effect(UNPROTECTED);
+    let sync = format!("--sync-action --create --addr={}", quoted(addr));
+    let lag = info.lag(master_info);
+    let is_linked = info.text("master_link_status") == "up";
+    let mebibytes = lag.unwrap_or(0) >> 20;
+    Some(if replica.action.state == ActionState::SyncedFailed {
+        warning(Code::SyncFailed)
+            .summary(format!(
+                "Replica {addr} has refused the command to replicate its master."
+            ))
+            .advice("Check the log of the dashboard, then repeat the command.")
+            .admin(sync)
+    } else if !info.follows(master, Some(master_info)) {
+        warning(Code::ReplicaStrays)
+            .summary(format!(
+                "Server {addr} does not replicate its master {master}."
+            ))
+            .advice("Make it a replica. That replaces its own data.")
+            .admin(sync)
+    } else if info.is_syncing() {
+        Symptom::new(Severity::Info, Code::ReplicaSyncing, addr)
+            .summary(format!("Replica {addr} is copying the data of its master."))
+            .effect(UNPROTECTED)
+            .advice("Wait until it has finished.")
+            .redis_cli(addr, "INFO replication")
+    } else if !is_linked {
+        warning(Code::ReplicaStrays)
+            .summary(format!(
+                "The link from replica {addr} to its master is down."
+            ))
+            .advice("Check its log, its masterauth and the network.")
+            .redis_cli(addr, "INFO replication")
+            .caused_by(Code::MasterFollows, master)
+            .caused_by(Code::MasterRefuses, master)
+    } else if lag > Some(BEHIND_BYTES) {
+        warning(Code::ReplicaBehind)
+            .summary(format!(
+                "Replica {addr} is {mebibytes} MiB behind its master."
+            ))
+            .advice("Check its network, disk and load.")
+            .redis_cli(addr, "INFO replication")
+    } else {
+        return None;
+    })
+}
+
+/// Notes that whatever is wrong with the replica at `addr` explains the symptom.
+pub(super) fn caused_by(symptom: Symptom, addr: &str) -> Symptom {
+    let codes = [
+        Code::ReplicaDown,
+        Code::SyncFailed,
+        Code::ReplicaStrays,
+        Code::ReplicaSyncing,
+        Code::ReplicaBehind,
+    ];
+    let codes = codes.into_iter();
+    codes.fold(symptom, |symptom, code| symptom.caused_by(code, addr))
+}

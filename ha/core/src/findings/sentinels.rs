@@ -1,0 +1,201 @@
+//! The sentinels: whether enough of them answer, and whether they monitor the masters on record.
+
+use super::observed::{Info, Observed};
+use super::symptom::{group_name, quoted};
+use super::{Code, Symptom};
+use crate::addr::Addr;
+use crate::api::MasterFields;
+use crate::api::Severity::{Critical, Warning};
+use crate::model::Group;
+use crate::paths::{monitor_name, monitored_group};
+
+const NOT_REPLACED: &str = "A master that dies is not replaced.";
+
+/// Returns how many sentinels a failover needs: the quorum to find that the master is down, and a
+/// majority of all that are on record or that they have found.
+pub fn votes_needed<'a>(
+    on_record: usize,
+    monitors: impl Iterator<Item = &'a MasterFields>,
+) -> usize {
+    let of_one = |fields| {
+        let counted = Info(fields).number("num-other-sentinels") + 1;
+        (counted / 2 + 1).max(Info(fields).number("quorum"))
+    };
+    let most = monitors.map(of_one).max().unwrap_or(0);
+    usize::try_from(most)
+        .unwrap_or(usize::MAX)
+        .max(on_record / 2 + 1)
+}
+
+/// What the sentinels can do together.
+#[derive(Debug)]
+pub(super) struct Quorum<'a> {
+    pub all: usize,
+    /// Those that answer, or have not been polled yet.
+    pub answering: usize,
+    needed: usize,
+    pub first_silent: Option<&'a str>,
+}
+
+impl<'a> Quorum<'a> {
+    pub fn of(seen: &Observed<'a>) -> Self {
+        let (stats, product) = (seen.stats, seen.facts.product);
+        let all = &stats.sentinels.model.servers;
+        let silent = || {
+            all.iter()
+                .filter(|it| stats.sentinel_poll(it).down().is_some())
+        };
+        let monitors = all.iter().filter_map(|it| stats.sentinel_poll(it).up());
+        let monitors = monitors.flat_map(|it| &it.sentinel);
+        let own = monitors.filter(|(name, _)| monitored_group(product, name).is_some());
+        Self {
+            all: all.len(),
+            answering: all.len() - silent().count(),
+            needed: votes_needed(all.len(), own.map(|it| &it.1.master)),
+            first_silent: silent().next().map(String::as_str),
+        }
+    }
+
+    pub const fn is_lost(&self) -> bool {
+        self.all > 0 && self.answering < self.needed
+    }
+
+    /// Returns true if too few answer to grant leases.
+    pub const fn lacks_majority(&self) -> bool {
+        self.all > 0 && self.answering <= self.all / 2
+    }
+}
+
+pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
+    let quorum = Quorum::of(seen);
+    out.extend(number(seen, &quorum));
+    for addr in &seen.stats.sentinels.model.servers {
+        out.extend(seen.stats.sentinel_poll(addr).down().map(|down| {
+            Symptom::new(Warning, Code::SentinelDown, addr)
+                .summary(format!("Sentinel {addr} does not answer."))
+                .effect(match quorum.answering.checked_sub(quorum.needed) {
+                    None => NOT_REPLACED,
+                    Some(0) => {
+                        "The others can still replace a master, but not if another one dies."
+                    }
+                    Some(_) => "The others can still replace a master.",
+                })
+                .advice("Start it.")
+                .redis_cli(addr, "PING")
+                .down(addr, down)
+                .caused_by(Code::NoQuorum, "")
+        }));
+    }
+    for group in &seen.stats.group.models {
+        monitors(seen, group, out);
+    }
+    if seen.stats.sentinels.model.out_of_sync && quorum.all > 0 {
+        let symptom = differs().summary("Not all sentinels have confirmed the groups.");
+        out.push(symptom.caused_by(Code::SentinelDown, quorum.first_silent.unwrap_or_default()));
+    }
+}
+
+fn number(seen: &Observed<'_>, quorum: &Quorum<'_>) -> Option<Symptom> {
+    let Quorum {
+        all,
+        answering,
+        needed,
+        ..
+    } = *quorum;
+    let add = |symptom: Symptom| {
+        symptom
+            .advice("Add sentinels: at least three, each on its own host.")
+            .admin("--sentinel-add --addr=HOST:26379")
+    };
+    if all == 0 {
+        // The reason is missing while a codis-ha supervises the product, and in Codis 3.2, which
+        // cannot tell whether one does.
+        let mut reasons = seen.stats.group.blocked.values().flatten();
+        let is_unsupervised = reasons.any(|it| it.reason == "no-sentinels");
+        let symptom = Symptom::new(Warning, Code::NoSentinels, "")
+            .summary("There are no sentinels.")
+            .effect(NOT_REPLACED);
+        return (is_unsupervised && seen.owners().next().is_some()).then(|| add(symptom));
+    }
+    if !quorum.is_lost() {
+        let symptom = Symptom::new(Warning, Code::NoSpareSentinel, "")
+            .summary(format!(
+                "A failover needs {needed} of {all} sentinels, so none may fail."
+            ))
+            .effect("If one dies, a master that dies afterwards is not replaced.");
+        return (needed == all).then(|| add(symptom).needs_new_poll());
+    }
+    let proxies = seen.stats.proxy.stats.values().flat_map(|it| &it.stats);
+    let mut leases = proxies.flat_map(|it| it.sentinels.leases.values());
+    let symptom = Symptom::new(Critical, Code::NoQuorum, "")
+        .summary(format!(
+            "{answering} of {all} sentinels answer, and a failover needs {needed}."
+        ))
+        .effect(
+            match quorum.lacks_majority() && leases.any(|it| it != "off") {
+                true => "Writes wait and then fail, and a master that dies is not replaced.",
+                false => NOT_REPLACED,
+            },
+        );
+    Some(match quorum.first_silent {
+        Some(addr) => symptom
+            .advice("Start the others. Remove one only if it is permanently gone.")
+            .redis_cli(addr, "PING")
+            .last_resort(format!("--sentinel-del --addr={} --force", quoted(addr))),
+        None => add(symptom).needs_new_poll(),
+    })
+}
+
+fn differs() -> Symptom {
+    Symptom::new(Warning, Code::SentinelDiffers, "")
+        .effect("A failover may not happen, or may promote the wrong server.")
+        .advice("Send the groups to the sentinels again.")
+        .admin("--sentinel-resync")
+        .needs_new_poll()
+}
+
+fn monitors(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) {
+    let Some(master) = group.servers.first() else {
+        return;
+    };
+    let (gid, master) = (group.id, master.addr.as_str());
+    let info = seen.stats.server_poll(master).up();
+    for (addr, monitor) in seen.monitors(gid) {
+        let Some(monitor) = monitor.map(Info) else {
+            let summary = format!("Sentinel {addr} does not monitor group {gid}.");
+            out.push(differs().group(gid).summary(summary));
+            continue;
+        };
+        // While the master is down, the sentinels may be replacing it.
+        let Some(info) = info else { continue };
+        let port = monitor.text("port").parse().unwrap_or(0);
+        let other = Addr::new(monitor.text("ip"), port).to_string();
+        if other != master && monitor.text("runid") != info.text("run_id") {
+            out.push(
+                differs()
+                    .group(gid)
+                    .summary(format!(
+                        "Sentinel {addr} monitors {other} as master of group {gid}."
+                    ))
+                    .caused_by(Code::MasterElsewhere, &group_name(gid)),
+            );
+        } else if monitor.text("flags").contains("down") {
+            let name = quoted(&monitor_name(seen.facts.product, gid));
+            out.push(
+                Symptom::new(Warning, Code::MasterDownThere, addr)
+                    .group(gid)
+                    .summary(format!("Sentinel {addr} reports master {master} as down."))
+                    .effect("The dashboard reaches that master. A needless failover may follow.")
+                    .advice("Check the network from the sentinel to the master.")
+                    .redis_cli(addr, &format!("SENTINEL MASTER {name}"))
+                    .needs_new_poll(),
+            );
+        }
+    }
+    let mismatches = seen.blocked(gid).iter();
+    for blocked in mismatches.filter(|it| it.reason == "address-mismatch") {
+        let summary = format!("The sentinels disagree about the master of group {gid}.");
+        let symptom = differs().group(gid).summary(summary).detail(&blocked.text);
+        out.push(symptom.caused_by(Code::MasterElsewhere, &group_name(gid)));
+    }
+}

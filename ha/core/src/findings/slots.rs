@@ -1,0 +1,103 @@
+//! Slots without an owner, and migrations.
+
+use super::observed::Observed;
+use super::{Code, Symptom};
+use crate::api::Problem;
+use crate::api::Severity::{Critical, Info, Warning};
+use crate::model::ActionState;
+
+pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
+    owners(seen, out);
+    migrations(seen, out);
+}
+
+fn owners(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
+    let groups = &seen.stats.group.models;
+    if groups.is_empty() && seen.owners().next().is_none() {
+        return out.push(
+            Symptom::new(Warning, Code::NoGroup, "")
+                .summary("There is no group yet.")
+                .effect("No key can be stored.")
+                .advice("Create a group, add servers to it, and assign the slots.")
+                .admin("--create-group --gid=1"),
+        );
+    }
+    let count = seen.slots_of(0);
+    if count > 0 {
+        let symptom = Symptom::new(Critical, Code::SlotsOffline, "")
+            .summary(format!("{count} of 1024 slots have no group."))
+            .effect("Requests for their keys fail.")
+            .advice("Assign them to groups.")
+            .admin("--rebalance --confirm");
+        // A product without any owner is being set up, and has no clients yet.
+        out.push(match seen.owners().next() {
+            Some(_) => symptom.problem(Problem::WRITES_FAIL, "slots-offline"),
+            None => symptom,
+        });
+    }
+    let is_missing = |gid: &u32| groups.iter().all(|group| group.id != *gid);
+    out.extend(seen.owners().filter(is_missing).map(|gid| {
+        let count = seen.slots_of(gid);
+        Symptom::of_group(Critical, Code::SlotsLost, gid)
+            .summary(format!(
+                "{count} of 1024 slots belong to group {gid}, which does not exist."
+            ))
+            .effect("Requests for their keys fail.")
+            .advice("Create the group again, and add its servers.")
+            .admin(format!("--create-group --gid={gid}"))
+    }));
+}
+
+fn migrations(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
+    let section = &seen.stats.slot_action;
+    let slots = seen.stats.slots.iter();
+    let count = slots
+        .filter(|it| it.action.state != ActionState::Nothing)
+        .count();
+    let moving = |severity| {
+        Symptom::new(severity, Code::SlotsMove, "")
+            .effect("Clients are served meanwhile.")
+            .caused_by(Code::MigrationFails, "")
+    };
+    if count > 0 && section.disabled {
+        out.push(
+            moving(Warning)
+                .summary(format!("The migration of {count} of 1024 slots is paused."))
+                .advice("Resume it, or cancel it.")
+                .admin("--slot-action --disabled=0"),
+        );
+    } else if count > 0 {
+        out.push(
+            moving(Info)
+                .summary(format!("{count} of 1024 slots are migrating or queued."))
+                .advice("Wait until it has finished."),
+        );
+    }
+    let mut errors = section.slots.iter().map(|it| it.error.as_str());
+    let error = errors.find(|error| !error.is_empty());
+    let error = error.or(section.progress.status.strip_prefix("[ERROR] "));
+    out.extend(error.filter(|_| count > 0).map(|error| {
+        Symptom::new(Warning, Code::MigrationFails, "")
+            .summary("A migration of slots makes no progress.")
+            .effect(
+                "The slots stay where they are. Requests for a slot that is half moved may fail.",
+            )
+            .advice("Remove the cause that the detail names, or cancel the migration.")
+            .admin("slots list")
+            .last_resort("--slot-action --cancel-range --beg=0 --end=1023")
+            .detail(error)
+    }));
+    let count = seen.facts.doubted_slots;
+    if count > 0 {
+        out.push(
+            Symptom::new(Critical, Code::CopyInDoubt, "")
+                .summary(format!(
+                    "The new owners of {count} moved slots may lack their keys."
+                ))
+                .effect("Clients may miss keys that the old owners still have.")
+                .advice("The errors under slot_action name the choices.")
+                .admin("stats")
+                .problem(Problem::DATA_AT_RISK, "copy-in-doubt"),
+        );
+    }
+}
