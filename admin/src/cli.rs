@@ -1,19 +1,23 @@
-//! The command line: the options of the original, long ones also by unique prefix.
+//! The command line: sub-commands, or the flags of Codis 3.2, long ones also by unique prefix.
 
 mod grammar;
+mod subcommands;
+mod translate;
 
 pub use grammar::command;
+pub(crate) use subcommands::completions;
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use codis_coordinator::{FlagError, Flags, Named};
 
 use crate::actions::{self, Action};
+use crate::command::Request;
 
 /// The variable of the environment that names the dashboard when no option does.
 pub const DASHBOARD_VARIABLE: &str = "CODIS_DASHBOARD";
 
-/// A command line that passed its checks.
+/// A command line with the flags of Codis 3.2 that passed its checks.
 #[derive(Debug)]
 pub struct Invocation {
     /// What to do.
@@ -41,7 +45,19 @@ pub enum Refusal {
     Version,
 }
 
-/// Reads the command line; `dashboard` is what [`DASHBOARD_VARIABLE`] holds.
+/// Reads a command line in either syntax; `dashboard` is what [`DASHBOARD_VARIABLE`] holds.
+///
+/// # Errors
+/// See [`Refusal`].
+pub fn read(words: Vec<String>, dashboard: Option<String>) -> Result<Request, Refusal> {
+    if subcommands::is_meant(words.get(1..).unwrap_or_default()) {
+        return subcommands::parse(words, dashboard);
+    }
+    let request = parse(words, dashboard)?.request();
+    request.map_err(|error| Refusal::Pattern(format!("{error:#}")))
+}
+
+/// Reads flags only; `dashboard` is what [`DASHBOARD_VARIABLE`] holds.
 ///
 /// # Errors
 /// See [`Refusal`].

@@ -5,12 +5,15 @@ mod addresses;
 mod failovers;
 mod groups;
 mod import;
+mod listings;
+mod logs;
 mod problems;
 mod proxies;
 mod rebalance;
 mod sentinels;
 mod slots;
 mod status;
+mod views;
 mod wait;
 mod write_ack;
 
@@ -21,11 +24,11 @@ use anyhow::{Context, anyhow};
 use codis_core::api::Stats;
 use codis_core::model::Topom;
 use codis_core::xauth;
-use codis_runtime::http::ClientError;
+use codis_runtime::http::{ClientError, percent_encoded};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::cli::{Invocation, Options};
+use crate::command::{Common, DashboardCommand, Format, ImportCommand, Listing};
 use crate::output::Answer;
 use crate::verbose_client::{VerboseClient, is_locked};
 
@@ -46,43 +49,83 @@ pub struct Dashboard {
     xauth: String,
 }
 
-/// Carries out one action on a dashboard.
+/// Carries out one command on a dashboard.
 ///
 /// # Errors
 /// What the dashboard refused, or why it cannot be reached.
-pub async fn run(client: VerboseClient, invocation: &Invocation) -> anyhow::Result<Answer> {
-    let options = &invocation.options;
-    let dashboard = Dashboard::connect(client, options.dashboards()?).await?;
-    match invocation.action.verb {
-        "" => dashboard.overview(options).await,
-        "shutdown" => dashboard.put("shutdown", &[]).await,
-        "reload" => dashboard.reload().await,
-        "log-level" => {
-            let level = options.needed("log-level")?;
-            dashboard.put("loglevel", &[level]).await
+pub async fn run(
+    client: VerboseClient,
+    command: &DashboardCommand,
+    common: &Common,
+) -> anyhow::Result<Answer> {
+    use DashboardCommand as Asked;
+    let addrs = addresses::parse(common.dashboard.as_deref().unwrap_or_default())?;
+    let as_json = common.output == Format::Json;
+    let connected = Dashboard::connect(client, addrs).await;
+    match command {
+        Asked::Status => status::run(connected, common.watch.is_none()).await,
+        Asked::Ack {
+            finding,
+            note,
+            undo,
+        } => {
+            let call = if *undo {
+                "findings/unack"
+            } else {
+                "findings/ack"
+            };
+            connected?
+                .put_noted(call, &[finding], note.as_deref())
+                .await
         }
-        "slots-assign" => slots::assign(&dashboard, options).await,
-        "slots-status" => slots::status(&dashboard).await,
-        "slot-action" => actions::run(&dashboard, invocation).await,
-        "import" => import::run(&dashboard, options).await,
-        "verify" => import::verify(&dashboard, options).await,
-        "failovers" => failovers::run(&dashboard, options).await,
-        "write-ack" => write_ack::run(&dashboard, options).await,
-        "rebalance" => rebalance::run(&dashboard, options).await,
-        "list-proxy" | "create-proxy" | "online-proxy" | "remove-proxy" | "reinit-proxy"
-        | "proxy-status" => proxies::run(&dashboard, invocation).await,
-        "sentinel-add" | "sentinel-del" | "sentinel-resync" => {
-            sentinels::run(&dashboard, invocation).await
+        Asked::Failovers { group, has_header } => {
+            failovers::run(&connected?, *group, *has_header).await
         }
-        _ => groups::run(&dashboard, invocation).await,
+        Asked::Audit(filter) => logs::audit(&connected?, filter).await,
+        Asked::Slowlog { limit } => logs::slow(&connected?, *limit).await,
+        Asked::Group(command) => groups::run(&connected?, command).await,
+        Asked::Slots(command) => slots::run(&connected?, command, as_json).await,
+        Asked::Proxy(command) => proxies::run(&connected?, command, as_json).await,
+        Asked::Sentinel(command) => sentinels::run(&connected?, command).await,
+        Asked::Import(ImportCommand::Run {
+            source,
+            cut_over,
+            dry_run,
+        }) => {
+            let options = import::Options {
+                cut_over: *cut_over,
+                dry_run: *dry_run,
+                as_json,
+            };
+            import::run(&connected?, source, options).await
+        }
+        Asked::Import(ImportCommand::Verify(source)) => import::verify(&connected?, source).await,
+        Asked::WriteAck { mode } => write_ack::run(&connected?, mode).await,
+        Asked::Overview(part) => connected?.overview(part.as_deref()).await,
+        Asked::Listing(Listing::GroupRecords) => {
+            Answer::json(&connected?.stats().await?.group.models)
+        }
+        Asked::Listing(Listing::ProxyRecords) => {
+            Answer::json(&connected?.stats().await?.proxy.models)
+        }
+        Asked::Listing(Listing::Servers) => listings::groups(&connected?).await,
+        Asked::Listing(Listing::Proxies) => listings::proxies(&connected?).await,
+        Asked::Listing(Listing::Slots) => slots::status(&connected?).await,
+        Asked::Shutdown => connected?.put("shutdown", &[]).await,
+        Asked::Reload => connected?.reload().await,
+        Asked::LogLevel(level) => connected?.put("loglevel", &[level]).await,
     }
+}
+
+/// Returns a boolean as a parameter of a call.
+const fn flag(value: bool) -> &'static str {
+    if value { "1" } else { "0" }
 }
 
 impl Dashboard {
     /// Finds the first of the dashboards that answers and takes our secret, which it learns from
     /// the product that the dashboard says it serves.
-    async fn connect(client: VerboseClient, addrs: &str) -> anyhow::Result<Self> {
-        let addrs = addresses::parse(addrs)?;
+    async fn connect(client: VerboseClient, addrs: Vec<String>) -> anyhow::Result<Self> {
         let mut failures = Vec::new();
         for (index, addr) in addrs.iter().enumerate() {
             match meet(&client, addr).await {
@@ -150,7 +193,7 @@ impl Dashboard {
         let mut path = format!("/api/topom/{call}/{}", self.xauth);
         for parameter in parameters {
             path.push('/');
-            path.push_str(&escape(parameter));
+            path.push_str(&percent_encoded(parameter));
         }
         path
     }
@@ -163,7 +206,18 @@ impl Dashboard {
 
     /// A call that changes something.
     async fn put(&self, call: &str, parameters: &[&str]) -> anyhow::Result<Answer> {
-        let path = self.path(call, parameters);
+        self.put_noted(call, parameters, None).await
+    }
+
+    /// The same with a note for other operators.
+    async fn put_noted(
+        &self,
+        call: &str,
+        parameters: &[&str],
+        note: Option<&str>,
+    ) -> anyhow::Result<Answer> {
+        let query = note.map(|note| format!("?note={}", percent_encoded(note)));
+        let path = self.path(call, parameters) + &query.unwrap_or_default();
         let _: Value = advised(self.put_path(&path).await).with_context(|| {
             let parameters = parameters.join(" ");
             format!("{call} {parameters}").trim_end().to_owned()
@@ -203,9 +257,9 @@ impl Dashboard {
     }
 
     /// The overview or a part of it, as the dashboard wrote it: another version's members stay.
-    async fn overview(&self, options: &Options) -> anyhow::Result<Answer> {
+    async fn overview(&self, part: Option<&str>) -> anyhow::Result<Answer> {
         let overview: Value = self.get_path("/topom").await.context("read the overview")?;
-        match options.text("part") {
+        match part {
             None => Ok(Answer::Json(overview)),
             Some(part @ ("config" | "model" | "stats")) => Answer::json(&overview[part]),
             Some(part) => Answer::json(&overview["stats"][part]),
@@ -262,26 +316,14 @@ fn advised<T>(outcome: Result<T, ClientError>) -> anyhow::Result<T> {
     })
 }
 
-/// Escapes what may not stand in a path segment.
-fn escape(segment: &str) -> String {
-    segment.bytes().fold(String::new(), |mut path, byte| {
-        if byte.is_ascii_alphanumeric() || b"-._~:@[]".contains(&byte) {
-            path.push(char::from(byte));
-        } else {
-            path.push_str(&format!("%{byte:02X}"));
-        }
-        path
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn parameters_cannot_leave_their_segment() {
-        assert_eq!(escape("127.0.0.1:6379"), "127.0.0.1:6379");
-        assert_eq!(escape("a/b c?"), "a%2Fb%20c%3F");
+        assert_eq!(percent_encoded("127.0.0.1:6379"), "127.0.0.1:6379");
+        assert_eq!(percent_encoded("a/b c?"), "a%2Fb%20c%3F");
     }
 
     #[test]

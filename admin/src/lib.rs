@@ -1,13 +1,14 @@
 //! `codis-admin`: the command line of a Codis cluster.
 //!
-//! The options are those of the original tool. [`actions`] lists every usage pattern, [`cli`] reads
-//! the command line against it, one module for each target carries the action out, and what it
-//! answers is printed in one place. Stdout carries data only; notes and progress go to stderr.
+//! [`cli`] reads sub-commands, or the flags of Codis 3.2 whose patterns [`actions`] lists, into one
+//! [`command::Command`]. One module for each target carries it out, and the result is printed in
+//! one place. Stdout carries data only; notes and progress go to stderr.
 
 #![forbid(unsafe_code)]
 
 pub mod actions;
 pub mod cli;
+pub mod command;
 mod dashboard;
 mod output;
 mod progress;
@@ -15,13 +16,16 @@ mod proxy;
 mod store;
 mod verbose_client;
 
+use std::process::ExitCode;
 use std::time::Duration;
 
-use codis_runtime::http::Client;
+use codis_core::audit::USER_HEADER;
+use codis_runtime::http::{Client, percent_encoded};
 use codis_runtime::secret::Secret;
 
-use crate::actions::Target;
 use crate::cli::Invocation;
+use crate::command::{Command, Format, Request};
+use crate::output::Answer;
 use crate::verbose_client::VerboseClient;
 
 /// How long to wait for a connection.
@@ -29,23 +33,52 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to wait for an answer.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Carries out one invocation and prints its answer.
+/// Carries out a command line in the syntax of Codis 3.2, and prints its result.
 ///
 /// # Errors
 /// What was refused or failed, with the next step where there is one.
 pub async fn run(invocation: &Invocation) -> anyhow::Result<()> {
-    let options = &invocation.options;
-    let password = Secret::of("CODIS_ADMIN_AUTH").read(options.text("admin-auth"))?;
+    execute(&invocation.request()?).await.map(drop)
+}
+
+/// Carries out a request and prints its result. The exit code is a failure if `status` has found
+/// something wrong.
+///
+/// # Errors
+/// What was refused or failed, with the next step where there is one.
+pub async fn execute(request: &Request) -> anyhow::Result<ExitCode> {
+    let common = &request.common;
+    let as_json = common.output == Format::Json;
+    let password = Secret::of("CODIS_ADMIN_AUTH").read(common.admin_auth.as_deref())?;
+    let mut users = ["SUDO_USER", "USER"].into_iter();
+    let user = users.find_map(|name| std::env::var(name).ok());
     let client = Client::new(CONNECT_TIMEOUT, CALL_TIMEOUT)
         .as_program("codis-admin")
+        .with_header(USER_HEADER, &percent_encoded(&user.unwrap_or_default()))
         .with_password(&password.unwrap_or_default())
         .with_warnings(|text| eprintln!("codis-admin: warning: {text}"));
-    let client = VerboseClient::new(client, options.has("verbose"));
-    let answer = match invocation.action.target {
-        Target::Dashboard => dashboard::run(client, invocation).await,
-        Target::Proxy => proxy::run(client, invocation).await,
-        Target::Store => store::run(client, invocation).await,
-        Target::File => store::convert(options),
+    let client = VerboseClient::new(client, common.verbose);
+    let Some(seconds) = common.watch else {
+        let answer = answer(request, client).await?;
+        answer.show(as_json)?;
+        return Ok(answer.exit_code());
     };
-    answer?.show(options.json())
+    while output::refresh(answer(request, client.clone()).await, as_json)? {
+        tokio::time::sleep(Duration::from_secs(seconds.into())).await;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn answer(request: &Request, client: VerboseClient) -> anyhow::Result<Answer> {
+    let printed = |bytes: &[u8]| output::print(bytes).map(|()| Answer::Printed);
+    match &request.command {
+        Command::Dashboard(command) => dashboard::run(client, command, &request.common).await,
+        Command::Proxy(call) => proxy::run(client, call).await,
+        Command::Store(named, action) => {
+            store::run(client, named, action, request.common.verbose).await
+        }
+        Command::Convert(file) => store::convert(file),
+        Command::Completions { shell } => printed(&cli::completions(*shell)),
+        Command::Flags => printed(cli::command().render_help().to_string().as_bytes()),
+    }
 }

@@ -5,11 +5,12 @@
 use std::process::ExitCode;
 
 use codis_admin::cli::{self, DASHBOARD_VARIABLE, Refusal};
+use codis_admin::command::Format;
 
 fn main() -> ExitCode {
     let dashboard = std::env::var(DASHBOARD_VARIABLE).ok();
-    let invocation = match cli::parse(std::env::args(), dashboard) {
-        Ok(invocation) => invocation,
+    let request = match cli::read(std::env::args().collect(), dashboard) {
+        Ok(request) => request,
         Err(Refusal::Grammar(error)) => {
             // Printing fails only when nobody reads; there is nobody to tell then.
             let _ = error.print();
@@ -28,12 +29,12 @@ fn main() -> ExitCode {
         .enable_all()
         .build()
         .map_err(anyhow::Error::from)
-        .and_then(|runtime| runtime.block_on(codis_admin::run(&invocation)));
+        .and_then(|runtime| runtime.block_on(codis_admin::execute(&request)));
     match outcome {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(code) => code,
         Err(error) => {
             let text = format!("{error:#}");
-            if invocation.options.json() {
+            if request.common.output == Format::Json {
                 eprintln!("{}", serde_json::json!({ "error": text }));
             } else {
                 eprintln!("codis-admin: {text}");

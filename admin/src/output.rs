@@ -1,8 +1,11 @@
 //! What goes to stdout: JSON in the form of Codis, and aligned status lines. Notes go to stderr.
 
-use std::io::{ErrorKind, Write};
+use std::io::{ErrorKind, IsTerminal as _, Write};
+use std::process::ExitCode;
 
 use codis_core::json;
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -24,6 +27,8 @@ pub enum Answer {
     },
     /// It was printed while it was done.
     Printed,
+    /// A status that has found something wrong.
+    Unwell(Box<Self>),
 }
 
 impl Answer {
@@ -70,7 +75,41 @@ impl Answer {
                 Ok(())
             }
             Self::Json(value) | Self::Lines { value, .. } => print_json(value),
+            Self::Unwell(answer) => answer.show(as_json),
         }
+    }
+
+    /// Returns the exit code after it has been printed.
+    pub fn exit_code(&self) -> ExitCode {
+        ExitCode::from(u8::from(matches!(self, Self::Unwell(_))))
+    }
+}
+
+/// Prints one round of `--watch`: on a terminal in place of the last one, and JSON as one line.
+/// Returns false if nobody reads the output any more.
+///
+/// # Errors
+/// Stdout cannot be written.
+pub fn refresh(answer: anyhow::Result<Answer>, as_json: bool) -> anyhow::Result<bool> {
+    let (text, value) = match answer {
+        Ok(Answer::Unwell(answer)) => return refresh(Ok(*answer), as_json),
+        Ok(Answer::Lines { text, notes, value }) => (text + &notes, value),
+        Ok(Answer::Json(value)) => (format!("{value:#}\n"), value),
+        Ok(Answer::Done | Answer::Printed) => return Ok(true),
+        Err(error) => {
+            let text = format!("{error:#}");
+            (format!("{text}\n"), serde_json::json!({ "error": text }))
+        }
+    };
+    let mut stdout = std::io::stdout().lock();
+    let written = match (as_json, stdout.is_terminal()) {
+        (true, _) => writeln!(stdout, "{value}"),
+        (false, true) => write!(stdout, "\x1b[H\x1b[2J{text}"),
+        (false, false) => writeln!(stdout, "{text}"),
+    };
+    match written.and_then(|()| stdout.flush()) {
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
+        other => Ok(other.map(|()| true)?),
     }
 }
 
@@ -122,9 +161,53 @@ pub fn aligned(rows: &[Vec<String>]) -> String {
     text
 }
 
+/// Aligns rows below a header, whose words name the columns.
+pub fn table(header: &str, rows: Vec<Vec<String>>) -> String {
+    let header = header.split(' ').map(str::to_owned).collect();
+    let padded = |row: Vec<String>| row.iter().map(|cell| printable(cell) + " ").collect();
+    let rows: Vec<Vec<String>> = [header].into_iter().chain(rows).map(padded).collect();
+    aligned(&rows)
+}
+
+/// Escapes control characters, so that text from users cannot control the terminal.
+pub fn printable(text: &str) -> String {
+    let escape = |it: char| match it.is_control() {
+        true => it.escape_default().to_string(),
+        false => it.to_string(),
+    };
+    text.chars().map(escape).collect()
+}
+
+/// Formats a size.
+pub fn bytes(count: u64) -> String {
+    indicatif::BinaryBytes(count).to_string()
+}
+
+/// Formats seconds in the largest unit that keeps two digits.
+pub fn elapsed(seconds: i64) -> String {
+    match seconds.max(0) {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds @ ..7200 => format!("{} min", seconds / 60),
+        seconds => format!("{} h", seconds / 3600),
+    }
+}
+
+/// Formats seconds since 1970 in the local time zone.
+pub fn local_time(seconds: i64) -> String {
+    let time = Timestamp::from_second(seconds).unwrap_or(Timestamp::MAX);
+    let local = time.to_zoned(TimeZone::system());
+    local.strftime("%Y-%m-%d %H:%M:%S").to_string()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_cell_cannot_control_the_terminal() {
+        let rows = vec![vec!["\x1b[2J\n".to_owned(), "b".to_owned()]];
+        assert_eq!(table("A B", rows), "A            B\n\\u{1b}[2J\\n  b\n");
+    }
 
     #[test]
     fn columns_line_up() {

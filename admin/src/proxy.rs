@@ -8,7 +8,7 @@ use codis_runtime::config::read_text;
 use codis_runtime::http::ClientError;
 use codis_runtime::secret::Secret;
 
-use crate::cli::{Invocation, Options};
+use crate::command::{ProxyAction, ProxyCall};
 use crate::output::Answer;
 use crate::verbose_client::{VerboseClient, is_locked};
 
@@ -16,16 +16,34 @@ use crate::verbose_client::{VerboseClient, is_locked};
 ///
 /// # Errors
 /// What the proxy refused, or why it cannot be reached.
-pub async fn run(client: VerboseClient, invocation: &Invocation) -> anyhow::Result<Answer> {
-    let options = &invocation.options;
-    let addr = options.needed("proxy")?;
-    let verb = invocation.action.verb;
-    if verb.is_empty() {
-        return overview(&client, addr, options).await;
-    }
+pub async fn run(client: VerboseClient, call: &ProxyCall) -> anyhow::Result<Answer> {
+    let addr = call.addr.as_str();
+    let (verb, route, value) = match &call.action {
+        ProxyAction::Overview(part) => return overview(&client, addr, part.as_deref()).await,
+        ProxyAction::FillSlots { file, locked } => {
+            let xauth = log_in(&client, call).await?;
+            return fill_slots(&client, addr, &xauth, (file, *locked)).await;
+        }
+        ProxyAction::Start => ("start", "start", String::new()),
+        ProxyAction::Shutdown => ("shutdown", "shutdown", String::new()),
+        ProxyAction::ForceGc => ("forcegc", "forcegc", String::new()),
+        ProxyAction::ResetStats => ("reset-stats", "stats/reset", String::new()),
+        ProxyAction::LogLevel(level) => ("log-level", "loglevel", format!("/{level}")),
+    };
+    let xauth = log_in(&client, call).await?;
+    let _: serde_json::Value = client
+        .put(addr, &format!("/api/proxy/{route}/{xauth}{value}"))
+        .await
+        .with_context(|| format!("{verb} at proxy {addr}"))?;
+    Ok(Answer::Done)
+}
+
+/// Returns the secret of the proxy's API, once the proxy has accepted it.
+async fn log_in(client: &VerboseClient, call: &ProxyCall) -> anyhow::Result<String> {
+    let addr = call.addr.as_str();
     let model = client.get::<Proxy>(addr, "/api/proxy/model").await;
     let model = model.map_err(|error| unanswered(addr, error))?;
-    let auth = Secret::PRODUCT.read(options.text("auth"))?;
+    let auth = Secret::PRODUCT.read(call.auth.as_deref())?;
     let auth = auth.unwrap_or_default();
     let xauth = xauth::proxy(&model.product_name, &auth, &model.token);
     let _: String = client
@@ -34,23 +52,14 @@ pub async fn run(client: VerboseClient, invocation: &Invocation) -> anyhow::Resu
         .context(
             "the proxy rejected the password: set its product_auth in CODIS_PRODUCT_AUTH or --auth",
         )?;
-    if verb == "fillslots" {
-        return fill_slots(&client, addr, &xauth, options).await;
-    }
-    let path = match verb {
-        "log-level" => format!("loglevel/{xauth}/{}", options.needed("log-level")?),
-        "reset-stats" => format!("stats/reset/{xauth}"),
-        other => format!("{other}/{xauth}"),
-    };
-    let _: serde_json::Value = client
-        .put(addr, &format!("/api/proxy/{path}"))
-        .await
-        .with_context(|| format!("{verb} at proxy {addr}"))?;
-    Ok(Answer::Done)
+    Ok(xauth)
 }
 
-async fn overview(client: &VerboseClient, addr: &str, options: &Options) -> anyhow::Result<Answer> {
-    let part = options.text("part");
+async fn overview(
+    client: &VerboseClient,
+    addr: &str,
+    part: Option<&str>,
+) -> anyhow::Result<Answer> {
     if let Some(part @ ("group" | "proxy")) = part {
         anyhow::bail!("a proxy has no part `{part}`: use --dashboard instead of --proxy");
     }
@@ -75,13 +84,12 @@ async fn fill_slots(
     client: &VerboseClient,
     addr: &str,
     xauth: &str,
-    options: &Options,
+    (file, locked): (&str, bool),
 ) -> anyhow::Result<Answer> {
-    let file = options.needed("fillslots")?;
     let text = read_text(file).with_context(|| format!("read {file}"))?;
     let mut slots: Vec<Slot> = codis_core::json::decode(text.as_bytes())
         .with_context(|| format!("{file} is not a JSON array of slots"))?;
-    if options.has("locked") {
+    if locked {
         slots.iter_mut().for_each(|slot| slot.locked = true);
     }
     let path = format!("/api/proxy/fillslots/{xauth}");

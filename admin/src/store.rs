@@ -12,11 +12,12 @@ mod restore;
 pub use convert::run as convert;
 
 use anyhow::Context;
+use codis_coordinator::Named;
 use codis_core::model::Topom;
 use codis_core::paths;
 use serde::Serialize;
 
-use crate::cli::{Invocation, Options};
+use crate::command::StoreAction;
 use crate::output::Answer;
 use crate::verbose_client::VerboseClient;
 
@@ -34,33 +35,28 @@ struct ListRow {
 ///
 /// # Errors
 /// The store cannot be read or written.
-pub async fn run(client: VerboseClient, invocation: &Invocation) -> anyhow::Result<Answer> {
-    let options = &invocation.options;
-    let records = open(options).await?;
-    match invocation.action.verb {
-        "remove-lock" => {
-            let product = options.needed("product")?;
+pub async fn run(
+    client: VerboseClient,
+    named: &Named,
+    action: &StoreAction,
+    verbose: bool,
+) -> anyhow::Result<Answer> {
+    let Named { name, addr, auth } = named;
+    let store = codis_coordinator::open(name, addr, auth.as_deref().unwrap_or_default())
+        .await
+        .with_context(|| format!("open the coordinator --{name}={addr}"))?;
+    let records = Records::new(store, verbose);
+    match action {
+        StoreAction::List => list(&records).await,
+        StoreAction::RemoveLock(product) => {
             paths::check_product_name(product)?;
             records.delete(&paths::topom(product)).await?;
             Ok(Answer::Done)
         }
-        "config-dump" if options.has("legacy") => {
-            legacy::run(&records, options.needed("product")?).await
-        }
-        "config-dump" => dump::run(&records, options.needed("product")?).await,
-        "config-restore" => restore::run(&client, &records, options).await,
-        _ => list(&records).await,
+        StoreAction::Dump(product) => dump::run(&records, product).await,
+        StoreAction::DumpLegacy(product) => legacy::run(&records, product).await,
+        StoreAction::Restore(options) => restore::run(&client, &records, options).await,
     }
-}
-
-/// Opens the coordinator that the options name.
-async fn open(options: &Options) -> anyhow::Result<Records> {
-    let named = options.store()?.context("no coordinator is named")?;
-    let (name, addr) = (named.name, named.addr);
-    let store = codis_coordinator::open(name, &addr, &named.auth.unwrap_or_default())
-        .await
-        .with_context(|| format!("open the coordinator --{name}={addr}"))?;
-    Ok(Records::new(store, options.has("verbose")))
 }
 
 async fn list(records: &Records) -> anyhow::Result<Answer> {

@@ -256,7 +256,7 @@ pub fn command() -> Command {
             .action(ArgAction::SetTrue)
     };
     Command::new("codis-admin")
-        .about("The command line of a Codis cluster")
+        .about("The flags of codis-admin; `codis-admin --help` lists its sub-commands")
         .after_help(AFTER_HELP)
         .infer_long_args(true)
         .disable_version_flag(true)
@@ -324,7 +324,7 @@ fn abbreviated(arg: Arg) -> Arg {
     }
 }
 
-const PARTS: [&str; 6] = ["config", "model", "stats", "slots", "group", "proxy"];
+pub(super) const PARTS: [&str; 6] = ["config", "model", "stats", "slots", "group", "proxy"];
 const PART_HELP: &str = "print one part of the overview; group and proxy only with --dashboard";
 const AFTER_HELP: &str = "Examples:
   codis-admin --dashboard=127.0.10.25:18080 --group-status

@@ -1,65 +1,43 @@
-//! `--slot-action`: slots that migrate from group to group.
+//! Queues slots for migration.
 
 use std::collections::BTreeMap;
 
 use codis_core::model::{ActionState, SlotMapping};
 
 use super::{Dashboard, wait};
-use crate::cli::{Invocation, Options};
 use crate::output::Answer;
 
-/// Carries out one form of `--slot-action`.
-pub async fn run(dashboard: &Dashboard, invocation: &Invocation) -> anyhow::Result<Answer> {
-    let options = &invocation.options;
-    let form = invocation.action.form;
-    match form {
-        "create" | "create-some" | "create-range" => queue(dashboard, form, options).await,
-        "remove" | "cancel" => {
-            let sid = number(options, "sid")?;
-            dashboard
-                .put(&format!("slots/action/{form}"), &[&sid])
-                .await
-        }
-        "cancel-range" => {
-            let (beg, end) = (number(options, "beg")?, number(options, "end")?);
-            dashboard
-                .put("slots/action/cancel-range", &[&beg, &end])
-                .await
-        }
-        setting => {
-            let value = options.needed_integer(setting)?.to_string();
-            let call = format!("slots/action/{setting}");
-            dashboard.put(&call, &[&value]).await
-        }
-    }
-}
-
-/// Queues slots, and with `--wait` stays until they have moved.
-async fn queue(dashboard: &Dashboard, form: &str, options: &Options) -> anyhow::Result<Answer> {
-    let names: &[&str] = match form {
-        "create" => &["sid", "gid"],
-        "create-some" => &["gid-from", "gid-to", "num-slots"],
-        _ => &["beg", "end", "gid"],
+/// Calls `slots/action/{form}`, which queues slots for the group `to`. With `wait` it returns when
+/// they have moved.
+pub async fn queue(
+    dashboard: &Dashboard,
+    (form, values): (&str, &[u32]),
+    to: u32,
+    wait: bool,
+) -> anyhow::Result<Answer> {
+    let before = match wait {
+        true => dashboard.stats().await?.slots,
+        false => Vec::new(),
     };
-    let values: Vec<String> = names
-        .iter()
-        .map(|name| number(options, name))
-        .collect::<anyhow::Result<_>>()?;
-    let values: Vec<&str> = values.iter().map(String::as_str).collect();
-    let before = if options.has("wait") {
-        dashboard.stats().await?.slots
-    } else {
-        Vec::new()
-    };
-    let call = format!("slots/action/{form}");
-    let answer = dashboard.put(&call, &values).await?;
-    if options.has("wait") {
-        let to = options.number("gid-to").or(options.number("gid"));
+    let answer = put(dashboard, form, values).await?;
+    if wait {
         let now = dashboard.stats().await?.slots;
-        let queued = queued(&before, &now, to.unwrap_or_default());
-        wait::until_moved(dashboard, &queued).await?;
+        wait::until_moved(dashboard, &queued(&before, &now, to)).await?;
     }
     Ok(answer)
+}
+
+/// Calls `slots/action/{form}`.
+pub async fn put(
+    dashboard: &Dashboard,
+    form: &str,
+    values: &[impl ToString],
+) -> anyhow::Result<Answer> {
+    let values: Vec<String> = values.iter().map(ToString::to_string).collect();
+    let values: Vec<&str> = values.iter().map(String::as_str).collect();
+    dashboard
+        .put(&format!("slots/action/{form}"), &values)
+        .await
 }
 
 /// The slots that were idle elsewhere before, and now are on their way to `group`, or there.
@@ -72,10 +50,6 @@ fn queued(before: &[SlotMapping], now: &[SlotMapping], group: u32) -> BTreeMap<u
         .filter(|slot| idle.contains(&slot.id))
         .map(|slot| (slot.id, group))
         .collect()
-}
-
-fn number(options: &Options, option: &str) -> anyhow::Result<String> {
-    Ok(options.needed_number(option)?.to_string())
 }
 
 #[cfg(test)]

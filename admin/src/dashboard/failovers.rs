@@ -1,31 +1,46 @@
-//! `--failovers`: a line for each of the last failovers, or the timeline of one.
+//! `failovers`: a line for each of the last failovers, or the timeline of one.
 
 use anyhow::{Context as _, anyhow};
 use codis_core::failovers::Failover;
 use codis_core::history::{Candidate, Stage};
-use jiff::{Timestamp, tz::TimeZone};
 
 use super::Dashboard;
-use crate::cli::Options;
-use crate::output::{Answer, aligned};
+use crate::output::{Answer, aligned, local_time, table};
 
-/// `--failovers`, and with `--gid` the last one of that group.
-pub async fn run(dashboard: &Dashboard, options: &Options) -> anyhow::Result<Answer> {
+/// Lists the failovers, or shows the last one of a group.
+pub async fn run(
+    dashboard: &Dashboard,
+    gid: Option<u32>,
+    has_header: bool,
+) -> anyhow::Result<Answer> {
     let path = "/topom/failovers";
     let read: Result<Vec<Failover>, _> = dashboard.get_path(path).await;
     let failovers = read.context("read the failovers")?;
-    let Some(gid) = options.number("gid") else {
+    let Some(gid) = gid else {
         let rows: Vec<_> = failovers.iter().map(row).collect();
         let notes = match rows.is_empty() {
             true => "The sentinels have no record of a failover.\n",
             false => "",
         };
-        return Answer::lines_and_notes(aligned(&rows), notes.to_owned(), &failovers);
+        let text = if has_header {
+            with_header(&failovers)
+        } else {
+            aligned(&rows)
+        };
+        return Answer::lines_and_notes(text, notes.to_owned(), &failovers);
     };
     let is_of_group = |failover: &&Failover| group(failover) == gid.to_string();
     let last = failovers.iter().find(is_of_group);
     let last = last.ok_or_else(|| anyhow!("the sentinels have no failover of group {gid}"))?;
     Answer::lines(timeline(last), last)
+}
+
+/// Returns the failovers as a table.
+pub fn with_header(failovers: &[Failover]) -> String {
+    table(
+        "FAILOVER GROUP MASTER RESULT",
+        failovers.iter().map(row).collect(),
+    )
 }
 
 /// The id of the group, which ends the monitored name.
@@ -44,10 +59,7 @@ fn row(failover: &Failover) -> Vec<String> {
 }
 
 fn time(unix_ms: u64) -> String {
-    let ms = i64::try_from(unix_ms).unwrap_or(i64::MAX);
-    let time = Timestamp::from_millisecond(ms).unwrap_or(Timestamp::MAX);
-    let local = time.to_zoned(TimeZone::system());
-    local.strftime("%Y-%m-%d %H:%M:%S").to_string()
+    local_time(i64::try_from(unix_ms / 1000).unwrap_or(i64::MAX))
 }
 
 fn change(failover: &Failover) -> String {

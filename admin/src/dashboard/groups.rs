@@ -2,64 +2,94 @@
 
 use anyhow::Context;
 
-use super::{Dashboard, advised, status};
-use crate::cli::{Invocation, Options};
+use super::{Dashboard, advised, flag, listings, views};
+use crate::command::GroupCommand;
 use crate::output::Answer;
 
-/// Carries out an action on groups.
-pub async fn run(dashboard: &Dashboard, invocation: &Invocation) -> anyhow::Result<Answer> {
-    let options = &invocation.options;
-    match invocation.action.verb {
-        "list-group" => Answer::json(&dashboard.stats().await?.group.models),
-        "group-status" => status::groups(dashboard).await,
-        "create-group" => dashboard.put("group/create", &[&gid(options)?]).await,
-        "remove-group" => dashboard.put("group/remove", &[&gid(options)?]).await,
-        "resync-group" if invocation.action.form == "all" => {
-            dashboard.put("group/resync-all", &[]).await
+/// Carries out a command for groups.
+pub async fn run(dashboard: &Dashboard, command: &GroupCommand) -> anyhow::Result<Answer> {
+    let put = async |call, group: &u32, more: &[&str]| {
+        let group = group.to_string();
+        dashboard.put(call, &[&[&*group], more].concat()).await
+    };
+    match command {
+        GroupCommand::List => views::groups(dashboard).await,
+        GroupCommand::Create { group } => put("group/create", group, &[]).await,
+        GroupCommand::Remove { group } => put("group/remove", group, &[]).await,
+        GroupCommand::Resync { group: Some(group) } => put("group/resync", group, &[]).await,
+        GroupCommand::Resync { group: None } => dashboard.put("group/resync-all", &[]).await,
+        GroupCommand::AddServer {
+            group,
+            server,
+            datacenter,
+            force,
+        } => {
+            let group = group.to_string();
+            let mut parameters = vec![&*group, server];
+            parameters.extend(datacenter.as_deref());
+            put_forced(dashboard, *force, "group/add", &parameters).await
         }
-        "resync-group" => dashboard.put("group/resync", &[&gid(options)?]).await,
-        "group-add" => add(dashboard, options).await,
-        "group-del" => {
+        GroupCommand::RemoveServer { group, server } => put("group/del", group, &[server]).await,
+        GroupCommand::Replicate { server, cancel } => {
+            let call = if *cancel { "remove" } else { "create" };
             dashboard
-                .put("group/del", &[&gid(options)?, options.needed("addr")?])
+                .put(&format!("group/action/{call}"), &[server])
                 .await
         }
-        "replica-groups" => {
-            let value = if options.has("enable") { "1" } else { "0" };
-            if invocation.action.form == "all" {
-                return dashboard.put("group/replica-groups-all", &[value]).await;
+        GroupCommand::Reads {
+            allow,
+            group,
+            server,
+            ..
+        } => match group.as_ref().zip(server.as_ref()) {
+            Some((group, server)) => {
+                put("group/replica-groups", group, &[server, flag(*allow)]).await
             }
-            let parameters = [&gid(options)?, options.needed("addr")?, value];
-            dashboard.put("group/replica-groups", &parameters).await
+            None => {
+                dashboard
+                    .put("group/replica-groups-all", &[flag(*allow)])
+                    .await
+            }
+        },
+        GroupCommand::Promote {
+            group,
+            server,
+            force,
+            prints_listing,
+        } => {
+            promote(dashboard, *group, server, *force).await?;
+            match prints_listing {
+                true => listings::groups(dashboard).await,
+                false => views::groups(dashboard).await,
+            }
         }
-        "promote-server" => {
-            promote(dashboard, options).await?;
-            status::groups(dashboard).await
+        GroupCommand::Pause {
+            group,
+            seconds,
+            note,
+        } => {
+            let parameters = [&*group.to_string(), &seconds.to_string()];
+            dashboard
+                .put_noted("group/pause", &parameters, note.as_deref())
+                .await
         }
-        "sync-action" => {
-            let call = format!("group/action/{}", invocation.action.form);
-            dashboard.put(&call, &[options.needed("addr")?]).await
-        }
-        verb => anyhow::bail!("action --{verb} is not implemented"),
+        GroupCommand::Resume { group } => put("group/resume", group, &[]).await,
     }
 }
 
-/// `--group-add`; with `--force` also a server that the dashboard has doubts about.
-async fn add(dashboard: &Dashboard, options: &Options) -> anyhow::Result<Answer> {
-    let gid = gid(options)?;
-    let mut parameters = vec![gid.as_str(), options.needed("addr")?];
-    parameters.extend(options.text("datacenter"));
-    put_forced(dashboard, options, "group/add", &parameters).await
-}
-
-/// `--promote-server`; with `--force` also over a master that does not answer.
-async fn promote(dashboard: &Dashboard, options: &Options) -> anyhow::Result<Answer> {
-    let parameters = [&gid(options)?, options.needed("addr")?];
-    let outcome = put_forced(dashboard, options, "group/promote", &parameters).await;
+/// Promotes a replica; with `force` also over a master that does not answer.
+async fn promote(
+    dashboard: &Dashboard,
+    group: u32,
+    server: &str,
+    force: bool,
+) -> anyhow::Result<Answer> {
+    let parameters = [&group.to_string(), server];
+    let outcome = put_forced(dashboard, force, "group/promote", &parameters).await;
     // The text is that of Codis, and does not say that the promotion took place.
     if let Err(error) = &outcome
         && format!("{error:#}").ends_with("resync slots failed")
-        && is_master(dashboard, parameters[1]).await
+        && is_master(dashboard, server).await
     {
         return outcome.context(
             "the server was promoted, but a proxy has not confirmed the new master \
@@ -81,19 +111,15 @@ async fn is_master(dashboard: &Dashboard, addr: &str) -> bool {
 /// A call that `--force` changes.
 async fn put_forced(
     dashboard: &Dashboard,
-    options: &Options,
+    force: bool,
     call: &str,
     parameters: &[&str],
 ) -> anyhow::Result<Answer> {
-    if !options.has("force") {
+    if !force {
         return dashboard.put(call, parameters).await;
     }
     let path = format!("{}?force=1", dashboard.path(call, parameters));
     let _: serde_json::Value = advised(dashboard.put_path(&path).await)
         .with_context(|| format!("{call} {} with force", parameters.join(" ")))?;
     Ok(Answer::Done)
-}
-
-fn gid(options: &Options) -> anyhow::Result<String> {
-    Ok(options.needed_number("gid")?.to_string())
 }

@@ -40,7 +40,7 @@ use tokio::task::JoinSet;
 use unfinished::{Leftovers, Unfinished};
 
 use super::Dashboard;
-use crate::cli::Options;
+use crate::command;
 use crate::output::{Answer, note};
 use crate::progress::Bar;
 
@@ -54,9 +54,21 @@ const TRIES_MAX: u32 = 20;
 /// The master of each slot.
 type Masters = BTreeMap<SlotId, String>;
 
+/// How far an import goes, and how its result is printed.
+#[derive(Clone, Copy, Debug)]
+pub struct Options {
+    pub cut_over: bool,
+    pub dry_run: bool,
+    pub as_json: bool,
+}
+
 /// Imports data, and compares it.
-pub async fn run(dashboard: &Dashboard, options: &Options) -> anyhow::Result<Answer> {
-    let (mut sources, product) = open(options).await?;
+pub async fn run(
+    dashboard: &Dashboard,
+    source: &command::Source,
+    options: Options,
+) -> anyhow::Result<Answer> {
+    let (mut sources, product) = open(source).await?;
     let mut signals = stop_signals().context("install signal handlers")?;
     let outcome = tokio::select! {
         outcome = import(dashboard, options, &mut sources, &product) => outcome,
@@ -65,7 +77,7 @@ pub async fn run(dashboard: &Dashboard, options: &Options) -> anyhow::Result<Ans
         }
     };
     // Printed here, because only exit code 0 may leave the sources paused.
-    let outcome = outcome.and_then(|answer| answer.show(options.json()).context(Incomplete));
+    let outcome = outcome.and_then(|answer| answer.show(options.as_json).context(Incomplete));
     if outcome.is_err() {
         resume(&sources).await;
     }
@@ -88,15 +100,15 @@ async fn resume(sources: &[Source]) {
 
 async fn import(
     dashboard: &Dashboard,
-    options: &Options,
+    options: Options,
     sources: &mut [Source],
     product: &Login,
 ) -> anyhow::Result<Answer> {
     let first = masters(dashboard).await?;
     preflight::check_roles(sources, product, &first).await?;
-    let is_asked = !options.has("cut-over") && !sources.iter().all(Source::is_file);
+    let is_asked = !options.cut_over && !sources.iter().all(Source::is_file);
     ensure!(
-        !is_asked || options.has("dry-run") || std::io::stdin().is_terminal(),
+        !is_asked || options.dry_run || std::io::stdin().is_terminal(),
         "the import ends with a cut-over that pauses writes at the source, and there is no \
          terminal to confirm it: add --cut-over, or run it at a terminal; nothing was changed"
     );
@@ -115,10 +127,10 @@ async fn import(
     let manifest = |_| tempfile::tempfile().map(|file| Arc::new(Manifest::new(file)));
     let manifests: Result<_, _> = sources.iter().map(manifest).collect();
     let manifests = manifests.context("create a file for the names of copied keys; see TMPDIR")?;
-    if options.has("dry-run") {
+    if options.dry_run {
         return Answer::lines(found.text, &found.servers);
     }
-    if !options.json() {
+    if !options.as_json {
         note(&found.text);
     }
     let import = Import {
@@ -142,16 +154,16 @@ async fn import(
 }
 
 /// `--verify`: only compares.
-pub async fn verify(dashboard: &Dashboard, options: &Options) -> anyhow::Result<Answer> {
-    let (sources, product) = open(options).await?;
+pub async fn verify(dashboard: &Dashboard, source: &command::Source) -> anyhow::Result<Answer> {
+    let (sources, product) = open(source).await?;
     report(&sources, &product, &masters(dashboard).await?).await
 }
 
 /// Returns the sources, and the login of the product's servers.
-async fn open(options: &Options) -> anyhow::Result<(Vec<Source>, Login)> {
-    let auth = Secret::of("CODIS_FROM_AUTH").read(options.text("from-auth"))?;
-    let product = Secret::PRODUCT.read(options.text("auth"))?;
-    let sources = sources::open(options.needed("from")?, &auth.unwrap_or_default()).await?;
+async fn open(source: &command::Source) -> anyhow::Result<(Vec<Source>, Login)> {
+    let auth = Secret::of("CODIS_FROM_AUTH").read(source.from_auth.as_deref())?;
+    let product = Secret::PRODUCT.read(source.auth.as_deref())?;
+    let sources = sources::open(&source.from, &auth.unwrap_or_default()).await?;
     Ok((sources, Login::with_password(&product.unwrap_or_default())))
 }
 

@@ -26,7 +26,8 @@ pub fn notes<'a>(problems: impl Iterator<Item = &'a Problem> + Clone) -> String 
         if !lines.is_empty() {
             notes.push_str(&format!("\n{heading}:\n"));
         }
-        for ((proxy, text), groups) in lines {
+        for ((proxy, text), mut groups) in lines {
+            groups.dedup();
             let mut names = group_names(&groups);
             names.extend((!proxy.is_empty()).then(|| format!("proxy {proxy}")));
             let separator = if names.is_empty() { "" } else { ": " };

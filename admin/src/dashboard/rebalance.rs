@@ -6,18 +6,29 @@ use anyhow::{Context, bail};
 use codis_runtime::http::ClientError;
 use serde_json::Value;
 
-use super::{Dashboard, advised, wait};
-use crate::cli::Options;
+use super::{Dashboard, advised, flag, wait};
 use crate::output::Answer;
 
+/// How far a rebalance goes, and how its plan is printed.
+#[derive(Clone, Copy, Debug)]
+pub struct Options {
+    pub confirm: bool,
+    pub wait: bool,
+    pub as_json: bool,
+}
+
 /// Shows the plan, and with `--confirm` has it carried out.
-pub async fn run(dashboard: &Dashboard, options: &Options) -> anyhow::Result<Answer> {
-    let confirm = options.has("confirm");
-    if options.has("wait") && !confirm {
+pub async fn run(
+    dashboard: &Dashboard,
+    by: Option<&str>,
+    options: Options,
+) -> anyhow::Result<Answer> {
+    let confirm = options.confirm;
+    if options.wait && !confirm {
         bail!("--wait needs --confirm: without it no slot moves");
     }
-    let mut path = dashboard.path("slots/rebalance", &[if confirm { "1" } else { "0" }]);
-    if let Some(by) = options.text("by") {
+    let mut path = dashboard.path("slots/rebalance", &[flag(confirm)]);
+    if let Some(by) = by {
         knows_weights(dashboard).await?;
         path.push_str("?by=");
         path.push_str(by);
@@ -31,8 +42,8 @@ pub async fn run(dashboard: &Dashboard, options: &Options) -> anyhow::Result<Ans
         );
     }
     let answer = Answer::lines(lines(&plan), &plan)?;
-    if options.has("wait") {
-        answer.show(options.json())?;
+    if options.wait {
+        answer.show(options.as_json)?;
         wait::until_moved(dashboard, &plan).await?;
         return Ok(Answer::Printed);
     }

@@ -1,24 +1,17 @@
 //! Sentinels of the product.
 
-use super::Dashboard;
-use crate::cli::Invocation;
+use super::{Dashboard, flag, views};
+use crate::command::SentinelCommand;
 use crate::output::Answer;
 
-/// Carries out an action on sentinels.
-pub async fn run(dashboard: &Dashboard, invocation: &Invocation) -> anyhow::Result<Answer> {
-    let options = &invocation.options;
-    match invocation.action.verb {
-        "sentinel-add" => {
-            dashboard
-                .put("sentinels/add", &[options.needed("addr")?])
-                .await
+/// Carries out a command for sentinels.
+pub async fn run(dashboard: &Dashboard, command: &SentinelCommand) -> anyhow::Result<Answer> {
+    match command {
+        SentinelCommand::List => views::sentinels(dashboard).await,
+        SentinelCommand::Add { addr } => dashboard.put("sentinels/add", &[addr]).await,
+        SentinelCommand::Remove { addr, force } => {
+            dashboard.put("sentinels/del", &[addr, flag(*force)]).await
         }
-        "sentinel-del" => {
-            let force = if options.has("force") { "1" } else { "0" };
-            dashboard
-                .put("sentinels/del", &[options.needed("addr")?, force])
-                .await
-        }
-        _ => dashboard.put("sentinels/resync-all", &[]).await,
+        SentinelCommand::Resync => dashboard.put("sentinels/resync-all", &[]).await,
     }
 }

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use codis_core::api::Slot;
 use codis_core::model::SlotMapping;
 
-use super::{Dashboard, advised, is_refused_unseen};
-use crate::cli::Options;
+use super::actions::{put, queue};
+use super::{Dashboard, advised, is_refused_unseen, rebalance, views};
+use crate::command::{Slots, SlotsCommand};
 use crate::output::Answer;
 use crate::progress::Bar;
 
@@ -16,18 +17,70 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// The highest slot.
 const SLOT_MAX: u32 = 1023;
 
-/// `--slots-assign`: shows the mapping, and with `--confirm` makes it so.
-pub async fn assign(dashboard: &Dashboard, options: &Options) -> anyhow::Result<Answer> {
-    let (beg, end) = (options.needed_number("beg")?, options.needed_number("end")?);
+/// Carries out a command for slots.
+pub async fn run(
+    dashboard: &Dashboard,
+    command: &SlotsCommand,
+    as_json: bool,
+) -> anyhow::Result<Answer> {
+    match *command {
+        SlotsCommand::List => views::slots(dashboard).await,
+        SlotsCommand::Move {
+            slots,
+            from,
+            count,
+            to,
+            wait,
+        } => {
+            let call: (_, &[u32]) = match (slots, from.zip(count)) {
+                (Some(Slots::One(slot)), _) => ("create", &[slot, to]),
+                (Some(Slots::Range(first, last)), _) => ("create-range", &[first, last, to]),
+                (None, Some((from, count))) => ("create-some", &[from, to, count]),
+                (None, None) => bail!("no slots are named"),
+            };
+            queue(dashboard, call, to, wait).await
+        }
+        SlotsCommand::Rebalance {
+            ref by,
+            confirm,
+            wait,
+        } => {
+            let options = rebalance::Options {
+                confirm,
+                wait,
+                as_json,
+            };
+            rebalance::run(dashboard, by.as_deref(), options).await
+        }
+        SlotsCommand::Cancel { slots } => match slots {
+            Slots::One(slot) => put(dashboard, "cancel", &[slot]).await,
+            Slots::Range(first, last) => put(dashboard, "cancel-range", &[first, last]).await,
+        },
+        SlotsCommand::Dequeue(slot) => put(dashboard, "remove", &[slot]).await,
+        SlotsCommand::Pause => put(dashboard, "disabled", &[1]).await,
+        SlotsCommand::Resume => put(dashboard, "disabled", &[0]).await,
+        SlotsCommand::SetDisabled(value) => put(dashboard, "disabled", &[value]).await,
+        SlotsCommand::Interval { micros } => put(dashboard, "interval", &[micros]).await,
+        SlotsCommand::Assign {
+            slots, to, confirm, ..
+        } => assign(dashboard, slots, to, confirm).await,
+    }
+}
+
+/// Shows the mapping, and with `confirm` applies it. Without a group, the slots go offline.
+async fn assign(
+    dashboard: &Dashboard,
+    slots: Slots,
+    group: Option<u32>,
+    confirm: bool,
+) -> anyhow::Result<Answer> {
+    let (beg, end) = slots.bounds();
     ensure!(
         beg <= end && end <= SLOT_MAX,
         "invalid slot range [{beg},{end}]: give 0 <= --beg <= --end <= {SLOT_MAX}"
     );
-    let group_id = options.number("gid").unwrap_or(0);
-    ensure!(
-        options.has("offline") || group_id != 0,
-        "invalid group id = 0, out of range"
-    );
+    ensure!(group != Some(0), "invalid group id = 0, out of range");
+    let group_id = group.unwrap_or(0);
     let slots: Vec<SlotMapping> = (beg..=end)
         .filter_map(|id| u16::try_from(id).ok())
         .map(|id| SlotMapping {
@@ -36,14 +89,14 @@ pub async fn assign(dashboard: &Dashboard, options: &Options) -> anyhow::Result<
             ..SlotMapping::default()
         })
         .collect();
-    if !options.has("confirm") {
+    if !confirm {
         eprintln!(
             "codis-admin: nothing was changed; add --confirm to assign these {} slots",
             slots.len()
         );
         return Answer::json(&slots);
     }
-    let path = if options.has("offline") {
+    let path = if group.is_none() {
         format!("{}/offline", dashboard.path("slots/assign", &[]))
     } else {
         dashboard.path("slots/assign", &[])

@@ -1,284 +1,166 @@
-//! `--proxy-status` and `--group-status`: one line each, with a mark in front.
-//!
-//! `[?]` not polled yet, `[E]` error, `[T]` timeout, `[X]` not following as it should, `[!]` writes
-//! fail, `[ ]` fine.
-//! Of one that does not answer, the line ends with how long that has been so; the original has
-//! nothing there, and nothing else in the line moves for it.
-//!
-//! Below the groups stands which of them could not replace its master now, and what to do about it.
+//! `status`: the findings, all processes and the last failovers on one screen.
 
-use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use codis_core::api::{Blocked, GroupSection, Problem, ProxySection, ServerStats};
+use anyhow::Context as _;
+use codis_core::api::{Finding, Overview, Severity, Status};
+use codis_core::failovers::Failover;
+use codis_core::findings::{self, Judge};
+use codis_runtime::http::ClientError;
 use serde::Serialize;
 
-use super::{Dashboard, problems};
-use crate::output::{Answer, aligned};
+use super::{Dashboard, failovers, views};
+use crate::output::{Answer, elapsed, local_time, note, printable};
 
-/// A line of `--proxy-status`.
-#[derive(Serialize, Debug, PartialEq, Eq)]
-struct ProxyLine {
-    mark: char,
-    id: u32,
-    token: String,
-    admin_addr: String,
-    proxy_addr: String,
-    /// How long it has not answered; only while it does not.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    age_ms: Option<u64>,
-    /// Why it does not accept slots although it answers.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    slots_error: String,
-    /// The problems of this proxy, and those that affect all proxies.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    problems: Vec<Problem>,
+/// How long `status` waits for new polls after a change, and how often it asks meanwhile.
+const SETTLE_MAX: Duration = Duration::from_secs(10);
+const SETTLE_POLL: Duration = Duration::from_millis(250);
+/// The time between two reads of an older dashboard, in which it polls its proxies again.
+const NEXT_POLL: Duration = Duration::from_millis(1200);
+/// How long one read may take before the next dashboard is asked.
+const READ_MAX: Duration = Duration::from_secs(3);
+const FAILOVERS_SHOWN: usize = 3;
+const CONSEQUENCES_SHOWN: usize = 6;
+
+/// The value of `--output json`.
+#[derive(Serialize)]
+struct Report {
+    #[serde(flatten)]
+    status: Status,
+    failovers: Vec<Failover>,
 }
 
-/// A line of `--group-status`.
-#[derive(Serialize, Debug, PartialEq, Eq)]
-struct ServerLine {
-    mark: char,
-    group: u32,
-    index: usize,
-    server: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    follows: Option<String>,
-    /// How long it has not answered; only while it does not.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    age_ms: Option<u64>,
-    /// Whom it followed when it last answered; only while it does not.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    last_follows: Option<String>,
-    /// Whether a replica is in the in-sync set; only if its group has one.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    in_sync: Option<bool>,
-    /// For how long the set has been empty; only in the line of the master.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    single_copy_ms: Option<u64>,
-    /// What would leave the group without a master if its master died now: each reason with the
-    /// server that it is about, the others with the master.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    blocked: Vec<Blocked>,
-    /// The problems of the group; only in the line of its master.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    problems: Vec<Problem>,
+fn now() -> i64 {
+    let since = UNIX_EPOCH.elapsed().unwrap_or_default();
+    i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
 }
 
-/// `--proxy-status`.
-pub async fn proxies(dashboard: &Dashboard) -> anyhow::Result<Answer> {
-    let stats = dashboard.stats().await?;
-    let all = stats.problems.iter();
-    let shown = all.filter(|it| it.kind == Problem::WRITES_FAIL || !it.proxy.is_empty());
-    let mut lines = proxy_lines(&stats.proxy);
-    for line in &mut lines {
-        let own = shown.clone().filter(|it| it.proxy == line.admin_addr);
-        line.problems = own.cloned().collect();
-        problems::mark(&mut line.mark, &line.problems);
-        let common = shown.clone().filter(|it| it.proxy.is_empty());
-        line.problems.extend(common.cloned());
-    }
-    let errors = lines.iter().map(|it| (&*it.admin_addr, &*it.slots_error));
-    let notes = problems::notes(shown) + &problems::slots_errors(errors);
-    Answer::lines_and_notes(proxy_table(&lines), notes, &lines)
-}
-
-/// `--group-status`.
-pub async fn groups(dashboard: &Dashboard) -> anyhow::Result<Answer> {
-    let stats = dashboard.stats().await?;
-    let all = stats.problems.iter();
-    let shown = all.filter(|it| it.kind != Problem::NOT_FENCED);
-    let mut lines = server_lines(&stats.group);
-    for line in lines.iter_mut().filter(|line| line.index == 0) {
-        let of_group = shown.clone().filter(|it| it.group == line.group);
-        line.problems = of_group.cloned().collect();
-        problems::mark(&mut line.mark, &line.problems);
-    }
-    for line in &mut lines {
-        match stats.write_ack.sets.get(&line.group.to_string()) {
-            Some(set) if line.index == 0 => line.single_copy_ms = set.single_copy_ms,
-            set => line.in_sync = set.map(|set| set.members.contains(&line.server)),
+impl Dashboard {
+    /// Reads the status. That of an older dashboard is computed here, from two reads, so that it
+    /// shows whether requests are failing.
+    pub(super) async fn status(&self) -> anyhow::Result<Status> {
+        let client = self.client.within(READ_MAX);
+        let get = async |addr: &str| client.get(addr, "/topom/status").await;
+        match self.ask(get, super::is_lost).await {
+            Err(ClientError::Status { code: 404, .. }) => {}
+            status => return status.context("read the status"),
         }
+        let mut judge = Judge::default();
+        let mut read = async || {
+            let mut overview: Overview =
+                self.get_path("/topom").await.context("read the status")?;
+            let found = judge.judge_older(&overview.model.product_name, &overview.stats, now());
+            overview.stats.findings = Some(found);
+            Ok(Status::of(overview, now()))
+        };
+        read().await?;
+        tokio::time::sleep(NEXT_POLL).await;
+        read().await
     }
-    let notes = problems::notes(shown) + &blocked_text(&stats.group);
-    Answer::lines_and_notes(server_table(&lines), notes, &lines)
 }
 
-/// Numbers are filled up with zeros, addresses with blanks, as in the original.
-fn proxy_table(lines: &[ProxyLine]) -> String {
-    let width = width(lines.iter().map(|line| line.id as usize));
-    let row = |line: &ProxyLine| {
-        vec![
-            format!("[{}] proxy-{:0width$}", line.mark, line.id),
-            format!("[T] {}", line.token),
-            format!("[A] {}", line.admin_addr),
-            format!("[P] {}", line.proxy_addr),
-            line.age_ms.map(stale).unwrap_or_default(),
-        ]
+/// Returns the status once nothing but new polls is missing for a verdict.
+async fn settled(dashboard: &Dashboard) -> anyhow::Result<Status> {
+    let deadline = Instant::now() + SETTLE_MAX;
+    let is_open =
+        |it: &Status| !it.ok && it.findings.iter().all(|it| it.severity == Severity::Info);
+    let mut status = dashboard.status().await?;
+    if is_open(&status) {
+        note("codis-admin: waiting for new polls after a change\n");
+    }
+    while is_open(&status) && Instant::now() < deadline {
+        tokio::time::sleep(SETTLE_POLL).await;
+        status = dashboard.status().await?;
+    }
+    Ok(status)
+}
+
+/// Reports the status. A dashboard that does not answer is a finding too.
+pub async fn run(dashboard: anyhow::Result<Dashboard>, waits: bool) -> anyhow::Result<Answer> {
+    let read = async {
+        let dashboard = dashboard?;
+        let status = match waits {
+            true => settled(&dashboard).await?,
+            false => dashboard.status().await?,
+        };
+        // Codis 3.2 and standbys have no list of failovers, and the verdict does not need it.
+        let failovers = dashboard.get_path::<Vec<Failover>>("/topom/failovers");
+        let failovers = tokio::time::timeout(READ_MAX, failovers).await;
+        let mut failovers = failovers.ok().and_then(Result::ok).unwrap_or_default();
+        // The sentinels record each attempt to replace the same master.
+        failovers.dedup_by_key(|it| (it.start_unix_ms / 1000, it.from.clone(), it.to.clone()));
+        failovers.truncate(FAILOVERS_SHOWN);
+        anyhow::Ok(Report { status, failovers })
     };
-    aligned(&lines.iter().map(row).collect::<Vec<_>>())
+    let report = read.await.unwrap_or_else(|error| Report {
+        status: Status {
+            time: now(),
+            findings: vec![findings::no_dashboard(now(), &format!("{error:#}"))],
+            ..Status::default()
+        },
+        failovers: Vec::new(),
+    });
+    let answer = Answer::lines(text(&report), &report)?;
+    Ok(if report.status.ok {
+        answer
+    } else {
+        Answer::Unwell(Box::new(answer))
+    })
 }
 
-fn server_table(lines: &[ServerLine]) -> String {
-    let group_width = width(lines.iter().map(|line| line.group as usize));
-    let index_width = width(lines.iter().map(|line| line.index));
-    let row = |line: &ServerLine| {
-        let follows = line.follows.as_ref().map(|link| format!("==> {link}"));
-        let age = line.age_ms.map(|age| match &line.last_follows {
-            Some(link) => format!("{}, then ==> {link}", stale(age)),
-            None => stale(age),
-        });
-        let set = line
-            .in_sync
-            .map(|is| if is { "[in sync]" } else { "[not in sync]" }.to_owned());
-        let alone = line
-            .single_copy_ms
-            .map(|ms| format!("[one copy for {} s]", ms / 1000));
-        let told: Vec<String> = [follows, age, set, alone].into_iter().flatten().collect();
-        let told = (!told.is_empty()).then(|| format!("     {}", told.join(" ")));
-        vec![
-            format!("[{}] group-{:0group_width$}", line.mark, line.group),
-            format!("[{:0index_width$}]", line.index),
-            line.server.clone(),
-            told.unwrap_or_default(),
-        ]
+fn text(report: &Report) -> String {
+    let status = &report.status;
+    let count = |severity| {
+        status
+            .findings
+            .iter()
+            .filter(|it| it.severity == severity)
+            .count()
     };
-    aligned(&lines.iter().map(row).collect::<Vec<_>>())
+    let counts = [Severity::Critical, Severity::Warning].map(|it| (count(it), it));
+    let counts = counts.iter().filter(|(count, _)| *count > 0);
+    let counts: Vec<String> = counts.map(|(count, it)| format!("{it}: {count}")).collect();
+    let verdict = match (status.ok, counts.is_empty()) {
+        (true, _) => "all is well".to_owned(),
+        (false, true) => "not confirmed yet".to_owned(),
+        (false, false) => format!("NOT WELL ({})", counts.join(", ")),
+    };
+    let mut blocks = vec![match status.product.as_str() {
+        "" => format!("{verdict}\n"),
+        product => format!("{}: {verdict}\n", printable(product)),
+    }];
+    blocks.extend(status.findings.iter().map(|it| finding(it, status.time)));
+    blocks.extend((!status.groups.is_empty()).then(|| views::group_table(status)));
+    blocks.extend((!status.proxies.is_empty()).then(|| views::proxy_table(status)));
+    blocks.extend((!status.sentinels.is_empty()).then(|| views::sentinel_table(status)));
+    blocks
+        .extend((!report.failovers.is_empty()).then(|| failovers::with_header(&report.failovers)));
+    blocks.join("\n")
 }
 
-/// The notes below the table: a line for each trouble, with the groups that have it.
-fn blocked_text(section: &GroupSection) -> String {
-    let mut troubles: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
-    for group in &section.models {
-        let reasons = section.blocked.get(&group.id.to_string());
-        for one in reasons.into_iter().flatten() {
-            troubles.entry(&one.text).or_default().push(group.id);
+fn finding(finding: &Finding, now: i64) -> String {
+    let severity = finding.severity.as_str().to_uppercase();
+    let (since, age) = (local_time(finding.since), elapsed(now - finding.since));
+    let mut text = format!("{severity:<9} {}\n", printable(&finding.summary));
+    let mut line = |label: &str, value: &str| {
+        if !value.is_empty() {
+            let _infallible = writeln!(text, "  {label:<7} {}", printable(value));
         }
+    };
+    line("effect", &finding.effect);
+    line("next", &finding.advice);
+    line("command", &finding.command);
+    line("or else", &finding.last_resort);
+    line("detail", &finding.detail);
+    for consequence in finding.includes.iter().take(CONSEQUENCES_SHOWN) {
+        line("also", &consequence.summary);
     }
-    let mut troubles: Vec<(&str, Vec<u32>)> = troubles.into_iter().collect();
-    troubles.sort_by_key(|(_, groups)| groups.first().copied());
-    let mut text = String::new();
-    if !troubles.is_empty() {
-        text.push_str("\nNo replica would take over if the master died now:\n");
+    if let Some(seen) = &finding.acknowledged {
+        let by = format!("by {} at {} {}", seen.by, local_time(seen.at), seen.note);
+        line("seen", by.trim_end());
     }
-    for (trouble, groups) in troubles {
-        let names = problems::group_names(&groups);
-        text.push_str(&format!("  {}: {trouble}\n", names.join(", ")));
-    }
+    line("since", &format!("{since} ({age})"));
+    line("id", &finding.id);
     text
 }
-
-/// What stands at the end of the line of one that does not answer.
-fn stale(age_ms: u64) -> String {
-    format!(
-        "stale: no answer for {}.{} s",
-        age_ms / 1000,
-        age_ms % 1000 / 100
-    )
-}
-
-/// The digits of the longest number.
-fn width(numbers: impl Iterator<Item = usize>) -> usize {
-    let longest = numbers.max().unwrap_or(0);
-    longest.checked_ilog10().unwrap_or(0) as usize + 1
-}
-
-fn proxy_lines(section: &ProxySection) -> Vec<ProxyLine> {
-    let mark = |token: &str| match section.stats.get(token) {
-        None => '?',
-        Some(report) if report.error.is_some() => 'E',
-        Some(report) if report.timeout || report.stats.is_none() => 'T',
-        Some(_) => ' ',
-    };
-    section
-        .models
-        .iter()
-        .map(|proxy| ProxyLine {
-            mark: mark(&proxy.token),
-            id: proxy.id,
-            token: proxy.token.clone(),
-            admin_addr: proxy.admin_addr.clone(),
-            proxy_addr: proxy.proxy_addr.clone(),
-            age_ms: section
-                .stats
-                .get(&proxy.token)
-                .and_then(|report| report.age_ms),
-            slots_error: section
-                .stats
-                .get(&proxy.token)
-                .map(|report| report.slots_error.clone())
-                .unwrap_or_default(),
-            problems: Vec::new(),
-        })
-        .collect()
-}
-
-fn server_lines(section: &GroupSection) -> Vec<ServerLine> {
-    let mut lines = Vec::new();
-    for group in &section.models {
-        let master = group
-            .servers
-            .first()
-            .map(|server| server.addr.as_str())
-            .unwrap_or_default();
-        let blocked = section.blocked.get(&group.id.to_string());
-        let is_server = |addr: &str| group.servers.iter().any(|server| server.addr == addr);
-        for (index, server) in group.servers.iter().enumerate() {
-            let blocked = blocked.into_iter().flatten().filter(|one| {
-                let is_own = one.server == server.addr;
-                is_own || (index == 0 && !is_server(&one.server))
-            });
-            let expected = if index == 0 {
-                "NO:ONE".to_owned()
-            } else {
-                format!("{master}:up")
-            };
-            let polled = section.stats.get(&server.addr);
-            let (mark, follows) = judge(polled, &expected);
-            let last = polled.and_then(|polled| polled.last.as_deref());
-            let (group, server) = (group.id, server.addr.clone());
-            lines.push(ServerLine {
-                mark,
-                group,
-                index,
-                server,
-                follows,
-                age_ms: polled.and_then(|polled| polled.age_ms),
-                last_follows: last.map(link_of),
-                in_sync: None,
-                single_copy_ms: None,
-                blocked: blocked.cloned().collect(),
-                problems: Vec::new(),
-            });
-        }
-    }
-    lines
-}
-
-fn judge(polled: Option<&ServerStats>, expected: &str) -> (char, Option<String>) {
-    let Some(polled) = polled else {
-        return ('?', None);
-    };
-    if polled.error.is_some() {
-        return ('E', None);
-    }
-    if polled.timeout || polled.stats.is_empty() {
-        return ('T', None);
-    }
-    let link = link_of(polled);
-    (if link == expected { ' ' } else { 'X' }, Some(link))
-}
-
-/// Whom a server followed when it answered.
-fn link_of(polled: &ServerStats) -> String {
-    let told = |name| polled.stats.get(name).map(String::as_str);
-    match told("master_addr") {
-        Some(master) => format!(
-            "{master}:{}",
-            told("master_link_status").unwrap_or_default()
-        ),
-        None => "NO:ONE".to_owned(),
-    }
-}
-
-#[cfg(test)]
-mod tests;

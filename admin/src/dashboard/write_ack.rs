@@ -8,7 +8,6 @@ use codis_core::model::Group;
 use codis_core::write_ack::WriteAck;
 
 use super::Dashboard;
-use crate::cli::Options;
 use crate::output::Answer;
 
 /// How long the mode may take to come into force, and then the replicas to join.
@@ -19,11 +18,9 @@ const FIRST_POLL_MAX: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(100);
 
 /// Stores the mode, and waits until it is in force.
-pub async fn run(dashboard: &Dashboard, options: &Options) -> anyhow::Result<Answer> {
+pub async fn run(dashboard: &Dashboard, mode: &str) -> anyhow::Result<Answer> {
     until(dashboard, FIRST_POLL_MAX, are_all_polled).await?;
-    dashboard
-        .put("write-ack", &[options.needed("write-ack")?])
-        .await?;
+    dashboard.put("write-ack", &[mode]).await?;
     let stats = until(dashboard, IN_FORCE_MAX, |stats| pending(stats).is_empty()).await;
     let stats =
         stats.context("the mode is stored, but could not be verified; repeat the command")?;

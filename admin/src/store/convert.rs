@@ -13,12 +13,10 @@ use serde_json::Value;
 
 use super::dump::Dump;
 use super::{check, file};
-use crate::cli::Options;
 use crate::output::Answer;
 
 /// Prints the converted dump.
-pub fn run(options: &Options) -> anyhow::Result<Answer> {
-    let file = options.needed("config-convert")?;
+pub fn run(file: &str) -> anyhow::Result<Answer> {
     let text = file::read(file)?;
     let tree: Value = serde_json::from_str(&text).with_context(|| format!("{file} is not JSON"))?;
     let (dump, notes) = convert(&tree).context("convert config failed")?;

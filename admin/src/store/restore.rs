@@ -21,7 +21,7 @@ use super::dump::Dump;
 use super::plan::{self, ExistingRecords};
 use super::records::{self, Records};
 use super::{check, dump, file};
-use crate::cli::Options;
+use crate::command;
 use crate::output::Answer;
 use crate::progress::Bar;
 use crate::verbose_client::VerboseClient;
@@ -52,19 +52,19 @@ struct Who {
 pub async fn run(
     client: &VerboseClient,
     records: &Records,
-    options: &Options,
+    options: &command::Restore,
 ) -> anyhow::Result<Answer> {
-    let product = options.needed("product")?;
+    let product = options.product.as_str();
     paths::check_product_name(product)?;
-    let dump = load(options.needed("config-restore")?)?;
+    let dump = load(&options.file)?;
     for note in notes(&dump, product) {
         eprintln!("codis-admin: {note}");
     }
-    if !options.has("confirm") {
+    if !options.confirm {
         eprintln!("codis-admin: nothing was changed; add --confirm to write this to {product}");
         return Answer::json(&dump);
     }
-    let force = options.has("force");
+    let force = options.force;
     if !force {
         nobody_serves(client, records, product).await?;
     }

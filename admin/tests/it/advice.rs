@@ -1,8 +1,9 @@
-//! The status says why writes fail, and the commands in messages, alerts and on the web page help.
+//! The status says why writes fail, and the commands in messages, alerts and findings help.
 //!
 //! Each test creates a situation with real daemons, takes the command from the text that an
 //! operator would read, and runs it.
 
+mod findings;
 mod force;
 mod groups;
 mod monitors;
@@ -23,7 +24,8 @@ use codis_bed::product::{Bed, figure, neighbour, until};
 
 use super::tool::{stderr, stdout};
 use operator::{
-    alerts, commands, follow_alert, notes_with, run, until_figure, until_gone, until_writes,
+    alerts, commands, follow_alert, follow_finding, notes_with, run, until_figure, until_gone,
+    until_writes,
 };
 
 /// Tests pass the name of an alert to `Alert` or `follow_alert`, which fail unless all of its
@@ -52,14 +54,15 @@ async fn advice_about_servers_and_slots_works() {
     let master = &servers[0];
     board.fill_group(1, &servers).await;
     board.assign(0..=999, 1).await;
-    notes_with(&board, "24 slots have no group").await;
+    notes_with(&board, "24 of 1024 slots have no group").await;
     let range = [("FIRST", "1000"), ("LAST", "1009"), ("GROUP", "1")];
     follow_alert(&board, "CodisSlotsOffline", &range);
-    let notes = notes_with(&board, "14 slots have no group").await;
+    let notes = notes_with(&board, "14 of 1024 slots have no group").await;
     run(&board, commands(&notes, "codis-admin --rebalance")[0], &[]);
     until_gone(&board, "Writes are failing").await;
 
     notes_with(&board, "One more fault would lose data").await;
+    board.finding("single-copy").await;
     let values = [("{{ $labels.group }}", "1"), ("SERVER", &spare.addr)];
     follow_alert(&board, "CodisOneCopy", &[]);
     follow_alert(&board, "CodisNoReplica", &values);
@@ -105,6 +108,8 @@ async fn advice_about_servers_and_slots_works() {
     spare.call(&never).await.unwrap();
     let notes = notes_with(&board, "replica-priority 0").await;
     follow_alert(&board, "CodisCannotFailOver", &[]);
+    let blocked = board.finding("no-failover").await;
+    assert!(blocked.detail.contains("replica-priority 0"), "{blocked:?}");
     let words: Vec<&str> = commands(&notes, "CONFIG SET")[0].split(' ').collect();
     spare.call(&words).await.unwrap();
     until_gone(&board, "replica-priority 0").await;
@@ -127,6 +132,7 @@ async fn removing_lost_sentinels_as_advised_restores_writes() {
     sentinels[1..].iter_mut().for_each(|it| it.process.kill());
     until_figure(&admin, "codis_proxy_ready", 0.0).await;
     notes_with(&board, "no lease: 1 of 3 sentinels answer").await;
+    board.finding("proxy-fails").await;
     let status = run(&board, "codis-admin --proxy-status", &[]);
     assert!(stdout(&status).starts_with("[!]"), "{status:?}");
     assert!(stderr(&status).contains("Writes are failing"), "{status:?}");
@@ -179,6 +185,7 @@ async fn the_loss_of_a_failover_is_reported_with_its_size() {
     servers[1].process.signal(Signal::CONT);
     let notes = notes_with(&board, "Data was lost").await;
     assert!(notes.contains("lost at least"), "{notes}");
+    follow_finding(&board, "data-lost", &[]).await;
     let bytes = figure(&board.addr, "codis_dashboard_group_lost_bytes{group=\"1\"}").await;
     assert!(bytes >= Some(100_000.0), "{bytes:?}");
     let failovers = stdout(&run(&board, "codis-admin --failovers", &[]));

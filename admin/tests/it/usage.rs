@@ -37,3 +37,20 @@ fn with_json_output_an_error_is_json_too() {
     let told: serde_json::Value = serde_json::from_str(&told).unwrap();
     assert!(told["error"].as_str().unwrap().contains("127.0.0.1:1"));
 }
+
+#[test]
+fn bash_completes_sub_commands_and_flags() {
+    let script = stdout(&admin(&["completions", "bash"]));
+    for (line, expected) in [("group pau", "pause"), ("--promote-s", "--promote-server")] {
+        let run = format!(
+            "{script}\nCOMP_WORDS=(codis-admin {line}); COMP_CWORD=$((${{#COMP_WORDS[@]}} - 1))\n\
+             function=$(complete -p codis-admin | grep -o '_codis[^ ]*')\n\
+             $function codis-admin ${{COMP_WORDS[-1]}} ${{COMP_WORDS[-2]}}; echo ${{COMPREPLY[*]}}"
+        );
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, run).unwrap();
+        let output = std::process::Command::new("bash").arg(file.path()).output();
+        assert_eq!(stdout(&output.unwrap()).trim(), expected);
+    }
+    assert!(stdout(&admin(&["flags"])).contains("--num-slots"));
+}

@@ -99,8 +99,7 @@ fn hints(layout: &Layout, masters: &Masters, programs: &Path) -> String {
         ));
     }
     lines.push(format!("  export CODIS_DASHBOARD={dashboards}"));
-    lines.push(format!("  {admin} --group-status"));
-    lines.push(format!("  {admin} --slots-status"));
+    lines.push(format!("  {admin} status"));
     for board in layout.dashboards() {
         lines.push(format!("  curl http://{}/topom/leader", board.addr));
     }

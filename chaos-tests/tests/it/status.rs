@@ -39,6 +39,12 @@ async fn slots_that_are_offline_are_said_and_are_a_failure() {
         assert!(given.status.success(), "{given:?}");
     };
     assert_eq!(status(&net, "table").0, Some(0));
+    let mut admin = Command::new(neighbour("codis-admin"));
+    let fresh = admin
+        .args(["status", "--dashboard", &dashboards])
+        .output()
+        .unwrap();
+    assert!(fresh.status.success(), "a new cluster is well: {fresh:?}");
     give("--offline");
     let (code, said) = status(&net, "table");
     assert_eq!(code, Some(1), "{said}");

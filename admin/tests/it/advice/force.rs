@@ -10,8 +10,8 @@ use codis_bed::product::{
 use codis_core::slot::SlotId;
 
 use super::operator::{
-    Alert, advised, attempt, commands, follow_alert, notes_with, page_with, run, shown,
-    until_figure, until_writes,
+    Alert, advised, attempt, commands, follow_alert, notes_with, run, shown, until_figure,
+    until_writes,
 };
 use super::relay::RelayedProxy;
 use crate::tool::refusal;
@@ -75,6 +75,7 @@ async fn force_promotes_a_replica_that_lacks_an_acknowledged_write() {
     let refused = redis_call(&data, &["SET", "k", "v"]).await.unwrap_err();
     assert_eq!(refused.code(), Some("NOREPLICAS"), "{refused}");
     notes_with(&board, "has 0 replicas in sync").await;
+    board.finding("too-few-replicas").await;
     let status = follow_alert(&board, "CodisWritesNotReplicated", &[]);
     assert!(status.starts_with("[!] group-1"), "{status}");
     assert!(status.contains("too few to confirm writes"), "{status}");
@@ -93,7 +94,7 @@ async fn force_promotes_a_replica_that_lacks_an_acknowledged_write() {
     assert!(bytes >= Some(100_000.0), "{bytes:?}");
 
     // The new master needs a replica to confirm writes.
-    notes_with(&board, "start or add replicas").await;
+    notes_with(&board, "Start or add replicas").await;
     let spare = bed.redis().await;
     let values = [("{{ $labels.group }}", "1"), ("SERVER", &spare.addr)];
     follow_alert(&board, "CodisNoReplica", &values);
@@ -138,9 +139,9 @@ async fn force_promotes_an_empty_replica_and_ends_the_wait_for_a_master() {
 
     let command = &advised(&board, "is promoted after sentinel_master_wait").await[0];
     let flags = command.strip_prefix("codis-admin ").unwrap();
-    let on_page = page_with(&board, "master-down", flags);
+    let advised_too = board.finding_with("master-down", flags).await.last_resort;
     let cut_off = cut_off_proxy(&mut bed, &board).await;
-    let warning = refusal(&attempt(&board, &on_page, &[]));
+    let warning = refusal(&attempt(&board, &advised_too, &[]));
     assert!(warning.contains("the server was promoted"), "{warning}");
     assert_promoted(&board, 1, &behind[0], &behind[1]).await;
     until_writes(&data, "first").await;

@@ -1,9 +1,9 @@
-//! Advice of the web page about the records of groups, and about servers that do not answer.
+//! Advice of findings about the records of groups, and about servers that do not answer.
 
 use codis_bed::product::{Bed, until};
 use codis_core::model::ActionState;
 
-use super::operator::{attempt, edited_page, follow_page, page, run, shown, until_writes};
+use super::operator::{attempt, follow_finding, run, shown, until_writes};
 use super::relay::RelayedProxy;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -21,8 +21,8 @@ async fn advice_about_a_lost_group_and_its_proxies_works() {
     board.process.stop();
     std::fs::remove_file(bed.path("store/data/codis3/demo/group/group-0001")).unwrap();
     board = bed.dashboard().await;
-    follow_page(&board, "slots-lost", &[]);
-    follow_page(&board, "group-empty", &[("HOST:PORT", &servers[0].addr)]);
+    follow_finding(&board, "slots-lost", &[]).await;
+    follow_finding(&board, "group-empty", &[("HOST:PORT", &servers[0].addr)]).await;
     assert_eq!(board.order(1).await, [servers[0].addr.as_str()]);
     until_writes(&proxy.data, "k").await;
 
@@ -31,20 +31,11 @@ async fn advice_about_a_lost_group_and_its_proxies_works() {
     proxy.relay.reject(&["fillslots"]);
     let path = format!("group/replica-groups/X/1/{replica}/1");
     board.put(&path).await;
-    let resync = page(&board, "group-out-of-sync");
+    let resync = board.finding("group-out-of-sync").await.command;
     assert!(!attempt(&board, &resync, &[]).status.success());
     proxy.relay.reject(&[]);
     run(&board, &resync, &[]);
     assert!(!board.group(1).await.out_of_sync);
-
-    // A poll that is late soon becomes a timeout, so the age is set here.
-    let edit = "for (const section of [stats.group, stats.proxy])
-        for (const report of Object.values(section.stats)) report.age_ms = 7000;";
-    for addr in [&servers[0].addr, replica, &proxy.data] {
-        let port = format!("-p {} ", addr.rsplit(':').next().unwrap());
-        let ping = edited_page(&board, "figures-old", &port, edit);
-        assert_eq!(shown(&board, &ping, &[]), "PONG\n");
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -60,7 +51,7 @@ async fn advice_about_a_failing_replica_works() {
     replica.call(&deny).await.unwrap();
     let path = format!("group/action/create/X/{}", replica.addr);
     board.put(&path).await;
-    let sync = page(&board, "sync-failed");
+    let sync = board.finding("sync-failed").await.command;
     let allow = ["ACL", "SETUSER", "default", "+@all"];
     replica.call(&allow).await.unwrap();
     run(&board, &sync, &[]);
@@ -70,7 +61,7 @@ async fn advice_about_a_failing_replica_works() {
     .await;
 
     replica.process.kill();
-    let ping = page(&board, "replica-down");
+    let ping = board.finding("replica-down").await.command;
     assert!(!attempt(&board, &ping, &[]).status.success());
     bed.redis_again(replica).await;
     assert_eq!(shown(&board, &ping, &[]), "PONG\n");

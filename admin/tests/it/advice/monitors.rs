@@ -5,8 +5,7 @@ use std::process::Command;
 use codis_bed::product::{Bed, Process, Redis, free_port, neighbour, redis_call, until};
 
 use super::operator::{
-    attempt, commands, follow_page, notes_with, page, page_with, refused, run, shown, until_figure,
-    until_writes,
+    attempt, commands, follow_finding, notes_with, refused, run, shown, until_figure, until_writes,
 };
 use super::relay::Relay;
 
@@ -29,7 +28,7 @@ async fn adding_the_master_of_the_sentinels_to_its_group_restores_writes() {
     })
     .await;
 
-    follow_page(&board, "master-elsewhere", &[]);
+    follow_finding(&board, "master-elsewhere", &[]).await;
     until("the dashboard adopts the master", async || {
         board.order(1).await[0] == servers[1].addr
     })
@@ -53,7 +52,7 @@ async fn advice_about_replacing_lost_sentinels_works() {
     until_writes(&data, "k").await;
 
     sentinels[2].process.kill();
-    let ping = page(&board, "sentinel-down");
+    let ping = board.finding("sentinel-down").await.command;
     assert!(!attempt(&board, &ping, &[]).status.success());
     bed.restart_sentinel(&mut sentinels[2], &binary).await;
     assert_eq!(shown(&board, &ping, &[]), "PONG\n");
@@ -70,7 +69,7 @@ async fn advice_about_replacing_lost_sentinels_works() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_commands_of_the_page_show_what_a_sentinel_sees() {
+async fn findings_show_what_a_sentinel_sees() {
     let bed = Bed::with_settings("sentinel_quorum = 1\n");
     let board = bed.dashboard().await;
     let servers = [bed.redis().await];
@@ -87,14 +86,13 @@ async fn the_commands_of_the_page_show_what_a_sentinel_sees() {
     relay.reject(&["MONITOR"]);
     board.put(&format!("sentinels/add/X/{}", relay.addr)).await;
     second.process.kill();
-    let command = page_with(&board, "too-few-sentinels", "SENTINEL MASTERS");
-    let masters = shown(&board, &command, &[]);
-    assert!(masters.contains("num-other-sentinels\n0\n"), "{masters}");
+    let quorum = board.finding("no-quorum").await;
+    assert!(quorum.last_resort.contains(&relay.addr), "{quorum:?}");
 
     // The dashboard polls with INFO.
     let deny = ["ACL", "SETUSER", "default", "-ping"];
     servers[0].call(&deny).await.unwrap();
-    let master = follow_page(&board, "master-down-there", &[]);
+    let master = follow_finding(&board, "master-down-there", &[]).await;
     assert!(master.contains("s_down"), "{master}");
 }
 
@@ -134,7 +132,10 @@ async fn the_settings_that_are_advised_for_a_rejected_password_work() {
     let admin = format!("127.0.0.1:{}", ports.0);
     let mut proxy = bed.proxy_at(ports.0, ports.1, &[]).await;
     board.put(&format!("proxy/create/X/{admin}")).await;
-    let advice = page_with(&board, "proxy-unfollowing", "proxy.toml");
+    let advice = board
+        .finding_with("proxy-unfollowing", "proxy.toml")
+        .await
+        .advice;
     let setting = advice.split(' ').nth(1).unwrap();
     bed.proxy_settings = format!("{setting} = \"secret\"\n");
     proxy.stop();

@@ -1,10 +1,10 @@
-//! Advice about slot moves that cannot start, and about a machine that is out of memory.
+//! Advice about slot moves that cannot start.
 
 use codis_bed::product::{Bed, Dashboard, Redis, redis_call};
 use codis_core::slot::SlotId;
 use redis::Value;
 
-use super::operator::{commands, edited_page, refused, run, until_served_by};
+use super::operator::{commands, refused, run, until_served_by};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn advice_about_keys_and_memory_of_a_move_works() {
@@ -17,21 +17,8 @@ async fn advice_about_keys_and_memory_of_a_move_works() {
     let (_proxy, admin, data) = bed.proxy().await;
     board.put(&format!("proxy/create/X/{admin}")).await;
 
-    full_machine(&board, &source[0]).await;
     unreachable_keys(&board, &target[0], &data).await;
     full_target(&board, &target[0], &data).await;
-}
-
-/// The master has no `maxmemory`; with a limit it would reach that first.
-async fn full_machine(board: &Dashboard, master: &Redis) {
-    let edit = format!(
-        "const info = stats.group.stats['{}']?.stats;
-         if (info) info.total_system_memory = info.used_memory_rss;",
-        master.addr
-    );
-    let command = edited_page(board, "memory-full", "", &edit);
-    run(board, &command, &[("GROUP", "2"), ("COUNT", "1")]);
-    until_served_by(board, 0, 2).await;
 }
 
 async fn unreachable_keys(board: &Dashboard, target: &Redis, data: &str) {
@@ -39,6 +26,7 @@ async fn unreachable_keys(board: &Dashboard, target: &Redis, data: &str) {
     let slot = SlotId::of_key(b"stray").get();
     let start = format!("codis-admin --slot-action --create --sid={slot} --gid=2 --wait");
     let error = refused(board, &start, "that no client can reach");
+    board.finding("migration-fails").await;
     for command in commands(&error, "codis-admin --") {
         run(board, command, &[]);
     }

@@ -1,10 +1,9 @@
-//! What an operator does: reads the status, an alert or the web page, and runs the command in it.
+//! What an operator does: reads the status, an alert or a finding, and runs the command in it.
 
 use std::collections::BTreeMap;
 use std::process::{Command, Output};
 
-use codis_bed::product::{Dashboard, PRODUCT, figure, redis_call, until};
-use codis_bed::wait::WAIT_MAX;
+use codis_bed::product::{Dashboard, figure, redis_call, until};
 use codis_core::model::SlotAction;
 
 use crate::tool::{admin_with, refusal, stderr, stdout};
@@ -14,26 +13,6 @@ const RULES: &str = include_str!("../../../../conf/prometheus/codis.rules.yml");
 const NEED_SYSTEMD: [&str; 2] = ["systemctl ", "journalctl "];
 /// Parts of commands that belong to an installed system. A test must replace them with its own.
 const INSTALLED: [&str; 4] = ["{{", ":11080", "26379", "/var/"];
-
-/// Polls the dashboard with the code of the web page, and prints the command of a finding, or its
-/// next step if it has no command.
-const PAGE: &str = r#"
-const [ui, dashboard, product, code, text, edit, limit] = process.argv.slice(1);
-const { problems } = await import(`${ui}/findings.js`);
-const { adminLine } = await import(`${ui}/actions.js`);
-for (const end = Date.now() + Number(limit); ; await new Promise((go) => setTimeout(go, 250))) {
-  const stats = await (await fetch(`http://${dashboard}/topom/stats`)).json();
-  new Function("stats", edit)(stats);
-  const all = problems(stats, product, {});
-  const command = (it) => (it.admin ? adminLine(dashboard, it.admin) : it.shell ?? it.next);
-  const found = all.find((it) => it.code === code && command(it).includes(text));
-  if (found) {
-    console.log(command(found));
-    process.exit(0);
-  }
-  if (Date.now() > end) throw new Error(`no ${code} in ${JSON.stringify(all, null, 1)}`);
-}
-"#;
 
 /// Placeholders and their values.
 pub type Values<'a> = &'a [(&'a str, &'a str)];
@@ -50,6 +29,11 @@ impl Alert {
 
     /// Runs the first remaining command that contains `word`; returns stdout and stderr.
     pub fn run(&mut self, board: &Dashboard, word: &str, values: Values<'_>) -> String {
+        shown(board, &self.take(word, values), values)
+    }
+
+    /// Returns that command for the caller to run.
+    pub fn take(&mut self, word: &str, values: Values<'_>) -> String {
         let at = self.0.iter().position(|it| it.contains(word));
         let command = self
             .0
@@ -58,7 +42,7 @@ impl Alert {
             let is_replaced = values.iter().any(|(name, _)| name.contains(part));
             assert!(is_replaced, "no value for {part} in {command}");
         }
-        shown(board, &command, values)
+        command
     }
 
     /// Repeats the first remaining command that contains `word` until its output has `text`.
@@ -97,32 +81,9 @@ pub fn follow_alert(board: &Dashboard, name: &str, values: Values<'_>) -> String
     (0..count).map(|_| alert.run(board, "", values)).collect()
 }
 
-/// Waits until the web page has a finding with `code`, and returns its command.
-pub fn page(board: &Dashboard, code: &str) -> String {
-    page_with(board, code, "")
-}
-
-/// The same for a finding whose command contains `text`.
-pub fn page_with(board: &Dashboard, code: &str, text: &str) -> String {
-    edited_page(board, code, text, "")
-}
-
-/// The same after the JavaScript in `edit` has changed the dashboard's `stats`. This is for figures
-/// that a test cannot cause, such as a machine without free memory.
-pub fn edited_page(board: &Dashboard, code: &str, text: &str, edit: &str) -> String {
-    let ui = concat!(env!("CARGO_MANIFEST_DIR"), "/../fe/ui");
-    let limit = WAIT_MAX.as_millis().to_string();
-    let mut node = Command::new("node");
-    node.args(["--input-type=module", "--eval", PAGE, "--"]);
-    let output = node
-        .args([ui, &board.addr, PRODUCT, code, text, edit, &limit])
-        .output();
-    stdout(&output.expect("node is installed (scripts/setup)"))
-}
-
-/// Runs the command of a finding of the web page; returns its output.
-pub fn follow_page(board: &Dashboard, code: &str, values: Values<'_>) -> String {
-    shown(board, &page(board, code), values)
+/// Waits for a finding and runs its command; returns the output.
+pub async fn follow_finding(board: &Dashboard, code: &str, values: Values<'_>) -> String {
+    shown(board, &board.finding(code).await.command, values)
 }
 
 /// Waits until `--group-status` mentions `text`, and returns its notes.

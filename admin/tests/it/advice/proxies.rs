@@ -4,7 +4,7 @@ use codis_bed::product::{Bed, Dashboard, figure, neighbour, redis_call, until};
 use codis_core::slot::SlotId;
 
 use super::operator::{
-    Alert, commands, follow_alert, follow_page, page, run, shown, until_figure, until_writes,
+    Alert, commands, follow_alert, follow_finding, run, shown, until_figure, until_writes,
 };
 use super::relay::RelayedProxy;
 
@@ -23,12 +23,13 @@ async fn advice_about_proxies_works() {
     let _sentinels = bed.sentinels(&neighbour("codis-sentinel"), &board, 0).await;
     let proxy = RelayedProxy::start(&bed).await;
     let addr = proxy.relay.addr.as_str();
-    follow_page(&board, "no-proxy", &[("HOST:11080", addr)]);
+    follow_finding(&board, "no-proxy", &[("HOST:11080", addr)]).await;
     until_writes(&proxy.data, "k").await;
 
     let labels = format!(r#"kind="not-fenced",reason="old-proxy",group="0",proxy="{addr}""#);
     let series = format!("codis_dashboard_problem{{{labels}}}");
     until_figure(&board.addr, &series, 1.0).await;
+    board.finding("proxy-not-fenced").await;
     let status = follow_alert(&board, "CodisProxyNotFenced", &[]);
     assert!(status.contains(&format!("proxy {addr}: ")), "{status}");
     assert!(status.contains("ha_cache"), "{status}");
@@ -56,6 +57,7 @@ async fn behind(board: &Dashboard, proxy: &RelayedProxy) {
     move_slot(board, "k");
     until_figure(&board.addr, &series("behind"), 1.0).await;
     until_figure(&board.addr, &series("up"), 1.0).await;
+    board.finding("proxy-behind").await;
     let mut alert = Alert::new("CodisProxyBehind");
     let note = format!("Not accepting slots:\n  proxy {addr}: ");
     alert.until_shows(board, "--proxy-status", &note).await;
@@ -70,10 +72,10 @@ async fn behind(board: &Dashboard, proxy: &RelayedProxy) {
 /// The proxy is unreachable, first briefly, then for so long that an operator removes it.
 async fn removed(board: &Dashboard, proxy: &RelayedProxy) {
     proxy.relay.reject(&["HTTP"]);
-    let command = page(board, "proxy-down");
+    let command = board.finding("proxy-down").await.command;
     proxy.relay.reject(&[]);
     run(board, &command, &[]);
-    page(board, "one-proxy");
+    board.finding("one-proxy").await;
 
     proxy.relay.reject(&["HTTP"]);
     let logged = proxy.process.log().len();

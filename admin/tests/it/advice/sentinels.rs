@@ -6,7 +6,7 @@ use std::process::Command;
 use codis_bed::product::{Bed, Process, Redis, free_port, neighbour, until};
 
 use super::operator::{
-    advised, attempt, follow_alert, follow_page, notes_with, page, run, until_gone,
+    advised, attempt, follow_alert, follow_finding, notes_with, run, until_gone,
 };
 use super::relay::Relay;
 use crate::tool::refusal;
@@ -36,16 +36,20 @@ async fn advice_about_sentinels_works() {
     );
     assert_eq!(servers[1].info("role").await.unwrap(), "master");
     bed.redis_again(&mut servers[0]).await;
-    follow_page(&board, "replica-strays", &[]);
-    until_gone(&board, "One more fault").await;
+    until("the old master replicates", async || {
+        board.status().await.groups[0].servers[1].replication == "replicating"
+    })
+    .await;
 
     relays[0].reject(&["MONITOR"]);
-    let add = page(&board, "no-sentinels").replace("HOST:26379", "SENTINEL");
-    assert_same(&add, &advice[1]);
+    let add = board.finding("no-sentinels").await.command;
+    assert_eq!(add.replace("HOST:26379", "SENTINEL"), advice[1].trim());
     run(&board, &advice[1], &[("SENTINEL", &relays[0].addr)]);
     let resync = &advised(&board, "does not monitor the group").await[0];
-    assert_same(&page(&board, "sentinels-out-of-sync"), resync);
-    assert_same(&page(&board, "not-monitored"), resync);
+    assert_eq!(
+        board.finding("sentinel-differs").await.command,
+        resync.trim()
+    );
     let refused = refusal(&attempt(&board, resync, &[]));
     assert!(refused.contains(&relays[0].addr), "{refused}");
     relays[0].reject(&[]);
@@ -54,34 +58,28 @@ async fn advice_about_sentinels_works() {
 
     let add = &advised(&board, "but only 1 answer").await[0];
     run(&board, add, &[("SENTINEL", &relays[1].addr)]);
-    follow_page(
+    follow_finding(
         &board,
         "no-spare-sentinel",
         &[("HOST:26379", &relays[2].addr)],
-    );
+    )
+    .await;
     run(&board, resync, &[]);
     until_gone(&board, BLOCKED).await;
 
     sentinels[1..].iter_mut().for_each(|it| it.process.kill());
     notes_with(&board, "but only 1 answer").await;
     servers[1].process.kill();
-    // Without a majority no promotion works, so the page must not advise one.
+    // Without a majority no promotion works, so no finding may advise one.
     let force = "codis-admin --promote-server --gid=1 --addr=REPLICA --force";
     refusal(&attempt(&board, force, &[("REPLICA", &servers[0].addr)]));
-    let status = follow_page(&board, "master-down", &[]);
-    assert!(status.contains("--sentinel-del"), "{status}");
+    let down = board.finding_with("master-down", "Too few sentinels").await;
+    assert!(!format!("{down:?}").contains("--promote"), "{down:?}");
     let remove = &advised(&board, "but only 1 answer").await[0];
     for relay in &relays[1..] {
         run(&board, remove, &[("SENTINEL", &relay.addr)]);
     }
     notes_with(&board, "add sentinels").await;
-}
-
-/// Checks that the web page advises the same command as the status.
-fn assert_same(on_page: &str, in_status: &str) {
-    let words = on_page.split_whitespace();
-    let words = words.filter(|word| !word.starts_with("--dashboard="));
-    assert_eq!(words.collect::<Vec<_>>().join(" "), in_status.trim());
 }
 
 async fn assert_monitor(sentinel: &Redis, master: &Redis) {
@@ -120,7 +118,10 @@ async fn advice_about_sentinels_that_monitor_other_servers_works() {
         strangers.push(stranger);
     }
     let resync = &advised(&board, "can't agree that it is down").await[0];
-    assert_same(&page(&board, "sentinel-differs"), resync);
+    assert_eq!(
+        board.finding("sentinel-differs").await.command,
+        resync.trim()
+    );
     relays.iter().for_each(|relay| relay.reject(&[]));
     run(&board, resync, &[]);
     for sentinel in &sentinels {
@@ -145,7 +146,10 @@ async fn advice_about_a_sentinel_that_monitors_the_replica_works() {
     board.put(&format!("sentinels/add/X/{}", relay.addr)).await;
 
     let resync = &advised(&board, "but the records name").await[0];
-    assert_same(&page(&board, "not-the-master"), resync);
+    assert_eq!(
+        board.finding("sentinel-differs").await.command,
+        resync.trim()
+    );
     relay.reject(&[]);
     run(&board, resync, &[]);
     assert_monitor(&sentinel, &servers[0]).await;

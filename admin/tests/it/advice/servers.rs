@@ -1,26 +1,26 @@
-//! Advice about servers and slot moves, in a product that is set up as the web page says.
+//! Advice about servers and slot moves, in a product that is set up as its findings say.
 
 use codis_bed::product::{Bed, Dashboard, Redis, figure, redis_call, until};
 use codis_core::slot::SlotId;
 
 use super::operator::{
-    Alert, commands, follow_alert, follow_page, page, run, slot_error, until_gone, until_served_by,
+    Alert, commands, follow_alert, follow_finding, run, slot_error, until_gone, until_served_by,
     until_writes,
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn advice_of_the_web_page_works() {
+async fn advice_of_findings_works() {
     let bed = Bed::new();
     let board = bed.dashboard().await;
     let (mut master, replica) = (bed.redis().await, bed.redis().await);
-    follow_page(&board, "no-group", &[]);
+    follow_finding(&board, "no-group", &[]).await;
     board.put(&format!("group/add/X/1/{}", master.addr)).await;
-    follow_page(&board, "slots-offline", &[]);
+    follow_finding(&board, "slots-offline", &[]).await;
     let (_proxy, admin, data) = bed.proxy().await;
     board.put(&format!("proxy/create/X/{admin}")).await;
     until_writes(&data, "k").await;
-    follow_page(&board, "no-replica", &[("HOST:PORT", &replica.addr)]);
-    follow_page(&board, "replica-strays", &[]);
+    follow_finding(&board, "no-replica", &[("HOST:PORT", &replica.addr)]).await;
+    follow_finding(&board, "replica-strays", &[]).await;
     until("the replica has the data", async || {
         replica.info("db0").await.is_some()
     })
@@ -31,13 +31,19 @@ async fn advice_of_the_web_page_works() {
         .call(&["CONFIG", "SET", "maxmemory", "1"])
         .await
         .unwrap();
-    for _ in 0..20 {
-        redis_call(&data, &["SET", "k", "v"]).await.unwrap_err();
-    }
-    let info = follow_page(&board, "requests-fail", &[]);
+    let writes = async {
+        loop {
+            redis_call(&data, &["SET", "k", "v"]).await.unwrap_err();
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+        }
+    };
+    let info = tokio::select! {
+        info = follow_finding(&board, "requests-fail", &[]) => info,
+        never = writes => never,
+    };
     assert!(info.contains("OOM"), "{info}");
     let ready = [("{{ $labels.node }}:11080", admin.as_str())];
-    let raise = page(&board, "memory-full");
+    let raise = board.finding("memory-full").await.command;
     let status = follow_alert(&board, "CodisRequestsFail", &ready);
     assert!(status.contains("is at maxmemory"), "{status}");
     run(&board, &raise, &[("BYTES", "1gb")]);
@@ -47,7 +53,7 @@ async fn advice_of_the_web_page_works() {
     let snapshot = bed.redis_dir(&master).join("dump.rdb");
     std::fs::create_dir(&snapshot).unwrap();
     master.call(&["BGSAVE", "SCHEDULE"]).await.unwrap();
-    let save = page(&board, "save-fails");
+    let save = board.finding("save-fails").await.command;
     std::fs::remove_dir(snapshot).unwrap();
     run(&board, &save, &[]);
     until_gone(&board, "cannot save").await;
@@ -55,7 +61,7 @@ async fn advice_of_the_web_page_works() {
     replica_behind(&board, &master, &replica).await;
 
     master.call(&["REPLICAOF", "127.0.0.1", "0"]).await.unwrap();
-    follow_page(&board, "master-follows", &[]);
+    follow_finding(&board, "master-follows", &[]).await;
     until_writes(&data, "k").await;
     until("the replica follows again", async || {
         let id = master.info("master_replid").await;
@@ -65,7 +71,8 @@ async fn advice_of_the_web_page_works() {
     .await;
 
     master.process.kill();
-    follow_page(&board, "master-down", &[]);
+    let promote = board.finding_with("master-down", "--promote-server").await;
+    run(&board, &promote.command, &[]);
     until_writes(&data, "k").await;
     assert_eq!(board.order(1).await[0], replica.addr);
 }
@@ -90,7 +97,7 @@ async fn replica_behind(board: &Dashboard, master: &Redis, replica: &Redis) {
     let values = [("{{ $labels.server }}", replica.addr.as_str())];
     let log = follow_alert(board, "CodisReplicaBehind", &values);
     assert!(log.contains("EVAL"), "{log}");
-    let info = follow_page(board, "replica-behind", &[]);
+    let info = follow_finding(board, "replica-behind", &[]).await;
     assert!(info.contains("slave_repl_offset"), "{info}");
     replica.call(&["CLIENT", "UNPAUSE"]).await.unwrap();
     until("it catches up", async || lag().await == Some(0.0)).await;
@@ -123,7 +130,8 @@ async fn advice_about_stuck_moves_works() {
 
     run(&board, suspend, &[]);
     start(first).await;
-    follow_page(&board, "slots-move", &[]);
+    let resume = board.finding_with("slots-move", "--disabled=0").await;
+    run(&board, &resume.command, &[]);
     let error = slot_error(&board, first, "waiting for the replicas").await;
     run(&board, commands(&error, "codis-admin --sync")[0], &[]);
     until_served_by(&board, first, 2).await;

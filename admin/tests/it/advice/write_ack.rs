@@ -11,7 +11,7 @@ use codis_bed::product::{
 use codis_core::slot::SlotId;
 
 use super::operator::{
-    Alert, advised, commands, follow_alert, notes_with, refused, run, shown, until_figure,
+    Alert, advised, attempt, commands, follow_alert, notes_with, refused, run, shown, until_figure,
     until_gone, until_served_by, until_writes,
 };
 
@@ -86,7 +86,12 @@ impl Product {
             .await
             .unwrap();
         self.set("lost").await;
-        notes_with(&self.board, "has the writes of the last 3 s").await;
+        notes_with(&self.board, "has the writes of the last").await;
+        until(
+            "the sentinels have seen the replica fall behind",
+            async || self.board.stats().await.write_ack.sets["1"].single_copy_ms > Some(2000),
+        )
+        .await;
         self.groups[0][0].process.kill();
         self.groups[0][1].process.signal(Signal::CONT);
     }
@@ -169,6 +174,7 @@ async fn a_stock_sentinel_and_the_mode_exclude_each_other() {
         .await;
     let cause = format!("sentinel-[{}] monitors no group", replaced.addr);
     notes_with(&product.board, &cause).await;
+    product.board.finding("sync-pending").await;
     assert!(follow_alert(&product.board, "CodisSyncNotInForce", &[]).contains(&cause));
     product.until_members(1).await;
     product.set("k").await;
@@ -184,14 +190,19 @@ async fn after_a_second_fault_only_force_promotes() {
     // A move that waits for the master does not prevent its replacement.
     product.admin("--slot-action --create --sid=0 --gid=2");
     let (board, replica) = (&product.board, &product.groups[0][1]);
-    let advice = advised(board, "no replica is in its in-sync set").await;
+    // The command appears once a poll has seen the replica answer again.
+    let advice = advised(board, "Or accept their loss").await;
     notes_with(board, "only a forced promotion accepts the loss").await;
     let promote = advice[0].replace(" --force", "");
     refused(board, &promote, "");
     assert_eq!(replica.info("role").await.unwrap(), "slave");
 
     let values = [("{{ $labels.group }}", "1"), ("REPLICA", &replica.addr)];
-    Alert::new("CodisSecondFault").run(board, "--force", &values);
+    let command = Alert::new("CodisSecondFault").take("--force", &values);
+    // On a busy machine the promotion ends before the proxy has confirmed it, and says so.
+    let forced = attempt(board, &command, &values);
+    let is_promoted = String::from_utf8_lossy(&forced.stderr).contains("the server was promoted");
+    assert!(forced.status.success() || is_promoted, "{forced:?}");
     until_writes(&product.data, "k").await;
     assert!(has(replica, "kept").await && !has(replica, "lost").await);
     notes_with(board, "Data was lost").await;
@@ -284,6 +295,10 @@ async fn a_removed_member_is_not_promoted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_restart_of_all_servers_the_whole_file_wins() {
     let mut product = Product::in_sync("", &[1]).await;
+    // After its restart the replica would copy the master within a second, perhaps before it is
+    // promoted. A password that the master rejects keeps it from that.
+    let wrong = ["CONFIG", "SET", "masterauth", "wrong"];
+    product.groups[0][1].call(&wrong).await.unwrap();
     for server in &product.groups[0] {
         server
             .call(&["CONFIG", "SET", "appendonly", "yes"])

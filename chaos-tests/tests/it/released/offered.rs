@@ -63,7 +63,9 @@ fn every_flag_is_there() {
         .flat_map(|it| PROGRAMS.map(|name| (*it, name)));
     for (release, name) in all.chain([("2", "server-start")]) {
         let before = recorded(release, &format!("help/{name}.txt"), Path::new(""));
-        let gone = missing(&flags(&before), &flags(&printed(name, "--help")));
+        // The first page of codis-admin lists its sub-commands, and names this page for the flags.
+        let page = if name == "admin" { "flags" } else { "--help" };
+        let gone = missing(&flags(&before), &flags(&printed(name, page)));
         assert_eq!(gone, Vec::<String>::new(), "flags of codis-{name}");
     }
 }

@@ -1,0 +1,299 @@
+//! Everything that the tool can do. Sub-commands parse into these types, and the flags of Codis 3.2
+//! are translated into them. The doc comments are the texts of `--help`.
+
+mod objects;
+mod values;
+
+use clap::{Args, Subcommand, ValueEnum};
+use codis_coordinator::Named;
+
+pub use objects::{
+    GroupCommand, ImportCommand, ProxyCommand, SentinelCommand, SlotsCommand, Source,
+};
+pub use values::{ProxyName, Slots};
+
+/// A command line that has passed its checks.
+#[derive(Debug, clap::Parser)]
+#[command(
+    name = "codis-admin",
+    about = "The command line of a Codis cluster",
+    long_about = None,
+    disable_version_flag = true,
+    max_term_width = 100
+)]
+pub struct Request {
+    /// What to do.
+    #[command(subcommand)]
+    pub command: Command,
+    /// The options of all commands.
+    #[command(flatten)]
+    pub common: Common,
+}
+
+/// The options of all commands.
+#[derive(Args, Debug, Default)]
+#[command(next_help_heading = "Common options")]
+pub struct Common {
+    /// Admin addresses of the dashboards, separated by commas [default: CODIS_DASHBOARD]
+    #[arg(long, global = true, value_name = "ADDR")]
+    pub dashboard: Option<String>,
+    /// Their password; visible in `ps`: prefer CODIS_ADMIN_AUTH or CODIS_ADMIN_AUTH_FILE
+    #[arg(long, global = true, value_name = "AUTH")]
+    pub admin_auth: Option<String>,
+    /// With json, print one JSON value, and errors as JSON on stderr
+    #[arg(
+        long,
+        global = true,
+        value_enum,
+        default_value_t,
+        value_name = "FORMAT"
+    )]
+    pub output: Format,
+    /// Repeat a command that only reads, every 2 seconds or as given, until Ctrl-C
+    #[arg(
+        long,
+        global = true,
+        value_name = "SECONDS",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "2",
+        value_parser = clap::value_parser!(u32).range(1..)
+    )]
+    pub watch: Option<u32>,
+    /// Log every HTTP call to stderr
+    #[arg(short, global = true)]
+    pub verbose: bool,
+}
+
+/// The form of the output.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+#[allow(
+    missing_docs,
+    reason = "a comment would turn `--help` into its long form"
+)]
+pub enum Format {
+    #[default]
+    Text,
+    Json,
+}
+
+/// What to do.
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// A command for the dashboard.
+    #[command(flatten)]
+    Dashboard(DashboardCommand),
+    /// Print the completion script for a shell
+    #[command(after_help = "Example:\n  source <(codis-admin completions bash)")]
+    Completions {
+        /// The shell
+        shell: clap_complete::Shell,
+    },
+    /// List the flags in the style of Codis 3.2; backups and calls to one proxy need them
+    Flags,
+    /// A call to the admin port of one proxy.
+    #[command(skip)]
+    Proxy(ProxyCall),
+    /// An action on the records in a coordinator.
+    #[command(skip)]
+    Store(Named, StoreAction),
+    /// Converts the dump of Codis 1 or 2 in this file.
+    #[command(skip)]
+    Convert(String),
+}
+
+/// A command for the dashboard.
+#[derive(Debug, Subcommand)]
+pub enum DashboardCommand {
+    /// Show what is wrong, all processes and the last failovers; exit 0 only if all is well
+    #[command(after_help = "Examples:
+  codis-admin status
+  codis-admin status --watch
+  codis-admin status --output json | jq '.findings[].code'")]
+    Status,
+    /// Acknowledge a finding, so that other operators see that it is being handled
+    #[command(after_help = "Example:
+  codis-admin ack replica-down:10.0.0.21:6380 --note 'new disk on Monday'")]
+    Ack {
+        /// The id that `status` shows
+        finding: String,
+        /// A note for the other operators
+        #[arg(long)]
+        note: Option<String>,
+        /// Withdraw the acknowledgement
+        #[arg(long, conflicts_with = "note")]
+        undo: bool,
+    },
+    /// List the last failovers, or show the timeline of the last one of a group
+    #[command(after_help = "Examples:\n  codis-admin failovers\n  codis-admin failovers 3")]
+    Failovers {
+        /// The id of a group
+        group: Option<u32>,
+        /// False for `--failovers`.
+        #[arg(skip = true)]
+        has_header: bool,
+    },
+    /// List who changed what, oldest first
+    #[command(after_help = "Examples:
+  codis-admin audit --who alice
+  codis-admin audit --grep promote --limit 5")]
+    Audit(AuditFilter),
+    /// List the slow requests of all proxies, newest first
+    #[command(after_help = "Example:\n  codis-admin slowlog --limit 10")]
+    Slowlog {
+        /// The most requests to list
+        #[arg(long, value_name = "N", default_value_t = 25)]
+        limit: usize,
+    },
+    /// List and change groups and their servers
+    #[command(subcommand, alias = "groups", after_help = objects::GROUP_EXAMPLES)]
+    Group(GroupCommand),
+    /// List, assign and move slots
+    #[command(subcommand, after_help = objects::SLOTS_EXAMPLES)]
+    Slots(SlotsCommand),
+    /// List, add and remove proxies
+    #[command(subcommand, alias = "proxies", after_help = objects::PROXY_EXAMPLES)]
+    Proxy(ProxyCommand),
+    /// List, add and remove sentinels
+    #[command(subcommand, alias = "sentinels", after_help = objects::SENTINEL_EXAMPLES)]
+    Sentinel(SentinelCommand),
+    /// Copy the data of other servers into the product, or compare it
+    #[command(subcommand, after_help = objects::IMPORT_EXAMPLES)]
+    Import(ImportCommand),
+    /// Set when the proxies acknowledge a write
+    #[command(after_help = "Example:\n  codis-admin write-ack sync")]
+    WriteAck {
+        /// sync, a number of replicas, or `file` for proxy_write_ack in dashboard.toml
+        mode: String,
+    },
+    /// Prints the overview, or this member of it, as JSON.
+    #[command(skip)]
+    Overview(Option<String>),
+    /// Prints a list in the format of Codis 3.2.
+    #[command(skip)]
+    Listing(Listing),
+    /// Stops the dashboard.
+    #[command(skip)]
+    Shutdown,
+    /// Makes it read the store again.
+    #[command(skip)]
+    Reload,
+    /// Sets its log level.
+    #[command(skip)]
+    LogLevel(String),
+}
+
+/// Which entries of the audit log to list.
+#[derive(Args, Debug)]
+pub struct AuditFilter {
+    /// The most entries to list
+    #[arg(long, value_name = "N", default_value_t = 50)]
+    pub limit: usize,
+    /// Only those of this user or host
+    #[arg(long, value_name = "NAME")]
+    pub who: Option<String>,
+    /// Only those that contain this text
+    #[arg(long, value_name = "TEXT")]
+    pub grep: Option<String>,
+    /// List the dashboard's own steps and refused calls instead
+    #[arg(long)]
+    pub steps: bool,
+}
+
+/// A list in the format of Codis 3.2.
+#[derive(Clone, Copy, Debug)]
+pub enum Listing {
+    /// `--list-group`.
+    GroupRecords,
+    /// `--list-proxy`.
+    ProxyRecords,
+    /// `--group-status`.
+    Servers,
+    /// `--proxy-status`.
+    Proxies,
+    /// `--slots-status`.
+    Slots,
+}
+
+/// A call to the admin port of one proxy.
+#[derive(Debug)]
+pub struct ProxyCall {
+    /// The address of that port.
+    pub addr: String,
+    /// `product_auth`.
+    pub auth: Option<String>,
+    /// What to do.
+    pub action: ProxyAction,
+}
+
+/// What one proxy is asked to do.
+#[derive(Debug)]
+pub enum ProxyAction {
+    /// Print its overview, or this member of it.
+    Overview(Option<String>),
+    /// Go online.
+    Start,
+    /// Stop.
+    Shutdown,
+    /// Set the log level.
+    LogLevel(String),
+    /// Set its counters to zero.
+    ResetStats,
+    /// Nothing; Codis 3.2 collects garbage.
+    ForceGc,
+    /// Take the slots in a file.
+    FillSlots {
+        /// The file.
+        file: String,
+        /// Lock all of them.
+        locked: bool,
+    },
+}
+
+/// An action on the records in a coordinator. The strings are product names.
+#[derive(Debug)]
+pub enum StoreAction {
+    /// List the products.
+    List,
+    /// Delete the lock of a dead dashboard.
+    RemoveLock(String),
+    /// Print all records.
+    Dump(String),
+    /// Print the records of Codis 1 or 2.
+    DumpLegacy(String),
+    /// Write a dump.
+    Restore(Restore),
+}
+
+/// What to restore.
+#[derive(Debug)]
+pub struct Restore {
+    /// The product to write to.
+    pub product: String,
+    /// The dump; `-` is standard input.
+    pub file: String,
+    /// Without it, nothing is written.
+    pub confirm: bool,
+    /// Skip the safety checks.
+    pub force: bool,
+}
+
+impl Command {
+    /// Returns true if `--watch` may repeat it.
+    pub const fn can_be_watched(&self) -> bool {
+        use DashboardCommand as Asked;
+        matches!(
+            self,
+            Self::Dashboard(
+                Asked::Status
+                    | Asked::Failovers { .. }
+                    | Asked::Audit(_)
+                    | Asked::Slowlog { .. }
+                    | Asked::Group(GroupCommand::List)
+                    | Asked::Slots(SlotsCommand::List)
+                    | Asked::Proxy(ProxyCommand::List)
+                    | Asked::Sentinel(SentinelCommand::List)
+            )
+        )
+    }
+}

@@ -1,0 +1,291 @@
+//! The sub-commands for groups, slots, proxies, sentinels and imports.
+
+use clap::{Args, Subcommand};
+
+use super::values::{ProxyName, Slots, seconds};
+
+pub const GROUP_EXAMPLES: &str = "Examples:
+  codis-admin group list
+  codis-admin group create 4
+  codis-admin group add-server 4 10.0.0.20:6381
+  codis-admin group promote 1 10.0.0.21:6380
+  codis-admin group pause 1 --for 30m --note 'replacing a switch'";
+pub const SLOTS_EXAMPLES: &str = "Examples:
+  codis-admin slots list --watch
+  codis-admin slots move 0-127 --to 4 --wait
+  codis-admin slots move --from 1 --count 64 --to 4
+  codis-admin slots rebalance --by memory --confirm --wait";
+pub const PROXY_EXAMPLES: &str = "Examples:
+  codis-admin proxy list
+  codis-admin proxy add 10.0.0.23:11080
+  codis-admin proxy remove 2";
+pub const SENTINEL_EXAMPLES: &str = "Examples:
+  codis-admin sentinel list
+  codis-admin sentinel add 10.0.0.20:26379";
+pub const IMPORT_EXAMPLES: &str = "Examples:
+  codis-admin import run 10.0.1.5:6379 --dry-run
+  codis-admin import run 10.0.1.5:6379,10.0.1.6:6379 --cut-over
+  codis-admin import verify dump.rdb";
+
+/// A command for groups.
+#[derive(Debug, Subcommand)]
+pub enum GroupCommand {
+    /// List all servers with their role, state, lag, memory and requests
+    List,
+    /// Create an empty group
+    Create {
+        /// Its id, 1 to 9999
+        group: u32,
+    },
+    /// Remove an empty group
+    Remove {
+        /// The id of the group
+        group: u32,
+    },
+    /// Add a server to a group; the first one is the master
+    AddServer {
+        /// The id of the group
+        group: u32,
+        /// HOST:PORT
+        server: String,
+        /// Its data center
+        #[arg(long, value_name = "NAME")]
+        datacenter: Option<String>,
+        /// Add it even if it has data or seems to belong to another product
+        #[arg(long)]
+        force: bool,
+    },
+    /// Remove a server from its group; the process keeps running
+    RemoveServer {
+        /// The id of the group
+        group: u32,
+        /// HOST:PORT
+        server: String,
+    },
+    /// Make a server a replica of its group's master, which replaces its data
+    Replicate {
+        /// HOST:PORT
+        server: String,
+        /// Withdraw the command while it is still queued
+        #[arg(long)]
+        cancel: bool,
+    },
+    /// Make a replica the master of its group
+    Promote {
+        /// The id of the group
+        group: u32,
+        /// HOST:PORT
+        server: String,
+        /// Promote it even if writes may be lost
+        #[arg(long)]
+        force: bool,
+        /// True for `--promote-server`, which prints `--group-status` afterwards.
+        #[arg(skip)]
+        prints_listing: bool,
+    },
+    /// Pause the automatic failover of a group
+    Pause {
+        /// The id of the group
+        group: u32,
+        /// For how long, such as 30m; at most 24h
+        #[arg(long = "for", value_name = "DURATION", value_parser = seconds)]
+        seconds: u64,
+        /// A note for the other operators
+        #[arg(long)]
+        note: Option<String>,
+    },
+    /// End the pause of the automatic failover of a group
+    Resume {
+        /// The id of the group
+        group: u32,
+    },
+    /// Allow or forbid proxies to read from one server, or from all
+    Reads {
+        /// on or off
+        #[arg(
+            action = clap::ArgAction::Set,
+            value_name = "on|off",
+            value_parser = clap::builder::BoolishValueParser::new(),
+            hide_possible_values = true
+        )]
+        allow: bool,
+        /// The id of the group
+        #[arg(requires = "server", required_unless_present = "all")]
+        group: Option<u32>,
+        /// HOST:PORT
+        server: Option<String>,
+        /// All servers of all groups
+        #[arg(long, conflicts_with = "group")]
+        all: bool,
+    },
+    /// Send the slots of a group to all proxies again
+    Resync {
+        /// The id of the group [default: all groups]
+        group: Option<u32>,
+    },
+}
+
+/// A command for slots.
+#[derive(Debug, Subcommand)]
+pub enum SlotsCommand {
+    /// List the slots of each group, and the migrations
+    List,
+    /// Move slots with their keys to another group
+    Move {
+        /// A slot or a range, such as 0-127
+        #[arg(required_unless_present = "from")]
+        slots: Option<Slots>,
+        /// Take them from this group instead; 0 for slots without a group
+        #[arg(
+            long,
+            value_name = "GROUP",
+            conflicts_with = "slots",
+            requires = "count"
+        )]
+        from: Option<u32>,
+        /// How many to take from it
+        #[arg(long, value_name = "N", conflicts_with = "slots")]
+        count: Option<u32>,
+        /// The group that gets them
+        #[arg(long, value_name = "GROUP")]
+        to: u32,
+        /// Wait until they have moved
+        #[arg(long)]
+        wait: bool,
+    },
+    /// Print a plan that balances the groups; --confirm starts it
+    Rebalance {
+        /// What to balance [default: slots]
+        #[arg(long, value_name = "WHAT", value_parser = ["slots", "memory", "keys"])]
+        by: Option<String>,
+        /// Move the slots
+        #[arg(long)]
+        confirm: bool,
+        /// Wait until they have moved
+        #[arg(long, requires = "confirm")]
+        wait: bool,
+    },
+    /// Stop migrations and roll them back
+    Cancel {
+        /// A slot or a range; 0-1023 for all
+        slots: Slots,
+    },
+    /// Pause all migrations
+    Pause,
+    /// Resume all migrations
+    Resume,
+    /// Set the time between two steps of a migration
+    Interval {
+        /// Microseconds, 0 to 1000000
+        micros: i64,
+    },
+    /// Assign slots to a group without moving their keys
+    Assign {
+        /// A slot or a range, such as 0-127
+        slots: Slots,
+        /// The group that gets them
+        #[arg(long, value_name = "GROUP", required_unless_present = "offline")]
+        to: Option<u32>,
+        /// Take them offline instead
+        #[arg(long, conflicts_with = "to")]
+        offline: bool,
+        /// Apply the change [default: only print it]
+        #[arg(long)]
+        confirm: bool,
+    },
+    /// Removes this slot from the queue, unless its migration has started.
+    #[command(skip)]
+    Dequeue(u32),
+    /// Pauses migrations with any value but 0, and resumes them with 0.
+    #[command(skip)]
+    SetDisabled(i64),
+}
+
+/// A command for proxies.
+#[derive(Debug, Subcommand)]
+pub enum ProxyCommand {
+    /// List all proxies with their state, requests and clients
+    List,
+    /// Register a proxy and bring it online
+    Add {
+        /// Its admin address
+        addr: String,
+    },
+    /// Like add, but also for a proxy that is registered already
+    Online {
+        /// Its admin address
+        addr: String,
+    },
+    /// Stop a proxy and remove it from the product
+    Remove {
+        /// Its id, admin address or token
+        proxy: ProxyName,
+        /// Remove its record even if it does not answer
+        #[arg(long)]
+        force: bool,
+    },
+    /// Send all slots to a proxy again
+    Resync {
+        /// Its id, admin address or token [default: all proxies]
+        proxy: Option<ProxyName>,
+        /// Continue after a proxy that fails
+        #[arg(long)]
+        force: bool,
+    },
+}
+
+/// A command for sentinels.
+#[derive(Debug, Subcommand)]
+pub enum SentinelCommand {
+    /// List all sentinels with their state
+    List,
+    /// Add a sentinel
+    Add {
+        /// HOST:PORT
+        addr: String,
+    },
+    /// Remove a sentinel
+    Remove {
+        /// HOST:PORT
+        addr: String,
+        /// Remove it even if it does not answer; safe only if it has stopped
+        #[arg(long)]
+        force: bool,
+    },
+    /// Send the groups to all sentinels again
+    Resync,
+}
+
+/// A command for imports.
+#[derive(Debug, Subcommand)]
+pub enum ImportCommand {
+    /// Copy the data while the clients of the source continue
+    Run {
+        /// What to copy.
+        #[command(flatten)]
+        source: Source,
+        /// Stop writes at the source as soon as everything is copied, without asking
+        #[arg(long)]
+        cut_over: bool,
+        /// Check the source and the product, report, and change nothing
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Compare the data of the source with that of the product
+    Verify(Source),
+}
+
+/// The source of an import.
+#[derive(Args, Debug)]
+pub struct Source {
+    /// Servers (HOST:PORT or redis://...), a node of a Redis Cluster, or RDB and append-only files,
+    /// separated by commas
+    #[arg(value_name = "SOURCE")]
+    pub from: String,
+    /// [USER:]PASSWORD of the source; prefer CODIS_FROM_AUTH or CODIS_FROM_AUTH_FILE
+    #[arg(long, value_name = "AUTH")]
+    pub from_auth: Option<String>,
+    /// product_auth; prefer CODIS_PRODUCT_AUTH or CODIS_PRODUCT_AUTH_FILE
+    #[arg(long, value_name = "AUTH")]
+    pub auth: Option<String>,
+}
