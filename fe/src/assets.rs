@@ -21,18 +21,31 @@ macro_rules! embedded {
 const EMBEDDED: &[(&str, &[u8])] = embedded![
     "index.html",
     "style.css",
-    "app.js",
     "actions.js",
     "api.js",
+    "app.js",
+    "chart.js",
     "dialog.js",
     "dom.js",
-    "figures.js",
-    "findings.js",
-    "model.js",
+    "format.js",
+    "header.js",
+    "i18n.js",
+    "parts.js",
+    "route.js",
+    "search.js",
     "sha256.js",
-    "views.js",
-    "views-history.js",
-    "views-slots.js",
+    "slots.js",
+    "views/failovers.js",
+    "views/findings.js",
+    "views/groups.js",
+    "views/history.js",
+    "views/login.js",
+    "views/members.js",
+    "views/overview.js",
+    "views/slots.js",
+    "views/start.js",
+    "views/traffic.js",
+    "zh.js",
 ];
 
 /// The page needs nothing from elsewhere, and nobody else may frame it.
@@ -184,11 +197,12 @@ mod tests {
     async fn the_embedded_page_is_whole() {
         let assets = Assets::embedded();
         let ui = Path::new(env!("CARGO_MANIFEST_DIR")).join("ui");
-        for entry in std::fs::read_dir(ui).unwrap() {
-            let name = entry.unwrap().file_name().into_string().unwrap();
-            if !name.ends_with(".test.mjs") {
-                let found = assets.find(&format!("/{name}")).await;
-                assert!(found.is_some(), "{name} is not embedded");
+        for folder in ["", "views/"] {
+            for entry in std::fs::read_dir(ui.join(folder)).unwrap() {
+                let name = entry.unwrap().file_name().into_string().unwrap();
+                let found = assets.find(&format!("/{folder}{name}")).await;
+                let is_served = !["views", "types.d.ts"].contains(&name.as_str());
+                assert_eq!(found.is_some(), is_served, "{folder}{name}");
             }
         }
     }

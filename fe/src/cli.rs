@@ -1,14 +1,17 @@
 //! The command line of codis-fe.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use axum::http::HeaderName;
 use clap::{ArgGroup, Parser};
 use codis_runtime::daemon::{self, Base, Threads};
 use codis_runtime::http::Guard;
 use codis_runtime::secret::Secret;
 
-use crate::run;
+use crate::login::{Login, TrustedProxy};
+use crate::{run, users};
 
 /// Serves a web page with all products, and forwards its calls to their dashboards
 #[derive(Parser, Clone, Debug, Default)]
@@ -20,12 +23,12 @@ use crate::run;
         ArgGroup::new("products")
             .required(true)
             .args(codis_coordinator::flag_names())
-            .args(["dashboard_list", "version"])
+            .args(["dashboard_list", "version", "make_hash"])
     )
 )]
 pub struct Options {
     /// Address to listen on, such as 0.0.0.0:18090
-    #[arg(long, value_name = "ADDR", required_unless_present = "version")]
+    #[arg(long, value_name = "ADDR", required_unless_present_any = ["version", "make_hash"])]
     pub listen: Option<String>,
     /// File with the list of products: the output of `codis-admin --dashboard-list`
     #[arg(short, long, value_name = "FILE")]
@@ -37,13 +40,31 @@ pub struct Options {
     // `--a` was unique before there was --admin-auth.
     #[arg(long, value_name = "PATH", alias = "a")]
     pub assets_dir: Option<PathBuf>,
-    /// Password that browsers must send, with any user name; visible in `ps`: prefer
+    /// Password that browsers must send, with any user name, or with --users the one that codis-fe
+    /// sends to dashboards; visible in `ps`: prefer
     /// CODIS_ADMIN_AUTH in the environment, or CODIS_ADMIN_AUTH_FILE with the path of a file
     #[arg(long, value_name = "AUTH")]
     pub admin_auth: Option<String>,
     /// Further host names that browsers may use in the address, separated by commas
     #[arg(long, value_name = "NAMES")]
     pub admin_hosts: Option<String>,
+    /// File with the users who may log in, one NAME:HASH:ROLE per line; ROLE is viewer or operator
+    #[arg(long, value_name = "FILE")]
+    pub users: Option<PathBuf>,
+    /// Header in which a reverse proxy names the user; one that --users does not list is a viewer
+    #[arg(long, value_name = "NAME", requires_all = ["users", "trusted_proxies"])]
+    pub user_header: Option<HeaderName>,
+    /// IP addresses of that reverse proxy, separated by commas
+    #[arg(
+        long,
+        value_name = "IPS",
+        value_delimiter = ',',
+        requires = "user_header"
+    )]
+    pub trusted_proxies: Vec<IpAddr>,
+    /// Read a password from standard input, and print its HASH for --users
+    #[arg(long)]
+    pub make_hash: bool,
     /// Worker threads, at most 1024 [default: 0, one for each CPU]
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub ncpu: Option<i64>,
@@ -63,13 +84,38 @@ impl Options {
     /// # Errors
     /// The password cannot be read.
     pub fn guard(&self) -> anyhow::Result<Guard> {
-        let password = Secret::of("CODIS_ADMIN_AUTH").read(self.admin_auth.as_deref())?;
         let hosts = self.admin_hosts.as_deref().unwrap_or_default();
-        Ok(Guard::new(&password.unwrap_or_default(), hosts))
+        Ok(match self.users {
+            Some(_) => Guard::new("", hosts).before_login(),
+            None => Guard::new(&self.password()?, hosts),
+        })
+    }
+
+    /// Returns the login, if `--users` is given.
+    ///
+    /// # Errors
+    /// The users or the password cannot be read.
+    pub fn login(&self) -> anyhow::Result<Option<Login>> {
+        let proxy = self.user_header.clone().map(|header| TrustedProxy {
+            header,
+            addrs: self.trusted_proxies.clone(),
+        });
+        let login = |file| Login::new(file, proxy, &self.password()?);
+        self.users.clone().map(login).transpose()
+    }
+
+    fn password(&self) -> anyhow::Result<String> {
+        let password = Secret::of("CODIS_ADMIN_AUTH").read(self.admin_auth.as_deref())?;
+        Ok(password.unwrap_or_default())
     }
 }
 
 fn start(options: &Options) -> anyhow::Result<()> {
+    if options.make_hash {
+        let line = std::io::stdin().lines().next().transpose()?;
+        println!("{}", users::hash(&line.unwrap_or_default())?);
+        return Ok(());
+    }
     // The parser would not ask for an option that contradicts another one given.
     options.store.named()?;
     let log = options.base.start_log()?;

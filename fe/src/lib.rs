@@ -8,12 +8,15 @@
 //! Invariants: the last good table is kept when it cannot be read again; a dashboard that hangs
 //! delays its own callers and nobody else; nothing is answered from files outside of the assets.
 //!
-//! Like the original it knows no users: who reaches its port can change every product. Put it
-//! behind a proxy that asks who is there.
+//! With `--users`, every call passes [`login`], which checks the caller's role and names the caller
+//! to the dashboard.
 
 pub mod assets;
 pub mod cli;
 pub mod directory;
 pub mod list;
+pub mod login;
 pub mod run;
 pub mod serve;
+mod status;
+mod users;

@@ -24,7 +24,7 @@ pub async fn run(options: Options, log: telemetry::Handle) -> anyhow::Result<()>
         Some(dir) => Assets::of_dir(dir)?,
         None => Assets::embedded(),
     };
-    let guard = options.guard()?;
+    let (guard, login) = (options.guard()?, options.login()?);
     let listen = options.listen.as_deref().context("--listen is missing")?;
     let listener = http::bind(listen).await?;
     let source = source(&options).await?;
@@ -41,7 +41,9 @@ pub async fn run(options: Options, log: telemetry::Handle) -> anyhow::Result<()>
         options.base.show(&format!("codis-fe: {trouble}"));
     }
     options.base.started();
-    let fe = Fe::new(directory, assets, counters).guarded(guard);
+    let fe = Fe::new(directory, assets, counters)
+        .guarded(guard)
+        .with_login(login);
     let router = serve::router(fe, standard.routes());
     http::serve(listener, router, shutdown)
         .await

@@ -6,19 +6,25 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::HttpBody as _;
 use axum::extract::{Query, Request, State};
-use axum::http::{Method, StatusCode, Uri, header};
+use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use codis_core::addr::Addr;
+use codis_core::api::Status;
+use codis_core::audit::USER_HEADER;
 use codis_core::json;
 use codis_runtime::http::forward::{ForwardError, Forwarder, Hop};
-use codis_runtime::http::{Guard, Guarded};
+use codis_runtime::http::{ClientError, Guard, Guarded};
 use codis_runtime::metrics::Metrics;
+use futures_util::future::join_all;
 use prometheus_client::metrics::counter::Counter;
+use serde::Deserialize;
 
 use super::assets::Assets;
 use super::directory::Directory;
+use super::login::{self, Login};
+use super::status::{self, Reader, Summary};
 
 /// How long a dashboard may take to accept a connection.
 const DIAL_MAX: Duration = Duration::from_secs(10);
@@ -81,6 +87,8 @@ pub struct Fe {
     forwarder: Forwarder,
     counters: Counters,
     guard: Guard,
+    login: Option<Arc<Login>>,
+    reader: Arc<Reader>,
 }
 
 impl Fe {
@@ -92,6 +100,8 @@ impl Fe {
             forwarder: Forwarder::new(DIAL_MAX),
             counters,
             guard: Guard::new("", ""),
+            login: None,
+            reader: Arc::default(),
         }
     }
 
@@ -100,6 +110,13 @@ impl Fe {
     #[must_use]
     pub fn guarded(self, guard: Guard) -> Self {
         Self { guard, ..self }
+    }
+
+    /// Requires a login for everything but the files of the page, `/live` and `/ready`.
+    #[must_use]
+    pub fn with_login(self, login: Option<Login>) -> Self {
+        let login = login.map(Arc::new);
+        Self { login, ..self }
     }
 }
 
@@ -114,28 +131,73 @@ pub fn router(fe: Fe, standard: Router) -> Guarded {
     });
     let routes = Router::new()
         .route("/list", get(list))
+        .route("/status", get(status))
+        .route("/session", get(async || codis_runtime::http::json(&())))
         .fallback(forward)
         .with_state(fe.clone())
         .merge(standard)
-        .layer(middleware::from_fn_with_state(fe, first));
+        .layer(middleware::from_fn_with_state(fe.clone(), forward_first))
+        .layer(middleware::from_fn_with_state(fe, admit));
     guard.over(routes)
 }
 
-/// Files and what is to be forwarded come before every route but `/list`.
-async fn first(State(fe): State<Fe>, request: Request, next: Next) -> Response {
+/// Serves the files of the page to everybody, and passes all other calls to the login.
+async fn admit(State(fe): State<Fe>, mut request: Request, next: Next) -> Response {
+    // Only the login names users to the dashboards.
+    request.headers_mut().remove(USER_HEADER);
     let path = request.uri().path();
-    if path == "/list" {
-        return next.run(request).await;
-    }
-    if matches!(*request.method(), Method::GET | Method::HEAD)
+    let reads = matches!(*request.method(), Method::GET | Method::HEAD);
+    if reads
+        && path != "/list"
         && let Some(file) = fe.assets.find(path).await
     {
         return file;
     }
-    if product(request.uri()).is_some() {
+    let is_probe = reads && ["/live", "/ready"].contains(&path) && request.uri().query().is_none();
+    match fe.login.filter(|_| !is_probe) {
+        Some(login) => login::pass(State(login), request, next).await,
+        None => next.run(request).await,
+    }
+}
+
+/// What is to be forwarded comes before every route but `/list`.
+async fn forward_first(State(fe): State<Fe>, request: Request, next: Next) -> Response {
+    if request.uri().path() != "/list" && product(request.uri()).is_some() {
         return forward(State(fe), request).await;
     }
     next.run(request).await
+}
+
+#[derive(Deserialize)]
+struct Which {
+    product: Option<String>,
+}
+
+/// Returns the status of one product, or a summary of each.
+async fn status(State(fe): State<Fe>, Query(which): Query<Which>, headers: HeaderMap) -> Response {
+    let auth = headers
+        .get(header::AUTHORIZATION)
+        .and_then(|it| it.to_str().ok());
+    let Some(name) = which.product else {
+        let names = fe.directory.names().await;
+        let summaries = names.iter().map(async |name| {
+            let status = fe.status(name, auth).await?;
+            Some(
+                status
+                    .unwrap_or_else(|error| fe.reader.unreadable(name, &error))
+                    .into(),
+            )
+        });
+        let mut summaries: Vec<Summary> = join_all(summaries).await.into_iter().flatten().collect();
+        status::sort(&mut summaries);
+        return codis_runtime::http::json(&summaries);
+    };
+    match fe.status(&name, auth).await {
+        None => StatusCode::FORBIDDEN.into_response(),
+        Some(Ok(status)) => codis_runtime::http::json(&status),
+        Some(Err(ClientError::Status { code: 401, .. })) => Guard::challenge(),
+        Some(Err(error)) => codis_runtime::http::json(&fe.reader.unreadable(&name, &error)),
+    }
 }
 
 async fn list(State(fe): State<Fe>) -> Response {
@@ -179,6 +241,22 @@ async fn forward(State(fe): State<Fe>, request: Request) -> Response {
 }
 
 impl Fe {
+    /// Returns `None` for an unknown product.
+    async fn status(&self, name: &str, auth: Option<&str>) -> Option<Result<Status, ClientError>> {
+        let addr = self.directory.find(name).await?;
+        let status = self.reader.read(name, &addr, auth).await;
+        if status.as_ref().is_err_and(ClientError::is_unsent)
+            && let Some(moved) = self
+                .directory
+                .find_again(name)
+                .await
+                .filter(|to| *to != addr)
+        {
+            return Some(self.reader.read(name, &moved, auth).await);
+        }
+        Some(status)
+    }
+
     async fn send(&self, name: &str, to: &str, request: Request) -> Result<Response, ForwardError> {
         if to.is_empty() {
             let reason = format!("no dashboard of {name} is running: start codis-dashboard");

@@ -1,321 +1,279 @@
-// Every change that the page offers: what is called, what it will do, and the same as a command.
-// No browser in here: tests run it with node.
+// Every change that the page offers: its calls, its effect, and the same as a command.
 
-import { haConflict, proxies } from "./model.js";
+import { groupName } from "./format.js";
+import { t } from "./i18n.js";
+import { bySlot, moving, SLOTS } from "./slots.js";
 
-/**
- * @typedef {{name: string, label: string, kind?: "text" | "number" | "checkbox", value?: any, min?: number,
- *   max?: number, optional?: boolean}} Field
- * @typedef {{title: string, fields?: Field[], danger?: boolean, query?: (f: any) => Record<string, string>,
- *   words: (f: any) => (string | number)[], command: (f: any) => string,
- *   effect: (f: any, stats: any) => string[], plan?: boolean}} Action
- */
-
-const SAFE = /^[\w.:,@%+/=-]+$/;
-
-/** A value as one word of a shell. */
-export const quoted = (value) => {
+/** Returns a value as one word of a shell. @param {string | number} value */
+export function quoted(value) {
   const text = String(value);
-  return SAFE.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
-};
-
-const flags = (pairs) =>
-  Object.entries(pairs).map(([name, value]) =>
-    value === true ? `--${name}` : `--${name}=${quoted(value)}`).join(" ");
-
-const groupOf = (stats, gid) => stats.group.models.find((group) => group.id === Number(gid));
-const countOf = (stats, gid) => stats.slots.filter((slot) => slot.group_id === Number(gid)).length;
-const missing = (stats, gid) =>
-  groupOf(stats, gid)?.servers.length ? [] : [`group-${gid} does not exist or is empty: this will be refused.`];
-
-const CONFLICT = "The sentinels name another master than the dashboard in some group: this applies the dashboard's master.";
-const conflict = (stats) => (haConflict(stats) ? [CONFLICT] : []);
-
-const GID = { name: "gid", label: "Group", kind: "number", min: 1, max: 9999 };
-const ADDR = { name: "addr", label: "Address (host:port)" };
-const SLOT = { kind: "number", min: 0, max: 1023 };
-
-/** Changes of proxies. */
-export const proxyActions = {
-  create: {
-    title: "New proxy",
-    fields: [{ ...ADDR, label: "Admin address (host:port)" }],
-    words: (f) => ["proxy", "create", "X", f.addr],
-    command: (f) => flags({ "create-proxy": true, addr: f.addr }),
-    effect: (f) => [`The proxy at ${f.addr} is registered, receives all slots, and accepts clients.`],
-  },
-  reinit: (proxy, stats) => ({
-    title: `SYNC proxy-${proxy.id}`,
-    danger: haConflict(stats),
-    words: () => ["proxy", "reinit", "X", proxy.token],
-    command: () => flags({ "reinit-proxy": true, token: proxy.token }),
-    effect: () => [
-      `All slots and the sentinels are sent to ${proxy.admin_addr}; clients stay connected.`, ...conflict(stats)],
-  }),
-  remove: (proxy, force) => ({
-    title: `${force ? "Force remove" : "Remove"} proxy-${proxy.id}`,
-    danger: true,
-    words: () => ["proxy", "remove", "X", proxy.token, force ? 1 : 0],
-    command: () => flags({ "remove-proxy": true, token: proxy.token, ...(force ? { force: true } : {}) }),
-    effect: (_, stats) => {
-      const left = proxies(stats).filter((p) => p.status === "HEALTHY" && p.token !== proxy.token).length;
-      const alive = proxy.figures?.sessions?.alive ?? 0;
-      return [
-        `The proxy at ${proxy.proxy_addr} is shut down; ${alive} clients lose their connection.`,
-        `${left} healthy proxies are left.`,
-        force ? "Its record is deleted even if it does not answer: if it still runs, it serves clients with its last routes."
-          : "If it does not answer, it stays registered.",
-      ];
-    },
-  }),
-};
-
-/** Changes of groups and servers. */
-export const groupActions = {
-  create: {
-    title: "New group",
-    fields: [GID],
-    words: (f) => ["group", "create", "X", f.gid],
-    command: (f) => flags({ "create-group": true, gid: f.gid }),
-    effect: (f, stats) => [groupOf(stats, f.gid) ? `group-${f.gid} exists: this will be refused.`
-      : `group-${f.gid} is created, without servers or slots.`],
-  },
-  remove: (gid) => ({
-    title: `Remove group-${gid}`,
-    danger: true,
-    words: () => ["group", "remove", "X", gid],
-    command: () => flags({ "remove-group": true, gid }),
-    effect: (_, stats) => [countOf(stats, gid) ? `group-${gid} still owns ${countOf(stats, gid)} slots.`
-      : `The empty group-${gid} is removed.`],
-  }),
-  add: (gid) => ({
-    title: "Add server",
-    fields: [{ ...GID, value: gid }, ADDR, { name: "dc", label: "Data center", optional: true },
-      { name: "force", label: "Add even if the checks fail", kind: "checkbox" }],
-    words: (f) => ["group", "add", "X", f.gid, f.addr, ...(f.dc ? [f.dc] : [])],
-    query: (f) => (f.force ? { force: "1" } : {}),
-    command: (f) => flags({ "group-add": true, gid: f.gid, addr: f.addr, ...(f.dc ? { datacenter: f.dc } : {}),
-      ...(f.force ? { force: true } : {}) }),
-    effect: (f, stats) => {
-      const first = groupOf(stats, f.gid)?.servers.length === 0;
-      return [f.force ? "Adds the server even if it belongs to another product or already holds data."
-        : "The dashboard checks the server first, and rejects it with the reason if a check fails.", first ? `${f.addr} becomes the master of group-${f.gid}.`
-        : `${f.addr} becomes the last server of group-${f.gid}. It follows the master after a sync action (Sync).`];
-    },
-  }),
-  del: (gid, addr) => ({
-    title: `Remove server ${addr}`,
-    danger: true,
-    words: () => ["group", "del", "X", gid, addr],
-    command: () => flags({ "group-del": true, gid, addr }),
-    effect: (_, stats) => {
-      const real = stats.sentinels?.masters?.[String(gid)] === addr;
-      return [`${addr} is removed from group-${gid}; the Redis process keeps running.`,
-        ...(real ? ["The sentinels name it as the master!"] : [])];
-    },
-  }),
-  resync: (gid, stats) => ({
-    title: `SYNC group-${gid}`,
-    danger: haConflict(stats),
-    words: () => ["group", "resync", "X", gid],
-    command: () => flags({ "resync-group": true, gid }),
-    effect: () => [`The ${countOf(stats, gid)} slots of group-${gid} are sent to all proxies.`, ...conflict(stats)],
-  }),
-  resyncAll: (stats) => ({
-    title: "SYNC all groups",
-    danger: haConflict(stats),
-    words: () => ["group", "resync-all", "X"],
-    command: () => flags({ "resync-group": true, all: true }),
-    effect: () => [`The slots of ${stats.group.models.length} groups are sent to all proxies.`, ...conflict(stats)],
-  }),
-  promote: (gid, server, resume) => ({
-    title: `${resume ? "Resume the promotion of" : "Promote"} ${server.addr}`,
-    danger: server.ha !== "real_master",
-    words: () => ["group", "promote", "X", gid, server.addr],
-    command: () => flags({ "promote-server": true, gid, addr: server.addr }),
-    effect: (_, stats) => {
-      const group = groupOf(stats, gid);
-      const real = stats.sentinels?.masters?.[String(gid)];
-      return [`${server.addr} becomes the master of group-${gid} in place of ${group?.servers[0]?.server}.`,
-        `Proxies hold requests for its ${countOf(stats, gid)} slots until the promotion ends.`,
-        server.status === "HEALTHY" ? `Its replication link is ${server.link}.` : `It is ${server.status}: ${server.detail}`,
-        ...(real && real !== server.addr ? [`The sentinels name ${real} as master.`] : [])];
-    },
-  }),
-  replica: (gid, addr, on) => ({
-    title: `${on ? "Enable" : "Disable"} reads from ${addr}`,
-    words: () => ["group", "replica-groups", "X", gid, addr, on ? 1 : 0],
-    command: () => flags({ "replica-groups": true, gid, addr, [on ? "enable" : "disable"]: true }),
-    effect: () => [`Proxies ${on ? "may read" : "stop reading"} slots of group-${gid} from ${addr}.`],
-  }),
-  replicaAll: (on) => ({
-    title: `${on ? "Enable" : "Disable"} reads from all servers`,
-    words: () => ["group", "replica-groups-all", "X", on ? 1 : 0],
-    command: () => flags({ "replica-groups": true, all: true, [on ? "enable" : "disable"]: true }),
-    effect: (_, stats) => [`Proxies ${on ? "may read from every server" : "read from masters alone"}: ${
-      stats.group.models.length} groups change.`],
-  }),
-  sync: (gid, server) => ({
-    title: `Sync action for ${server.addr}`,
-    danger: server.index === 0,
-    words: () => ["group", "action", "create", "X", server.addr],
-    command: () => flags({ "sync-action": true, create: true, addr: server.addr }),
-    effect: (_, stats) => [server.index === 0 ? `${server.addr} is made a master: it follows no server.`
-      : `${server.addr} is made a replica of ${groupOf(stats, gid)?.servers[0].server}: its own data is replaced.`],
-  }),
-  unsync: (server) => ({
-    title: `Cancel the sync action of ${server.addr}`,
-    words: () => ["group", "action", "remove", "X", server.addr],
-    command: () => flags({ "sync-action": true, remove: true, addr: server.addr }),
-    effect: () => [`The ${server.action} sync action is removed; the server does not change.`],
-  }),
-};
-
-/** What a rebalance makes equal. */
-export const REBALANCE = { slots: "number", memory: "memory of the masters", keys: "number of keys" };
-
-/** Changes of slots. */
-export const slotActions = {
-  range: {
-    title: "Migrate range",
-    fields: [{ ...SLOT, name: "beg", label: "From slot" }, { ...SLOT, name: "end", label: "To slot" },
-      { ...GID, label: "To group" }],
-    words: (f) => ["slots", "action", "create-range", "X", f.beg, f.end, f.gid],
-    command: (f) => flags({ "slot-action": true, "create-range": true, beg: f.beg, end: f.end, gid: f.gid }),
-    effect: (f, stats) => {
-      const chosen = stats.slots.filter((slot) => slot.id >= f.beg && slot.id <= f.end);
-      const from = [...new Set(chosen.map((slot) => slot.group_id))].map((gid) => gid || "offline");
-      const stop = chosen.find((slot) => slot.action?.state || slot.group_id === Number(f.gid));
-      return [`${chosen.length} slots move from ${from.join(", ")} to group-${f.gid}, with their keys.`,
-        ...(stop ? [`slot-${stop.id} is migrating or already in that group: this will be refused.`] : []),
-        ...missing(stats, f.gid)];
-    },
-  },
-  some: {
-    title: "Migrate some",
-    fields: [{ ...GID, name: "src", label: "From group (0: offline)", min: 0 },
-      { ...GID, name: "dst", label: "To group" },
-      { ...SLOT, name: "num", label: "How many slots", min: 1, max: 1024 }],
-    words: (f) => ["slots", "action", "create-some", "X", f.src, f.dst, f.num],
-    command: (f) => flags({ "slot-action": true, "create-some": true, "gid-from": f.src, "gid-to": f.dst,
-      "num-slots": f.num }),
-    effect: (f, stats) => {
-      const free = stats.slots.filter((slot) => slot.group_id === Number(f.src) && !slot.action?.state);
-      const some = f.src === f.dst ? [] : free.slice(0, Number(f.num));
-      const span = some.length ? `, ${some[0].id} to ${some.at(-1).id}` : "";
-      return [`${some.length} slots${span} move from ${Number(f.src) ? `group-${f.src}` : "offline"} to group-${f.dst}.`,
-        ...missing(stats, f.dst)];
-    },
-  },
-  one: {
-    title: "Migrate one slot",
-    fields: [{ ...SLOT, name: "sid", label: "Slot" }, { ...GID, label: "To group" }],
-    words: (f) => ["slots", "action", "create", "X", f.sid, f.gid],
-    command: (f) => flags({ "slot-action": true, create: true, sid: f.sid, gid: f.gid }),
-    effect: (f, stats) => {
-      const slot = stats.slots[f.sid];
-      return [`slot-${f.sid} moves from ${slot?.group_id ? `group-${slot.group_id}` : "offline"} to group-${f.gid}.`,
-        ...missing(stats, f.gid)];
-    },
-  },
-  remove: (sid) => ({
-    title: `Remove the pending action of slot-${sid}`,
-    words: () => ["slots", "action", "remove", "X", sid],
-    command: () => flags({ "slot-action": true, remove: true, sid }),
-    effect: () => [`slot-${sid} stays in its group.`],
-  }),
-  cancel: (sid) => ({
-    title: `Cancel the migration of slot-${sid}`,
-    danger: true,
-    words: () => ["slots", "action", "cancel", "X", sid],
-    command: () => flags({ "slot-action": true, cancel: true, sid }),
-    effect: (_, stats) => [`Keys of slot-${sid} that have moved are moved back to group-${stats.slots[sid]?.group_id}.`],
-  }),
-  cancelAll: {
-    title: "Cancel all migrations",
-    danger: true,
-    words: () => ["slots", "action", "cancel-range", "X", 0, 1023],
-    command: () => flags({ "slot-action": true, "cancel-range": true, beg: 0, end: 1023 }),
-    effect: (_, stats) => [`${stats.slots.filter((slot) => slot.action?.state).length} slots stay in their groups, and keys that have left them are moved back.`,
-      "Slots that have moved already stay where they are."],
-  },
-  disabled: (on) => ({
-    title: `${on ? "Disable" : "Enable"} migration`,
-    words: () => ["slots", "action", "disabled", "X", on ? 1 : 0],
-    command: () => flags({ "slot-action": true, disabled: on ? 1 : 0 }),
-    effect: (_, stats) => [`${stats.slots.filter((slot) => slot.action?.state).length} slots ${
-      on ? "wait until migration is enabled again" : "continue to migrate"}.`],
-  }),
-  interval: (now) => ({
-    title: "Pause between migration steps",
-    fields: [{ name: "us", label: "Microseconds", kind: "number", min: 0, max: 1000000, value: now }],
-    words: (f) => ["slots", "action", "interval", "X", f.us],
-    command: (f) => flags({ "slot-action": true, interval: f.us }),
-    effect: (f) => [`Each slot waits ${f.us} us between two steps; it was ${now} us.`],
-  }),
-  rebalance: (by) => ({
-    title: `Rebalance all slots by ${REBALANCE[by]}`,
-    plan: true,
-    words: (_, confirm = 1) => ["slots", "rebalance", "X", confirm],
-    query: () => (by === "slots" ? {} : { by }),
-    command: () => flags({ rebalance: true, ...(by === "slots" ? {} : { by }), confirm: true }),
-    effect: () => [],
-  }),
-};
-
-/** Changes of sentinels. */
-export const sentinelActions = {
-  add: {
-    title: "Add sentinel",
-    fields: [ADDR],
-    words: (f) => ["sentinels", "add", "X", f.addr],
-    command: (f) => flags({ "sentinel-add": true, addr: f.addr }),
-    effect: (f) => [`${f.addr} monitors every group, and proxies subscribe to its events.`],
-  },
-  del: (addr, force) => ({
-    title: `${force ? "Force remove" : "Remove"} sentinel ${addr}`,
-    danger: true,
-    words: () => ["sentinels", "del", "X", addr, force ? 1 : 0],
-    command: () => flags({ "sentinel-del": true, addr, ...(force ? { force: true } : {}) }),
-    effect: (_, stats) => [`${addr} stops monitoring this product; ${
-      stats.sentinels.model.servers.length - 1} sentinels are left.`,
-    ...(force ? ["Its record is deleted even if it does not answer: it then continues to monitor and vote."] : [])],
-  }),
-  resync: (stats) => ({
-    title: "SYNC sentinels",
-    danger: haConflict(stats),
-    words: () => ["sentinels", "resync-all", "X"],
-    command: () => flags({ "sentinel-resync": true }),
-    effect: () => [`${stats.sentinels.model.servers?.length ?? 0} sentinels are configured to monitor ${
-      stats.group.models.length} groups, and proxies to subscribe to their events.`, ...conflict(stats)],
-  }),
-};
-
-/** The whole command line of an action. */
-export const commandLine = (dashboard, action, fields) => adminLine(dashboard, action.command(fields));
-
-/** The command line of codis-admin with these flags. */
-export const adminLine = (dashboard, flags) => `codis-admin --dashboard=${quoted(dashboard)} ${flags}`;
-
-/** Runs of neighbouring slots with the same target, as codis-admin prints a plan. */
-export function planLines(plan) {
-  const moves = Object.entries(plan).map(([sid, gid]) => [Number(sid), gid]).sort((a, b) => a[0] - b[0]);
-  const runs = [];
-  for (const [sid, gid] of moves) {
-    const last = runs.at(-1);
-    if (last && last.gid === gid && last.end + 1 === sid) last.end = sid;
-    else runs.push({ beg: sid, end: sid, gid });
-  }
-  const digits = (sid) => String(sid).padStart(4, "0");
-  return runs.map((run) => `[${digits(run.beg)},${digits(run.end)}] => ${run.gid}`);
+  return /^[\w.:,@%+/=-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }
 
-/** What is wrong with the value of a field, or an empty text. */
+/** Adds the address of the dashboard to a command of codis-admin. @param {string} command @param {string} dashboard */
+export const withDashboard = (command, dashboard) =>
+  command.replace(/^codis-admin /, () => `codis-admin --dashboard=${quoted(dashboard)} `);
+
+/** @param {Action} action @param {Values} values @param {string} dashboard */
+export function commands(action, values, dashboard) {
+  const lines = action.steps(values).map(({ command }) => command.filter((word) => word !== false).map(quoted));
+  return lines.map((words) => withDashboard(`codis-admin ${words.join(" ")}`, dashboard)).join("\n");
+}
+
+/** Returns what is wrong with a value, or "". @param {Field} field @param {string} text */
 export function fieldProblem(field, text) {
+  const { label, min = 0, max = 0 } = field;
   if (field.kind === "checkbox") return "";
-  if (text.trim() === "") return field.optional ? "" : `${field.label} is missing`;
-  if (field.kind !== "number") return /\s/.test(text.trim()) ? `${field.label}: spaces are not allowed` : "";
+  if (text.trim() === "") return field.optional ? "" : t("{label}: a value is required.", { label });
   const value = Number(text);
-  const fits = Number.isInteger(value) && value >= field.min && value <= field.max;
-  return fits ? "" : `${field.label}: expected a whole number from ${field.min} to ${field.max}`;
+  const fits = field.kind !== "number" || (Number.isInteger(value) && value >= min && value <= max);
+  return fits ? "" : t("{label}: enter a whole number from {min} to {max}.", { label, min, max });
 }
+
+/** A step. @param {string} route @param {(string | number)[]} parameters @param {(string | number | false)[]} command @param {Record<string, string>} [query] */
+const step = (route, parameters, command, query) => ({ route, parameters, command, query });
+const always = () => true;
+/** @param {Values} values */
+const forced = (values) => Boolean(values.force);
+/** @param {Values} values @returns {Record<string, string>} */
+const forceQuery = (values) => (values.force ? { force: "1" } : {});
+/** @param {string} label @returns {Field} */
+const force = (label) => ({ name: "force", kind: "checkbox", label });
+/** @returns {Field} */
+const note = () => ({ name: "note", label: t("Note for other operators"), optional: true });
+/** @param {Values} values */
+const noteFlag = (values) => values.note !== "" && `--note=${values.note}`;
+
+/** @param {Finding} finding @returns {Action} */
+export const acknowledge = ({ id }) => ({
+  title: t("Acknowledge"),
+  fields: [note()],
+  steps: (v) => [step("findings/ack", [id], ["ack", id, noteFlag(v)], { note: v.note })],
+  effect: () => [t("Others see that you have seen this finding, until it ends or gets worse.")],
+});
+
+/** @param {Finding} finding @returns {Action} */
+export const unacknowledge = ({ id }) => ({
+  title: t("Withdraw acknowledgement"),
+  steps: () => [step("findings/unack", [id], ["ack", id, "--undo"])],
+  effect: () => [t("The finding counts as new again.")],
+});
+
+/** @param {Status} status @returns {Action} */
+export const createGroup = (status) => ({
+  title: t("Create group"),
+  fields: [{ name: "gid", label: t("Group"), kind: "number", min: 1, max: 9999, value: (status.groups.at(-1)?.id ?? 0) + 1 }],
+  steps: (v) => [step("group/create", [v.gid], ["group", "create", v.gid])],
+  effect: (v) => [t("Group {id} is created without servers or slots.", { id: v.gid })],
+});
+
+/** @param {Group} group @returns {Action} */
+export const removeGroup = ({ id }) => ({
+  title: t("Remove group"),
+  steps: () => [step("group/remove", [id], ["group", "remove", id])],
+  effect: () => [t("The empty group {id} is removed.", { id })],
+});
+
+/** @param {string} addr */
+const replicateStep = (addr) => step("group/action/create", [addr], ["group", "replicate", addr]);
+
+/** @param {Group} group @returns {Action} */
+export const addServer = ({ id, servers: [master] }) => ({
+  title: t("Add server"),
+  fields: [
+    { name: "addr", label: t("Address (host:port)") },
+    { name: "dc", label: t("Data center"), optional: true },
+    ...(master ? [/** @type {Field} */ ({ name: "replicate", kind: "checkbox", value: true, label: t("Make it a replica at once") })] : []),
+    force(t("Add it even if it has data or seems to belong to another product")),
+  ],
+  danger: forced,
+  steps: (v) => [
+    step("group/add", [id, v.addr, ...(v.dc ? [v.dc] : [])],
+      ["group", "add-server", id, v.addr, v.dc !== "" && `--datacenter=${v.dc}`, v.force && "--force"], forceQuery(v)),
+    ...(v.replicate ? [replicateStep(v.addr)] : []),
+  ],
+  effect: ({ addr, replicate }) => [
+    master ? t("{addr} is added to group {id}.", { addr, id }) : t("{addr} becomes the master of group {id}.", { addr, id }),
+    ...(replicate ? [t("{addr} replicates {master}, which replaces its own data.", { addr, master: master.addr })] : []),
+  ],
+});
+
+/** @param {Group} group @param {Server} server @returns {Action} */
+export const removeServer = ({ id, servers }, { addr, state }) => ({
+  title: t("Remove server"),
+  danger: () => state === "up" && servers.length === 2,
+  steps: () => [step("group/del", [id, addr], ["group", "remove-server", id, addr])],
+  effect: () => [t("{addr} is removed from group {id}. Its process keeps running.", { addr, id }),
+    ...(servers.length === 2 ? [t("The group has no replica afterwards.")] : [])],
+});
+
+/** @param {Group} group @param {Server} server @returns {Action} */
+export const promote = ({ id, slots, servers: [master] }, { addr, replication }) => ({
+  title: t("Promote"),
+  fields: [force(t("Promote it even if writes may be lost"))],
+  danger: (v) => v.force || !["in-sync", "replicating"].includes(replication),
+  steps: (v) => [step("group/promote", [id, addr], ["group", "promote", id, addr, v.force && "--force"], forceQuery(v))],
+  effect: () => [t("{addr} becomes the master of group {id} in place of {master}.", { addr, id, master: master.addr }),
+    t("Proxies hold the requests for its {slots} slots meanwhile.", { slots }),
+    ...(master.state === "up" ? [] : [t("The master does not answer, so its last writes cannot be handed over.")])],
+});
+
+/** @param {Group} group @param {Server} server @returns {Action} */
+export const replicate = ({ id, servers: [master] }, { addr }) => ({
+  title: addr === master.addr ? t("Make it a master") : t("Make it a replica"),
+  danger: always,
+  steps: () => [replicateStep(addr)],
+  effect: () => [addr === master.addr ? t("{addr} becomes the master of group {id}.", { addr, id })
+    : t("{addr} replicates {master}, which replaces its own data.", { addr, master: master.addr })],
+});
+
+/** @param {Server} server @returns {Action} */
+export const cancelReplicate = ({ addr }) => ({
+  title: t("Cancel queued replication"),
+  steps: () => [step("group/action/remove", [addr], ["group", "replicate", addr, "--cancel"])],
+  effect: () => [t("{addr} stays as it is.", { addr })],
+});
+
+/** @param {Group} group @param {Server} server @returns {Action} */
+export const toggleReads = ({ id }, { addr, reads }) => ({
+  title: reads ? t("Stop reads") : t("Allow reads"),
+  steps: () => [step("group/replica-groups", [id, addr, reads ? 0 : 1], ["group", "reads", reads ? "off" : "on", id, addr])],
+  effect: () => [reads ? t("Proxies no longer choose {addr} for reads.", { addr })
+    : t("Proxies may send reads to {addr}. A replica may return older values.", { addr })],
+});
+
+/** @returns {Action} */
+export const allReads = () => ({
+  title: t("Set reads from replicas"),
+  fields: [{ name: "on", label: t("Reads from replicas"), choices: [["off", t("No")], ["on", t("Yes")]] }],
+  steps: (v) => [step("group/replica-groups-all", [v.on === "on" ? 1 : 0], ["group", "reads", v.on, "--all"])],
+  effect: () => [t("This applies to all servers of all groups.")],
+});
+
+/** @param {Group} group @returns {Action} */
+export const resyncGroup = ({ id }) => ({
+  title: t("Send slots again"),
+  steps: () => [step("group/resync", [id], ["group", "resync", id])],
+  effect: () => [t("The slots of group {id} are sent to all proxies.", { id })],
+});
+
+/** @param {Group} group @returns {Action} */
+export const pauseFailover = ({ id }) => ({
+  title: t("Pause failover"),
+  fields: [{ name: "minutes", label: t("Minutes"), kind: "number", min: 1, max: 1440, value: 30 }, note()],
+  steps: (v) => [step("group/pause", [id, 60 * v.minutes], ["group", "pause", id, `--for=${v.minutes}m`, noteFlag(v)], { note: v.note })],
+  effect: ({ minutes }) => [t("For {minutes} min, the master of group {id} is not replaced if it dies.", { minutes, id })],
+});
+
+/** @param {Group} group @returns {Action} */
+export const resumeFailover = ({ id }) => ({
+  title: t("Resume failover"),
+  steps: () => [step("group/resume", [id], ["group", "resume", id])],
+  effect: () => [t("The master of group {id} is replaced again if it dies.", { id })],
+});
+
+/** @param {Status} status @param {[number, number] | null} selected @returns {Action} */
+export function moveSlots(status, selected) {
+  const slot = { kind: /** @type {const} */ ("number"), min: 0, max: SLOTS - 1 };
+  const owners = new Set(selected ? bySlot(status.slots).slice(selected[0], selected[1] + 1).map((range) => range.group_id) : []);
+  const targets = status.groups.filter((group) => group.servers.length);
+  return {
+    title: t("Move slots"),
+    fields: [
+      { ...slot, name: "first", label: t("First slot"), value: selected?.[0] },
+      { ...slot, name: "last", label: t("Last slot"), value: selected?.[1] },
+      { name: "gid", label: t("To"), value: targets.find(({ id }) => !owners.has(id))?.id, choices: targets.map(({ id }) => [id, groupName(id)]) },
+    ],
+    steps: (v) => [step("slots/action/create-range", [v.first, v.last, v.gid], ["slots", "move", `${v.first}-${v.last}`, "--to", v.gid])],
+    moves: (v) => Object.fromEntries(Array.from({ length: v.last - v.first + 1 }, (_, i) => [v.first + i, Number(v.gid)])),
+    effect: (v, now) => {
+      const chosen = bySlot(now.slots).slice(v.first, v.last + 1);
+      const isRefused = chosen.some((range) => range.state || range.group_id === Number(v.gid));
+      return [isRefused ? t("Some of these slots are migrating or already in that group, so this will be refused.")
+        : t("The slots move with their keys, and clients are served meanwhile.")];
+    },
+  };
+}
+
+/** @returns {Action} */
+export function rebalance() {
+  /** @param {Values} values @returns {Record<string, string>} */
+  const query = ({ by }) => (by === "slots" ? {} : { by });
+  return {
+    title: t("Rebalance"),
+    fields: [{ name: "by", label: t("Balance by"), choices: [["slots", t("Slots")], ["memory", t("Memory")], ["keys", t("Keys")]] }],
+    plan: (v) => ({ route: "slots/rebalance", parameters: [0], query: query(v) }),
+    steps: (v) => [step("slots/rebalance", [1], ["slots", "rebalance", v.by !== "slots" && `--by=${v.by}`, "--confirm"], query(v))],
+    effect: () => [t("The slots move with their keys, and clients are served meanwhile.")],
+  };
+}
+
+/** @param {[number, number]} range @returns {Action} */
+export const cancelMigration = ([first, last]) => ({
+  title: t("Cancel migration"),
+  steps: () => [step("slots/action/cancel-range", [first, last], ["slots", "cancel", `${first}-${last}`])],
+  effect: () => [t("Slots {first} to {last} stay in the groups that own them now.", { first, last })],
+});
+
+/** @param {boolean} pause @returns {Action} */
+export const pauseMigration = (pause) => ({
+  title: pause ? t("Pause migration") : t("Resume migration"),
+  steps: () => [step("slots/action/disabled", [pause ? 1 : 0], ["slots", pause ? "pause" : "resume"])],
+  effect: (_, status) => [t("Slots that are migrating or queued: {n}.", { n: moving(status.slots) })],
+});
+
+/** @param {number} micros @returns {Action} */
+export const throttleMigration = (micros) => ({
+  title: t("Throttle migration"),
+  fields: [{ name: "micros", label: t("Microseconds between two steps"), kind: "number", min: 0, max: 1e6, value: micros }],
+  steps: (v) => [step("slots/action/interval", [v.micros], ["slots", "interval", v.micros])],
+  effect: () => [t("A longer pause puts less load on the servers.")],
+});
+
+/** @returns {Action} */
+export const addProxy = () => ({
+  title: t("Add proxy"),
+  fields: [{ name: "addr", label: t("Admin address (host:port)") }],
+  steps: (v) => [step("proxy/create", [v.addr], ["proxy", "add", v.addr])],
+  effect: () => [t("The proxy is registered, receives all slots, and accepts clients.")],
+});
+
+/** @param {ProxyRow} proxy @returns {Action} */
+export const resyncProxy = ({ token, admin_addr: addr }) => ({
+  title: t("Send slots again"),
+  steps: () => [step("proxy/reinit", [token], ["proxy", "resync", addr])],
+  effect: () => [t("All slots are sent to {addr}. Its clients stay connected.", { addr })],
+});
+
+/** @param {ProxyRow} proxy @returns {Action} */
+export const removeProxy = ({ token, admin_addr: addr, clients }) => ({
+  title: t("Remove proxy"),
+  fields: [force(t("Remove it even if it does not answer; safe only if it has stopped"))],
+  danger: (v) => v.force || clients > 0,
+  steps: (v) => [step("proxy/remove", [token, v.force ? 1 : 0], ["proxy", "remove", addr, v.force && "--force"])],
+  effect: () => [t("{addr} is shut down. Clients that lose their connection: {clients}.", { addr, clients })],
+});
+
+/** @returns {Action} */
+export const addSentinel = () => ({
+  title: t("Add sentinel"),
+  fields: [{ name: "addr", label: t("Address (host:port)") }],
+  steps: (v) => [step("sentinels/add", [v.addr], ["sentinel", "add", v.addr])],
+  effect: () => [t("The sentinel monitors every group, and proxies subscribe to it.")],
+});
+
+/** @param {Sentinel} sentinel @returns {Action} */
+export const removeSentinel = ({ addr }) => ({
+  title: t("Remove sentinel"),
+  fields: [force(t("Remove it even if it does not answer; safe only if it has stopped"))],
+  danger: forced,
+  steps: (v) => [step("sentinels/del", [addr, v.force ? 1 : 0], ["sentinel", "remove", addr, v.force && "--force"])],
+  effect: (_, status) => [t("{addr} stops monitoring this product. Sentinels left: {n}.", { addr, n: status.sentinels.length - 1 })],
+});
+
+/** @returns {Action} */
+export const resyncSentinels = () => ({
+  title: t("Send groups again"),
+  steps: () => [step("sentinels/resync-all", [], ["sentinel", "resync"])],
+  effect: () => [t("All sentinels are set to monitor the masters on record.")],
+});

@@ -1,107 +1,106 @@
-// Calls to the front end and, through it, to dashboards.
+// Calls to codis-fe and, through it, to dashboards.
 
+import { t } from "./i18n.js";
 import { sha256 } from "./sha256.js";
 
-/** How long a call may take; a dashboard answers reads at once and changes within seconds. */
-const CALL_MAX_MS = 70_000;
+const CHANGE_MAX_MS = 70_000;
 const READ_MAX_MS = 10_000;
 
-/** What a dashboard, or the front end, says against a call. */
+/** The error of a dashboard or of codis-fe. */
 export class CallError extends Error {
-  /** @param {number} status @param {string} cause */
-  constructor(status, cause) {
+  /** @param {number} status 0 without an answer @param {string} cause @param {boolean} [asksBrowser] */
+  constructor(status, cause, asksBrowser = false) {
     super(cause);
     this.status = status;
+    /** The browser has shown its own dialog for a password. */
+    this.asksBrowser = asksBrowser;
   }
 }
 
 /**
- * The secret in the paths of a product's dashboard.
- * @param {string} product
+ * @param {string} method @param {string} path @param {object} [body]
+ * @returns {Promise<{answer: any, warning: string}>}
  */
-export const xauth = (product) => sha256(`Codis-XAuth-[${product}]`).slice(0, 32);
-
-/**
- * @param {string} method @param {string} path @param {number} limit
- * @returns {Promise<{answer: any, warning: string}>} the decoded answer, and what to know of it
- */
-function call(method, path, limit) {
-  // Not fetch(): an application error has status 800, which it does not take everywhere.
+function call(method, path, body) {
+  // fetch() does not accept the status 800 of an application error in every browser.
   return new Promise((resolve, reject) => {
     const request = new XMLHttpRequest();
     request.open(method, path);
-    request.timeout = limit;
+    request.timeout = method === "GET" ? READ_MAX_MS : CHANGE_MAX_MS;
     request.onload = () => {
       const { status, responseText } = request;
-      if (status === 200) {
-        try {
-          resolve({ answer: JSON.parse(responseText), warning: request.getResponseHeader("x-codis-warning") ?? "" });
-        } catch {
-          reject(new CallError(status, `the answer is not JSON: ${responseText.slice(0, 200)}`));
-        }
-      } else {
-        reject(new CallError(status, reason(status, responseText)));
+      if (status !== 200) {
+        const asksBrowser = request.getResponseHeader("www-authenticate") !== null;
+        return reject(new CallError(status, reason(status, responseText), asksBrowser));
+      }
+      try {
+        resolve({ answer: JSON.parse(responseText), warning: request.getResponseHeader("x-codis-warning") ?? "" });
+      } catch {
+        reject(new CallError(status, t("The answer is not JSON.")));
       }
     };
-    request.onerror = () => reject(new CallError(0, "codis-fe does not answer"));
-    request.ontimeout = () => reject(new CallError(0, `no answer within ${limit / 1000} s`));
-    request.send();
+    request.onerror = () => reject(new CallError(0, t("codis-fe does not answer.")));
+    request.ontimeout = () => reject(new CallError(0, t("There was no answer in time.")));
+    request.send(body && JSON.stringify(body));
   });
 }
 
-const get = async (path) => (await call("GET", path, READ_MAX_MS)).answer;
-
-/** The text for people in an answer that is no success. */
+/** Returns the text of an error. @param {number} status @param {string} body */
 export function reason(status, body) {
-  // With a text, the front end says why it refuses.
-  if (status === 403 && !body.trim()) return "codis-fe does not list this product any more";
+  if (status === 403 && !body.trim()) return t("codis-fe does not list this product.");
+  if (status === 404) return t("This dashboard is too old for that.");
   try {
     const { Cause } = JSON.parse(body);
-    if (Cause) return Cause;
+    if (Cause) return String(Cause);
   } catch {
     // Not every error is JSON.
   }
-  return body.trim().slice(0, 500) || `status ${status}`;
+  return body.trim().slice(0, 500) || `HTTP ${status}`;
 }
 
-const on = (product, path, query = {}) =>
-  `${path}?${new URLSearchParams({ ...query, forward: product })}`;
+/** @param {string} path */
+const get = async (path) => (await call("GET", path)).answer;
 
-/** The names of all products. */
-export const list = async () => (await get("/list")) ?? [];
+/** @param {string} product @param {string} path @param {Record<string, string>} [query] */
+const on = (product, path, query = {}) => `${path}?${new URLSearchParams({ ...query, forward: product })}`;
 
-/** Version, settings and model of a product's dashboard. */
-export const overview = (product) => get(on(product, "/topom"));
+/** Returns the URL of a call that needs the product's secret. @param {string} product @param {Call} wanted */
+export function url(product, { route, parameters = [], query }) {
+  const secret = sha256(`Codis-XAuth-[${product}]`).slice(0, 32);
+  return on(product, ["/api/topom", route, secret, ...parameters.map(encodeURIComponent)].join("/"), query);
+}
 
-/** The figures of a product. */
-export const stats = (product) => get(on(product, `/api/topom/stats/${xauth(product)}`));
+/** @returns {Promise<Session | null>} null if codis-fe has no users */
+export const session = () => get("/session");
 
-/**
- * Anything that only reads: `path` below `/api/topom/`, already escaped.
- * @param {string} product @param {string} path
- */
+/** @param {string} name @param {string} password */
+export const logIn = (name, password) => call("POST", "/session", { name, password });
+
+export const logOut = () => call("DELETE", "/session");
+
+/** @returns {Promise<Summary[]>} */
+export const products = () => get("/status");
+
+/** @returns {Promise<string[]>} */
+export const names = () => get("/list");
+
+/** @param {string} product @returns {Promise<Status>} */
+export const status = (product) => get(`/status?${new URLSearchParams({ product })}`);
+
+/** @param {string} product @param {number} since @returns {Promise<Point[]>} */
+export const series = (product, since) => get(on(product, "/topom/series", { since: String(since) }));
+
+/** @param {string} product @returns {Promise<Failover[]>} */
+export const failovers = (product) => get(on(product, "/topom/failovers"));
+
+/** @param {string} product @returns {Promise<SlowLog>} */
+export const slowlog = (product) => get(url(product, { route: "slowlog" }));
+
+/** @param {string} product @param {"acts" | "steps"} of @returns {Promise<Entry[]>} oldest first */
+export const audit = (product, of) => get(url(product, { route: "audit", parameters: [1000], query: { of } }));
+
+/** Reads the `INFO` of a server or sentinel. @param {string} product @param {string} path below `/api/topom/` */
 export const read = (product, path) => get(on(product, `/api/topom/${path}`));
 
-/**
- * A change: `words` are the parts of the path, `X` stands for the secret.
- * @param {string} product @param {(string | number)[]} words @param {Record<string, string>} [query]
- */
-export function put(product, words, query) {
-  return call("PUT", on(product, `/api/topom/${path(words, xauth(product))}`, query), CALL_MAX_MS);
-}
-
-/**
- * The newest entries of the audit log, the oldest of them first: acts of people and failovers, or the steps of the
- * dashboard itself.
- * @param {string} product @param {number} count @param {"acts" | "steps"} of
- */
-export const audit = (product, count, of) =>
-  get(on(product, `/api/topom/audit/${xauth(product)}/${count}`, { of }));
-
-/** The path of a change. The first `X` is the secret; an address may be named X too. */
-export function path(words, secret) {
-  const at = words.indexOf("X");
-  return words
-    .map((word, i) => (i === at ? secret : encodeURIComponent(String(word))))
-    .join("/");
-}
+/** @param {string} product @param {Call} change */
+export const put = (product, change) => call("PUT", url(product, change));

@@ -1,198 +1,187 @@
-// Which product and section is shown, and when its figures are read again.
-// The address has the form #product/section/entity, so that everything can be linked to.
+// Reads what the address asks for, again and again, and draws it.
 
 import * as api from "./api.js";
-import { ask } from "./dialog.js";
-import { button, h, update } from "./dom.js";
-import * as model from "./model.js";
-import { groups, overview, proxies, sentinels } from "./views.js";
-import { history } from "./views-history.js";
-import { slots } from "./views-slots.js";
+import { ask, message } from "./dialog.js";
+import { h, update } from "./dom.js";
+import { moment } from "./format.js";
+import { applySettings, header } from "./header.js";
+import { t } from "./i18n.js";
+import { button, empty, sign, worst } from "./parts.js";
+import { href, parse } from "./route.js";
+import { failovers } from "./views/failovers.js";
+import { findingList } from "./views/findings.js";
+import { groups } from "./views/groups.js";
+import { history } from "./views/history.js";
+import { login } from "./views/login.js";
+import { proxies, sentinels } from "./views/members.js";
+import { overview } from "./views/overview.js";
+import { slots } from "./views/slots.js";
+import { start } from "./views/start.js";
+import { traffic } from "./views/traffic.js";
 
-const SECTIONS = { overview, proxies, slots, groups, sentinels, history };
-/** How often the list of products is read. */
-const LIST_MS = 10_000;
-const HISTORY_MAX = 60;
-/** Entries of the audit log that are shown. */
-const AUDIT_MAX = 200;
+const REFRESH_MS = 2000;
+/** A tab in the background only keeps its title and icon current. */
+const HIDDEN_REFRESH_MS = 20_000;
+
+/** Each section, and what it needs besides the status. @type {Record<string, [(view: View) => Child, ...(keyof Extras)[]]>} */
+const SECTIONS = {
+  overview: [overview, "series", "failovers"], groups: [groups, "failovers"], slots: [slots, "series"],
+  traffic: [traffic, "series", "failovers", "slowlog"], proxies: [proxies], sentinels: [sentinels],
+  failovers: [failovers, "failovers"], history: [history],
+};
 
 const state = {
+  route: parse(""),
+  /** @type {Session | null} */ session: null,
   /** @type {string[]} */ names: [],
-  product: "", section: "overview", entity: "",
-  overview: null, stats: null, audit: null, readAt: 0, failure: "",
-  /** Whether a password was asked for and not given: then only the reader goes on. */ locked: false,
-  /** @type {number[]} */ history: [],
-  /** @type {{at: number, counts: import("./findings.js").Counts}[]} */ counted: [],
+  /** @type {Summary[] | null} */ products: null,
+  /** The newest status, which may only say that no dashboard answers. @type {Status | null} */ status: null,
+  /** The newest one from a dashboard. @type {Status | null} */ lastGood: null,
+  /** @type {Extras} */ extras: {},
+  /** Why the last read of codis-fe failed. @type {unknown} */ error: null,
 };
-/** What is drawn below the tabs. */
-let drawn = "";
-let timer = 0;
-let reads = 0;
+let [rounds, timer, drawn] = [0, 0, ""];
 
-const byId = (id) => /** @type {any} */ (document.getElementById(id));
+const byId = (/** @type {string} */ id) => /** @type {HTMLElement} */ (document.getElementById(id));
+const unauthorized = () => (state.error instanceof api.CallError && state.error.status === 401 ? state.error : null);
 
-function route() {
-  const [product = "", section = "", entity = ""] =
-    location.hash.slice(1).split("/").map((part) => {
-      try {
-        return decodeURIComponent(part);
-      } catch {
-        return part;
-      }
-    });
-  if (product !== state.product) {
-    Object.assign(state, { product, overview: null, stats: null, audit: null, readAt: 0, failure: "", locked: false,
-      history: [], counted: [] });
-    poll();
+/** @param {string} product @param {Extras} extras @param {keyof Extras} name */
+async function readExtra(product, extras, name) {
+  try {
+    if (name === "series") {
+      const old = Array.isArray(extras.series) ? extras.series : [];
+      const added = await api.series(product, old.at(-1)?.time ?? 0);
+      extras.series = [...old, ...added].slice(-720);
+    } else if (name === "failovers") {
+      extras.failovers = await api.failovers(product);
+      if (extras.failovers.length === 0 && rounds % 5 === 0) await readExtra(product, extras, "acts");
+    } else if (name === "slowlog") {
+      extras.slowlog = await api.slowlog(product);
+    } else {
+      extras[name] = await api.audit(product, name);
+    }
+  } catch (error) {
+    if (typeof extras[name] !== "object") extras[name] = message(error);
   }
-  const of = auditOf(state);
-  Object.assign(state, { section: SECTIONS[section] ? section : "overview", entity });
-  if (auditOf(state) !== of) state.audit = null;
-  if (state.section === "history" && product) readAudit();
-  draw();
 }
 
-/** Reads the figures, then again after the interval. One loop lives: a newer one ends it. */
+/** Reads everything, and schedules the next round. A newer round discards the results of this one. */
 async function poll() {
   clearTimeout(timer);
-  reads += 1;
-  const [mine, product] = [reads, state.product];
-  if (product && !state.locked) {
-    try {
-      const first = state.overview ?? (await api.overview(product));
-      const stats = await api.stats(product);
-      if (mine !== reads) return;
-      Object.assign(state, { overview: first, stats, readAt: Date.now(), failure: "" });
-      if (state.section === "history") readAudit();
-      count(stats);
-      state.history = [...state.history, model.totals(stats).qps].slice(-HISTORY_MAX);
-    } catch (error) {
-      if (mine !== reads) return;
-      // The dashboard may have moved: its settings are read again.
-      Object.assign(state, { overview: null, failure: error.message, locked: isLocked(error) });
+  rounds += 1;
+  const [round, { product, section, entity }] = [rounds, state.route];
+  try {
+    const session = await api.session();
+    const [names, status, products] = await Promise.all([api.names(), product ? api.status(product) : null, product ? null : api.products()]);
+    if (round !== rounds) return;
+    const lastGood = status?.dashboard ? status : state.lastGood;
+    Object.assign(state, { session, names, status, lastGood, products, error: null });
+    draw();
+    if (status?.dashboard && !document.hidden) {
+      const [, ...needed] = SECTIONS[section];
+      if (section === "history") needed.push(entity === "steps" ? "steps" : "acts");
+      else if (needed.includes("failovers") && !state.extras.acts) needed.push("acts");
+      // The status must not wait for these.
+      for (const name of needed) void once(name, () => readExtra(product, state.extras, name));
     }
+  } catch (error) {
+    if (round !== rounds) return;
+    state.error = error;
     draw();
   }
-  timer = setTimeout(poll, 1000 * Number(byId("interval").value));
+  // The browser would ask for the password at each round.
+  if (!unauthorized()) timer = window.setTimeout(poll, document.hidden ? HIDDEN_REFRESH_MS : REFRESH_MS);
 }
 
-/** Whether a password is missing. The browser has asked for it, and would ask again for each call. */
-const isLocked = (error) => error.status === 401;
+/** The extras that are being read. @type {Set<string>} */
+const reading = new Set();
 
-/** Reads everything again, for which the browser asks for the password. */
-function unlock() {
-  state.locked = false;
-  readList();
-  poll();
-}
-
-/** Keeps the counters from which it is seen which part of the requests fails. */
-function count(stats) {
-  const now = Date.now();
-  const counts = Object.fromEntries(model.proxies(stats)
-    .filter((proxy) => proxy.figures).map((proxy) => [proxy.token, model.requests(proxy.figures)]));
-  state.counted = [...state.counted.filter(({ at }) => at > now - 1000 * model.COUNTED_S), { at: now, counts }];
-}
-
-/** Which entries of the audit log the address asks for. */
-const auditOf = ({ entity }) => (entity === "steps" ? "steps" : "acts");
-
-/** Reads the audit log; the original has none. */
-async function readAudit() {
-  const { product } = state;
-  if (state.locked) return;
-  const of = auditOf(state);
-  let audit;
-  try {
-    audit = await api.audit(product, AUDIT_MAX, of);
-  } catch (error) {
-    audit = error.message;
-  }
-  if (product !== state.product || of !== auditOf(state)) return;
-  state.audit = audit;
+/** Runs `read` unless it is running already. @param {string} name @param {() => Promise<void>} read */
+async function once(name, read) {
+  const key = `${state.route.product}/${name}`;
+  if (reading.has(key)) return;
+  reading.add(key);
+  await read();
+  reading.delete(key);
   draw();
 }
 
-async function readList() {
-  if (state.locked) return;
-  try {
-    state.names = await api.list();
-    if (!state.product && state.names.length === 1) location.hash = `#${state.names[0]}`;
-  } catch (error) {
-    Object.assign(state, { failure: error.message, locked: isLocked(error) });
-  }
-  draw();
+/** @param {Action} action @param {string} [label] */
+function actionButton(action, label = action.title) {
+  const newest = () => /** @type {Status} */ (state.lastGood);
+  return state.session?.role !== "viewer" && button(label, () => ask(action, newest, poll), { key: action.title });
 }
 
-const context = {
-  get product() { return state.product; },
-  get dashboard() { return state.overview?.model?.admin_addr ?? "?"; },
-  stats: () => state.stats,
-  done: () => poll(),
-};
+/** @param {Partial<Route>} change */
+function replace(change) {
+  state.route = { ...state.route, ...change };
+  const { product, section, entity, query } = state.route;
+  draw();
+  window.history.replaceState(null, "", href(product, section, entity, query));
+}
+
+/** @returns {Child} */
+function body() {
+  const { route, status, lastGood, products, error } = state;
+  const refusal = unauthorized();
+  if (refusal && !refusal.asksBrowser) return login(poll);
+  const banner = error !== null && h("div", { key: "error", class: "finding critical", role: "alert" }, sign("critical"),
+    h("div", { class: "body" }, h("b", {}, message(error))), refusal && button(t("Enter the password"), poll));
+  if (!route.product) return [banner, products ? h("div", { key: "start", class: banner && "stale" }, start(products)) : !banner && empty(t("Loading…"))];
+  if (!status) return banner || empty(t("Loading…"));
+  const isStale = banner !== false || status !== lastGood;
+  const shown = lastGood && SECTIONS[route.section][0]({
+    ...route, ...state.extras, status: lastGood, replace, action: isStale ? () => null : actionButton,
+  });
+  return [
+    banner, status !== lastGood && h("div", { key: "silent" }, findingList({ status, action: () => null }, status.findings)),
+    isStale && lastGood && h("p", { key: "age", class: "dim" }, t("This is the state of {time}.", { time: moment(lastGood.time) })),
+    h("div", { key: "view", class: isStale ? "view stale" : "view" }, shown),
+  ];
+}
+
+/** The title and the icon of the tab show whether something is wrong. */
+function drawTab() {
+  const findings = (state.route.product ? state.status?.findings : state.products?.flatMap((product) => product.findings)) ?? [];
+  const urgent = findings.filter(({ severity, acknowledged }) => severity !== "info" && !acknowledged).length;
+  document.title = [urgent > 0 && `(${urgent})`, state.route.product && `${state.route.product} ·`, "Codis HA"].filter(Boolean).join(" ");
+  const colour = { good: "#1f9d63", info: "#1f9d63", warning: "#d68a00", critical: "#d63a3a" }[state.error ? "critical" : worst(findings)];
+  const icon = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 2 2"><circle cx="1" cy="1" r=".8" fill="${colour}"/></svg>`;
+  const address = `data:image/svg+xml,${encodeURIComponent(icon)}`;
+  if (byId("icon").getAttribute("href") !== address) byId("icon").setAttribute("href", address);
+}
 
 function draw() {
-  const current = (yes) => (yes ? "page" : false);
-  update(byId("products"), state.names.map((name) =>
-    h("a", { key: name, href: `#${encodeURIComponent(name)}`, "aria-current": current(name === state.product) }, name)));
-  document.title = state.product ? `${state.product} - Codis` : "Codis";
-  drawAge();
-  const main = byId("main");
-  const place = [state.product, state.section, state.entity].join("/");
+  const isLocked = unauthorized()?.asksBrowser === false;
+  update(byId("header"), header({ ...state, session: isLocked ? null : state.session, isLocked, draw, reload: poll }));
+  update(byId("main"), body());
+  drawTab();
+}
+
+function navigate() {
+  const route = parse(location.hash);
+  if (!Object.hasOwn(SECTIONS, route.section)) route.section = "overview";
+  if (route.product !== state.route.product) Object.assign(state, { status: null, lastGood: null, extras: {}, error: null });
+  state.route = route;
+  const place = [route.product, route.section, route.section !== "slots" && route.entity, route.query.q, route.query.who].join("/");
   if (place !== drawn) {
-    // Nothing of another section is gone on with. The tabs are: one of them has the focus.
-    [...main.children].filter((child) => child.key !== "tabs").forEach((child) => child.remove());
+    // Fields keep what was typed into them, so another view must not reuse them.
+    byId("main").replaceChildren();
+    scrollTo(0, 0);
     drawn = place;
   }
-  const password = state.locked && button("Enter the password", unlock, "needed");
-  if (!state.product) return update(main, h("p", {}, chooseText(), " ", password));
-  const failure = state.failure && h("ul", { class: "problems", key: "failure" },
-    h("li", { class: "bad" }, `✗ ${state.product} cannot be read: ${state.failure} `, password));
-  const found = state.stats ? problems() : [];
-  update(main, tabs(found), failure, body(found));
+  draw();
+  if (!unauthorized()) void poll();
 }
 
-/** What is wrong now. Requests are counted from the oldest counters on that are kept. */
-function problems() {
-  const before = state.counted.length > 1 ? state.counted[0].counts : undefined;
-  return model.problems(state.stats, state.product, before);
-}
-
-function chooseText() {
-  if (state.failure) return `✗ ${state.failure}`;
-  return state.names.length ? "Choose a product above." : "There is no product yet: start codis-dashboard.";
-}
-
-/** @param {import("./findings.js").Problem[]} found */
-function tabs(found) {
-  const tab = (name) => {
-    const count = found.filter((problem) => problem.link.split("/")[0] === name && problem.level !== "busy").length;
-    return h("a", { key: name, href: `#${encodeURIComponent(state.product)}/${name}`,
-      "aria-current": name === state.section ? "page" : false }, count ? `${name} (${count})` : name);
-  };
-  return h("nav", { key: "tabs", class: "tabs", "aria-label": "Sections" }, Object.keys(SECTIONS).map(tab));
-}
-
-/** @param {import("./findings.js").Problem[]} problems */
-function body(problems) {
-  if (!state.stats) return state.failure ? null : h("p", {}, "Loading.");
-  const act = (action) => ask(action, context);
-  return SECTIONS[state.section]({ ...state, problems, act }, state.entity);
-}
-
-function drawAge() {
-  const seconds = state.readAt ? Math.round((Date.now() - state.readAt) / 1000) : null;
-  const old = seconds !== null && seconds > 3 * Number(byId("interval").value) + 5;
-  update(byId("age"), seconds === null ? "" : `data is ${seconds} s old`);
-  byId("age").className = old || state.failure ? "bad" : "";
-}
-
-byId("interval").addEventListener("input", () => {
-  byId("interval-shown").textContent = `${byId("interval").value} s`;
-  poll();
+document.addEventListener("keydown", (event) => {
+  const isTyping = event.target instanceof Element && event.target.closest("input, select, dialog");
+  if (event.key !== "/" || isTyping) return;
+  event.preventDefault();
+  document.getElementById("search")?.focus();
 });
-window.addEventListener("hashchange", route);
-setInterval(drawAge, 1000);
-setInterval(readList, LIST_MS);
-route();
-readList();
+document.addEventListener("visibilitychange", () => document.hidden || unauthorized() || poll());
+window.addEventListener("hashchange", navigate);
+matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => applySettings());
+applySettings();
+navigate();

@@ -1,107 +1,115 @@
-// The one dialog: asks for values, shows what will happen and the equal command, then acts.
+// The one dialog: it asks for values, previews the effect and the equivalent command, and then acts.
 
+import { commands, fieldProblem } from "./actions.js";
 import * as api from "./api.js";
-import { commandLine, fieldProblem, planLines } from "./actions.js";
-import { h } from "./dom.js";
+import { h, update } from "./dom.js";
+import { groupName, share } from "./format.js";
+import { t } from "./i18n.js";
+import { bar, button, table } from "./parts.js";
+import { shares, SLOTS } from "./slots.js";
 
 const dialog = () => /** @type {HTMLDialogElement} */ (document.getElementById("dialog"));
+const close = () => dialog().close();
 
-function open(...content) {
-  dialog().replaceChildren(...content);
+/** @param {HTMLElement} content */
+function open(content) {
+  dialog().replaceChildren(content);
   if (!dialog().open) dialog().showModal();
 }
 
-const close = () => dialog().close();
-const heading = (text) => h("h2", { id: "dialog-title" }, text);
+/** @param {unknown} error */
+export const message = (error) => (error instanceof Error ? error.message : String(error));
 
-/** Shows text that is long, such as INFO. */
-export function show(title, text) {
-  open(heading(title), h("pre", {}, text),
-    h("footer", {}, h("button", { type: "button", onclick: close }, "Close")));
+/** @param {string} title @param {string} text */
+function show(title, text) {
+  open(h("div", {}, h("h2", { id: "dialog-title" }, title), h("pre", { tabindex: 0 }, text),
+    h("footer", {}, button(t("Close"), close))));
 }
 
-/** Shows what `reading` gives, as lines of names and values or as JSON. */
-export async function showRead(title, reading) {
-  show(title, "Loading.");
-  try {
-    const answer = await reading;
-    const flat = Object.values(answer).every((value) => typeof value === "string");
-    const lines = () => Object.entries(answer).map(([name, value]) => `${name}: ${value}`).join("\n");
-    show(title, flat ? lines() : JSON.stringify(answer, null, 4));
-  } catch (error) {
-    show(title, error.message);
-  }
+/** Shows the fields that `reading` returns. @param {string} title @param {Promise<object>} reading */
+export async function showFields(title, reading) {
+  /** @param {[string, unknown]} field */
+  const line = ([name, value]) => `${name}: ${typeof value === "string" ? value : JSON.stringify(value, null, 2)}`;
+  show(title, await reading.then((fields) => Object.entries(fields).map(line).join("\n"), message));
+}
+
+/** @param {Field} field */
+function input({ name, kind = "text", min, max, value, choices }) {
+  const element = choices
+    ? h("select", { name }, choices.map(([choice, label]) => h("option", { value: choice, selected: choice === value }, label)))
+    : h("input", { type: kind, name, min, max, [kind === "checkbox" ? "checked" : "value"]: value, autocomplete: "off", spellcheck: "false" });
+  return /** @type {HTMLInputElement} */ (element);
+}
+
+/** @param {Field} field @param {HTMLInputElement} element */
+function valueOf({ kind }, element) {
+  if (kind === "checkbox") return element.checked;
+  return kind === "number" ? Number(element.value) : element.value.trim();
+}
+
+/** @param {Status} status @param {Record<number, number>} moves */
+function shareTable(status, moves) {
+  const rows = shares(status.slots, moves);
+  if (rows.length === 0) return h("p", { class: "dim" }, t("No slot would move."));
+  /** @param {number} slots */
+  const cell = (slots) => h("span", { class: "gauge" }, bar(slots / SLOTS), `${slots} (${share(slots)})`);
+  return table([t("Group"), t("Slots before"), t("Slots after")],
+    rows.map(({ group, before, after }) => ({ key: group, cells: [groupName(group), cell(before), cell(after)] })));
 }
 
 /**
- * Asks, previews and acts.
- * @param {import("./actions.js").Action} action
- * @param {{product: string, dashboard: string, stats: () => any, done: () => void}} context
+ * @param {Action} action
+ * @param {() => Status} status returns the newest status
+ * @param {() => void} done is called after each attempt
  */
-export function ask(action, context) {
-  /** @type {[import("./actions.js").Field, HTMLInputElement][]} */
-  const inputs = (action.fields ?? []).map((field) => [field, input(field)]);
-  const problem = h("p", { class: "bad", role: "alert" });
-  const effect = h("ul", { class: "effect" });
-  const command = h("pre", {});
-  const confirm = /** @type {HTMLButtonElement} */ (h("button", { type: "submit", class: action.danger ? "danger" : "" },
-    action.danger ? "JUST DO IT" : "OK"));
-  /** @type {any} */
+export function ask(action, status, done) {
+  const { product, dashboard } = status();
+  const inputs = (action.fields ?? []).map((field) => ({ field, element: input(field) }));
+  const [preview, alert] = [h("div", { class: "preview" }), h("p", { class: "critical", role: "alert" })];
+  const confirm = /** @type {HTMLButtonElement} */ (h("button", { type: "submit" }, action.title));
+  /** @type {Values} */
   let values = {};
-  const update = () => {
-    values = Object.fromEntries(inputs.map(([field, element]) => [field.name, value(field, element)]));
-    const wrong = inputs.map(([field, element]) => fieldProblem(field, element.value)).filter(Boolean);
-    confirm.disabled = wrong.length > 0;
-    problem.textContent = inputs.some(([field, element]) => field.kind !== "checkbox" && element.value !== "") ? wrong.join("; ") : "";
-    const lines = wrong.length ? [] : action.effect(values, context.stats());
-    effect.replaceChildren(...lines.map((line) => h("li", {}, line)));
-    command.textContent = wrong.length ? "" : commandLine(context.dashboard, action, values);
-  };
-  const act = async (event) => {
+
+  async function refresh() {
+    const mine = Object.fromEntries(inputs.map(({ field, element }) => [field.name, valueOf(field, element)]));
+    values = mine;
+    const wrong = inputs.filter(({ field, element }) => fieldProblem(field, element.value));
+    alert.textContent = wrong.filter(({ element }) => element.value).map(({ field, element }) => fieldProblem(field, element.value)).join(" ");
+    confirm.className = action.danger?.(mine) ? "danger" : "primary";
+    confirm.disabled = true;
+    if (wrong.length) return update(preview);
+    try {
+      const moves = action.plan ? (await api.put(product, action.plan(mine))).answer : action.moves?.(mine, status());
+      if (mine !== values) return;
+      update(preview, action.effect(mine, status()).map((line) => h("p", {}, line)), moves && shareTable(status(), moves),
+        h("h3", {}, t("The same on the command line")), h("pre", { class: "command" }, commands(action, mine, dashboard)));
+      confirm.disabled = moves !== undefined && Object.keys(moves).length === 0;
+    } catch (error) {
+      alert.textContent = message(error);
+    }
+  }
+
+  /** @param {Event} event */
+  async function submit(event) {
     event.preventDefault();
     confirm.disabled = true;
-    problem.textContent = "In progress.";
+    alert.textContent = "";
     try {
-      const { warning } = await api.put(context.product, action.words(values), action.query?.(values));
-      if (warning) show(`${action.title}: done, with a warning`, warning);
+      const warnings = [];
+      for (const step of action.steps(values)) warnings.push((await api.put(product, step)).warning);
+      if (warnings.some(Boolean)) show(t("Done, with a warning"), warnings.join("\n").trim());
       else close();
     } catch (error) {
-      problem.textContent = error.message;
+      alert.textContent = message(error);
       confirm.disabled = false;
     }
-    context.done();
-  };
-  inputs.forEach(([, element]) => element.addEventListener("input", update));
-  open(h("form", { onsubmit: act },
-    heading(action.title), inputs.map(([field, element]) => h("label", {}, field.label, element)),
-    h("h3", {}, "What it does"), effect, h("h3", {}, "The same command for codis-admin"), command, problem,
-    h("footer", {}, h("button", { type: "button", onclick: close }, "Cancel"), confirm)));
-  update();
-  if (action.plan) preview(action, context, effect, confirm);
-}
-
-/** Shows the plan of a rebalance before it can be confirmed. */
-async function preview(action, context, effect, confirm) {
-  confirm.disabled = true;
-  const tell = (...lines) => effect.replaceChildren(...lines.map((line) => h("li", { class: "mono" }, line)));
-  tell("The dashboard is computing the plan.");
-  try {
-    const { answer: plan } = await api.put(context.product, action.words({}, 0), action.query?.({}));
-    const lines = planLines(plan);
-    tell(...(lines.length ? [`${Object.keys(plan).length} slots move:`, ...lines] : ["Nothing changes."]));
-    confirm.disabled = lines.length === 0;
-  } catch (error) {
-    tell(error.message);
+    done();
   }
-}
 
-function input(field) {
-  const { kind = "text", min, max, value: preset } = field;
-  return /** @type {HTMLInputElement} */ (h("input", { type: kind, name: field.name, min, max, value: preset,
-    autocomplete: "off", spellcheck: "false" }));
-}
-
-function value(field, element) {
-  if (field.kind === "checkbox") return element.checked;
-  return field.kind === "number" ? Number(element.value) : element.value.trim();
+  open(h("form", { onsubmit: submit, oninput: refresh },
+    h("h2", { id: "dialog-title" }, action.title),
+    h("div", { class: "fields" }, inputs.map(({ field, element }) =>
+      (field.kind === "checkbox" ? h("label", { class: "check" }, element, field.label) : h("label", {}, field.label, element)))),
+    preview, alert, h("footer", {}, button(t("Back"), close), confirm)));
+  void refresh();
 }

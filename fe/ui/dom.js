@@ -1,9 +1,10 @@
+// @ts-nocheck
 // Elements without a library. Text is always text: nothing here parses HTML.
 
 const SVG = "http://www.w3.org/2000/svg";
 
 /** Handlers of events that elements have here. */
-const HANDLERS = ["onclick", "oninput", "onsubmit"];
+const HANDLERS = ["onclick", "oninput", "onkeydown", "onpointerdown", "onpointerleave", "onpointermove", "onsubmit"];
 
 /**
  * An element with properties, handlers (`on...`) and children.
@@ -17,7 +18,7 @@ export function h(tag, props = {}, ...children) {
   return fill(document.createElement(tag), props, children);
 }
 
-/** The same for SVG. */
+/** The same for SVG. @param {string} tag @param {Record<string, any>} [props] @param {...any} children @returns {SVGElement} */
 export function svg(tag, props = {}, ...children) {
   return fill(document.createElementNS(SVG, tag), props, children);
 }
@@ -126,29 +127,4 @@ function become(old, next) {
   }
   for (const name of HANDLERS) old[name] = next[name] ?? null;
   place(old, [...next.childNodes]);
-}
-
-/**
- * A table. A cell is text, a node, or `{class, content}`.
- * @param {(string | {class: string, content: string})[]} heads
- * @param {any[][]} rows
- * @param {(string | number)[]} [keys] by which rows are found again, see `update`
- */
-export function table(heads, rows, keys = []) {
-  const cell = (tag) => (value) =>
-    value && value.content !== undefined
-      ? h(tag, { class: value.class }, value.content)
-      : h(tag, {}, value);
-  return h("div", { class: "scroll" },
-    h("table", {},
-      h("thead", {}, h("tr", {}, heads.map(cell("th")))),
-      h("tbody", {}, rows.map((row, i) => h("tr", { key: keys[i] }, row.map(cell("td")))))));
-}
-
-/** A number aligned to the right. */
-export const number = (content) => ({ class: "number", content });
-
-/** A button that opens the dialog of an action. */
-export function button(text, onclick, kind = "") {
-  return h("button", { type: "button", class: kind, onclick }, text);
 }

@@ -1,3 +1,4 @@
+// @ts-nocheck
 // SHA-256 of a short text. Browsers offer it only to pages over TLS, and this one is often not.
 
 const PRIMES = (() => {

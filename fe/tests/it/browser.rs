@@ -68,6 +68,10 @@ impl Browser {
         let attached = browser.call("Target.attachToTarget", attach).await;
         browser.session = Some(attached["sessionId"].as_str().unwrap().to_owned());
         browser.call("Runtime.enable", json!({})).await;
+        let focused = json!({ "enabled": true });
+        browser
+            .call("Emulation.setFocusEmulationEnabled", focused)
+            .await;
         browser.call("Page.navigate", json!({ "url": url })).await;
         browser
     }
@@ -102,18 +106,49 @@ impl Browser {
         text.as_str().unwrap_or_default().to_owned()
     }
 
-    /// Clicks the first element that `selector` finds and whose text begins with `text`, once it
+    /// Clicks the first element that `selector` finds and whose text contains `text`, once it
     /// is there and can be clicked.
     pub async fn click(&mut self, selector: &str, text: &str) {
         let clicked = format!(
             "(() => {{ const found = [...document.querySelectorAll({})]\
-             .find((one) => one.textContent.startsWith({}) && !one.disabled); \
+             .find((one) => one.textContent.includes({}) && !one.disabled); \
              found?.click(); return found !== undefined; }})()",
             json!(selector),
             json!(text)
         );
         self.until(&format!("{selector} with {text}"), &clicked)
             .await;
+    }
+
+    /// Waits until the element that `selector` finds shows `text`.
+    pub async fn shows(&mut self, selector: &str, text: &str) {
+        let what = format!("{selector} shows {text}");
+        until(&what, async || self.text(selector).await.contains(text)).await;
+    }
+
+    /// Types `text` over the value of a field, once it is there.
+    pub async fn fill(&mut self, selector: &str, text: &str) {
+        let selected = format!(
+            "(() => {{ const field = document.querySelector({}); field?.focus(); field?.select(); \
+             return field !== null; }})()",
+            json!(selector)
+        );
+        self.until(selector, &selected).await;
+        self.call("Input.insertText", json!({ "text": text })).await;
+    }
+
+    /// Presses a key.
+    pub async fn press(&mut self, key: &str, shift: bool) {
+        let modifiers = if shift { 8 } else { 0 };
+        let event = json!({ "type": "keyDown", "key": key, "modifiers": modifiers });
+        self.call("Input.dispatchKeyEvent", event).await;
+    }
+
+    /// Sets the width of the window.
+    pub async fn resize(&mut self, width: u32) {
+        let size =
+            json!({ "width": width, "height": 800, "deviceScaleFactor": 1, "mobile": false });
+        self.call("Emulation.setDeviceMetricsOverride", size).await;
     }
 
     /// Asserts that no script of the page has failed.

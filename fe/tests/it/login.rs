@@ -26,7 +26,7 @@ async fn a_password_is_asked_for_once_and_opens_the_page() {
         .await;
     // Who has cancelled is not asked again by each reading of figures.
     assert_eq!(page.logins, 1);
-    for section in ["history", "groups"] {
+    for section in ["History", "Groups"] {
         page.click("nav.tabs a", section).await;
         page.until("it is said there too", &shows("asks for the password"))
             .await;
@@ -35,14 +35,9 @@ async fn a_password_is_asked_for_once_and_opens_the_page() {
 
     page.password = Some(PASSWORD.to_owned());
     page.click("#main button", "Enter the password").await;
-    page.click("#main button", "New group").await;
-    page.eval(
-        "(() => { const field = document.querySelector('#dialog input'); field.value = '7'; \
-         field.dispatchEvent(new Event('input')); })()",
-    )
-    .await;
-    page.click("#dialog button", "OK").await;
-    page.until("the change is made", &shows("group-7")).await;
+    page.click("#main button", "Create group").await;
+    page.click("#dialog button", "Create group").await;
+    page.until("the change is made", &shows("Group 1")).await;
     assert_eq!(page.logins, 2);
     page.check();
 }

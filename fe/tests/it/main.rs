@@ -9,6 +9,7 @@ mod forwards;
 mod login;
 mod page;
 mod still;
+mod users;
 
 use std::path::Path;
 use std::process::Command;

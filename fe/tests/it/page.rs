@@ -1,191 +1,217 @@
 //! The page in a real browser.
 
+use std::process::Command;
+
 use rustix::process::Signal;
 
 use super::browser::Browser;
 use super::{Fe, write_list};
-use codis_bed::product::{Bed, Dashboard, PRODUCT, Redis, free_port, until, until_leads};
+use codis_bed::product::{Bed, Dashboard, PRODUCT, Redis, free_port, neighbour, redis_call};
+use codis_bed::product::{until, until_leads};
 
-#[tokio::test(flavor = "multi_thread")]
-async fn problems_come_first_and_a_promotion_is_previewed() {
-    let bed = Bed::new();
-    let dashboard = bed.dashboard().await;
-    let servers = bed.replicated(1).await;
-    dashboard.fill_group(1, &servers).await;
-    dashboard.give(0..=1022, 1).await;
+/// Opens the page at `hash`. It lists the product of `dashboard`, and one without a dashboard.
+pub async fn open(bed: &Bed, dashboard: &Dashboard, hash: &str) -> (Fe, Browser) {
     let list = bed.path("list.json");
     write_list(
         &list,
         &[(PRODUCT, &dashboard.addr), ("other", "127.0.0.1:1")],
     );
-    let fe = Fe::on_file(&bed, &list).await;
-    let mut page = Browser::open(&bed, &format!("http://{}/", fe.addr)).await;
-
-    page.until(
-        "both products are listed",
-        "[...document.querySelectorAll('#products a')].map((a) => a.textContent).join() \
-         === 'demo,other'",
-    )
-    .await;
-    page.click("#products a", PRODUCT).await;
-    page.until(
-        "the overview is shown",
-        "document.querySelector('.tiles') !== null",
-    )
-    .await;
-    let first = page
-        .eval("document.querySelector('nav.tabs').nextElementSibling.className")
-        .await;
-    assert_eq!(first, "problems", "before all figures");
-    let problems = page.text("ul.problems").await;
-    assert!(
-        problems.contains("1 of 1024 slots are offline"),
-        "{problems}"
-    );
-    // Nothing is broken yet without these: each is there with its next step.
-    for (missing, step) in [
-        ("There is no proxy", "--create-proxy --addr=HOST:11080"),
-        ("There are no sentinels", "--sentinel-add --addr=HOST:26379"),
-    ] {
-        let line = format!("codis-admin --dashboard={} {step}", dashboard.addr);
-        assert!(problems.contains(missing), "{problems}");
-        assert!(problems.contains(&line), "{problems}");
-    }
-    assert!(page.text("#main").await.contains(&dashboard.addr));
-
-    refused_where_it_was_asked_for(&mut page).await;
-    promoted_after_a_preview(&mut page, &dashboard, &servers).await;
-    all_migrations_are_cancelled(&mut page, &dashboard).await;
-    stale_figures_are_told_with_their_age(&mut page, &servers[0]).await;
-    page.check();
-}
-
-async fn refused_where_it_was_asked_for(page: &mut Browser) {
-    page.click("nav.tabs a", "groups").await;
-    page.click("#main button", "New group").await;
-    page.eval(
-        "(() => { const field = document.querySelector('#dialog input'); field.value = '1'; \
-         field.dispatchEvent(new Event('input')); })()",
-    )
-    .await;
-    page.click("#dialog button", "OK").await;
-    page.until(
-        "the refusal is shown",
-        "document.querySelector('#dialog [role=alert]').textContent === \
-         'group-[1] already exists'",
-    )
-    .await;
-    page.click("#dialog button", "Cancel").await;
-}
-
-/// The effect and the equal command come before the act.
-async fn promoted_after_a_preview(page: &mut Browser, dashboard: &Dashboard, servers: &[Redis]) {
-    page.click("#main button", "PROMOTE").await;
-    let [old, new] = [&servers[0].addr, &servers[1].addr];
-    let preview = page.text("#dialog").await;
-    for line in [
-        format!("{new} becomes the master of group-1 in place of {old}."),
-        format!(
-            "codis-admin --dashboard={} --promote-server --gid=1 --addr={new}",
-            dashboard.addr
-        ),
-    ] {
-        assert!(preview.contains(&line), "{preview}");
-    }
-    assert_eq!(
-        dashboard.order(1).await[0],
-        *old,
-        "nothing is done by looking"
-    );
-    page.click("#dialog button", "JUST DO IT").await;
-    until("the replica is the master", async || {
-        dashboard.order(1).await[0] == *new
-            && servers[1].info("role").await.as_deref() == Some("master")
-    })
-    .await;
-    let leads = format!(
-        "document.querySelector('#main section tbody tr').innerText.includes('{new}') \
-         && !document.getElementById('dialog').open"
-    );
-    page.until("the page shows the new master", &leads).await;
-    page.click("nav.tabs a", "history").await;
-    let told =
-        format!("document.getElementById('main').innerText.includes('group/promote/1/{new}')");
-    page.until("the history tells of it", &told).await;
-}
-
-async fn all_migrations_are_cancelled(page: &mut Browser, dashboard: &Dashboard) {
-    dashboard.put("slots/action/disabled/X/1").await;
-    dashboard.put("slots/action/create/X/1023/1").await;
-    page.click("nav.tabs a", "slots").await;
-    page.click("#main button", "Cancel all").await;
-    page.click("#dialog button", "JUST DO IT").await;
-    let is_gone = "!document.getElementById('main').innerText.includes('Cancel all') \
-                   && !document.getElementById('dialog').open";
-    page.until("no migration is listed", is_gone).await;
-    assert_eq!(dashboard.stats().await.slots[1023].action.target_id, 0);
-}
-
-/// A server that hangs is shown as it was, and since when.
-async fn stale_figures_are_told_with_their_age(page: &mut Browser, server: &Redis) {
-    server.process.signal(Signal::STOP);
-    page.click("nav.tabs a", "groups").await;
-    let told = format!(
-        "[...document.querySelectorAll('#main tr')].some((row) => \
-         row.innerText.includes('{}') && /\\(\\d+ s old\\)/.test(row.innerText))",
-        server.addr
-    );
-    page.until("the age of its figures is shown", &told).await;
-    server.process.signal(Signal::CONT);
-    page.until("it is well again", &format!("!({told})")).await;
+    let fe = Fe::on_file(bed, &list).await;
+    let page = Browser::open(bed, &format!("http://{}/#{hash}", fe.addr)).await;
+    (fe, page)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_page_goes_on_with_a_standby_when_the_leader_dies() {
+async fn a_failover_is_shown_from_the_start_page_to_its_timeline() {
+    let mut bed = Bed::with_settings("proxy_write_ack = \"sync\"\n");
+    bed.proxy_settings = "slowlog_log_slower_than = \"0ms\"\n".to_owned();
+    let dashboard = bed.dashboard().await;
+    let mut servers = bed.replicated(1).await;
+    dashboard.fill_group(1, &servers).await;
+    dashboard.give(0..=1023, 1).await;
+    let _sentinels = bed
+        .sentinels(&neighbour("codis-sentinel"), &dashboard, 1)
+        .await;
+    let (_proxy, admin, data) = bed.proxy().await;
+    dashboard.put(&format!("proxy/create/X/{admin}")).await;
+    let (_fe, mut page) = open(&bed, &dashboard, "").await;
+    page.shows("#products tbody tr:first-child", "No dashboard answers.")
+        .await;
+    page.shows("#products tbody tr:last-child", "There is only one proxy.")
+        .await;
+    page.click("#products a", PRODUCT).await;
+    page.shows(".card", "In sync").await;
+
+    servers[0].process.kill();
+    let [old, new] = [&servers[0].addr, &servers[1].addr];
+    page.shows(
+        "#findings",
+        &format!("Replica {old} of group 1 does not answer."),
+    )
+    .await;
+    page.shows("#failovers", &format!("{new} took over in"))
+        .await;
+    page.shows(".card li:first-child", new).await;
+    page.until(
+        "four charts mark it",
+        "document.querySelectorAll('.chart line.mark').length === 4",
+    )
+    .await;
+    page.click("#failovers a", "Timeline").await;
+    page.shows("#timeline", &format!("{new} is the master"))
+        .await;
+
+    let markup = "<img src=x onerror=alert(1)>";
+    redis_call(&data, &["SET", markup, "v"]).await.unwrap();
+    page.click("nav.tabs a", "Traffic").await;
+    page.shows("#slowlog", markup).await;
+    page.click("nav.tabs a", "Overview").await;
+    page.click("[data-code=replica-down] button", "Acknowledge")
+        .await;
+    page.fill("#dialog [name=note]", markup).await;
+    page.click("#dialog button", "Acknowledge").await;
+    page.shows("[data-code=replica-down] .note", markup).await;
+    assert_eq!(page.eval("document.images.length").await, 0);
+
+    page.click("#language", "").await;
+    page.shows("#findings", &format!("Group 1 的 replica {old} 无响应。"))
+        .await;
+    every_view_fits_a_phone(&mut page).await;
+    page.check();
+}
+
+async fn every_view_fits_a_phone(page: &mut Browser) {
+    page.resize(360).await;
+    for (view, section) in [
+        ("overview", "sentinels"),
+        ("groups", "groups"),
+        ("groups/1", "group"),
+        ("slots", "slots"),
+        ("traffic", "slowlog"),
+        ("proxies", "proxies"),
+        ("sentinels", "sentinels"),
+        ("failovers", "failovers"),
+        ("history", "history"),
+    ] {
+        page.eval(&format!("location.hash = '{PRODUCT}/{view}'"))
+            .await;
+        let is_drawn = format!("document.querySelector('#{section} :is(td, li)') !== null");
+        page.until(view, &is_drawn).await;
+        let width = page.eval("document.documentElement.scrollWidth").await;
+        assert!(width.as_u64() <= Some(360), "{view}: {width}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changes_are_previewed_and_then_listed_in_the_history() {
     let bed = Bed::new();
-    let start = || bed.dashboard_on("127.0.0.1", free_port(), &records_in(&bed), &[]);
+    let dashboard = bed.dashboard().await;
+    let (servers, other) = (bed.replicated(1).await, [bed.redis().await]);
+    dashboard.fill_group(1, &servers).await;
+    dashboard.fill_group(2, &other).await;
+    dashboard.give(0..=1023, 1).await;
+    let (_fe, mut page) = open(&bed, &dashboard, "demo/groups").await;
+    page.click("#main button", "Create group").await;
+    page.fill("#dialog input", "1").await;
+    page.click("#dialog button", "Create group").await;
+    page.shows("#dialog [role=alert]", "group-[1] already exists")
+        .await;
+    page.click("#dialog button", "Back").await;
+
+    promoted_after_a_preview(&mut page, &dashboard, &servers).await;
+    moved_by_keyboard(&mut page, &dashboard).await;
+
+    page.click("nav.tabs a", "History").await;
+    page.shows("#history", "Moved slots 0 to 32 to group 2")
+        .await;
+    page.fill("#history input", "promoted").await;
+    let rows = page.text("#history tbody").await;
+    assert_eq!(rows.matches("web page").count(), 1, "{rows}");
+    assert_eq!(page.eval("location.hash").await, "#demo/history?q=promoted");
+    page.check();
+}
+
+async fn promoted_after_a_preview(page: &mut Browser, dashboard: &Dashboard, servers: &[Redis]) {
+    let [old, new] = [&servers[0].addr, &servers[1].addr];
+    page.press("/", false).await;
+    page.fill("#search:focus", new).await;
+    page.press("Enter", false).await;
+    page.click("#group button", "Promote").await;
+    page.shows(
+        "#dialog",
+        &format!("{new} becomes the master of group 1 in place of {old}."),
+    )
+    .await;
+    assert_eq!(
+        dashboard.order(1).await[0],
+        *old,
+        "a preview changes nothing"
+    );
+    page.click("#dialog button", "Promote").await;
+    page.shows("#group tbody tr:first-child", new).await;
+    assert_eq!(servers[1].info("role").await.as_deref(), Some("master"));
+
+    // The command that a dialog shows does the same.
+    page.click("#group button", "Pause failover").await;
+    page.fill("#dialog [name=note]", "it's $HOME").await;
+    let shown = page.text("#dialog .command").await;
+    let line = shown.replacen("codis-admin", "\"$0\"", 1);
+    let ran = Command::new("sh")
+        .args(["-c", &line])
+        .arg(neighbour("codis-admin"))
+        .output();
+    assert!(ran.as_ref().unwrap().status.success(), "{shown}: {ran:?}");
+    page.click("#dialog button", "Back").await;
+    page.shows("[data-code=failover-paused]", "it's $HOME")
+        .await;
+}
+
+async fn moved_by_keyboard(page: &mut Browser, dashboard: &Dashboard) {
+    dashboard.put("slots/action/disabled/X/1").await;
+    page.click("nav.tabs a", "Slots").await;
+    page.click("#slots button", "Rebalance").await;
+    page.shows("#dialog tbody tr:last-child", "512 (50.0 %)")
+        .await;
+    page.click("#dialog button", "Back").await;
+    page.eval("document.querySelector('.map').focus()").await;
+    page.press("ArrowRight", false).await;
+    page.press("ArrowDown", true).await;
+    assert_eq!(page.eval("location.hash").await, "#demo/slots/0-32");
+    page.click("#slots button", "Move slots").await;
+    page.shows("#dialog tbody tr:first-child", "991 (96.8 %)")
+        .await;
+    page.click("#dialog button", "Move slots").await;
+    page.shows("#migration", "0 of 33 slots have moved").await;
+    page.click("#migration button", "Resume migration").await;
+    page.click("#dialog button", "Resume migration").await;
+    until("the slots have moved", async || {
+        dashboard.stats().await.slots[32].group_id == 2
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_page_keeps_the_last_state_until_a_standby_takes_over() {
+    let bed = Bed::new();
+    let store = bed.path("store").display().to_string();
+    let lines = format!(
+        "coordinator_name = \"filesystem\"\ncoordinator_addr = \"{store}\"\nleader_lease = \"5s\"\n"
+    );
+    let start = || bed.dashboard_on("127.0.0.1", free_port(), &lines, &[]);
     let mut leader = start();
     until_leads(&leader).await;
     let standby = start();
     leader.put("group/create/X/7").await;
-    let flag = format!("--filesystem={}", bed.path("store").display());
-    let fe = Fe::start(&bed, &[&flag]).await;
+    let fe = Fe::start(&bed, &[&format!("--filesystem={store}")]).await;
     let mut page = Browser::open(&bed, &format!("http://{}/#demo", fe.addr)).await;
-    let shows = |text: &str| {
-        format!("document.getElementById('main')?.innerText.includes('{text}') === true")
-    };
-    page.until("the leader is shown", &shows(&leader.addr))
-        .await;
-    // Every second, so that the page is soon told.
-    page.eval(
-        "(() => { const every = document.getElementById('interval'); every.value = 1; \
-         every.dispatchEvent(new Event('input')); })()",
-    )
-    .await;
-    // The standby waits, so that nobody leads for as long as the page needs to show it.
+    page.shows(".about", &leader.addr).await;
+    // The standby waits, so that there is no leader for as long as the page needs to show it.
     standby.process.signal(Signal::STOP);
     leader.process.kill();
-    page.until("that nobody answers is told", &shows("cannot be read"))
+    page.shows("[data-code=no-dashboard]", "No dashboard answers.")
         .await;
+    page.shows(".stale", "Group 7").await;
     standby.process.signal(Signal::CONT);
-    until_leads(&standby).await;
-    page.until("the standby is shown", &shows(&standby.addr))
-        .await;
-    page.until(
-        "nothing is said to be wrong with it",
-        "!document.getElementById('main').innerText.includes('cannot be read')",
-    )
-    .await;
-    page.click("nav.tabs a", "groups").await;
-    page.until("the group is still there", &shows("group-7"))
-        .await;
+    page.shows(".view:not(.stale) .about", &standby.addr).await;
     page.check();
-}
-
-/// Settings of a dashboard that shares its records with others.
-fn records_in(bed: &Bed) -> String {
-    format!(
-        "coordinator_name = \"filesystem\"\ncoordinator_addr = \"{}\"\nleader_lease = \"5s\"\n",
-        bed.path("store").display()
-    )
 }

@@ -1,129 +1,74 @@
-// What the page calls, and the command that it says is the same.
+// What the page calls, and the command that it shows as the same.
 
 import assert from "node:assert/strict";
 import test from "node:test";
 
 import * as actions from "../../ui/actions.js";
-import { path, reason } from "../../ui/api.js";
+import { reason, url } from "../../ui/api.js";
 
-const { groupActions, proxyActions, sentinelActions, slotActions } = actions;
-const stats = {
-  slots: Array.from({ length: 1024 }, (_, id) => ({ id, group_id: id < 512 ? 1 : 2, action: {} })),
-  group: { models: [1, 2].map((id) => ({ id, servers: [{ server: `m${id}:1`, action: {} }, { server: `r${id}:1`, action: {} }],
-    promoting: {} })), stats: {} },
-  proxy: { models: [], stats: {} },
-  sentinels: { model: { servers: ["s:1"] }, masters: { 1: "m1:1", 2: "m2:1" }, stats: {} },
-};
-const proxy = { id: 3, token: "tok", admin_addr: "p:2", proxy_addr: "p:1" };
-const server = { addr: "r1:1", index: 1, status: "HEALTHY", link: "m1:1:up", ha: "slave", action: "pending" };
+const [master, replica] = ["m:1", "r:1"].map((addr) => ({ addr, state: "up", replication: "in-sync", reads: false }));
+const group = { id: 1, slots: 1024, servers: [master, replica] };
+const status = { groups: [group], sentinels: [], slots: [{ begin: 0, end: 1023, group_id: 1 }] };
+const proxy = { token: "tok", admin_addr: "p:2", clients: 0 };
 
-/** Every action with its values, its path and its flags. */
 const TABLE = [
-  [proxyActions.create, { addr: "p:2" }, "proxy/create/X/p:2", "--create-proxy --addr=p:2"],
-  [proxyActions.reinit(proxy, stats), {}, "proxy/reinit/X/tok", "--reinit-proxy --token=tok"],
-  [proxyActions.remove(proxy, false), {}, "proxy/remove/X/tok/0", "--remove-proxy --token=tok"],
-  [proxyActions.remove(proxy, true), {}, "proxy/remove/X/tok/1", "--remove-proxy --token=tok --force"],
-  [groupActions.create, { gid: 3 }, "group/create/X/3", "--create-group --gid=3"],
-  [groupActions.remove(3), {}, "group/remove/X/3", "--remove-group --gid=3"],
-  [groupActions.add(), { gid: 1, addr: "n:1", dc: "" }, "group/add/X/1/n:1", "--group-add --gid=1 --addr=n:1"],
-  [groupActions.add(), { gid: 1, addr: "n:1", dc: "d c" }, "group/add/X/1/n:1/d c",
-    "--group-add --gid=1 --addr=n:1 --datacenter='d c'"],
-  [groupActions.del(1, "r1:1"), {}, "group/del/X/1/r1:1", "--group-del --gid=1 --addr=r1:1"],
-  [groupActions.resync(1, stats), {}, "group/resync/X/1", "--resync-group --gid=1"],
-  [groupActions.resyncAll(stats), {}, "group/resync-all/X", "--resync-group --all"],
-  [groupActions.promote(1, server, false), {}, "group/promote/X/1/r1:1", "--promote-server --gid=1 --addr=r1:1"],
-  [groupActions.replica(1, "r1:1", true), {}, "group/replica-groups/X/1/r1:1/1",
-    "--replica-groups --gid=1 --addr=r1:1 --enable"],
-  [groupActions.replicaAll(false), {}, "group/replica-groups-all/X/0", "--replica-groups --all --disable"],
-  [groupActions.sync(1, server), {}, "group/action/create/X/r1:1", "--sync-action --create --addr=r1:1"],
-  [groupActions.unsync(server), {}, "group/action/remove/X/r1:1", "--sync-action --remove --addr=r1:1"],
-  [slotActions.range, { beg: 0, end: 9, gid: 2 }, "slots/action/create-range/X/0/9/2",
-    "--slot-action --create-range --beg=0 --end=9 --gid=2"],
-  [slotActions.some, { src: 1, dst: 2, num: 5 }, "slots/action/create-some/X/1/2/5",
-    "--slot-action --create-some --gid-from=1 --gid-to=2 --num-slots=5"],
-  [slotActions.one, { sid: 7, gid: 2 }, "slots/action/create/X/7/2", "--slot-action --create --sid=7 --gid=2"],
-  [slotActions.remove(7), {}, "slots/action/remove/X/7", "--slot-action --remove --sid=7"],
-  [slotActions.cancel(7), {}, "slots/action/cancel/X/7", "--slot-action --cancel --sid=7"],
-  [slotActions.cancelAll, {}, "slots/action/cancel-range/X/0/1023",
-    "--slot-action --cancel-range --beg=0 --end=1023"],
-  [slotActions.disabled(true), {}, "slots/action/disabled/X/1", "--slot-action --disabled=1"],
-  [slotActions.interval(0), { us: 10 }, "slots/action/interval/X/10", "--slot-action --interval=10"],
-  [slotActions.rebalance("slots"), {}, "slots/rebalance/X/1", "--rebalance --confirm"],
-  [slotActions.rebalance("keys"), {}, "slots/rebalance/X/1", "--rebalance --by=keys --confirm"],
-  [sentinelActions.add, { addr: "s:2" }, "sentinels/add/X/s:2", "--sentinel-add --addr=s:2"],
-  [sentinelActions.del("s:1", true), {}, "sentinels/del/X/s:1/1", "--sentinel-del --addr=s:1 --force"],
-  [sentinelActions.resync(stats), {}, "sentinels/resync-all/X", "--sentinel-resync"],
+  [actions.acknowledge({ id: "a:b" }), { note: "it's" }, "findings/ack a:b ?note=it's", "ack a:b '--note=it'\\''s'"],
+  [actions.unacknowledge({ id: "a" }), {}, "findings/unack a", "ack a --undo"],
+  [actions.createGroup(status), { gid: 3 }, "group/create 3", "group create 3"],
+  [actions.removeGroup(group), {}, "group/remove 1", "group remove 1"],
+  [actions.addServer(group), { addr: "n:1", dc: "", force: false, replicate: true },
+    "group/add 1 n:1; group/action/create n:1", "group add-server 1 n:1; group replicate n:1"],
+  [actions.addServer(group), { addr: "n:1", dc: "d c", force: true }, "group/add 1 n:1 d c ?force=1", "group add-server 1 n:1 '--datacenter=d c' --force"],
+  [actions.removeServer(group, replica), {}, "group/del 1 r:1", "group remove-server 1 r:1"],
+  [actions.promote(group, replica), { force: true }, "group/promote 1 r:1 ?force=1", "group promote 1 r:1 --force"],
+  [actions.cancelReplicate(replica), {}, "group/action/remove r:1", "group replicate r:1 --cancel"],
+  [actions.toggleReads(group, replica), {}, "group/replica-groups 1 r:1 1", "group reads on 1 r:1"],
+  [actions.allReads(), { on: "off" }, "group/replica-groups-all 0", "group reads off --all"],
+  [actions.resyncGroup(group), {}, "group/resync 1", "group resync 1"],
+  [actions.pauseFailover(group), { minutes: 2, note: "" }, "group/pause 1 120 ?note=", "group pause 1 --for=2m"],
+  [actions.resumeFailover(group), {}, "group/resume 1", "group resume 1"],
+  [actions.moveSlots(status, null), { first: 0, last: 9, gid: 2 }, "slots/action/create-range 0 9 2", "slots move 0-9 --to 2"],
+  [actions.rebalance(), { by: "keys" }, "slots/rebalance 1 ?by=keys", "slots rebalance --by=keys --confirm"],
+  [actions.cancelMigration([0, 9]), {}, "slots/action/cancel-range 0 9", "slots cancel 0-9"],
+  [actions.pauseMigration(true), {}, "slots/action/disabled 1", "slots pause"],
+  [actions.throttleMigration(0), { micros: 5 }, "slots/action/interval 5", "slots interval 5"],
+  [actions.addProxy(), { addr: "[::1]:2" }, "proxy/create [::1]:2", "proxy add '[::1]:2'"],
+  [actions.resyncProxy(proxy), {}, "proxy/reinit tok", "proxy resync p:2"],
+  [actions.removeProxy(proxy), { force: true }, "proxy/remove tok 1", "proxy remove p:2 --force"],
+  [actions.addSentinel(), { addr: "s:1" }, "sentinels/add s:1", "sentinel add s:1"],
+  [actions.removeSentinel({ addr: "s:1" }), { force: false }, "sentinels/del s:1 0", "sentinel remove s:1"],
+  [actions.resyncSentinels(), {}, "sentinels/resync-all", "sentinel resync"],
 ];
 
-test("each action has its path, its command and an effect to show", () => {
-  for (const [action, values, words, flags] of TABLE) {
-    assert.equal(action.words(values).join("/"), words);
-    assert.equal(actions.commandLine("d:1", action, values), `codis-admin --dashboard=d:1 ${flags}`);
-    const effect = action.effect(values, stats);
-    assert.ok(action.plan || effect.length > 0, action.title);
-    for (const line of effect) assert.doesNotMatch(line, /undefined|NaN|null/, action.title);
+test("each action has its calls, its commands and an effect", () => {
+  const line = ({ route, parameters, query = {} }) => [route, ...parameters, ...Object.entries(query).map((pair) => `?${pair.join("=")}`)].join(" ");
+  for (const [action, values, calls, commands] of TABLE) {
+    assert.equal(action.steps(values).map(line).join("; "), calls);
+    assert.equal(actions.commands(action, values, "d:1").replaceAll("codis-admin --dashboard=d:1 ", "").replace("\n", "; "), commands);
+    assert.match(action.effect(values, status)[0], /^\S.*\.$/);
   }
 });
 
-test("what goes into the query is what the command says", () => {
-  const add = groupActions.add();
-  assert.deepEqual(add.query({ force: false }), {});
-  assert.deepEqual(add.query({ force: true }), { force: "1" });
-  assert.match(add.command({ gid: 1, addr: "n:1", force: true }), / --force$/);
-  assert.deepEqual(slotActions.rebalance("slots").query(), {});
-  assert.deepEqual(slotActions.rebalance("memory").query(), { by: "memory" });
+test("only a promotion that may lose writes is marked as dangerous", () => {
+  assert.equal(actions.promote(group, replica).danger({ force: false }), false);
+  assert.equal(actions.promote(group, replica).danger({ force: true }), true);
+  assert.equal(actions.promote(group, { ...replica, replication: "link-down" }).danger({ force: false }), true);
 });
 
-test("no action is left out of the table", () => {
-  const all = [proxyActions, groupActions, slotActions, sentinelActions].flatMap(Object.keys).length;
-  assert.equal(new Set(TABLE.map(([action]) => action.title.replace("Force remove", "Remove"))).size >= all - 1, true);
-});
-
-test("an effect says what will be refused", () => {
-  const line = (action, values) => action.effect(values, stats).join("\n");
-  assert.match(line(slotActions.range, { beg: 500, end: 520, gid: 2 }), /21 slots move from 1, 2 .*\n.*slot-512 is .*refused/);
-  assert.match(line(slotActions.some, { src: 1, dst: 2, num: 5 }), /5 slots, 0 to 4 move from group-1/);
-  assert.match(line(slotActions.one, { sid: 1, gid: 9 }), /group-9 does not exist/);
-  assert.match(line(groupActions.create, { gid: 1 }), /exists: this will be refused/);
-  assert.match(line(groupActions.promote(1, server, false), {}), /in place of m1:1[^]*512 slots[^]*sentinels name m1:1/);
-});
-
-test("what goes against the sentinels is marked", () => {
-  assert.equal(groupActions.resync(1, stats).danger, false);
-  const other = { ...stats, sentinels: { ...stats.sentinels, masters: { 1: "r1:1", 2: "m2:1" } } };
-  for (const action of [groupActions.resync(1, other), groupActions.resyncAll(other), sentinelActions.resync(other),
-    proxyActions.reinit(proxy, other)]) {
-    assert.equal(action.danger, true);
-    assert.match(action.effect({}, other).join("\n"), /sentinels name another master/);
-  }
-  assert.match(groupActions.del(1, "r1:1").effect({}, other).join("\n"), /sentinels name it as the master/);
-});
-
-test("values cannot leave their place", () => {
-  assert.equal(path(["group", "add", "X", 1, "a/b?c", "X"], "secret"), "group/add/secret/1/a%2Fb%3Fc/X");
-  assert.equal(actions.quoted("a'b; rm"), "'a'\\''b; rm'");
-  assert.equal(actions.quoted("[::1]:6379"), "'[::1]:6379'");
+test("values cannot leave their place in a URL", () => {
+  const path = url("a&b", { route: "group/add", parameters: [1, "a/b?c"] });
+  assert.match(path, /^\/api\/topom\/group\/add\/\w{32}\/1\/a%2Fb%3Fc\?forward=a%26b$/);
+  assert.match(url("demo", { route: "stats" }), /c32db19baf104a834a2d07a99c55a19a/);
 });
 
 test("fields are checked before they are sent", () => {
-  const number = { name: "gid", label: "Group", kind: "number", min: 1, max: 9999 };
-  const wrong = ["", "0", "10000", "1.5", "x"].filter((text) => actions.fieldProblem(number, text) === "");
-  assert.deepEqual(wrong, []);
-  assert.equal(actions.fieldProblem(number, "9999"), "");
+  const number = { label: "Group", kind: "number", min: 1, max: 9999 };
+  assert.deepEqual(["", "0", "10000", "1.5", "x", "9999"].filter((text) => !actions.fieldProblem(number, text)), ["9999"]);
   assert.equal(actions.fieldProblem({ label: "A", optional: true }, " "), "");
-  assert.notEqual(actions.fieldProblem({ label: "A" }, "a b"), "");
-});
-
-test("a plan is printed as codis-admin prints it", () => {
-  assert.deepEqual(actions.planLines({ 10: 2, 1: 1, 0: 1, 2: 2, 11: 2 }),
-    ["[0000,0001] => 1", "[0002,0002] => 2", "[0010,0011] => 2"]);
 });
 
 test("an error is shown by its cause", () => {
   assert.equal(reason(800, '{"Cause": "group-[1] already exists", "Stack": null}'), "group-[1] already exists");
   assert.equal(reason(502, "dashboard of demo: refused\n"), "dashboard of demo: refused");
-  assert.equal(reason(500, ""), "status 500");
-  assert.equal(reason(403, ""), "codis-fe does not list this product any more");
-  assert.equal(reason(403, "calls by this name are not answered\n"), "calls by this name are not answered");
-  assert.equal(reason(401, "this port asks for the password of the product\n"), "this port asks for the password of the product");
+  assert.equal(reason(500, ""), "HTTP 500");
 });

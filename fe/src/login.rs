@@ -1,0 +1,277 @@
+//! Who calls, and whether their role allows the call.
+//!
+//! A caller is known by the header of a trusted reverse proxy, by the cookie of a session, or by
+//! basic credentials, in this order. Roles are looked up for each call, so an edit of the file
+//! applies at once. Sessions are kept in memory.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use codis_core::audit::USER_HEADER;
+use codis_runtime::http::{json, percent_encoded};
+use serde::Deserialize;
+use serde_json::json;
+use tokio::sync::Semaphore;
+
+use crate::users::{self, Role, Users};
+
+const COOKIE: &str = "codis_session";
+const SESSION_LASTS: Duration = Duration::from_secs(12 * 3600);
+/// Beyond this number, a login ends the oldest session.
+const SESSIONS_MAX: usize = 4096;
+/// Passwords that are checked at a time, and how long a wrong one delays the next check.
+const CHECKS_MAX: usize = 2;
+const WRONG_PAUSE: Duration = Duration::from_millis(500);
+const BODY_BYTES_MAX: usize = 4096;
+
+/// The header in which a reverse proxy names the user, and the addresses of that proxy.
+#[derive(Clone, Debug)]
+pub struct TrustedProxy {
+    /// `--user-header`.
+    pub header: HeaderName,
+    /// `--trusted-proxies`.
+    pub addrs: Vec<IpAddr>,
+}
+
+/// The users and their sessions.
+#[derive(Debug)]
+pub struct Login {
+    file: PathBuf,
+    proxy: Option<TrustedProxy>,
+    /// The credentials for the dashboards, which users need not know.
+    dashboard_auth: Option<HeaderValue>,
+    /// By token.
+    sessions: Mutex<BTreeMap<String, Session>>,
+    checks: Semaphore,
+}
+
+#[derive(Debug)]
+struct Session {
+    name: String,
+    /// The session ends when the password changes.
+    hash: Option<String>,
+    ends: Instant,
+}
+
+#[derive(Deserialize)]
+struct Credentials {
+    name: String,
+    password: String,
+}
+
+impl Login {
+    /// Checks the file, and returns a login without sessions.
+    ///
+    /// # Errors
+    /// See [`users::load`].
+    pub fn new(
+        file: PathBuf,
+        proxy: Option<TrustedProxy>,
+        dashboard_password: &str,
+    ) -> anyhow::Result<Self> {
+        users::load(&file)?;
+        let encoded = STANDARD.encode(format!("codis:{dashboard_password}"));
+        let mut auth = HeaderValue::try_from(format!("Basic {encoded}"))?;
+        auth.set_sensitive(true);
+        Ok(Self {
+            file,
+            proxy,
+            dashboard_auth: (!dashboard_password.is_empty()).then_some(auth),
+            sessions: Mutex::default(),
+            checks: Semaphore::new(CHECKS_MAX),
+        })
+    }
+
+    fn sessions(&self) -> MutexGuard<'_, BTreeMap<String, Session>> {
+        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn users(&self) -> anyhow::Result<Users> {
+        let file = self.file.clone();
+        tokio::task::spawn_blocking(move || users::load(&file)).await?
+    }
+
+    /// Returns the name of the caller, and whether it has a session that it can end.
+    async fn identify(&self, users: &Users, parts: &Parts) -> Option<(String, bool)> {
+        if let Some(name) = self.proxy.as_ref().and_then(|proxy| proxy.user(parts)) {
+            return Some((name, false));
+        }
+        if let Some(session) = token(&parts.headers).and_then(|token| {
+            let sessions = self.sessions();
+            let session = sessions.get(token).filter(|it| Instant::now() < it.ends)?;
+            (users.get(&session.name)?.hash == session.hash).then(|| session.name.clone())
+        }) {
+            return Some((session, true));
+        }
+        let credentials = basic(&parts.headers)?;
+        Some((self.check(users, credentials, parts).await?, false))
+    }
+
+    /// Returns the name if the password is right.
+    async fn check(&self, users: &Users, given: Credentials, parts: &Parts) -> Option<String> {
+        let Credentials { name, password } = given;
+        let hash = users.get(&name).and_then(|user| user.hash.clone());
+        let _permit = self.checks.acquire().await.ok()?;
+        let verified =
+            tokio::task::spawn_blocking(move || users::verify(&password, hash.as_deref()));
+        if verified.await.unwrap_or(false) {
+            return Some(name);
+        }
+        // An unknown name may be a password that was typed into the wrong field.
+        let user = users.contains_key(&name).then_some(name);
+        tracing::warn!(user, peer = ?peer(parts), "login refused");
+        tokio::time::sleep(WRONG_PAUSE).await;
+        None
+    }
+
+    async fn log_in(&self, users: &Users, parts: &Parts, body: axum::body::Body) -> Response {
+        let body = axum::body::to_bytes(body, BODY_BYTES_MAX).await;
+        let Some(given) = body.ok().and_then(|it| serde_json::from_slice(&it).ok()) else {
+            return (StatusCode::BAD_REQUEST, "expected {name, password}\n").into_response();
+        };
+        let Some(name) = self.check(users, given, parts).await else {
+            return (StatusCode::UNAUTHORIZED, "wrong name or password\n").into_response();
+        };
+        let mut random = [0; 32];
+        if let Err(error) = getrandom::fill(&mut random) {
+            return (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response();
+        }
+        tracing::info!(user = name, peer = ?peer(parts), "logged in");
+        let token = URL_SAFE_NO_PAD.encode(random);
+        let response = with_cookie(&parts.headers, &token, SESSION_LASTS);
+        let mut sessions = self.sessions();
+        let oldest = sessions.iter().min_by_key(|(_, session)| session.ends);
+        if let Some(oldest) = oldest
+            .map(|it| it.0.clone())
+            .filter(|_| sessions.len() >= SESSIONS_MAX)
+        {
+            sessions.remove(&oldest);
+        }
+        let hash = users.get(&name).and_then(|user| user.hash.clone());
+        let ends = Instant::now() + SESSION_LASTS;
+        sessions.insert(token, Session { name, hash, ends });
+        response
+    }
+
+    fn log_out(&self, headers: &HeaderMap) -> Response {
+        if let Some(token) = token(headers) {
+            self.sessions().remove(token);
+        }
+        with_cookie(headers, "", Duration::ZERO)
+    }
+}
+
+impl TrustedProxy {
+    fn user(&self, parts: &Parts) -> Option<String> {
+        peer(parts).filter(|ip| self.addrs.contains(ip))?;
+        let mut values = parts.headers.get_all(&self.header).iter();
+        // With two values, the proxy has appended its own to one of the client.
+        let (Some(value), None) = (values.next(), values.next()) else {
+            return None;
+        };
+        let name = std::str::from_utf8(value.as_bytes()).ok()?.trim();
+        (!name.is_empty()).then(|| name.to_owned())
+    }
+}
+
+/// Answers `/session`, and lets other calls pass if the caller's role allows them.
+pub(crate) async fn pass(
+    State(login): State<Arc<Login>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let (mut parts, body) = request.into_parts();
+    let reads = matches!(parts.method, Method::GET | Method::HEAD);
+    let is_session = parts.uri.path() == "/session";
+    let users = match login.users().await {
+        Ok(users) => users,
+        Err(error) => {
+            tracing::error!("{error:#}");
+            let text = "codis-fe cannot read its file of users, so nobody is let in: see its log\n";
+            return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
+        }
+    };
+    match parts.method {
+        Method::POST if is_session => return login.log_in(&users, &parts, body).await,
+        Method::DELETE if is_session => return login.log_out(&parts.headers),
+        _ => {}
+    }
+    let Some((name, has_session)) = login.identify(&users, &parts).await else {
+        return (StatusCode::UNAUTHORIZED, "log in first\n").into_response();
+    };
+    let role = users.get(&name).map_or(Role::Viewer, |user| user.role);
+    if is_session {
+        return json(&json!({ "user": name, "role": role, "can_log_out": has_session }));
+    }
+    if !reads && role == Role::Viewer {
+        tracing::warn!(user = name, "change refused: the user is a viewer");
+        let text = "viewers cannot change anything: ask for the role operator\n";
+        return (StatusCode::FORBIDDEN, text).into_response();
+    }
+    parts.headers.remove(header::COOKIE);
+    parts.headers.remove(header::AUTHORIZATION);
+    // A header that `Connection` lists would be dropped on the way to the dashboard.
+    parts.headers.remove(header::CONNECTION);
+    parts.headers.extend(
+        login
+            .dashboard_auth
+            .clone()
+            .map(|auth| (header::AUTHORIZATION, auth)),
+    );
+    if let Ok(name) = HeaderValue::try_from(percent_encoded(&name)) {
+        parts.headers.insert(USER_HEADER, name);
+    }
+    let response = next.run(Request::from_parts(parts, body)).await;
+    if response.status() == StatusCode::UNAUTHORIZED {
+        let text = "the dashboard rejects the password of codis-fe: set CODIS_ADMIN_AUTH_FILE for \
+                    codis-fe to a file with the product's admin_auth\n";
+        return (StatusCode::BAD_GATEWAY, text).into_response();
+    }
+    response
+}
+
+fn peer(parts: &Parts) -> Option<IpAddr> {
+    let peer = parts.extensions.get::<ConnectInfo<SocketAddr>>();
+    peer.map(|ConnectInfo(addr)| addr.ip())
+}
+
+fn token(headers: &HeaderMap) -> Option<&str> {
+    let lines = headers.get_all(header::COOKIE).iter();
+    let lines = lines.filter_map(|line| std::str::from_utf8(line.as_bytes()).ok());
+    let mut cookies = lines.flat_map(|line| line.split(';'));
+    cookies.find_map(|cookie| cookie.trim().strip_prefix(COOKIE)?.strip_prefix('='))
+}
+
+fn basic(headers: &HeaderMap) -> Option<Credentials> {
+    let (scheme, encoded) = headers
+        .get(header::AUTHORIZATION)?
+        .to_str()
+        .ok()?
+        .split_once(' ')?;
+    let decoded = String::from_utf8(STANDARD.decode(encoded.trim()).ok()?).ok()?;
+    let (name, password) = decoded.split_once(':')?;
+    scheme.eq_ignore_ascii_case("basic").then(|| Credentials {
+        name: name.to_owned(),
+        password: password.to_owned(),
+    })
+}
+
+fn with_cookie(request: &HeaderMap, token: &str, lasts: Duration) -> Response {
+    let is_tls = request
+        .get("x-forwarded-proto")
+        .is_some_and(|it| it == "https");
+    let (secure, seconds) = (if is_tls { "; Secure" } else { "" }, lasts.as_secs());
+    let cookie =
+        format!("{COOKIE}={token}; Max-Age={seconds}; Path=/; HttpOnly; SameSite=Strict{secure}");
+    ([(header::SET_COOKIE, cookie)], json("OK")).into_response()
+}

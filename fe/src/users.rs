@@ -1,0 +1,170 @@
+//! The file of `--users`: one `NAME:HASH:ROLE` per line.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::{Context as _, bail, ensure};
+use codis_runtime::config::read_text;
+use serde::Serialize;
+
+/// bcrypt ignores what follows.
+const PASSWORD_BYTES_MAX: usize = 72;
+const COST: u32 = 10;
+/// A hash with a higher cost would take minutes to check.
+const COST_MAX: u32 = 17;
+
+/// What a user may do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Role {
+    /// Read everything.
+    Viewer,
+    /// Also change everything.
+    Operator,
+}
+
+/// A line of the file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct User {
+    /// The bcrypt hash of the password; `None` for a user that only a reverse proxy can name.
+    pub hash: Option<String>,
+    /// The role.
+    pub role: Role,
+}
+
+/// By name.
+pub type Users = BTreeMap<String, User>;
+
+/// Reads the file.
+///
+/// # Errors
+/// It cannot be read, has no user, or has an invalid line.
+pub fn load(file: &Path) -> anyhow::Result<Users> {
+    let text = read_text(file).map_err(anyhow::Error::from);
+    text.and_then(|text| parse(&text))
+        .with_context(|| format!("--users={}", file.display()))
+}
+
+fn parse(text: &str) -> anyhow::Result<Users> {
+    let mut users = Users::new();
+    for (number, line) in (1..).zip(text.lines()) {
+        let line = line.trim();
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let (name, user) = parse_line(line).with_context(|| format!("line {number}"))?;
+        let is_new = users.insert(name.to_owned(), user).is_none();
+        ensure!(is_new, "line {number}: user `{name}` is listed twice");
+    }
+    ensure!(
+        !users.is_empty(),
+        "no user is listed: add a line NAME:HASH:ROLE"
+    );
+    Ok(users)
+}
+
+/// An error never quotes the line, which may have a password by mistake.
+fn parse_line(line: &str) -> anyhow::Result<(&str, User)> {
+    let fields: Vec<&str> = line.split(':').map(str::trim).collect();
+    let (name, hash, role) = match fields[..] {
+        [name, hash] => (name, hash, "viewer"),
+        [name, hash, role] => (name, hash, role),
+        _ => bail!("expected NAME:HASH:ROLE"),
+    };
+    ensure!(
+        !name.is_empty() && !name.contains(char::is_control),
+        "the name is empty or has a control character"
+    );
+    let role = match role.to_ascii_lowercase().as_str() {
+        "viewer" => Role::Viewer,
+        "operator" => Role::Operator,
+        _ => bail!("the role must be viewer or operator"),
+    };
+    let is_bcrypt = |parts: bcrypt::HashParts| (4..=COST_MAX).contains(&parts.get_cost());
+    ensure!(
+        hash == "-" || hash.parse().is_ok_and(is_bcrypt),
+        "the hash is not bcrypt with a cost of at most {COST_MAX}: create it with \
+         `codis-fe --make-hash`, or write - for no password"
+    );
+    let hash = (hash != "-").then(|| hash.to_owned());
+    Ok((name, User { hash, role }))
+}
+
+/// Returns the hash of a password for the file.
+///
+/// # Errors
+/// The password is empty or too long.
+pub fn hash(password: &str) -> anyhow::Result<String> {
+    ensure!(
+        (1..=PASSWORD_BYTES_MAX).contains(&password.len()),
+        "the password must have 1 to {PASSWORD_BYTES_MAX} bytes"
+    );
+    Ok(bcrypt::hash(password, COST)?)
+}
+
+/// Checks a password. It takes as long without a hash, so as not to reveal who has one.
+pub fn verify(password: &str, hash: Option<&str>) -> bool {
+    match hash {
+        Some(hash) => bcrypt::verify(password, hash).unwrap_or(false),
+        None => {
+            drop(bcrypt::hash(password, COST));
+            false
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn lines_have_a_name_a_hash_and_a_role() {
+        let hash = bcrypt::hash("pässword", 4).unwrap();
+        let users = parse(&format!(
+            "# ours\r\n\r\n 张伟 : {hash} : Operator \r\nbo:-\r\n"
+        ))
+        .unwrap();
+        assert_eq!(users["张伟"].role, Role::Operator);
+        assert!(verify("pässword", users["张伟"].hash.as_deref()));
+        assert!(!verify("password", Some(&hash)) && !verify("", None));
+        let expected = User {
+            hash: None,
+            role: Role::Viewer,
+        };
+        assert_eq!(users["bo"], expected);
+    }
+
+    #[test]
+    fn an_error_names_the_line_but_not_its_secret() {
+        for (text, cause) in [
+            ("", "no user is listed"),
+            ("a:-\nsecret", "line 2: expected NAME:HASH:ROLE"),
+            ("a:secret:viewer", "line 1: the hash is not bcrypt"),
+            ("a:-:secret", "line 1: the role must be"),
+            ("a:-\na:-:operator", "line 2: user `a` is listed twice"),
+        ] {
+            let error = format!("{:#}", parse(text).unwrap_err());
+            assert!(
+                error.starts_with(cause) && !error.contains("secret"),
+                "{error}"
+            );
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig {
+            rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+            ..ProptestConfig::default()
+        })]
+
+        #[test]
+        fn only_the_word_operator_makes_an_operator(
+            text in "([ab: #-]|\\$2b\\$04\\$|é|viewer|\n){0,12}"
+        ) {
+            let users = parse(&text).unwrap_or_default();
+            prop_assert!(users.values().all(|user| user.role == Role::Viewer));
+        }
+    }
+}

@@ -1,0 +1,55 @@
+// The computations behind the views.
+
+import assert from "node:assert/strict";
+import test from "node:test";
+
+import { ceiling, path } from "../../ui/chart.js";
+import { href, parse } from "../../ui/route.js";
+import { parseRange, progress } from "../../ui/slots.js";
+import { fromAudit } from "../../ui/views/failovers.js";
+import { rated } from "../../ui/views/groups.js";
+import { describe, folded, who } from "../../ui/views/history.js";
+
+test("any name survives an address", () => {
+  const route = { product: "a/b?c#中 %", section: "history", entity: "steps", query: { q: "x&y=?" } };
+  assert.deepEqual(parse(href(route.product, route.section, route.entity, route.query)), route);
+  assert.equal(parse("#100%").product, "100%");
+  assert.deepEqual(["7", "0-1023", "9-2", "1024", "x", ""].map(parseRange), [[7, 7], [0, 1023], null, null, null, null]);
+});
+
+test("a line has a gap where points are missing", () => {
+  const points = [[0, 1], [5, 2], [10, undefined], [15, 3], [60, 4]].map(([time, p99_us]) => ({ time, p99_us }));
+  const same = (value) => value;
+  assert.equal(path(points, { value: (point) => point.p99_us }, same, same), "M0.0 1.0h0L5.0 2.0M15.0 3.0h0M60.0 4.0h0");
+  assert.deepEqual([0, 7, 27_186].map(ceiling), [2, 8, 30_000]);
+});
+
+test("the progress of a migration counts slots, or keys while they are copied", () => {
+  const status = { time: 120, slots: [{ begin: 0, end: 59, state: "pending" }], migration: { disabled: false } };
+  const points = [[90, 7], [95, 0], [100, 100], [110, 80]].map(([time, moving]) => ({ time, moving }));
+  assert.deepEqual(progress(status, points), { done: 40, total: 100, part: 0.4, rate: 2, inKeys: false, secondsLeft: 30 });
+  status.migration.copies = [{ keys: 500, keys_left: 500, keys_per_second: 100 }];
+  assert.deepEqual(progress(status, points), { done: 40, total: 100, part: 0.7, rate: 100, inKeys: true, secondsLeft: 5 });
+});
+
+test("a group stands out at twice the median, unless it is nearly idle", () => {
+  const hot = (...rates) => rated({ findings: [], groups: rates.map((requests, id) => ({ id, slots: 1, servers: [{ requests }] })) }).map((group) => group.hot);
+  assert.deepEqual(hot(1000, 1100, 2200), [false, false, true]);
+  assert.deepEqual(hot(1, 1, 50), [false, false, false]);
+});
+
+test("an action is one row with its records", () => {
+  const call = { from: "10.0.0.9:1", what: "group/promote/1/b:1 forced", outcome: "done", at: "2026-01-01T00:00:00Z" };
+  const group = (server) => ({ id: 1, servers: [{ server }] });
+  const records = [{ record: "group-[1]", before: group("a:1"), after: group("b:1") }];
+  const entries = [
+    { ...call, kind: "change", records }, { ...call, kind: "call" },
+    { ...call, kind: "call", what: "slots/rebalance/0" },
+    { ...call, kind: "change", what: "adopt 1 b:1", records: [{ record: "ha group-[1]" }] },
+  ];
+  assert.deepEqual(folded(entries), [{ ...call, kind: "call", records }]);
+  assert.equal(describe(call), "Promoted b:1 in group 1 (forced)");
+  assert.equal(describe({ what: "slots/action/create-range/0/9/2" }), "Moved slots 0 to 9 to group 2");
+  assert.deepEqual([call, { ...call, for: "10.0.0.1, 10.0.0.2" }, { ...call, user: "ana" }].map(who), ["10.0.0.9", "10.0.0.1", "ana"]);
+  assert.deepEqual(fromAudit(entries).map(({ from, to }) => [from, to]), [["a:1", "b:1"]]);
+});

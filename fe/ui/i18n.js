@@ -1,0 +1,39 @@
+// English and Chinese. The English text is the key; `{name}` stands for a value.
+
+import { ZH } from "./zh.js";
+
+let current = "en";
+
+export const language = () => current;
+
+/** @param {string} tag such as `zh-CN` */
+export function setLanguage(tag) {
+  current = tag.toLowerCase().startsWith("zh") ? "zh" : "en";
+}
+
+/**
+ * Translates a text of the page, and fills in its values.
+ * @param {string} text @param {Record<string, string | number | undefined>} [values]
+ */
+export function t(text, values = {}) {
+  const template = current === "zh" && Object.hasOwn(ZH, text) ? ZH[text] : text;
+  return template.replace(/\{(\w+)\}/g, (_, name) => String(values[name] ?? ""));
+}
+
+const fixed = (/** @type {string} */ key) => key.replace(/\{\w+\}/g, "").length;
+
+/** The sentences of findings, those with the most fixed text first. */
+const PATTERNS = Object.keys(ZH).filter((key) => key.endsWith(".")).sort((a, b) => fixed(b) - fixed(a)).map((key) => {
+  const escaped = key.replace(/[.*+?^$()|[\]\\]/g, "\\$&");
+  return { key, pattern: new RegExp(`^${escaped.replace(/\{(\w+)\}/g, "(?<$1>.+?)")}$`) };
+});
+
+/**
+ * Translates a sentence in which the dashboard has filled in the values. An unknown one stays English.
+ * @param {string} sentence
+ */
+export function translated(sentence) {
+  if (current === "en") return sentence;
+  const found = PATTERNS.find(({ pattern }) => pattern.test(sentence));
+  return found ? t(found.key, found.pattern.exec(sentence)?.groups) : sentence;
+}

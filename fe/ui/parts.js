@@ -1,0 +1,96 @@
+// Small elements that several views use.
+
+import { h, svg } from "./dom.js";
+import { bytes, duration } from "./format.js";
+import { t } from "./i18n.js";
+
+/** A state is never shown by colour alone. */
+const SIGNS = { good: "✓", info: "i", warning: "!", critical: "✕" };
+/** @type {Level[]} */
+const LEVELS = ["critical", "warning", "info"];
+
+/** @param {Finding[]} findings @returns {Level} */
+export const worst = (findings) => LEVELS.find((level) => findings.some(({ severity }) => severity === level)) ?? "good";
+
+/** @param {Level} level */
+export function levelName(level) {
+  return { good: t("Healthy"), info: t("In progress"), warning: t("Warning"), critical: t("Critical") }[level];
+}
+
+/** @param {Level} level */
+export const sign = (level) => h("span", { class: `sign ${level}`, role: "img", "aria-label": levelName(level) }, SIGNS[level]);
+
+/** @param {Level | "hot"} level @param {string} text @param {string} [title] */
+export const badge = (level, text, title) => h("span", { class: `badge ${level}`, title }, text);
+
+/** @param {Child} label @param {() => void} onclick @param {Record<string, string>} [props] */
+export const button = (label, onclick, props = {}) => h("button", { type: "button", onclick, ...props }, label);
+
+/** @param {string} text */
+export const mono = (text) => h("span", { class: "mono" }, text);
+
+/** @param {Child} text */
+export const empty = (text) => h("p", { class: "empty" }, text);
+
+/** @param {number} part from 0 to 1 @param {string} [kind] */
+export const bar = (part, kind = "") => svg("svg", { class: `bar ${kind}`, "aria-hidden": "true" },
+  svg("rect", { class: "track", width: "100%", height: "100%" }),
+  svg("rect", { width: `${(100 * Math.min(1, part || 0)).toFixed(1)}%`, height: "100%" }));
+
+/** A block with a heading. @param {string} key @param {Child} title @param {Child} tools @param {...Child} content */
+export const section = (key, title, tools, ...content) => h("section", { key, id: key },
+  h("div", { class: "heading" }, h("h2", {}, title), h("div", { class: "tools" }, tools)), content);
+
+/**
+ * A table that turns into cards on a narrow screen.
+ * @param {(string | {label: string, content?: Child, numeric?: boolean})[]} heads
+ * @param {{key: string | number, cells: Child[]}[]} rows
+ */
+export function table(heads, rows) {
+  const columns = heads.map((head) => (typeof head === "string" ? { label: head } : head));
+  const kind = (/** @type {number} */ i) => columns[i].numeric && "number";
+  return h("div", { class: "panel scroll" }, h("table", {},
+    h("thead", {}, h("tr", {}, columns.map(({ label, content }, i) => h("th", { class: kind(i), scope: "col" }, content ?? label)))),
+    h("tbody", {}, rows.map(({ key, cells }) => h("tr", { key },
+      cells.map((cell, i) => h("td", { class: kind(i), "data-label": columns[i].label }, cell)))))));
+}
+
+/** @param {string} label */
+export const numeric = (label) => ({ label, numeric: true });
+
+/** @param {Health & {replication?: string}} process @param {number} now @returns {[Level, string]} */
+export function health({ state, down_since: since = 0, replication }, now) {
+  if (state === "down") return ["critical", t("Down for {time}", { time: duration(now - since) })];
+  if (state !== "up") return state === "offline" ? ["warning", t("Not online")] : ["info", t("Not polled yet")];
+  /** @type {Record<string, [Level, string]>} */
+  const states = {
+    "in-sync": ["good", t("In sync")],
+    replicating: ["good", t("Replicating")],
+    syncing: ["info", t("Copying data")],
+    "link-down": ["warning", t("Link down")],
+    detached: ["warning", t("Not replicating")],
+  };
+  return states[replication ?? ""] ?? ["good", t("Up")];
+}
+
+/** @param {Health & {replication?: string}} process @param {number} now */
+export const healthBadge = (process, now) => badge(...health(process, now), process.error);
+
+/** @param {Server} server */
+export const memory = ({ memory: used, memory_max: max }) => (max ? `${bytes(used)} / ${bytes(max)}` : bytes(used));
+
+/** A field whose text is part of the address. @param {View} view @param {string} label */
+export const filter = ({ query, replace }, label) => h("input", {
+  type: "search", value: query.q, placeholder: label, "aria-label": label,
+  oninput: (/** @type {InputEvent} */ event) => replace({ query: { ...query, q: /** @type {HTMLInputElement} */ (event.target).value } }),
+});
+
+/** Returns true if one of the texts contains the filter. @param {string | undefined} wanted @param {(string | undefined)[]} texts */
+export const matches = (wanted, texts) =>
+  texts.some((text) => (text ?? "").toLowerCase().includes((wanted ?? "").trim().toLowerCase()));
+
+/**
+ * Draws what was read besides the status, or says why it is missing.
+ * @template {object} T @param {T | string | undefined} read @param {(value: T) => Child} draw
+ */
+export const loaded = (read, draw) => (typeof read === "object" ? draw(read) : empty(read ?? t("Loading…")));

@@ -1,0 +1,116 @@
+// The JSON of codis-fe and the dashboard (ha/core/src/api), and what the modules of the page share.
+
+type Severity = "critical" | "warning" | "info";
+type Level = Severity | "good";
+type Child = Node | string | number | false | null | undefined | Child[];
+
+interface Finding {
+  id: string; code: string; severity: Severity; object: string; groups: number[]; since: number;
+  summary: string; effect: string; advice: string; command?: string; last_resort?: string; detail?: string;
+  includes?: Finding[];
+  acknowledged?: { by: string; at: number; note: string };
+}
+
+interface Health { state: "up" | "down" | "unknown" | "offline"; error?: string; down_since?: number }
+
+interface Server extends Health {
+  addr: string; datacenter: string; replication: string; lag_bytes?: number; memory: number;
+  memory_max: number; keys: number; requests: number; reads: boolean; action: string;
+}
+
+interface Group {
+  id: number; slots: number; servers: Server[];
+  paused?: { by: string; until: number; note: string };
+}
+
+interface ProxyRow extends Health {
+  id: number; token: string; addr: string; admin_addr: string; datacenter: string;
+  requests: number; clients: number; errors: number; held: number;
+}
+
+interface Sentinel extends Health { addr: string; groups: number }
+
+interface SlotRange { begin: number; end: number; group_id: number; state?: string; target_id?: number }
+
+interface Status {
+  product: string; ok: boolean; time: number; dashboard: string; version: string; coordinator: string;
+  write_ack: string; findings: Finding[]; groups: Group[]; proxies: ProxyRow[]; sentinels: Sentinel[];
+  quorum: number; slots: SlotRange[];
+  migration: {
+    interval: number; disabled: boolean; progress: { status: string };
+    copies?: { keys: number; keys_left: number; keys_per_second: number }[];
+  };
+}
+
+interface Summary { product: string; findings: Finding[]; groups: number; requests: number; memory: number }
+
+interface Point {
+  time: number; requests: number; errors: number; p50_us?: number; p99_us?: number; held: number; moving: number;
+}
+
+interface SlowLog {
+  requests: { id: number; time: number; usecs: number; args: string[]; client: string; backend: string; proxy: string }[];
+  missing: string[];
+}
+
+interface Failover {
+  name: string; epoch: number; start_unix_ms: number; took_ms?: number; first_write_ms?: number;
+  from: string; to?: string; cause: string; outcome: string; leader?: string; voters: string[];
+  stages: { name: string; ms: number; addr?: string }[];
+  candidates: { addr: string; offset: number; refused?: string[] }[];
+  loss?: object;
+}
+
+interface Entry {
+  at: string; kind: string; from: string; for?: string; agent?: string; user?: string; what: string;
+  to?: string; order?: string; took_ms: number; outcome: string; cause?: string; records_left_out?: number;
+  records?: { record: string; before: any; after: any }[];
+}
+
+interface Session { user: string; role: "viewer" | "operator"; can_log_out: boolean }
+
+/** The address of a view: `#product/section/entity?query`. */
+interface Route { product: string; section: string; entity: string; query: Record<string, string> }
+
+/** What is read besides the status. A string is the error that reading it returned. */
+interface Extras {
+  series?: Point[] | string;
+  failovers?: Failover[] | string;
+  acts?: Entry[] | string;
+  steps?: Entry[] | string;
+  slowlog?: SlowLog | string;
+}
+
+/** The input of a view. */
+interface View extends Route, Extras {
+  status: Status;
+  /** Returns a button that opens the dialog of an action; nothing for a viewer. */
+  action: (action: Action, label?: string) => Child;
+  /** Changes the address without adding to the browser's history. */
+  replace: (change: Partial<Route>) => void;
+}
+
+type Values = Record<string, any>;
+
+interface Field {
+  name: string; label: string; kind?: "text" | "number" | "checkbox"; value?: string | number | boolean;
+  min?: number; max?: number; optional?: boolean;
+  /** Values and their labels. */
+  choices?: [string | number, string][];
+}
+
+/** One call of the dashboard's API: the path before the secret, the parameters, and the query. */
+interface Call { route: string; parameters?: (string | number)[]; query?: Record<string, string> }
+
+interface Action {
+  /** The heading of the dialog, and the label of its button. */
+  title: string;
+  fields?: Field[];
+  danger?: (values: Values) => boolean;
+  /** Each call, with the words of the same command of codis-admin. */
+  steps: (values: Values) => (Call & { command: (string | number | false)[] })[];
+  effect: (values: Values, status: Status) => string[];
+  /** The new owner of each slot that would move, or the call that returns that. */
+  moves?: (values: Values, status: Status) => Record<number, number>;
+  plan?: (values: Values) => Call;
+}

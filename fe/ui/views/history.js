@@ -1,0 +1,111 @@
+// The audit log: one row per action, with who did it.
+
+import { h } from "../dom.js";
+import { moment } from "../format.js";
+import { t } from "../i18n.js";
+import { badge, empty, filter, loaded, matches, section, table } from "../parts.js";
+import { href } from "../route.js";
+
+/** More rows are reached by the filters. */
+const ROWS_MAX = 200;
+
+/**
+ * Folds the changes of each call into it, and drops what changed nothing: a plan that was only shown, and
+ * an election that kept the master.
+ * @param {Entry[]} entries oldest first
+ */
+export function folded(entries) {
+  /** @type {Entry[]} */
+  let rows = [];
+  for (const entry of entries) {
+    const keptMaster = entry.what.startsWith("adopt ")
+      && !entry.records?.some(({ before, after }) => before?.servers?.[0]?.server !== after?.servers?.[0]?.server);
+    if (keptMaster || entry.what === "slots/rebalance/0") continue;
+    const own = rows.filter((row) => entry.kind === "call" && row.kind === "change"
+      && row.from === entry.from && row.for === entry.for && row.what === entry.what);
+    if (own.length) rows = rows.filter((row) => !own.includes(row));
+    rows.push(own.length ? { ...entry, records: own.flatMap((change) => change.records ?? []) } : entry);
+  }
+  return rows;
+}
+
+/** Returns the user, or else the host. @param {Entry} entry */
+export function who({ user, for: client, from }) {
+  return user ?? client?.split(",")[0] ?? (from.startsWith("sentinel ") ? "sentinels" : from.replace(/:\d+$/, ""));
+}
+
+/** @param {Entry} entry */
+export function describe({ what, order, to }) {
+  if (order) return `${order} → ${to}`;
+  const [path, isForced] = what.split(/ (forced)$/);
+  /** @type {Record<string, (values: Record<string, string>) => string>} */
+  const texts = {
+    adopt: (v) => t("Made {b} the master of group {a}", v),
+    "group/create": (v) => t("Created group {a}", v),
+    "group/remove": (v) => t("Removed group {a}", v),
+    "group/add": (v) => t("Added {b} to group {a}", v),
+    "group/del": (v) => t("Removed {b} from group {a}", v),
+    "group/promote": (v) => t("Promoted {b} in group {a}", v),
+    "group/pause": (v) => t("Paused failover of group {a} for {b} s", v),
+    "group/resume": (v) => t("Resumed failover of group {a}", v),
+    "group/action/create": (v) => t("Started replication at {a}", v),
+    "group/replica-groups": (v) => (v.c === "0" ? t("Stopped reads from {b}", v) : t("Allowed reads from {b}", v)),
+    "slots/assign": () => t("Assigned slots"),
+    "slots/rebalance": () => t("Started a rebalance"),
+    "slots/action/create": (v) => t("Moved slot {a} to group {b}", v),
+    "slots/action/create-range": (v) => t("Moved slots {a} to {b} to group {c}", v),
+    "slots/action/create-some": (v) => t("Moved {c} slots from group {a} to group {b}", v),
+    "slots/action/cancel-range": (v) => t("Cancelled the migration of slots {a} to {b}", v),
+    "slots/action/disabled": ({ a }) => (a === "0" ? t("Resumed migration") : t("Paused migration")),
+    "proxy/create": (v) => t("Added proxy {a}", v),
+    "proxy/online": (v) => t("Brought proxy {a} online", v),
+    "proxy/remove": (v) => t("Removed proxy {a}", v),
+    "sentinels/add": (v) => t("Added sentinel {a}", v),
+    "sentinels/del": (v) => t("Removed sentinel {a}", v),
+    "sentinels/resync-all": () => t("Sent the groups to the sentinels"),
+    "findings/ack": (v) => t("Acknowledged {a}", v),
+    "findings/unack": (v) => t("Withdrew the acknowledgement of {a}", v),
+    "write-ack": (v) => t("Set proxy_write_ack to {a}", v),
+  };
+  const words = path.replace(/^adopt (\S+) /, "adopt/$1/");
+  const route = Object.keys(texts).find((known) => `${words}/`.startsWith(`${known}/`));
+  if (!route) return what;
+  const [a, b, c] = words.slice(route.length + 1).split("/");
+  return texts[route]({ a, b, c }) + (isForced ? ` (${t("forced")})` : "");
+}
+
+/** @param {Entry} entry */
+function row(entry) {
+  const { at, kind, from, what, to, agent = "", outcome, cause, records = [] } = entry;
+  const changes = records.map(({ record, before, after }) => `${record}\n- ${JSON.stringify(before)}\n+ ${JSON.stringify(after)}`);
+  return { key: [at, kind, from, what, to].join(" "), cells: [
+    h("time", {}, moment(Date.parse(at) / 1000)),
+    h("span", { title: [entry.for, from].filter(Boolean).join(", ") }, h("b", {}, who(entry)), " ",
+      h("span", { class: "dim" }, agent.startsWith("Mozilla/") ? t("web page") : agent.split("/")[0])),
+    changes.length ? h("details", {}, h("summary", {}, describe(entry)), h("pre", {}, changes.join("\n"))) : describe(entry),
+    h("span", {}, outcome === "done" ? badge("good", t("Done")) : outcome === "refused" ? badge("warning", t("Refused")) : badge("critical", t("Failed")),
+      cause && h("span", { class: "dim" }, ` ${cause}`)),
+  ] };
+}
+
+/** @param {View} view */
+export function history(view) {
+  const { product, entity, query, replace } = view;
+  const isSteps = entity === "steps";
+  const entries = isSteps ? view.steps : view.acts;
+  const all = Array.isArray(entries) ? (isSteps ? entries : folded(entries)).toReversed() : [];
+  const shown = all.filter((entry) => (!query.who || query.who === who(entry)) && matches(query.q, [describe(entry), entry.what, entry.cause]));
+  const people = [...new Set([...all.map(who), query.who].filter(Boolean))].sort();
+  /** @param {string} choice @param {string} label */
+  const kind = (choice, label) => h("a", { href: href(product, "history", choice, query), "aria-current": (choice === "steps") === isSteps && "true" }, label);
+  return section("history", t("History"), [
+    h("nav", { class: "choice" }, kind("", t("Actions")), kind("steps", t("Steps and refusals"))),
+    h("select", { "aria-label": t("Who"), oninput: (/** @type {Event} */ event) =>
+      replace({ query: { ...query, who: /** @type {HTMLSelectElement} */ (event.target).value } }) },
+    h("option", { key: "", value: "" }, t("Everybody")), people.map((name) => h("option", { key: name, value: name, selected: name === query.who }, name))),
+    filter(view, t("Filter by text")),
+  ], loaded(entries, () => (shown.length === 0 ? empty(t("None")) : [
+    table([t("Time"), t("Who"), t("Action"), t("Result")], shown.slice(0, ROWS_MAX).map(row)),
+    shown.length > ROWS_MAX && empty(t("and {n} more", { n: shown.length - ROWS_MAX })),
+  ])));
+}

@@ -1,0 +1,51 @@
+// The cluster on one screen.
+
+import { h } from "../dom.js";
+import { count } from "../format.js";
+import { t } from "../i18n.js";
+import { empty, health, mono, section, sign } from "../parts.js";
+import { href } from "../route.js";
+import { failoverList, known } from "./failovers.js";
+import { findingList } from "./findings.js";
+import { cards } from "./groups.js";
+import { migration } from "./slots.js";
+import { charts } from "./traffic.js";
+
+const FAILOVERS_SHOWN = 3;
+/** Proxies and sentinels beyond this number are only on their own pages. */
+const MEMBERS_SHOWN = 6;
+
+/** @param {(Health & {addr: string, requests?: number})[]} all @param {number} now */
+function members(all, now) {
+  if (all.length === 0) return empty(t("None"));
+  const shown = all.toSorted((a, b) => Number(a.state === "up") - Number(b.state === "up")).slice(0, MEMBERS_SHOWN);
+  return h("ul", { class: "panel rows" }, shown.map((member) => {
+    const [level, text] = health(member, now);
+    const figure = level === "good" && member.requests !== undefined ? t("{n} req/s", { n: count(member.requests) }) : text;
+    return h("li", { key: member.addr }, sign(level), mono(member.addr), h("span", { class: "dim end" }, figure));
+  }));
+}
+
+/** @param {View} view */
+export function overview(view) {
+  const { status, product } = view;
+  const { proxies, sentinels, quorum } = status;
+  const link = (/** @type {string} */ place, /** @type {string} */ text) => h("a", { href: href(product, place) }, text);
+  const up = (/** @type {Health[]} */ all) => ({ up: all.filter(({ state }) => state === "up").length, all: all.length, quorum });
+  const failovers = known(view).slice(0, FAILOVERS_SHOWN);
+  return [
+    findingList(view, status.findings) || h("div", { key: "well", id: "findings", class: "finding good" }, sign("good"),
+      h("div", { class: "body" }, h("b", {}, t("All is well")), " ",
+        h("span", { class: "dim" }, t("Clients are served, and any one server, sentinel or proxy may fail.")))),
+    migration(view),
+    failovers.length > 0 && section("failovers", t("Last failovers"), link("failovers", t("Show all")), failoverList(view, failovers)),
+    section("traffic", t("Traffic"), link("traffic", t("Show details")), charts(view, true)),
+    section("groups", t("Groups"), link("groups", t("Show all")), cards(view)),
+    h("div", { key: "members", class: "columns" },
+      section("proxies", t("Proxies"), link("proxies", t("{up} of {all} up", up(proxies))), members(proxies, status.time)),
+      section("sentinels", t("Sentinels"), link("sentinels", t("{up} of {all} up, {quorum} needed", up(sentinels))), members(sentinels, status.time))),
+    h("dl", { key: "about", class: "about" }, [
+      [t("Dashboard"), status.dashboard], [t("Coordinator"), status.coordinator], ["proxy_write_ack", status.write_ack], [t("Version"), status.version],
+    ].map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value)))),
+  ];
+}
