@@ -9,12 +9,14 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.codis import (
+    REPLICA_FAULTS,
     SECRET_ENVIRONMENT,
     STALL_SECONDS,
     Admin,
     CodisError,
     count_keys,
     describe,
+    stops_writes,
     take_secrets,
     wait_for_moves,
 )
@@ -86,8 +88,9 @@ class Removal:
             raise CodisError(
                 "slot migrations are suspended. Wait for the backup, or use codis-admin --slot-action --disabled=0"
             )
-        lines = [line for line in self.admin("--group-status") if line["group"] != self.group or line["index"] == 0]
-        if self.moves() and (faults := [describe(line) for line in lines if line["mark"] != " "]):
+        findings = self.admin.findings() if self.moves() else []
+        elsewhere = [it for it in findings if it["code"] in REPLICA_FAULTS and it["groups"] != [self.group]]
+        if faults := [describe(it) for it in findings if stops_writes(it) or it in elsewhere]:
             raise CodisError(f"its slots cannot move until these servers are repaired: {', '.join(faults)}")
 
     def moves(self) -> list[tuple[int, int, int]]:

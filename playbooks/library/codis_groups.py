@@ -7,9 +7,11 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.codis import (
+    REPLICA_FAULTS,
     SECRET_ENVIRONMENT,
     Admin,
     describe,
+    stops_writes,
     take_secrets,
     wait_for,
 )
@@ -30,24 +32,19 @@ options:
   env: {description: Variables for codis-admin., type: dict, default: {}}
 """
 
-LEVELS = ["nothing", "sync", "failover", "healthy"]
-
-
-def level_of(line: dict[str, Any]) -> str:
-    if line["mark"] != " ":
-        return "nothing"
-    if line.get("blocked"):
-        return "sync"
-    # Waiting does not undo the loss of an earlier failover.
-    if any(problem["kind"] != "data-lost" for problem in line.get("problems", [])):
-        return "failover"
-    return "healthy"
+# The findings that each level does not accept, besides failing writes.
+NO_FAILOVER = {"no-failover", "no-replica", "no-sentinels", "no-quorum", "sentinel-differs", "failover-paused"}
+REFUSED = {
+    "sync": REPLICA_FAULTS,
+    "failover": REPLICA_FAULTS | NO_FAILOVER,
+    "healthy": REPLICA_FAULTS | NO_FAILOVER | {"single-copy", "save-fails"},
+}
 
 
 def main() -> None:
     module = AnsibleModule(
         argument_spec={
-            "require": {"type": "str", "choices": LEVELS, "default": "sync"},
+            "require": {"type": "str", "choices": ["nothing", *REFUSED], "default": "sync"},
             "member": {"type": "str"},
             "seconds": {"type": "int", "default": 60},
             "env": SECRET_ENVIRONMENT,
@@ -55,12 +52,13 @@ def main() -> None:
         supports_check_mode=True,
     )
     admin = Admin(take_secrets(module)["env"])
-    accepted = LEVELS[LEVELS.index(module.params["require"]) :]
+    refused = REFUSED.get(module.params["require"], set())
     servers: list[dict[str, Any]] = []
 
     def find_faults() -> list[str]:
+        findings = admin.findings() if refused else []
+        faults = [describe(it) for it in findings if stops_writes(it) or it["code"] in refused]
         servers[:] = admin("--group-status")
-        faults = [describe(line) for line in servers if level_of(line) not in accepted]
         outside = [line["server"] for line in servers if line.get("in_sync") is False]
         return faults + [f"{it} is not in the in-sync set" for it in outside if it == module.params["member"]]
 

@@ -9,12 +9,15 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.codis import (
+    PROXY_FAULTS,
+    REPLICA_FAULTS,
     SECRET,
     SECRET_ENVIRONMENT,
     Admin,
     Redis,
     describe,
     slot_of,
+    stops_writes,
     take_secrets,
     wait_for,
 )
@@ -74,7 +77,7 @@ class Host:
                     proxy.call("AUTH", previous)
                 for slot in slots.values():
                     proxy.call("EXISTS", key_in(slot))
-        return [describe(line) for line in lines if line["mark"] != " "]
+        return []
 
     def check_sentinel(self, groups: set[int]) -> None:
         overview = self.admin()
@@ -86,13 +89,16 @@ class Host:
     def find_faults(self) -> list[str]:
         if self.units and (faults := self.stopped_units()):
             return faults
-        servers = self.admin("--group-status")
-        relevant = [line for line in servers if line["index"] == 0 or self.owns(line["server"])]
-        faults = [describe(line) for line in relevant if line["mark"] != " "]
+        local = REPLICA_FAULTS | PROXY_FAULTS
+        faults = [
+            describe(it)
+            for it in self.admin.findings()
+            if stops_writes(it) or (it["code"] in local and self.owns(it["object"]))
+        ]
         if "codis-proxy" in self.units:
             faults += self.proxy_faults()
         if "codis-sentinel" in self.units:
-            self.check_sentinel({line["group"] for line in servers})
+            self.check_sentinel({line["group"] for line in self.admin("--group-status")})
         return faults
 
 

@@ -7,7 +7,7 @@ import socket
 import time
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.codis import describe
+from ansible.module_utils.codis import PROXY_FAULTS, REPLICA_FAULTS, Admin, CodisError, describe, stops_writes
 
 DOCUMENTATION = r"""
 module: codis_works
@@ -50,7 +50,7 @@ faults:
   type: list
   returned: on failure
 notes:
-  description: What the dashboard says about groups that could not fail over.
+  description: The other findings of the product.
   type: list
   returned: success
 """
@@ -101,11 +101,15 @@ class Product:
 
     def find_faults(self):
         self.faults = []
-        for table in ("--group-status", "--proxy-status"):
-            lines = json.loads(self.admin(table, "--output=json") or "[]")
-            self.faults += [describe(line) for line in lines if line["mark"] != " "]
-            if table == "--group-status":
-                self.notes = [describe(line) for line in lines if line.get("blocked") or line.get("problems")]
+        try:
+            findings = Admin({}).findings()
+        except CodisError as error:
+            self.faults.append(str(error))
+            return self.faults
+        self.faults += [
+            describe(it) for it in findings if stops_writes(it) or it["code"] in REPLICA_FAULTS | PROXY_FAULTS
+        ]
+        self.notes = [describe(it) for it in findings]
         output = self.admin("stats")
         if output is None:
             return self.faults

@@ -21,6 +21,12 @@ DATED = "[0-9][0-9][0-9][0-9]-[0-9][0-9]-[0-9][0-9]T[0-9][0-9][0-9][0-9][0-9][0-
 SECRET_ENVIRONMENT = {"type": "dict", "default": {}, "no_log": True}
 SECRET = {"type": "str", "default": "", "no_log": True}
 
+Finding = dict[str, Any]
+# The codes of findings that mean that the state is unknown, or that a process does not do its work.
+UNKNOWN = {"no-dashboard", "no-leader", "settling"}
+REPLICA_FAULTS = {"replica-down", "replica-strays", "replica-syncing", "sync-failed"}
+PROXY_FAULTS = {"proxy-down", "proxy-fails"}
+
 
 class CodisError(Exception):
     """A command failed or was refused."""
@@ -49,9 +55,9 @@ class Admin:
     def __init__(self, environment: dict[str, Any]) -> None:
         self.environment = text_values(environment)
 
-    def __call__(self, *arguments: str) -> Any:
+    def run(self, *arguments: str) -> subprocess.CompletedProcess[bytes]:
         try:
-            done = subprocess.run(
+            return subprocess.run(
                 ["codis-admin", *arguments, "--output=json"],
                 env=os.environ | self.environment,
                 stdin=subprocess.DEVNULL,
@@ -60,9 +66,21 @@ class Admin:
             )
         except FileNotFoundError:
             raise CodisError("codis-admin is not installed on this host: run site.yml") from None
+
+    def __call__(self, *arguments: str) -> Any:
+        done = self.run(*arguments)
         if done.returncode:
             raise CodisError(f"codis-admin {' '.join(arguments)}: {done.stderr.decode(errors='replace').strip()}")
         return json.loads(done.stdout)
+
+    def findings(self) -> list[Finding]:
+        """Returns the findings of `codis-admin status`, each followed by its consequences."""
+        if output := self.run("status").stdout:
+            causes = json.loads(output)["findings"]
+            return [finding for cause in causes for finding in [cause, *cause.get("includes", [])]]
+        # A codis-admin without `status` is installed until an upgrade has reached its host.
+        lines = self("--group-status") + self("--proxy-status")
+        return [finding for line in lines for finding in findings_in(line)]
 
 
 class Redis:
@@ -164,7 +182,24 @@ def wait_for(module: Any, what: str, find_faults: Callable[[], list[str]]) -> No
         time.sleep(0.5)
 
 
-def describe(line: dict[str, Any]) -> str:
-    """Describes a line of `--group-status` or `--proxy-status`."""
-    notes = [note["text"] for note in line.get("problems", []) + line.get("blocked", [])]
-    return "; ".join([f"[{line['mark']}] {line.get('server') or line['admin_addr']}", *notes])
+def findings_in(line: dict[str, Any]) -> list[Finding]:
+    """Converts a line of `--group-status` or `--proxy-status`."""
+    address = line.get("server") or line["admin_addr"]
+    down = "proxy-down" if "admin_addr" in line else "replica-down" if line["index"] else "master-down"
+    found = [("no-failover", reason["text"]) for reason in line.get("blocked", [])]
+    found += [(down, f"[{line['mark']}] {address}")] if line["mark"] != " " else []
+    common = {"severity": "warning", "object": address, "groups": [line["group"]] if "group" in line else []}
+    return [common | {"code": code, "summary": text} for code, text in found]
+
+
+def stops_writes(finding: Finding) -> bool:
+    """Returns true if a master is down or its writes fail, or if that is unknown."""
+    # Waiting does not undo a loss, and a dead host is also reported by its consequences.
+    is_of_group = finding["groups"] and finding["code"] not in {"data-lost", "host-down"}
+    return finding["code"] in UNKNOWN | {"master-down", "master-follows", "group-lost"} or bool(
+        is_of_group and finding["severity"] == "critical"
+    )
+
+
+def describe(finding: Finding) -> str:
+    return " ".join(filter(None, map(finding.get, ["summary", "detail", "advice", "command"])))

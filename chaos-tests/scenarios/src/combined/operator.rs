@@ -54,6 +54,12 @@ impl Operator {
         }
     }
 
+    /// Returns true if `codis-admin status` exits 0, or the older listings show nothing wrong.
+    pub async fn sees_nothing_wrong(&self) -> bool {
+        let (status, listings) = tokio::join!(self.run("status"), self.status());
+        status.is_ok || listings.is_clean()
+    }
+
     /// `--group-status` and `--proxy-status` together.
     pub async fn status(&self) -> Printed {
         let (groups, proxies) =
@@ -68,7 +74,7 @@ impl Operator {
 
 impl Printed {
     /// Whether a status says that all is well.
-    pub fn is_clean(&self) -> bool {
+    fn is_clean(&self) -> bool {
         let is_fine = |line: &str| line.starts_with("[ ]");
         self.is_ok && self.notes.is_empty() && self.table.lines().all(is_fine)
     }

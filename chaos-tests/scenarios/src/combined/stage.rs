@@ -169,7 +169,7 @@ impl<'a> Stage<'a> {
                     self.pause(POLL * 2).await?;
                     self.operator.status().await.reports_failing_writes()
                 }
-                Condition::StatusWarns => !self.operator.status().await.is_clean(),
+                Condition::StatusWarns => !self.operator.sees_nothing_wrong().await,
                 Condition::FirstProxyUnready => match self.cluster.layout().proxies().next() {
                     Some(proxy) => !self.cluster.control().proxy_is_ready(&proxy.admin).await,
                     None => false,
@@ -251,7 +251,7 @@ impl<'a> Stage<'a> {
                 }
             }
             Sample {
-                is_clean: operator.status().await.is_clean(),
+                is_clean: operator.sees_nothing_wrong().await,
                 ready,
                 began,
                 ended: Instant::now(),
