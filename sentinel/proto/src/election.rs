@@ -103,11 +103,12 @@ impl Master {
         None
     }
 
-    /// Returns true while an operator has paused failovers. A master that has lost data is replaced
-    /// anyway: its replicas would otherwise copy it and lose the data too.
+    /// Returns true while an operator has paused failovers. A master that has lost data, or may
+    /// lack writes that its in-sync set has, is replaced anyway: its replicas would copy it.
     fn is_paused(&self, core: &Core) -> bool {
         let wall = core.wall_origin + core.now.since(Time::default());
-        wall.as_secs() < self.settings.paused_until && self.lost_data().is_none()
+        let endangers_replicas = self.lost_data().is_some() || self.must_yield(core);
+        wall.as_secs() < self.settings.paused_until && !endangers_replicas
     }
 
     /// Raises the epoch, votes for us, and so opens a failover.

@@ -56,7 +56,7 @@ pub struct MasterSettings {
     /// is promoted; zero is never.
     pub unclean_after: Duration,
     /// `failover-paused-until`: before this time, in seconds since 1970, the sentinel starts no
-    /// failover by itself, unless the master has lost data.
+    /// failover by itself, unless a restarted master endangers the data of its replicas.
     pub paused_until: u64,
     /// `product-sentinels`: how many sentinels a dashboard has on record; zero is unknown.
     /// Majorities are of at least this many.
