@@ -122,8 +122,11 @@ fn absorb(cause: &mut Finding, consequence: Finding) {
         }
     }
     cause.groups.extend(&consequence.groups);
-    let is_same =
-        |it: &Finding| it.summary == consequence.summary && it.detail == consequence.detail;
+    // Each sentinel words the reason of a blocked failover in its own way.
+    let is_blocked = consequence.code == Code::NoFailover.as_str();
+    let is_same = |it: &Finding| {
+        it.summary == consequence.summary && (is_blocked || it.detail == consequence.detail)
+    };
     if cause.includes.len() < INCLUDES_MAX && !cause.with_consequences().any(is_same) {
         cause.includes.push(consequence);
     }

@@ -162,7 +162,8 @@ fn losses(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
                 .summary(format!(
                     "The master of group {gid} lost data in a restart: {size}."
                 ))
-                .advice("Restore it from a backup.")
+                .effect("Writes that clients saw acknowledged may be gone.")
+                .advice("Check its latest keys. If too much is missing, restore a backup.")
                 .problem(Problem::DATA_LOST, "restart")
         }));
     }

@@ -1,5 +1,7 @@
 //! The proxies: whether they answer, and what they report about themselves.
 
+use std::collections::BTreeMap;
+
 use super::observed::{Observed, Poll};
 use super::sentinels::Quorum;
 use super::symptom::{group_name, quoted};
@@ -33,6 +35,9 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
     let quorum = Quorum::of(seen);
     let mut reports = stats.proxy.stats.values().flat_map(|it| &it.stats);
     let has_leases = reports.any(|it| !it.sentinels.leases.is_empty());
+    // What several proxies report is one finding, under the first of them.
+    let mut first_failing = BTreeMap::new();
+    let mut first_unfenced = None;
     for proxy in all {
         let addr = proxy.admin_addr.as_str();
         let unavailable = || {
@@ -56,13 +61,27 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
                         .summary(format!("Proxy {addr} is not online."))
                         .needs_new_poll()
                 }));
-                let failures = reported(figures).map(|it| fails(seen, &quorum, proxy, it));
-                out.extend(failures);
+                for problem in reported(figures) {
+                    let kind = (problem.group, problem.reason.clone());
+                    let first = *first_failing.entry(kind).or_insert(addr);
+                    out.push(shared(fails(seen, &quorum, proxy, problem), first));
+                }
                 out.extend(behind(seen, proxy, figures));
                 out.extend(unfollowing(addr, figures));
-                out.extend((has_leases && !figures.fenced).then(|| not_fenced(addr)));
+                if has_leases && !figures.fenced {
+                    out.push(shared(not_fenced(addr), first_unfenced.get_or_insert(addr)));
+                }
             }
         }
+    }
+}
+
+/// Makes the symptom a consequence of the same symptom at the proxy `first`.
+fn shared(symptom: Symptom, first: &str) -> Symptom {
+    let code = symptom.code;
+    match symptom.finding.object == first {
+        true => symptom,
+        false => symptom.caused_by(code, first),
     }
 }
 
