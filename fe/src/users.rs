@@ -47,9 +47,9 @@ pub fn load(file: &Path) -> anyhow::Result<Users> {
 
 fn parse(text: &str) -> anyhow::Result<Users> {
     let mut users = Users::new();
-    for (number, line) in (1..).zip(text.lines()) {
-        let line = line.trim();
-        if line.is_empty() || line.starts_with('#') {
+    for (number, line) in (1..).zip(text.replace("\r\n", "\n").split(['\n', '\r'])) {
+        let line = without_comment(line).trim();
+        if line.is_empty() {
             continue;
         }
         let (name, user) = parse_line(line).with_context(|| format!("line {number}"))?;
@@ -61,6 +61,13 @@ fn parse(text: &str) -> anyhow::Result<Users> {
         "no user is listed: add a line NAME:HASH:ROLE"
     );
     Ok(users)
+}
+
+/// A comment begins with `#` at the start of the line or after white space.
+fn without_comment(line: &str) -> &str {
+    let mut marks = line.match_indices('#').map(|(at, _)| &line[..at]);
+    let begins_comment = |before: &&str| before.chars().last().is_none_or(char::is_whitespace);
+    marks.find(begins_comment).unwrap_or(line)
 }
 
 /// An error never quotes the line, which may have a password by mistake.
@@ -123,7 +130,7 @@ mod tests {
     fn lines_have_a_name_a_hash_and_a_role() {
         let hash = bcrypt::hash("pässword", 4).unwrap();
         let users = parse(&format!(
-            "# ours\r\n\r\n 张伟 : {hash} : Operator \r\nbo:-\r\n"
+            "# ours\r\n\r\n 张伟 : {hash} : Operator # on call\rbo:-\r\n"
         ))
         .unwrap();
         assert_eq!(users["张伟"].role, Role::Operator);

@@ -177,6 +177,13 @@ export function moveSlots(status, selected) {
   const slot = { kind: /** @type {const} */ ("number"), min: 0, max: SLOTS - 1 };
   const owners = new Set(selected ? bySlot(status.slots).slice(selected[0], selected[1] + 1).map((range) => range.group_id) : []);
   const targets = status.groups.filter((group) => group.servers.length);
+  /** @param {Values} v @param {Status} now @returns {string} why the dashboard would refuse the move, if it would */
+  const obstacle = (v, now) => {
+    if (Number(v.first) > Number(v.last)) return t("The first slot must not be greater than the last.");
+    const chosen = bySlot(now.slots).slice(v.first, v.last + 1);
+    const isTaken = chosen.some((range) => range.state || range.group_id === Number(v.gid));
+    return isTaken ? t("Some of these slots are migrating or already in that group. Choose other slots or another group.") : "";
+  };
   return {
     title: t("Move slots"),
     fields: [
@@ -185,13 +192,9 @@ export function moveSlots(status, selected) {
       { name: "gid", label: t("To"), value: targets.find(({ id }) => !owners.has(id))?.id, choices: targets.map(({ id }) => [id, groupName(id)]) },
     ],
     steps: (v) => [step("slots/action/create-range", [v.first, v.last, v.gid], ["slots", "move", `${v.first}-${v.last}`, "--to", v.gid])],
-    moves: (v) => Object.fromEntries(Array.from({ length: v.last - v.first + 1 }, (_, i) => [v.first + i, Number(v.gid)])),
-    effect: (v, now) => {
-      const chosen = bySlot(now.slots).slice(v.first, v.last + 1);
-      const isRefused = chosen.some((range) => range.state || range.group_id === Number(v.gid));
-      return [isRefused ? t("Some of these slots are migrating or already in that group, so this will be refused.")
-        : t("The slots move with their keys, and clients are served meanwhile.")];
-    },
+    moves: (v, now) => (obstacle(v, now) ? {}
+      : Object.fromEntries(Array.from({ length: v.last - v.first + 1 }, (_, i) => [v.first + i, Number(v.gid)]))),
+    effect: (v, now) => [obstacle(v, now) || t("The slots move with their keys, and clients are served meanwhile.")],
   };
 }
 

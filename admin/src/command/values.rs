@@ -62,12 +62,16 @@ impl FromStr for ProxyName {
     }
 }
 
-/// Parses a duration with a unit into seconds.
+/// Parses a duration such as `90s` or `1h30m` into seconds.
 pub fn seconds(text: &str) -> Result<u64, &'static str> {
-    let span = text.parse::<TimeSpan>().ok();
-    let with_unit = span.filter(|_| text.ends_with(char::is_alphabetic));
-    let seconds = with_unit.map(|span| span.duration().as_secs());
-    seconds.ok_or("expected a duration such as 90s, 30m or 2h")
+    let part = |part: &str| {
+        let span = part.parse::<TimeSpan>().ok();
+        span.filter(|_| part.ends_with(['h', 'm', 's']))
+    };
+    let mut parts = text.split_inclusive(['h', 'm', 's']).map(part);
+    let sum = parts.try_fold(0, |sum: u64, it| sum.checked_add(it?.duration().as_secs()));
+    sum.filter(|_| !text.is_empty())
+        .ok_or("expected a duration such as 90s, 30m or 1h30m")
 }
 
 #[cfg(test)]

@@ -182,6 +182,26 @@ async fn a_pause_outlasts_restarts_and_ends_on_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_pause_does_not_let_a_restarted_master_overwrite_its_replica() {
+    let mut product = Product::start().await;
+    until_writes(&product.data, "saved").await;
+    product.servers[0].call(&["SAVE"]).await.unwrap();
+    until_writes(&product.data, "unsaved").await;
+    product.admin("group pause 1 --for 10m");
+    product.servers[0].process.kill();
+    product.bed.redis_again(&mut product.servers[0]).await;
+    until("the replica is the master", async || {
+        product.board.order(1).await[0] == product.servers[1].addr
+    })
+    .await;
+    until_writes(&product.data, "later").await;
+    let stored = product.servers[1].info("db0").await.unwrap();
+    assert!(stored.starts_with("keys=3,"), "{stored}");
+    let findings = product.board.status().await.findings;
+    assert!(findings.iter().all(|it| it.code != "data-lost"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_pause_ends_by_itself_without_a_dashboard() {
     let mut product = Product::start().await;
     product.sentinels[2].process.kill();
