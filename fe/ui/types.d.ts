@@ -1,4 +1,4 @@
-// The JSON of codis-fe and the dashboard (ha/core/src/api), and what the modules of the page share.
+// The JSON of codis-fe and the dashboard (lib/core/src/api), and what the modules of the page share.
 
 type Severity = "critical" | "warning" | "info";
 type Level = Severity | "good";

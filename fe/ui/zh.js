@@ -2,7 +2,7 @@
 
 /** @type {Record<string, string>} */
 export const ZH = {
-  // Findings: the format strings in ha/core/src/findings.
+  // Findings: the format strings in lib/core/src/findings.
   "The dashboard is waiting for new polls after a change.": "配置刚有变更，dashboard 正在等待新的轮询结果。",
   "The state of some processes is not confirmed yet.": "部分进程的状态尚未确认。",
   "Wait a few seconds.": "请稍等几秒。",

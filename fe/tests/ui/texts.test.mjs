@@ -13,7 +13,7 @@ function sources(folder, isWanted) {
 }
 
 const page = sources("../../ui/", (name) => name.endsWith(".js")).flatMap((text) => [...text.matchAll(/\bt\("([^"]+)"/g)].map((found) => found[1]));
-const findings = sources("../../../ha/core/src/", (name) => name.startsWith("findings") && name.endsWith(".rs") && !name.includes("tests"))
+const findings = sources("../../../lib/core/src/", (name) => name.startsWith("findings") && name.endsWith(".rs") && !name.includes("tests"))
   .flatMap((text) => [...text.replace(/\\\n\s*/g, "").matchAll(/"([A-Z{][^"\n]* [^"\n]*\.)"/g)].map((found) => found[1]));
 const names = (text) => [...new Set(text.match(/\{\w*\}/g))].sort();
 
