@@ -8,7 +8,7 @@ use codis_core::time::Time;
 use codis_core::topology::Refusal;
 
 use crate::core::Core;
-use crate::in_step::Behind;
+use crate::data_age::Behind;
 use crate::info::{Info, Role};
 use crate::instance::Replica;
 use crate::link::Link;

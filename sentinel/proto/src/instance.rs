@@ -12,7 +12,7 @@ use crate::ids::{CommandId, LinkId, SentinelId};
 use crate::in_sync::Joining;
 use crate::info::{Data, Info, Role};
 use crate::input::Opinion;
-use crate::lag::Lag;
+use crate::master::lag::Lag;
 use crate::orders::Orders;
 use crate::restart::Aof;
 

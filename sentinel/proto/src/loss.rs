@@ -13,8 +13,8 @@ use codis_core::time::Time;
 use crate::core::Core;
 use crate::failover::Stage;
 use crate::instance::Replica;
-use crate::lag::SAMPLE_PERIOD;
 use crate::master::Master;
+use crate::master::lag::SAMPLE_PERIOD;
 use crate::schedule::Who;
 use crate::unfit::{self, Unfit};
 

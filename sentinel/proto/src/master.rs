@@ -1,5 +1,8 @@
 //! One monitored master with everything that is known in its context.
 
+pub(crate) mod lag;
+pub(crate) mod writes;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::addr::Addr;
@@ -16,13 +19,13 @@ use crate::ids::{PersistId, SentinelId};
 use crate::in_sync::InSync;
 use crate::info::Role;
 use crate::instance::{Node, Peer, Replica, Server};
-use crate::lag::Samples;
 use crate::leases::Leases;
+use crate::master::lag::Samples;
+use crate::master::writes::Writes;
 use crate::restart::{Presence, Restart};
 use crate::schedule::{Key, MasterId, User, Who, sooner};
 use crate::settings::MasterSettings;
 use crate::topology::Shown;
-use crate::writes::Writes;
 
 /// Our last vote about a master.
 #[derive(Clone, PartialEq, Eq, Debug)]

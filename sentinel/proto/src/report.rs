@@ -12,9 +12,9 @@ use crate::failover::Stage;
 use crate::ids::CommandId;
 use crate::info::{Info, Role};
 use crate::instance::{Reconf, Replica};
-use crate::lag::SAMPLE_PERIOD;
 use crate::link::Purpose;
 use crate::master::Master;
+use crate::master::lag::SAMPLE_PERIOD;
 use crate::schedule::{Key, Who};
 
 /// Time between two INFO of a server that is not in its place. No INFO is rarer than info-period.
