@@ -1,4 +1,4 @@
-//! Checks that hold for any config file. The fuzz target in `sentinel/fuzz` and the tests run the
+//! Checks that hold for any config file. The fuzz target in `fuzz/` and the tests run the
 //! same ones.
 
 use codis_sentinel_proto::ids::SentinelId;

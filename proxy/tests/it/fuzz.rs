@@ -21,7 +21,7 @@ fn mutated_replies_hold_what_must_hold() {
 
 fn run(target: &str, check: fn(&[u8])) {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("fuzz/seeds")
+        .join("../fuzz/seeds")
         .join(target);
     let files = std::fs::read_dir(dir).unwrap().flatten();
     let mut seeds: Vec<Vec<u8>> = files

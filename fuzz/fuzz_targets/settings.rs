@@ -1,4 +1,4 @@
-//! Any bytes, read as a settings file: `cargo +nightly fuzz run settings`.
+//! Parses arbitrary bytes as a settings file: `scripts/fuzz 60 settings`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes, scanned as a reply: `cargo +nightly fuzz run resp_reply`.
+//! Parses arbitrary bytes as a RESP reply: `scripts/fuzz 60 resp_reply`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes, scanned as a request: `cargo +nightly fuzz run resp_request`.
+//! Parses arbitrary bytes as a RESP request: `scripts/fuzz 60 resp_request`.
 
 #![no_main]
 

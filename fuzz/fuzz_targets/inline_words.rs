@@ -1,4 +1,4 @@
-//! Any bytes, typed as the words of an inline request: `cargo +nightly fuzz run inline_words`.
+//! Parses arbitrary bytes as the words of an inline request: `scripts/fuzz 60 inline_words`.
 
 #![no_main]
 
