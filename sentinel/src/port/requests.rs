@@ -1,23 +1,21 @@
-//! Requests as they come in: cutting bytes into words, with the limits and error texts of Redis.
+//! Reads requests with [`RequestScanner`], and applies the limits and error texts of Redis.
 //!
-//! What a client sent and the reader has not given out yet is bounded as a whole
-//! ([`QUERY_BYTES_MAX`]), so announced lengths need no memory and may be as large as Redis takes
-//! them; a request that would not fit is refused when it is announced.
+//! The scanner follows Codis, which accepts more forms of a length and reports other errors. So each
+//! header line is also checked by the rules of Redis, which take precedence. A request that would
+//! exceed [`QUERY_BYTES_MAX`] is refused as soon as its lengths show that.
 
 use bytes::{Buf, Bytes, BytesMut};
 use memchr::memchr;
 
 use codis_core::lex;
+use codis_core::resp::{self, Limits, RequestScanner};
 
-/// Bytes of one request, and of what waits behind it. The longest request that means anything is a
-/// SET with every option, or an INFO-CACHE of every master.
+/// The most bytes of one request. The longest meaningful request is a SET with every option, or an
+/// INFO-CACHE of every master.
 pub const QUERY_BYTES_MAX: usize = 1024 * 1024;
 
 /// Bytes of an inline request, or of the line of a length.
 const LINE_BYTES_MAX: usize = 64 * 1024;
-
-/// Words of one request that are made room for before they have come.
-const WORDS_ROOM: usize = 16;
 
 /// The highest announced number of words.
 const WORDS_MAX: i64 = i32::MAX as i64;
@@ -29,7 +27,7 @@ const WORD_BYTES_MAX: i64 = 512 * 1024 * 1024;
 const WORDS_MAX_UNAUTHENTICATED: i64 = 10;
 const WORD_BYTES_MAX_UNAUTHENTICATED: i64 = 16 * 1024;
 
-/// Why a connection cannot go on. The text follows `-ERR Protocol error: `.
+/// A protocol error, which closes the connection. The text follows `-ERR Protocol error: `.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Fault {
     /// A line without an end.
@@ -41,7 +39,7 @@ pub enum Fault {
     /// The line of the number of words has no end.
     #[error("too big mbulk count string")]
     CountTooBig,
-    /// The number of words is none, or too high.
+    /// The number of words is invalid or too high.
     #[error("invalid multibulk length")]
     Count,
     /// The number of words is too high before AUTH.
@@ -53,7 +51,7 @@ pub enum Fault {
     /// The line of a length has no end.
     #[error("too big bulk count string")]
     LengthTooBig,
-    /// The length of a word is none, or too high.
+    /// The length of a word is invalid or too high.
     #[error("invalid bulk length")]
     Length,
     /// The length of a word is too high before AUTH.
@@ -90,144 +88,144 @@ impl Fault {
     }
 }
 
-/// Reads requests, in as many steps as their bytes arrive in.
-#[derive(Debug, Default)]
+/// Reads requests incrementally.
+#[derive(Debug)]
 pub struct Reader {
-    words: Vec<Bytes>,
-    words_bytes: usize,
-    /// Words that the request still lacks.
-    left: i64,
-    /// The length of the word at hand, once it is known.
-    length: Option<usize>,
+    scanner: RequestScanner,
+    /// The announced number of words; zero until the first line has been checked.
+    count: usize,
+    /// The number of words whose length has been checked, and the sum of these lengths.
+    checked: usize,
+    checked_bytes: usize,
+    /// The offset of the next header line.
+    header_at: usize,
+}
+
+impl Default for Reader {
+    fn default() -> Self {
+        let limits = Limits {
+            array_len_max: WORDS_MAX as usize,
+            bulk_bytes_max: QUERY_BYTES_MAX,
+            inline_bytes_max: LINE_BYTES_MAX - 1,
+            ..Limits::default()
+        };
+        Self {
+            scanner: RequestScanner::new(limits),
+            count: 0,
+            checked: 0,
+            checked_bytes: 0,
+            header_at: 0,
+        }
+    }
 }
 
 impl Reader {
-    /// The next request in `input`, which loses what was read; an empty one is no request and is
-    /// to be skipped. `None` when more bytes are needed.
+    /// Removes the next request from `input`. Returns `None` if it is incomplete, and no words if it
+    /// is empty.
     pub fn next(
         &mut self,
         input: &mut BytesMut,
         authenticated: bool,
     ) -> Result<Option<Vec<Bytes>>, Fault> {
-        if self.left == 0 {
-            match input.first() {
-                None => return Ok(None),
-                Some(b'*') => {}
-                Some(_) => return inline(input),
-            }
-            let Some(count) = number(input, Fault::CountTooBig, Fault::Count)? else {
+        if self.count == 0 && input.starts_with(b"*") {
+            let Some((count, len)) = header(input, Fault::CountTooBig, Fault::Count)? else {
                 return Ok(None);
             };
-            match count {
-                ..=0 => return Ok(Some(Vec::new())),
-                count if count > WORDS_MAX => return Err(Fault::Count),
-                count if !authenticated && count > WORDS_MAX_UNAUTHENTICATED => {
-                    return Err(Fault::CountUnauthenticated);
-                }
-                count => self.left = count,
+            if count <= 0 {
+                input.advance(len);
+                return Ok(Some(Vec::new()));
             }
-            self.words = Vec::with_capacity(WORDS_ROOM);
+            if count > WORDS_MAX {
+                return Err(Fault::Count);
+            }
+            if !authenticated && count > WORDS_MAX_UNAUTHENTICATED {
+                return Err(Fault::CountUnauthenticated);
+            }
+            (self.count, self.header_at) = (count as usize, len);
         }
-        while self.left > 0 {
-            if !self.word(input, authenticated)? {
+        let mut scanned = self.scanner.scan(input);
+        while self.checked < self.count && self.checked <= self.scanner.args().len() {
+            if !self.check_length(input, authenticated)? {
                 return Ok(None);
             }
-            self.left -= 1;
+            scanned = self.scanner.scan(input);
         }
-        self.words_bytes = 0;
-        Ok(Some(std::mem::take(&mut self.words)))
+        match scanned.map_err(|error| error.fault) {
+            Ok(None) => Ok(None),
+            Ok(Some(len)) => self.take(input, len).map(Some),
+            Err(resp::Fault::InlineTooLong) => Err(Fault::InlineTooBig),
+            Err(resp::Fault::Quotes) => Err(Fault::Quotes),
+            // All header lines are valid, so only the end of a word can be wrong.
+            Err(_) => Err(Fault::LineEnd),
+        }
     }
 
-    /// Bytes that are held for the request at hand.
-    pub fn held_bytes(&self) -> usize {
-        // An empty word takes room too.
-        self.words_bytes + self.words.len() * size_of::<Bytes>()
-    }
-
-    /// Takes one word; whether it was complete.
-    fn word(&mut self, input: &mut BytesMut, authenticated: bool) -> Result<bool, Fault> {
-        let length = match self.length {
-            Some(length) => length,
-            None => {
-                // Redis looks at the line only once its end is there.
-                match input.first() {
-                    None => return Ok(false),
-                    Some(&other) if other != b'$' && memchr(b'\r', input).is_some() => {
-                        return Err(Fault::NoLength(printable(other)));
-                    }
-                    Some(_) => {}
-                }
-                let Some(length) = number(input, Fault::LengthTooBig, Fault::Length)? else {
-                    return Ok(false);
-                };
-                if !(0..=WORD_BYTES_MAX).contains(&length) {
-                    return Err(Fault::Length);
-                }
-                if !authenticated && length > WORD_BYTES_MAX_UNAUTHENTICATED {
-                    return Err(Fault::LengthUnauthenticated);
-                }
-                let length = usize::try_from(length).map_err(|_| Fault::Length)?;
-                if self.held_bytes() + length > QUERY_BYTES_MAX {
-                    return Err(Fault::TooLong);
-                }
-                self.length = Some(length);
-                length
-            }
+    /// Checks the header line of the next word. Returns false if that line is incomplete.
+    fn check_length(&mut self, input: &mut BytesMut, authenticated: bool) -> Result<bool, Fault> {
+        let line = &mut input[self.header_at..];
+        // Redis checks the first byte only once the line is complete.
+        if !line.starts_with(b"$") && memchr(b'\r', line).is_some() {
+            return Err(Fault::NoLength(printable(line[0])));
+        }
+        let Some((length, len)) = header(line, Fault::LengthTooBig, Fault::Length)? else {
+            return Ok(false);
         };
-        match input.get(length..length + 2) {
-            None => return Ok(false),
-            Some(b"\r\n") => {}
-            Some(_) => return Err(Fault::LineEnd),
+        if !(0..=WORD_BYTES_MAX).contains(&length) {
+            return Err(Fault::Length);
         }
-        // A copy, so that a short word does not keep a long buffer.
-        self.words.push(Bytes::copy_from_slice(&input[..length]));
-        self.words_bytes += length;
-        input.advance(length + 2);
-        self.length = None;
+        if !authenticated && length > WORD_BYTES_MAX_UNAUTHENTICATED {
+            return Err(Fault::LengthUnauthenticated);
+        }
+        self.checked_bytes += length as usize;
+        // An empty word takes memory too.
+        if self.checked_bytes + self.checked * size_of::<Bytes>() > QUERY_BYTES_MAX {
+            return Err(Fault::TooLong);
+        }
+        self.checked += 1;
+        self.header_at += len + length as usize + 2;
         Ok(true)
     }
-}
 
-/// An inline request: words as in a config file, up to the end of the line.
-fn inline(input: &mut BytesMut) -> Result<Option<Vec<Bytes>>, Fault> {
-    let searched = &input[..input.len().min(LINE_BYTES_MAX)];
-    let Some(newline) = memchr(b'\n', searched) else {
-        return if input.len() > LINE_BYTES_MAX {
-            Err(Fault::InlineTooBig)
+    /// Removes a complete request of `len` bytes from `input`, and returns its words.
+    fn take(&mut self, input: &mut BytesMut, len: usize) -> Result<Vec<Bytes>, Fault> {
+        let words = if !self.scanner.is_inline() {
+            // Copies, so that a short word does not keep a large buffer alive.
+            let args = self.scanner.args().iter().cloned();
+            args.map(|arg| Bytes::copy_from_slice(&input[arg]))
+                .collect()
+        } else if len <= LINE_BYTES_MAX {
+            let words = lex::split(&input[..len]).ok_or(Fault::Quotes)?;
+            words.into_iter().map(Bytes::from).collect()
         } else {
-            Ok(None)
+            return Err(Fault::InlineTooBig);
         };
-    };
-    let line = &input[..newline];
-    let words = lex::split(line.strip_suffix(b"\r").unwrap_or(line)).ok_or(Fault::Quotes)?;
-    input.advance(newline + 1);
-    Ok(Some(words.into_iter().map(Bytes::from).collect()))
+        input.advance(len);
+        *self = Self::default();
+        Ok(words)
+    }
 }
 
-/// The number of a header line, in the one form that Redis takes: no sign but `-`, no leading
-/// zeros. `None` when the line is not complete.
-fn number(input: &mut BytesMut, too_long: Fault, wrong: Fault) -> Result<Option<i64>, Fault> {
-    let searched = &input[..input.len().min(LINE_BYTES_MAX)];
-    let Some(end) = memchr(b'\r', searched) else {
-        return if input.len() > LINE_BYTES_MAX {
+/// Returns the number in a header line and the line's length, or `None` if the line is incomplete.
+/// Redis accepts no `+` and no leading zeros.
+fn header(line: &mut [u8], too_long: Fault, invalid: Fault) -> Result<Option<(i64, usize)>, Fault> {
+    let Some(end) = memchr(b'\r', &line[..line.len().min(LINE_BYTES_MAX)]) else {
+        return if line.len() > LINE_BYTES_MAX {
             Err(too_long)
         } else {
             Ok(None)
         };
     };
-    if input.len() < end + 2 {
+    // Redis accepts any byte after the CR; the scanner needs an LF.
+    let Some(last) = line.get_mut(end + 1) else {
         return Ok(None);
-    }
-    let text = std::str::from_utf8(&input[1..end]).map_err(|_| wrong)?;
-    let number: i64 = text.parse().map_err(|_| wrong)?;
-    if number.to_string() != text {
-        return Err(wrong);
-    }
-    input.advance(end + 2);
-    Ok(Some(number))
+    };
+    *last = b'\n';
+    let text = std::str::from_utf8(&line[1..end]).map_err(|_| invalid)?;
+    let number = text.parse().ok().filter(|it: &i64| it.to_string() == text);
+    Ok(Some((number.ok_or(invalid)?, end + 2)))
 }
 
-/// A byte as an error shows it; a line end would end the error.
+/// Returns a byte as an error shows it: CR or LF would end the error.
 fn printable(byte: u8) -> u8 {
     match byte {
         b'\r' | b'\n' => b' ',
@@ -305,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_in_pieces_give_the_same_requests() {
+    fn bytes_in_pieces_yield_the_same_requests() {
         let whole = b"*2\r\n$4\r\nPING\r\n$1\r\nx\r\nPING\r\n";
         let mut reader = Reader::default();
         let mut input = BytesMut::new();
@@ -336,6 +334,10 @@ mod tests {
             }
         };
         assert_eq!(fault, Fault::TooLong);
-        assert!(reader.held_bytes() <= QUERY_BYTES_MAX);
+        let words = reader.checked;
+        assert!(
+            words * 65536 <= QUERY_BYTES_MAX,
+            "{words} words were accepted"
+        );
     }
 }

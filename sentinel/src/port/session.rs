@@ -138,7 +138,7 @@ impl Session {
             while !self.closing {
                 match reader.next(&mut input, self.authenticated) {
                     Ok(Some(args)) => {
-                        self.measure(&input, &reader, &args, &output);
+                        self.measure(&input, &args, &output);
                         self.execute(args, &mut output).await;
                     }
                     Ok(None) => break,
@@ -171,9 +171,9 @@ impl Session {
     }
 
     /// Notes what is held in memory, for CLIENT LIST.
-    fn measure(&mut self, input: &BytesMut, reader: &Reader, args: &[Bytes], output: &BytesMut) {
+    fn measure(&mut self, input: &BytesMut, args: &[Bytes], output: &BytesMut) {
         self.buffers = Buffers {
-            query: input.len() + reader.held_bytes(),
+            query: input.len(),
             query_free: input.capacity() - input.len(),
             words: args.iter().map(Bytes::len).sum(),
             output: output.capacity(),
