@@ -4,14 +4,17 @@
 use std::ops::Range;
 use std::time::Duration;
 
-/// SplitMix64: tiny, fast, and the same everywhere.
+use codis_core::rng::SplitMix64;
+
+/// The simulator's distributions over [`SplitMix64`]. They reduce by modulo: the seeds in the
+/// regression tests depend on that.
 #[derive(Clone, Debug)]
-pub struct Rng(u64);
+pub struct Rng(SplitMix64);
 
 impl Rng {
     /// A generator from a seed.
     pub const fn new(seed: u64) -> Self {
-        Self(seed)
+        Self(SplitMix64::new(seed))
     }
 
     /// An independent generator for a purpose.
@@ -21,16 +24,12 @@ impl Rng {
             .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
                 (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
             });
-        Self(self.next() ^ label)
+        Self::new(self.next() ^ label)
     }
 
     /// The next 64 bits.
     pub fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        self.0.next_u64()
     }
 
     /// A number in `range`, its start when it is empty.
