@@ -37,7 +37,7 @@ impl Machine {
         self.enter(now);
         let id = self.names.get(name);
         if let Some(master) = id.and_then(|id| self.masters.get_mut(id)) {
-            master.anew_until = self.core.now + HELD_MAX;
+            master.selection.refresh_until(self.core.now + HELD_MAX);
             let replicas = master.replicas.keys().cloned().map(Who::Replica);
             let servers: Vec<Who> = std::iter::once(Who::Master).chain(replicas).collect();
             for who in servers {

@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
-use codis_core::time::Time;
 use codis_core::topology::Refusal;
 
 use crate::core::Core;
@@ -25,25 +24,11 @@ const LINK_DOWN_AFTERS: u32 = 10;
 pub(crate) type Rank = (bool, Option<Standing>, u32, Reverse<u64>, bool, String);
 
 impl Master {
-    /// Whether every replica that can be reached has told its state since `since`.
-    pub(crate) fn replicas_are_fresh(&self, core: &Core, since: Time) -> bool {
-        self.replicas.values().all(|replica| {
-            let node = &replica.server.node;
-            let reachable = core.link_is_up(node.link) && node.s_down.is_none();
-            let told = replica
-                .server
-                .info
-                .as_ref()
-                .is_some_and(|(at, _)| *at >= since);
-            told || !reachable
-        })
-    }
-
     /// Chooses the best replica, or judges the one that an operator named. Keeps the refusals.
     pub(crate) fn choose(&mut self, core: &Core, target: Option<&Addr>) -> Option<Addr> {
         let mut refused = Vec::new();
         let mut fit = Vec::new();
-        for (addr, replica) in &self.replicas {
+        for (addr, replica) in self.replicas.iter() {
             if target.is_some_and(|target| target != addr) {
                 continue;
             }
@@ -56,15 +41,16 @@ impl Master {
             }
         }
         let best = fit.into_iter().min().map(|(_, addr)| addr.clone());
-        self.refused = refused;
+
         let epoch = self.failover().map(|failover| failover.epoch);
-        self.refused_at = Some((core.now, epoch.unwrap_or(core.current_epoch)));
+        self.selection
+            .record(core.now, epoch.unwrap_or(core.current_epoch), refused);
         best
     }
 
     /// Why a replica may not be promoted now: the first reason.
     pub(crate) fn refusal(&self, core: &Core, replica: &Replica) -> Option<Unfit> {
-        let is_forced = self.forced_to.as_ref() == Some(&replica.server.node.addr);
+        let is_forced = self.selection.is_forced(&replica.server.node.addr);
         let accepts_loss = is_forced && self.server.node.s_down.is_some();
         let mut reasons = self.refusals(core, replica).into_iter();
         reasons.find(|reason| !(reason.is_lossy && accepts_loss))
@@ -110,9 +96,12 @@ impl Master {
         if info.loading {
             reasons.push(Unfit::new(unfit::LOADING, "it is loading its data"));
         }
-        let is_member = self.is_member(replica);
+        let is_member = self.in_sync.is_member(replica);
         reasons.extend(self.refusal_by_data(core, replica).filter(|_| !is_member));
-        reasons.extend(self.refusal_by_trouble(core, info.trouble));
+        reasons.extend(
+            self.writes
+                .refusal_of_replica(core, self.server.node.link, info.trouble),
+        );
         if info.priority == 0 {
             reasons.push(Unfit::new(unfit::PRIORITY_ZERO, "its priority is 0"));
         }
@@ -139,7 +128,7 @@ impl Master {
         }
         reasons.extend(if self.guards_data() {
             self.refusal_by_loss(core, replica)
-        } else if self.measures_lag() && self.lost_data().is_some() {
+        } else if self.measures_lag() && self.restarts.lost_data().is_some() {
             // Any data that the master lacks is better than none.
             None
         } else {
@@ -152,7 +141,7 @@ impl Master {
     pub(crate) fn is_deposed(&self, replica: &Replica) -> bool {
         let addr = &replica.server.node.addr;
         let is_master = replica.info().is_some_and(|it| it.role == Role::Master);
-        is_master && self.former.contains(addr) && !self.follows(addr) && !self.is_raised(replica)
+        is_master && self.config.is_former(addr) && !self.follows(addr) && !self.is_raised(replica)
     }
 
     /// A replica whose promotion timed out has carried it out after all, and the master is still
@@ -163,7 +152,7 @@ impl Master {
         };
         let is_late = |it: &Replica| it.failed_until.is_some() && self.is_raised(it);
         if self.measures_lag() && self.replicas.get(addr).is_some_and(is_late) {
-            self.former.remove(addr);
+            self.config.remove_former(addr);
             if let Some(replica) = self.replicas.get_mut(addr) {
                 replica.failed_until = None;
             }
@@ -182,7 +171,7 @@ impl Master {
         let down_for = s_down.map_or(Duration::ZERO, |at| core.age(at));
         let link_max =
             down_for.max(self.idle_for(core)) + self.settings.down_after * LINK_DOWN_AFTERS;
-        let text = match Self::behind(core, replica, info) {
+        let text = match replica.behind(core, info) {
             Behind::For(span) if span > link_max => {
                 format!("its link to the master has been down for {}", text(span))
             }
@@ -193,9 +182,14 @@ impl Master {
         };
         Some(Unfit::lossy(unfit::NOT_IN_STEP, text))
     }
-}
 
-impl Master {
+    /// Returns true if any server other than this replica may have data, or may have had it.
+    pub(crate) fn others_have_data(&self, replica: &Replica) -> bool {
+        let master = self.server.info.as_ref();
+        master.is_none_or(|(_, info)| info.data.keys != Some(0))
+            || self.replicas.have_keys_besides(replica)
+    }
+
     /// Whether the master says that it follows `addr`: then that one has all that the master has.
     pub(crate) fn follows(&self, addr: &Addr) -> bool {
         let info = self.server.info.as_ref().map(|(_, info)| info);
@@ -208,8 +202,8 @@ impl Master {
         let (master, priority) = replica.info().map_or((true, u32::MAX), |info| {
             (info.role == Role::Master, info.priority)
         });
-        let offset = Reverse(self.offset_of(replica));
-        let data = (!self.is_member(replica)).then(|| self.rank_by_data(replica));
+        let offset = Reverse(self.restarts.offset_of(replica.info()));
+        let data = (!self.in_sync.is_member(replica)).then(|| self.rank_by_data(replica));
         (master, data, priority, offset, run_id.is_empty(), run_id)
     }
 

@@ -10,9 +10,9 @@ use codis_core::addr::Addr;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::failover::Failover;
 use crate::instance::Server;
 use crate::master::Master;
+use crate::master::course::Failover;
 use crate::schedule::Who;
 
 /// How long a replica may lag behind a master that takes no writes.

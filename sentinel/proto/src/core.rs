@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
+use codis_core::rng::SplitMix64;
 use codis_core::time::Time;
 
 use crate::disk::Disk;
@@ -17,7 +18,6 @@ use crate::ids::{CommandId, LinkId, SentinelId};
 use crate::leases::Holders;
 use crate::link::{Link, Outbox, Pace, Purpose};
 use crate::master::Master;
-use crate::rng::Rng;
 use crate::schedule::{Key, Schedule, User, Who};
 use crate::settings::{MasterSettings, Settings};
 use crate::stall::Stall;
@@ -57,7 +57,7 @@ pub(crate) struct Core {
     pub(crate) stall: Stall,
     pub(crate) out: Outbox,
     pub(crate) history: History,
-    rng: Rng,
+    rng: SplitMix64,
     link_last: u64,
 }
 
@@ -68,7 +68,7 @@ impl Core {
         Self {
             now,
             wall_origin: Duration::ZERO,
-            rng: Rng::new(settings.seed),
+            rng: SplitMix64::new(settings.seed),
             settings,
             timing: Timing::default(),
             current_epoch,
@@ -111,8 +111,9 @@ impl Core {
 
     /// A random span of `low..=high` milliseconds.
     pub(crate) fn random_ms(&mut self, low: u64, high: u64) -> Duration {
-        let ms = Duration::from_millis;
-        self.rng.span(ms(low), ms(high))
+        assert!(low <= high, "the range is empty");
+        let offset = self.rng.next_u64() % ((high - low) * 1000 + 1);
+        Duration::from_micros(low * 1000 + offset)
     }
 
     pub(crate) fn touch(&mut self, key: Key) {
@@ -267,9 +268,9 @@ impl Core {
             current_epoch: self.current_epoch,
             master_name: master.name.clone(),
             master: self.hosts.told(master.addr()),
-            config_epoch: master.config_epoch,
+            config_epoch: master.config.epoch(),
             wanted_min: master.settings.wanted_min(),
-            set: master.set().cloned(),
+            set: master.in_sync.set().cloned(),
         };
         let command = Command::Publish(hello);
         self.send(link, Purpose::Publish(master.id), command)

@@ -11,7 +11,6 @@ use codis_core::time::Time;
 use crate::core::Core;
 use crate::info::{Data, Info, Role};
 use crate::instance::{Replica, Server};
-use crate::master::Master;
 use crate::restart::linked_at;
 use crate::schedule::Who;
 
@@ -34,10 +33,8 @@ impl Server {
         let info = info.filter(|info| info.role == Role::Master && !info.loading);
         self.deposed = info.map(|info| (heard, info.data.clone()));
     }
-}
 
-impl Master {
-    /// Remembers a server that has the data: the master, or a replica while its link is up.
+    /// Records when it last had the group's data: as the master, or as a replica with its link up.
     pub(crate) fn note_in_step(&mut self, who: &Who, now: Time, info: &Info) {
         let at = match (who, info.role) {
             _ if info.loading => None,
@@ -45,13 +42,15 @@ impl Master {
             (_, Role::Master) => None,
             (_, Role::Replica) => linked_at(now, info),
         };
-        if let (Some(at), Some(server)) = (at, self.server_mut(who)) {
-            server.in_step = Some((at, info.data.clone()));
+        if let Some(at) = at {
+            self.in_step = Some((at, info.data.clone()));
         }
     }
+}
 
+impl Replica {
     /// How old the data of a replica is.
-    pub(crate) fn behind(core: &Core, replica: &Replica, info: &Info) -> Behind {
+    pub(crate) fn behind(&self, core: &Core, info: &Info) -> Behind {
         let age = |known: &Option<(Time, Data)>| {
             let known = known.as_ref();
             let kept = known.filter(|(_, had)| had.is_kept_by(&info.data));
@@ -63,20 +62,11 @@ impl Master {
             let down = info.master_link_down_ms.max(0).unsigned_abs();
             Some(Duration::from_millis(down))
         } else {
-            age(&replica.server.in_step)
+            age(&self.server.in_step)
         };
         // A former master may count from the last link that it had as a replica.
-        let deposed = age(&replica.server.deposed).map(|span| span.saturating_sub(ROUNDED));
+        let deposed = age(&self.server.deposed).map(|span| span.saturating_sub(ROUNDED));
         let span = told.into_iter().chain(deposed).min();
         span.map_or(Behind::Ever, Behind::For)
-    }
-
-    /// Whether any server but this replica has or had data, as far as is known.
-    pub(crate) fn others_have_data(&self, replica: &Replica) -> bool {
-        let has = |info: &Info| info.data.keys != Some(0);
-        let master = self.server.info.as_ref();
-        let own = &replica.server.node.addr;
-        let others = self.replicas.iter().filter(|(addr, _)| *addr != own);
-        master.is_none_or(|(_, info)| has(info)) || others.filter_map(|(_, it)| it.info()).any(has)
     }
 }

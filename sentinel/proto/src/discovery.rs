@@ -1,16 +1,18 @@
 //! Hellos: how sentinels find each other, and how a switch reaches those that did not lead it.
 
+use std::net::IpAddr;
+
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
 
 use crate::core::Core;
 use crate::epochs::is_plausible;
-use crate::failover::Course;
 use crate::hello::Hello;
 use crate::ids::SentinelId;
 use crate::input::Configuration;
-use crate::instance::LastHello;
 use crate::machine::Machine;
+use crate::master::course::Course;
+use crate::master::peers::{LastHello, Peer};
 use crate::master::{INSTANCES_MAX, Master};
 use crate::schedule::{Key, MasterId, Who};
 
@@ -47,15 +49,14 @@ impl Machine {
         if !unknown {
             master.adopt(&mut self.core, hello);
         }
-        if let Some(peer) = master.peers.get_mut(&hello.id) {
-            peer.last_hello = Some(LastHello {
-                at: self.core.now,
-                config_epoch: hello.config_epoch,
-                wanted_min: hello.wanted_min,
-            });
-        }
+        let last = LastHello {
+            at: self.core.now,
+            config_epoch: hello.config_epoch,
+            wanted_min: hello.wanted_min,
+        };
+        master.peers.note_hello(&hello.id, last);
         master.judge_all_returned(&mut self.core);
-        if master.forgot_votes || master.uses_set() {
+        if master.votes.is_abstaining() || master.uses_set() {
             self.core.touch(Key::Master(id));
         }
     }
@@ -65,12 +66,12 @@ impl Machine {
         let Some(master) = self.masters.get_mut(&id) else {
             return;
         };
-        if !master.peers.contains_key(peer) && !master.admits(&mut self.core, peer) {
+        if !master.peers.contains(peer) && !master.admits(&mut self.core, peer) {
             return;
         }
         let hosts = &self.core.hosts;
         match master.peers.get(peer) {
-            Some(known) if hosts.same(&known.node.addr, addr) => return,
+            Some(known) if hosts.same(&known.node().addr, addr) => return,
             Some(_) => {
                 let inst = master.inst(&Who::Master);
                 let (ip, port) = (addr.host(), addr.port());
@@ -80,10 +81,11 @@ impl Machine {
             }
             None if master.peers.len() >= INSTANCES_MAX => return,
             None => {
-                let holds = |(other, it): (&SentinelId, &crate::instance::Peer)| {
-                    hosts.same(&it.node.addr, addr).then(|| other.clone())
+                let holds = |(other, it): (&SentinelId, &Peer)| {
+                    hosts.same(&it.node().addr, addr).then(|| other.clone())
                 };
-                if let Some(displaced) = master.peers.iter().find_map(holds) {
+                let displaced = master.peers.iter().find_map(holds);
+                if let Some(displaced) = displaced {
                     let who = Who::Peer(displaced.clone());
                     master.tell_of(&mut self.core, "+sentinel-invalid-addr", &who);
                     for master in self.masters.values_mut() {
@@ -128,17 +130,17 @@ impl Machine {
         self.core.touch_users(link);
         let mut others = 0;
         for master in self.masters.values_mut() {
-            let Some(known) = master.peers.get_mut(peer) else {
+            let Some(node) = master.peers.node_mut(peer) else {
                 continue;
             };
-            known.node.addr = addr.clone();
-            known.node.shown = self.core.hosts.shown(addr);
-            known.node.watched_since = awake;
+            node.addr = addr.clone();
+            node.shown = self.core.hosts.shown(addr);
+            node.watched_since = awake;
             others += usize::from(master.id != id);
         }
         if others > 0
             && let Some(master) = self.masters.get(&id)
-            && master.peers.contains_key(peer)
+            && master.peers.contains(peer)
         {
             let inst = master.inst(&Who::Peer(peer.clone()));
             let payload = format!("{inst} {others} additional matching instances");
@@ -148,6 +150,49 @@ impl Machine {
 }
 
 impl Master {
+    /// Forgets replicas that turn out to be servers which are known by name. Two names may share an
+    /// address for a while, when one of them moves; then nobody is forgotten.
+    pub(crate) fn merge_twins(&mut self, core: &mut Core) {
+        let chosen = self.course.chosen();
+        let is_literal = |addr: &Addr| addr.host().parse::<IpAddr>().is_ok();
+        let mut names: Vec<Addr> = self.replicas.addrs();
+        names.retain(|addr| !is_literal(addr));
+        names.push(self.addr().clone());
+        let twin = |addr: &Addr, name: &Addr| {
+            let mixed = is_literal(addr) != is_literal(name);
+            addr != name && mixed && core.hosts.same(addr, name)
+        };
+        let mut twins: Vec<Addr> = self.replicas.addrs();
+        twins.retain(|addr| {
+            let of_master = twin(addr, self.addr());
+            let of_replica = is_literal(addr) && names.iter().any(|name| twin(addr, name));
+            (of_master || of_replica) && chosen != Some(addr)
+        });
+        for addr in twins {
+            self.forget(core, &Who::Replica(addr));
+        }
+    }
+
+    /// Adds replicas that the master told of by names which were unknown then.
+    pub(crate) fn find_replicas(&mut self, core: &mut Core) {
+        let info = self.server.info.as_ref().map(|(_, info)| info);
+        let told = info.map(|info| info.replicas.clone()).unwrap_or_default();
+        self.meet_replicas(core, &told);
+    }
+
+    /// Adds the replicas that the master tells of. Those with unknown names are added once the name
+    /// is looked up.
+    pub(crate) fn meet_replicas(&mut self, core: &mut Core, told: &[Addr]) {
+        for addr in told {
+            if core.hosts.is_unknown(addr.host()) {
+                core.resolve(addr.host());
+            } else if self.add_replica(core, addr) {
+                core.disk.want();
+                self.tell_of(core, "+slave", &Who::Replica(addr.clone()));
+            }
+        }
+    }
+
     /// Takes the master of a hello, if it is of a later epoch.
     fn adopt(&mut self, core: &mut Core, hello: &Hello) {
         let (epoch, set) = (hello.config_epoch, hello.set.clone());
@@ -155,7 +200,7 @@ impl Master {
         if to == *self.addr() {
             return self.adopt_configuration(core, Configuration { epoch, set });
         }
-        if epoch <= self.config_epoch {
+        if epoch <= self.config.epoch() {
             return;
         }
         self.raise_config_epoch(core, epoch);
@@ -170,28 +215,27 @@ impl Master {
     /// Takes a later configuration of the present master, or the set that ours lacks.
     pub(crate) fn adopt_configuration(&mut self, core: &mut Core, known: Configuration) {
         let Configuration { epoch, set } = known;
-        if epoch == self.config_epoch && self.set().is_none() && set.is_some() {
+        if epoch == self.config.epoch() && self.in_sync.set().is_none() && set.is_some() {
             return self.adopt_set(core, set);
         }
-        if epoch <= self.config_epoch {
+        if epoch <= self.config.epoch() {
             return;
         }
         self.raise_config_epoch(core, epoch);
-        self.addr_by_operator = false;
-        if self.vote.epoch < epoch {
+
+        if self.votes.epoch() < epoch {
             self.drop_restart(core);
         }
         self.adopt_set(core, set);
         self.yield_to(core);
-        if self.uses_set() && self.vote.epoch <= epoch {
+        if self.uses_set() && self.votes.epoch() <= epoch {
             // The leader has finished, and the next fault must not wait for it.
-            self.passive_until = core.now;
+            self.candidacy.resume(core.now);
         }
     }
 
     fn raise_config_epoch(&mut self, core: &mut Core, epoch: Epoch) {
-        assert!(epoch > self.config_epoch, "epochs never fall");
-        self.config_epoch = epoch;
+        self.config.raise(epoch);
         core.raise_floor(&self.name, epoch);
         core.disk.want();
         core.touch(Key::Master(self.id));
@@ -203,8 +247,8 @@ impl Master {
             Course::Idle => {}
             Course::Candidate { .. } => self.course = Course::Idle,
             Course::Failover(failover) => {
-                let before_promotion = failover.awaits_votes() || self.is_leading();
-                if before_promotion && failover.epoch <= self.config_epoch {
+                let before_promotion = failover.awaits_votes() || self.course.is_leading();
+                if before_promotion && failover.epoch <= self.config.epoch() {
                     self.abort(core, "-failover-abort-not-elected");
                 }
             }

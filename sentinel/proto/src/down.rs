@@ -13,11 +13,17 @@ use std::time::Duration;
 use codis_core::time::Time;
 
 use crate::core::Core;
+use crate::epochs;
+use crate::ids::{CommandId, LinkId};
 use crate::info::Role;
-use crate::input::Opinion;
-use crate::instance::{Node, Peer, Replica};
+use crate::input::{Configuration, Opinion, WriteProbe};
+use crate::instance::{Node, Replica};
+use crate::link::Question;
 use crate::master::Master;
+use crate::master::peers::Poll;
+use crate::master::writes::Change;
 use crate::schedule::{Key, Who, sooner};
+use crate::settings::WriteCheck;
 
 /// How long a restarted master may load its data while a replica could take over.
 const LOAD_MAX: Duration = Duration::from_secs(1);
@@ -52,7 +58,7 @@ impl Master {
 
     /// When connections to the master had been refused for long enough.
     fn refused_at(&self, core: &Core, who: &Who) -> Option<Time> {
-        let span = match self.replicas.values().any(|it| self.is_member(it)) {
+        let span = match self.replicas.values().any(|it| self.in_sync.is_member(it)) {
             true => self.settings.refusal_span(),
             false => self.settings.refused_after,
         };
@@ -82,7 +88,10 @@ impl Master {
                 let (server, settings) = (&self.server, &self.settings);
                 let wrong_role = (server.role == Role::Replica)
                     .then(|| server.role_since + settings.down_after + 2 * core.timing.info_period);
-                let lost_data = self.lost_data().filter(|_| settings.lost_data_failover);
+                let lost_data = self
+                    .restarts
+                    .lost_data()
+                    .filter(|_| settings.lost_data_failover);
                 let lost_data = lost_data.or(self.must_yield(core).then_some(core.now));
                 let rebooted = server.rebooted.map(|at| at + settings.reboot_down_after);
                 let refuses = sooner(self.write_misfit_at(core), self.slow_load_at(core));
@@ -97,6 +106,7 @@ impl Master {
         // A report that ends the load is judged here before it ends the wait.
         let is_loading = self.server.info.as_ref().is_some_and(|(_, it)| it.loading);
         let since = self
+            .restarts
             .loading_since()
             .filter(|_| self.measures_lag() && is_loading)?;
         let is_whole = |it: &Replica| {
@@ -115,9 +125,7 @@ impl Master {
         node.s_down_last = Some(now);
         let link = node.link;
         if *who == Who::Master {
-            self.peers
-                .values_mut()
-                .for_each(|peer| peer.took_back = false);
+            self.peers.clear_retractions();
         }
         if let Some(link) = core.links.get_mut(&link) {
             link.down.insert(user);
@@ -148,7 +156,7 @@ impl Master {
 
     fn s_down_changed(&self, core: &mut Core, who: &Who) {
         core.touch(Key::Master(self.id));
-        if *who == Who::Master || self.set().is_some() {
+        if *who == Who::Master || self.in_sync.set().is_some() {
             self.touch_servers(core);
         }
     }
@@ -158,49 +166,138 @@ impl Master {
         self.server.node.s_down.is_some() && !core.stall.is_tilt()
     }
 
-    /// Until when the word of each sentinel counts that says that the master is down; only what it
-    /// said since our own S_DOWN when that is `early`.
-    fn agreeing(&self, core: &Core, early: bool) -> Vec<Time> {
-        let age_max = core.timing.opinion_age_max();
-        let fell = self.server.node.s_down;
-        let until = |peer: &Peer| match &peer.opinion {
-            Some((at, Opinion { down: true, .. })) if !early || peer.says_down_since(fell) => {
-                Some(*at + age_max)
-            }
-            Some(_) | None => None,
-        };
-        let all = self.peers.values().filter_map(until);
-        all.filter(|at| *at > core.now).collect()
-    }
-
-    /// Judges O_DOWN. When the next opinion that it rests on runs out.
+    /// Updates O_DOWN. Returns when the first of the supporting opinions expires.
     pub(crate) fn judge_o_down(&mut self, core: &mut Core) -> Option<Time> {
         if core.stall.is_tilt() {
             return None;
         }
-        let early = self.refused_until(core);
-        let agreeing = self.agreeing(core, early.is_some());
-        let says = agreeing.len() + 1;
+        let (s_down, early) = (self.server.node.s_down, self.refused_until(core));
+        let agreeing = self.peers.agreeing(core, s_down, early.is_some());
+        let count = agreeing.len() + 1;
         let needed = early
             .map_or(0, |_| self.majority())
             .max(self.quorum as usize);
-        let doubted = early.is_some() && self.peers.values().any(|peer| peer.took_back);
-        let is = self.server.node.s_down.is_some() && says >= needed && !doubted;
-        match (self.o_down, is) {
-            (None, true) => {
-                self.o_down = Some(core.now);
-                let inst = self.inst(&Who::Master);
-                let payload = format!("{inst} #quorum {says}/{needed}");
+        let is_disputed = early.is_some() && self.peers.has_retraction();
+        let is_down = s_down.is_some() && count >= needed && !is_disputed;
+        if self.o_down.update(core.now, is_down) {
+            if is_down {
+                let payload = format!("{} #quorum {count}/{needed}", self.inst(&Who::Master));
                 self.tell(core, "+odown", payload);
-            }
-            (Some(_), false) => {
-                self.o_down = None;
-                (self.lost, self.barren) = (0, 0);
+            } else {
+                self.candidacy.clear_failures();
                 self.tell_of(core, "-odown", &Who::Master);
             }
-            (None, false) | (Some(_), true) => {}
         }
-        let rests = self.server.node.s_down.is_some();
-        sooner(agreeing.into_iter().min(), early).filter(|_| rests)
+        sooner(agreeing.into_iter().min(), early).filter(|_| s_down.is_some())
+    }
+
+    /// Asks the peers for their opinions or votes, if any are needed. Returns when to ask again.
+    ///
+    /// Peers store their votes while we store ours. If we crash before that, we have not led a
+    /// failover and may vote for another candidate.
+    pub(crate) fn ask_peers(&mut self, core: &mut Core) -> Option<Time> {
+        let vote = self.course.election_epoch();
+        if !self.says_down(core) && vote.is_none() {
+            return None;
+        }
+        let poll = Poll {
+            question: Question {
+                master: self.id,
+                era: self.config.era(),
+                vote,
+            },
+            master: &self.server.node.addr,
+            s_down: self.server.node.s_down,
+            is_o_down: self.o_down.is_down(),
+            is_early: self.refused_until(core).is_some(),
+        };
+        self.peers.ask(core, &poll)
+    }
+
+    /// Handles a peer's answer to [`Self::ask_peers`].
+    pub(crate) fn handle_answer(
+        &mut self,
+        core: &mut Core,
+        link: LinkId,
+        command: CommandId,
+        question: Question,
+        opinion: Option<Opinion>,
+    ) {
+        core.touch(Key::Master(self.id));
+        self.peers.note_reply(link, command);
+        let Some(opinion) = opinion.filter(|_| question.era == self.config.era()) else {
+            return;
+        };
+        let is_plausible = |it: &Configuration| epochs::is_plausible(it.epoch, core.current_epoch);
+        let configuration = opinion.configuration.clone().filter(is_plausible);
+        // A voter that sends no configuration may know a later in-sync set than ours.
+        let counts = configuration.is_some() || self.in_sync.set().is_none();
+        if let Some(configuration) = configuration {
+            self.adopt_configuration(core, configuration);
+        }
+        if let Some(epoch) = question.vote {
+            let is_cast = opinion.leader_epoch == epoch && counts;
+            let leader = opinion.leader.clone().filter(|_| is_cast);
+            self.peers.note_ballot(link, epoch, leader);
+        }
+        self.peers
+            .note_opinion(core.now, link, opinion, self.server.node.s_down);
+    }
+
+    /// Returns when a master that refuses writes becomes S_DOWN.
+    pub(crate) fn write_misfit_at(&self, core: &Core) -> Option<Time> {
+        let (link, held_until) = (self.server.node.link, self.writes_held_until());
+        self.writes.unfit_at(core, link, &self.settings, held_until)
+    }
+
+    /// Whether the master is S_DOWN although it answers, and must take no more writes once another
+    /// is master.
+    pub(crate) fn is_alive_but_unfit(&self, core: &Core) -> bool {
+        let refuses = self.write_misfit_at(core).is_some_and(|at| at <= core.now);
+        self.restarts.lost_data().is_some() || refuses
+    }
+
+    /// Opens or closes the connection for writes, as the settings want it for the present master.
+    pub(crate) fn watch_writes(&self, core: &mut Core) {
+        let awake = core.awake();
+        let servers = self.replicas.values().map(|it| it.server.node.link);
+        let on = self.settings.write_check != WriteCheck::No;
+        let own = (self.server.node.link, on);
+        for (id, on) in servers.map(|id| (id, false)).chain([own]) {
+            if let Some(link) = core.links.get_mut(&id) {
+                link.watch_writes(on, awake, &mut core.out);
+                core.touch(Key::Link(id));
+            }
+        }
+    }
+
+    /// Restarts the write check, because the master or the setting has changed.
+    pub(crate) fn forget_writes(&mut self, core: &mut Core, is_replaced: bool) {
+        self.writes.reset(core.now, is_replaced);
+        self.watch_writes(core);
+        core.touch(Key::Node(self.id, Who::Master));
+    }
+
+    /// Handles the master's reply to a write probe.
+    pub(crate) fn note_probe(&mut self, core: &mut Core, probe: WriteProbe) {
+        if let Some(why) = self.writes.note_probe(core.awake(), probe) {
+            let payload = format!("{} #{}", self.inst(&Who::Master), why.as_str());
+            self.tell(core, "+master-write-check-blind", payload);
+        }
+        core.touch(Key::Node(self.id, Who::Master));
+    }
+
+    /// Reports when the master starts or stops refusing writes. Returns when to check again.
+    pub(crate) fn judge_writes(&mut self, core: &mut Core) -> Option<Time> {
+        let (change, next) = self.writes.update(core, self.server.node.link);
+        let (event, refusal) = match change {
+            None => return next,
+            Some(Change::Began(refusal)) => ("+master-write-refused", refusal),
+            Some(Change::Ended(refusal)) => ("-master-write-refused", refusal),
+        };
+        let payload = format!("{} #{}", self.inst(&Who::Master), refusal.as_str());
+        self.tell(core, event, payload);
+        core.touch(Key::Master(self.id));
+        next
     }
 }

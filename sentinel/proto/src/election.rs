@@ -1,6 +1,6 @@
 //! Candidacy and election: who leads the failover of a master.
 //!
-//! A sentinel that sees O_DOWN waits for its turn ([`crate::rank`]), looks at the master once more
+//! A sentinel that sees O_DOWN waits for its turn ([`crate::master::peers`]), looks at the master once more
 //! meanwhile where that costs nothing, then raises the epoch, votes
 //! for itself, and asks the others once that vote is on disk. It leads when more than half of the
 //! known sentinels, and at least quorum, voted for it in that epoch. When nobody can win it tries
@@ -13,32 +13,17 @@ use codis_core::addr::Addr;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::failover::{Course, Failover, Stage};
 use crate::ids::SentinelId;
 use crate::link::Link;
 use crate::master::Master;
+use crate::master::course::{Course, Failover, Stage};
 use crate::schedule::{Key, Who, sooner};
-use crate::vote::PASSIVE_AFTER_VOTE;
 
-/// The random time that the votes of a first attempt may take, in milliseconds. Each attempt lost
-/// in a row allows half as much again, for slow disks and long lines.
-const VOTES_MS: (u64, u64) = (300, 500);
-/// The time for the votes of an attempt that an operator ordered. It is seldom contested, so there
-/// is no split to get out of soon, and it is not made again by itself when the disks of the voters
-/// are slow.
-const VOTES_ORDERED: Duration = Duration::from_secs(3);
-/// The random pause after an attempt that nobody won, in milliseconds: a first split is most often
-/// bad luck, later ones a sign that votes take longer than the pauses differ.
-const RETRY_MS_MIN: u64 = 10;
-const RETRY_MS_STEP: u64 = 100;
-const RETRY_MS_MAX: u64 = 450;
 /// How long a candidate waits for the master to refuse one more connection. A host that refused the
 /// last one answers in a round trip, so this costs time only when the master is back.
 const LOOK_MAX: Duration = Duration::from_millis(100);
 /// How often a sentinel checks whether a pause has ended while the master is down.
 const PAUSE_CHECK: Duration = Duration::from_millis(250);
-/// Attempts lost in a row that still count.
-const LOST_MAX: u32 = 16;
 
 /// Where an election stands.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -74,11 +59,11 @@ impl Master {
 
     /// Becomes a candidate when it is time to; when that is.
     pub(crate) fn consider(&mut self, core: &mut Core) -> Option<Time> {
-        let may_not = core.stall.is_tilt() || core.disk.refuses() || self.forgot_votes;
+        let may_not = core.stall.is_tilt() || core.disk.refuses() || self.votes.is_abstaining();
         if may_not {
             return None;
         }
-        if self.o_down.is_none() {
+        if !self.o_down.is_down() {
             let confirms = self.confirm_if_due(core);
             let changes = (self.course == Course::Idle).then(|| self.change_set_if_due(core));
             return sooner(confirms, changes.flatten());
@@ -89,17 +74,17 @@ impl Master {
         if let Some(again) = self.await_master(core) {
             return Some(again);
         }
-        if self.passive_until > core.now {
-            return Some(self.passive_until);
+        if self.candidacy.passive_until() > core.now {
+            return Some(self.candidacy.passive_until());
         }
-        let at = core.now + self.candidacy_delay(core);
+        let at = core.now + self.peers.candidacy_delay(core, &self.name);
         let link = self.server.node.link;
         let looks = core.links.get_mut(&link).is_some_and(Link::look_again);
         if looks {
             core.touch(Key::Link(link));
         }
-        let looks_until = if looks { core.now + LOOK_MAX } else { core.now };
-        self.course = Course::Candidate { at, looks_until };
+        let probes_until = if looks { core.now + LOOK_MAX } else { core.now };
+        self.course = Course::Candidate { at, probes_until };
         None
     }
 
@@ -107,7 +92,7 @@ impl Master {
     /// lack writes that its in-sync set has, is replaced anyway: its replicas would copy it.
     fn is_paused(&self, core: &Core) -> bool {
         let wall = core.wall_origin + core.now.since(Time::default());
-        let endangers_replicas = self.lost_data().is_some() || self.must_yield(core);
+        let endangers_replicas = self.restarts.lost_data().is_some() || self.must_yield(core);
         wall.as_secs() < self.settings.paused_until && !endangers_replicas
     }
 
@@ -134,23 +119,10 @@ impl Master {
             self.tell_of(core, "+try-failover", &Who::Master);
         }
         self.vote_for(core, core.settings.myid.clone(), epoch);
-        // No attempt takes longer, nor longer than failover-timeout.
-        let longest = core.timing.election_timeout;
-        let mut patience = core.random_ms(VOTES_MS.0, VOTES_MS.1).min(longest);
-        for _ in 0..self.lost {
-            patience = (patience + patience / 2).min(longest);
-        }
-        if forced {
-            patience = patience.max(VOTES_ORDERED).min(longest);
-        }
-        // No sentinel answers with its vote while a lease lasts.
-        if let Some(until) = self.leased_until(core) {
-            let votes = Duration::from_millis(VOTES_MS.0);
-            patience = patience.max(until.since(core.now) + votes).min(longest);
-        }
-        let ends = core.now + patience.min(self.settings.failover_timeout);
-        self.refused.clear();
-        self.refused_at = None;
+        let leased_until = self.leased_until(core);
+        let timeout = self.candidacy.timeout(core, forced, leased_until);
+        let ends = core.now + timeout.min(self.settings.failover_timeout);
+        self.selection.clear_refusals();
         self.course = Course::Failover(Failover {
             epoch,
             forced,
@@ -167,58 +139,45 @@ impl Master {
 
     /// Counts the votes of the present attempt.
     pub(crate) fn count(&self, core: &Core, failover: &Failover) -> Tally {
-        if !core.disk.is_durable(self.vote.durable_with) || self.leased_until(core).is_some() {
+        if !core.disk.is_durable(self.votes.durable_with()) || self.leased_until(core).is_some() {
             return Tally::Open;
         }
-        assert!(self.vote.epoch >= failover.epoch, "we voted when we stood");
-        let mut ours = usize::from(self.vote.leader.as_ref().is_some_and(|id| core.is_me(id)));
-        let (mut open, mut others) = (0, Vec::new());
-        for (id, peer) in &self.peers {
-            let ballot = peer.ballot.as_ref();
-            match ballot.filter(|ballot| ballot.epoch == failover.epoch) {
-                Some(ballot) => match &ballot.leader {
-                    Some(leader) if core.is_me(leader) => ours += 1,
-                    Some(leader) => others.push(leader.clone()),
-                    None => {}
-                },
-                None => open += usize::from(core.link(peer.node.link).is_some_and(Link::is_up)),
-            }
-            // Whoever has a vote of this epoch stands in it, and so voted for itself.
-            let stands = |other: &Self| other.voted_by_anyone(id, failover);
-            if ballot.is_none_or(|ballot| ballot.epoch != failover.epoch) && stands(self) {
-                others.push(id.clone());
+        assert!(
+            self.votes.epoch() >= failover.epoch,
+            "we voted when we stood"
+        );
+        let (mut ours, mut others) = (usize::from(self.votes.is_for_us(core)), Vec::new());
+        for (_, leader) in self.peers.votes(failover.epoch) {
+            if core.is_me(leader) {
+                ours += 1;
+            } else {
+                others.push(leader);
             }
         }
-        let theirs = most(&others);
-        tally(self.votes_needed(), ours, open, theirs)
+        let mut open = 0;
+        for (id, peer) in self.peers.undecided(failover.epoch) {
+            open += usize::from(core.link_is_up(peer.node().link));
+            // A peer that has received a vote is a candidate, so it has voted for itself.
+            if others.contains(&id) {
+                others.push(id);
+            }
+        }
+        tally(self.votes_needed(), ours, open, most(&others))
     }
 
-    fn voted_by_anyone(&self, id: &SentinelId, failover: &Failover) -> bool {
-        let ballots = self.peers.values().filter_map(|peer| peer.ballot.as_ref());
-        ballots
-            .filter(|ballot| ballot.epoch == failover.epoch)
-            .any(|ballot| ballot.leader.as_ref() == Some(id))
-    }
-
-    /// An attempt ended without us as the leader.
-    pub(crate) fn lose(&mut self, core: &mut Core, to_another: bool) {
-        self.lost = (self.lost + 1).min(LOST_MAX);
-        self.withdraw_own_vote(core);
+    /// Ends an attempt that did not elect us.
+    pub(crate) fn lose(&mut self, core: &mut Core, to_peer: bool) {
+        self.votes.withdraw_own(core, &self.course);
         self.abort(core, "-failover-abort-not-elected");
-        let pause = if to_another {
-            PASSIVE_AFTER_VOTE
-        } else {
-            let most = RETRY_MS_STEP * u64::from(self.lost);
-            core.random_ms(RETRY_MS_MIN, most.min(RETRY_MS_MAX))
-        };
-        self.passive_until = core.now + pause;
-        self.leases.put_confirmation_off(self.passive_until);
+        self.candidacy.note_lost(core, to_peer);
+        self.leases
+            .postpone_confirmation(self.candidacy.passive_until());
         core.touch(Key::Master(self.id));
     }
 }
 
 /// The most votes that went to one.
-fn most(votes: &[SentinelId]) -> usize {
+fn most(votes: &[&SentinelId]) -> usize {
     let count = |id| votes.iter().filter(|other| *other == id).count();
     votes.iter().map(count).max().unwrap_or(0)
 }

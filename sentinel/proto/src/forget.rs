@@ -14,19 +14,16 @@ use codis_core::addr::Addr;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::failover::Course;
 use crate::ids::SentinelId;
 use crate::info::Role;
-use crate::instance::Peer;
 use crate::master::Master;
+use crate::master::course::Course;
 use crate::schedule::{Who, sooner};
 
 /// Between two changes of the voters: all sentinels have made the first one by then, or nearly.
 const VOTERS_PAUSE: Duration = Duration::from_secs(10);
 /// What could not be forgotten is looked at again after this.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
-/// Forgotten sentinels that are remembered as such; beyond it the oldest are not.
-const FORGOTTEN_MAX: usize = 64;
 
 impl Master {
     /// Forgets who has been gone for too long. When to look again.
@@ -59,7 +56,7 @@ impl Master {
             Who::Master => None,
             Who::Replica(_) => Some(silent),
             Who::Peer(id) => {
-                let hello = self.peers.get(id)?.last_hello.map(|it| it.at + after);
+                let hello = self.peers.get(id)?.last_hello_at().map(|at| at + after);
                 Some(hello.map_or(silent, |hello| hello.max(silent)))
             }
         }
@@ -71,7 +68,7 @@ impl Master {
             Who::Master => false,
             Who::Replica(addr) => !self.is_listed(core, addr) && !self.is_recorded(core, who),
             Who::Peer(_) => {
-                let enough = self.voters() > self.quorum as usize;
+                let enough = self.peers.voters() > self.quorum as usize;
                 enough && self.may_change_voters(core)
             }
         };
@@ -80,7 +77,7 @@ impl Master {
 
     /// Whether nothing is being decided about the master, as far as we can know.
     fn is_calm(&self, core: &Core) -> bool {
-        let lives = self.server.node.s_down.is_none() && self.o_down.is_none();
+        let lives = self.server.node.s_down.is_none() && !self.o_down.is_down();
         lives && self.course == Course::Idle && !self.expects_switch(core)
     }
 
@@ -98,11 +95,10 @@ impl Master {
     /// Whether one voter may go or come: most of the present ones are with us, and the last change
     /// has had time to be made by them too.
     fn may_change_voters(&self, core: &Core) -> bool {
-        let with_us = |peer: &&Peer| peer.node.s_down.is_none() && core.link_is_up(peer.node.link);
-        let reached = self.peers.values().filter(with_us).count() + 1;
         let pause = self.settings.forget_after.min(VOTERS_PAUSE);
-        let rested = self.voters_changed.is_none_or(|at| core.age(at) >= pause);
-        reached >= self.majority() && rested && !core.disk.refuses()
+        self.peers.reachable_voters(core) >= self.majority()
+            && self.peers.is_stable_for(core.now, pause)
+            && !core.disk.refuses()
     }
 
     fn let_go(&mut self, core: &mut Core, who: &Who) {
@@ -110,11 +106,7 @@ impl Master {
             Who::Master => return,
             Who::Replica(_) => "-slave",
             Who::Peer(id) => {
-                self.forgotten.push(id.clone());
-                if self.forgotten.len() > FORGOTTEN_MAX {
-                    self.forgotten.remove(0);
-                }
-                self.voters_changed = Some(core.now);
+                self.peers.mark_forgotten(core.now, id);
                 "-sentinel"
             }
         };
@@ -126,13 +118,12 @@ impl Master {
     /// Whether a sentinel that says hello may be a voter: one that was forgotten may when most of
     /// the present ones are with us and nothing is being decided.
     pub(crate) fn admits(&mut self, core: &mut Core, id: &SentinelId) -> bool {
-        if !self.forgotten.contains(id) {
+        if !self.peers.forgotten().contains(id) {
             return true;
         }
         let may = self.is_calm(core) && self.may_change_voters(core);
         if may {
-            self.forgotten.retain(|it| it != id);
-            self.voters_changed = Some(core.now);
+            self.peers.readmit(core.now, id);
         }
         may
     }

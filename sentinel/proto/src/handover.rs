@@ -19,13 +19,14 @@ use codis_core::topology::Refusal;
 
 use crate::core::Core;
 use crate::effect::Command;
-use crate::failover::{Course, Failover, LEAD_TIME_MAX, Next, Order, Stage};
+use crate::failover::{LEAD_TIME_MAX, Next};
 use crate::info::{HandOver, Role};
 use crate::instance::Server;
 use crate::link::Purpose;
 use crate::master::Master;
+use crate::master::candidacy::PASSIVE_AFTER_VOTE;
+use crate::master::course::{Course, Failover, Order, Stage};
 use crate::schedule::{Key, Who};
-use crate::vote::PASSIVE_AFTER_VOTE;
 
 /// Of the time that a leader has, this part is left for hearing of the end.
 const REST_PART: u32 = 6;
@@ -36,38 +37,28 @@ const ASKED_AGAIN: Duration = Duration::from_millis(50);
 const PAUSE_MIN: Duration = Duration::from_millis(2300);
 
 impl Master {
-    /// Whether the master was told to hand over, and what came of it is not known yet.
-    pub(crate) fn hands_over(&self) -> bool {
-        self.failover().is_some_and(|failover| {
-            let told = matches!(failover.stage, Stage::WaitPromotion { .. });
-            failover.coordinated && told
-        })
-    }
-
     /// Whether a hello that is published on the master may wait there: it hands over, or we voted
     /// for a sentinel that may be telling it to.
     pub(crate) fn may_hold_writes_back(&self, core: &Core) -> bool {
-        let vote = &self.vote;
-        let another = vote.leader.as_ref().is_some_and(|id| !core.is_me(id));
-        let lately = vote.given.is_some_and(|at| core.age(at) < LEAD_TIME_MAX);
-        self.hands_over() || (another && lately && self.election_is_open())
+        let has_voted = self.votes.is_for_peer_within(core, LEAD_TIME_MAX);
+        self.course.hands_over() || (has_voted && self.election_is_open())
     }
 
     /// Until when a write that hangs is no fault of the master: somebody may have told it to hand
     /// over, and a leader ends within that time.
     pub(crate) fn writes_held_until(&self) -> Option<Time> {
-        let given = self.vote.given.filter(|_| self.election_is_open());
+        let given = self.votes.cast_at().filter(|_| self.election_is_open());
         given.map(|at| at + PASSIVE_AFTER_VOTE)
     }
 
     /// We voted while the master was up, and nobody was promoted since.
     fn election_is_open(&self) -> bool {
-        self.server.node.s_down.is_none() && self.config_epoch < self.vote.epoch
+        self.server.node.s_down.is_none() && self.config.epoch() < self.votes.epoch()
     }
 
     /// Tells the master to hand over, as soon as its link is up.
     pub(crate) fn send_hand_over(&mut self, core: &mut Core, to: &Addr, until: Time) -> Next {
-        if core.now >= until || self.o_down.is_some() {
+        if core.now >= until || self.o_down.is_down() {
             return self.end_hand_over(core, "-failover-abort-master-timeout");
         }
         let link = self.server.node.link;
@@ -105,10 +96,7 @@ impl Master {
         if info.is_some_and(|(at, info)| *at >= since && !info.unconfirmed.contains(&listed)) {
             return Some(listed);
         }
-        let link = core.link(self.server.node.link);
-        if !link.is_some_and(|link| link.waits_for(self.server.info_command)) {
-            self.ask_info_now(core, &Who::Master);
-        }
+        self.ask_info_unless_in_flight(core, &Who::Master);
         None
     }
 
@@ -154,7 +142,7 @@ impl Master {
             return Next::Again;
         }
         let replica_down = replica.server.node.s_down.is_some();
-        if core.now >= until || replica_down || self.o_down.is_some() {
+        if core.now >= until || replica_down || self.o_down.is_down() {
             // Harmless when there is nothing to abort any more.
             core.send(master_link, Purpose::HandOver, Command::AbortHandOver);
             return self.end_hand_over(core, "-failover-abort-slave-timeout");
@@ -179,12 +167,7 @@ impl Master {
 
     /// What INFO says from now on is about the time after the order.
     fn hand_over_answered(&mut self, core: &mut Core) {
-        if let Course::Failover(failover) = &mut self.course
-            && let Stage::WaitPromotion { order, .. } = &mut failover.stage
-        {
-            *order = Order::Answered;
-            failover.since = core.now;
-        }
+        self.course.note_hand_over_started(core.now);
         self.ask_info_now(core, &Who::Master);
     }
 
@@ -194,10 +177,10 @@ impl Master {
             return self.hand_over_answered(core);
         };
         let payload = format!("{} #{error}", self.inst(&Who::Master));
-        self.refused = vec![Refusal {
+        self.selection.record_master_refusal(Refusal {
             addr: self.server.node.shown.clone(),
             reason: format!("it refuses to hand over: {error}"),
-        }];
+        });
         self.tell(core, "-failover-abort-master-refused", payload);
         self.forget_hand_over(core);
     }
@@ -211,7 +194,7 @@ impl Master {
     /// Everything is as before, and nobody has to wait for anything.
     fn forget_hand_over(&mut self, core: &mut Core) {
         self.course = Course::Idle;
-        self.passive_until = core.now;
+        self.candidacy.resume(core.now);
         core.touch(Key::Master(self.id));
         self.touch_servers(core);
     }

@@ -17,7 +17,6 @@ use codis_core::time::Time;
 
 use crate::core::Core;
 use crate::effect::Effect;
-use crate::failover::Failover;
 use crate::instance::{Reconf, Replica};
 use crate::machine::Machine;
 use crate::master::Master;
@@ -111,11 +110,11 @@ impl Master {
                 open.record.candidates = master.table(core);
             }),
             "+failover-state-wait-promotion" => self.note(core, "ordered", |open, master, _| {
-                open.record.to = master.failover().and_then(Failover::chosen).cloned();
+                open.record.to = master.course.chosen().cloned();
             }),
             "+promoted-slave" => self.note(core, "promoted", |open, master, core| {
                 open.record.loss = master.failover().and_then(|failover| failover.loss);
-                open.record.to = master.failover().and_then(Failover::chosen).cloned();
+                open.record.to = master.course.chosen().cloned();
                 open.add_votes(master.votes_heard(core, open));
             }),
             "+switch-master" => self.note(core, "told", |_, _, _| {}),
@@ -151,8 +150,8 @@ impl Master {
 
     /// A hello brought another master: the present one is still in its place, the epoch is new.
     fn open_as_observer(&self, core: &mut Core) {
-        let voted = (self.vote.epoch == self.config_epoch)
-            .then(|| self.vote.leader.clone().zip(self.vote.given))
+        let voted = (self.votes.epoch() == self.config.epoch())
+            .then(|| self.votes.leader().zip(self.votes.cast_at()))
             .flatten();
         let role = if voted.is_some() {
             Role::Voter
@@ -160,8 +159,8 @@ impl Master {
             Role::Observer
         };
         let mut open = self.opened(core, role);
-        open.record.epoch = self.config_epoch;
-        open.record.first_epoch = self.config_epoch;
+        open.record.epoch = self.config.epoch();
+        open.record.first_epoch = self.config.epoch();
         if let Some((leader, at)) = voted {
             open.record.leader = Some(leader.to_string());
             open.mark("voted", at, None);
@@ -175,21 +174,21 @@ impl Master {
     fn opened(&self, core: &Core, role: Role) -> Open {
         let node = &self.server.node;
         let silent = core.real(node.silent_since(core));
-        let voted = self.vote.given.filter(|_| role == Role::Voter);
+        let voted = self.votes.cast_at().filter(|_| role == Role::Voter);
         let began = voted.unwrap_or(core.now);
         let zero = node.s_down.map_or(began, |at| at.min(silent));
         let cause = match role {
-            _ if self.o_down.is_some() => self.down_cause(core),
+            _ if self.o_down.is_down() => self.down_cause(core),
             Role::Leader | Role::Candidate => "operator",
             Role::Voter | Role::Observer => "unknown",
         };
         let mut open = Open {
             zero,
-            o_down: self.o_down,
+            o_down: self.o_down.since(),
             record: Record {
                 name: self.name.clone(),
-                epoch: self.config_epoch,
-                first_epoch: self.config_epoch,
+                epoch: self.config.epoch(),
+                first_epoch: self.config.epoch(),
                 attempts: 1,
                 sentinel: core.settings.myid.to_string(),
                 role,
@@ -203,10 +202,10 @@ impl Master {
                 to: None,
                 outcome: IN_PROGRESS.to_owned(),
                 loss: None,
-                in_sync: self.set().map(InSyncSet::addrs),
+                in_sync: self.in_sync.set().map(InSyncSet::addrs),
             },
         };
-        for (name, at) in [("s_down", node.s_down), ("o_down", self.o_down)] {
+        for (name, at) in [("s_down", node.s_down), ("o_down", self.o_down.since())] {
             if let Some(at) = at {
                 open.mark(name, at, None);
             }
@@ -227,7 +226,8 @@ impl Master {
     /// Why the master is down.
     fn down_cause(&self, core: &Core) -> &'static str {
         let unwritable = self.write_misfit_at(core);
-        if (self.settings.lost_data_failover && self.lost_data().is_some()) || self.must_yield(core)
+        if (self.settings.lost_data_failover && self.restarts.lost_data().is_some())
+            || self.must_yield(core)
         {
             "lost_data"
         } else if unwritable.is_some_and(|at| at <= core.now) {
@@ -355,17 +355,15 @@ impl Master {
     /// The votes of the record's epoch that we know of.
     fn votes_heard(&self, core: &Core, open: &Open) -> Vec<Vote> {
         let epoch = open.record.epoch;
-        let vote = |voter: String, leader: &crate::ids::SentinelId| Vote {
-            voter,
-            leader: leader.to_string(),
-        };
-        let own = self.vote.leader.iter().filter(|_| self.vote.epoch == epoch);
-        let own = own.map(|leader| vote(core.settings.myid.to_string(), leader));
-        let ballots = self.peers.iter().filter_map(|(id, peer)| {
-            let ballot = peer.ballot.as_ref().filter(|it| it.epoch == epoch)?;
-            Some(vote(id.to_string(), ballot.leader.as_ref()?))
-        });
-        own.chain(ballots).collect()
+        let own = self.votes.leader().filter(|_| self.votes.epoch() == epoch);
+        let own = own.map(|leader| (&core.settings.myid, leader));
+        own.into_iter()
+            .chain(self.peers.votes(epoch))
+            .map(|(voter, leader)| Vote {
+                voter: voter.to_string(),
+                leader: leader.to_string(),
+            })
+            .collect()
     }
 
     fn table(&self, core: &Core) -> Vec<Candidate> {

@@ -5,78 +5,50 @@
 
 mod change;
 
-use std::collections::BTreeSet;
-
 use codis_core::addr::Addr;
 use codis_core::in_sync::{HOLDER_SUFFIX, InSyncSet, Member};
 use codis_core::time::Time;
 
-pub(crate) use self::change::{Check, Joining};
 use crate::core::Core;
-use crate::ids::{CommandId, PersistId};
-use crate::info::{Info, Role};
-use crate::instance::{Replica, Server};
+use crate::instance::Replica;
 use crate::machine::Machine;
 use crate::master::Master;
 use crate::schedule::{Key, Who};
 use crate::unfit::{self, Unfit};
 
-/// The set of the present config epoch, and what this sentinel has observed since.
-#[derive(Debug, Default)]
-pub(crate) struct InSync {
-    /// `None` if writes are acknowledged without a set.
-    pub(crate) set: Option<InSyncSet>,
-    /// The snapshot that holds it.
-    durable_with: PersistId,
-    adopted_at: Time,
-    /// The last command before its adoption. Replies up to this one may predate the members.
-    adopted_after: CommandId,
-    /// Since when it has had no member.
-    pub(crate) empty_since: Option<Time>,
-    /// The run ids of the members that a proxy has reported.
-    late: BTreeSet<String>,
-    /// `unclean-after-milliseconds` has passed.
-    is_waived: bool,
-    /// The earliest time of the next election, and the last command before it was planned.
-    planned: Option<(Time, CommandId)>,
-    /// Elections that this sentinel has opened since the adoption.
-    attempts: u32,
-}
-
 impl Machine {
     /// Returns the in-sync set of a master's config epoch.
     pub fn in_sync_set(&self, name: &str) -> Option<&InSyncSet> {
-        self.masters.get(self.names.get(name)?)?.set()
+        self.masters.get(self.names.get(name)?)?.in_sync.set()
     }
-}
-
-/// Returns true if a server has the stream that the set was decided for: it still follows it, or
-/// its own continues it.
-fn has_stream(set: &InSyncSet, info: &Info) -> bool {
-    info.data.history == set.history || info.data.history_before == set.history
 }
 
 impl Master {
-    pub(crate) const fn set(&self) -> Option<&InSyncSet> {
-        self.in_sync.set.as_ref()
-    }
-
     /// Returns true if there is a set, or there should be one.
     pub(crate) const fn uses_set(&self) -> bool {
-        self.in_sync.set.is_some() || self.settings.wanted_min().is_some()
+        self.in_sync.set().is_some() || self.settings.wanted_min().is_some()
     }
 
     /// Takes the set of the config epoch, after that epoch or its master has changed.
     pub(crate) fn adopt_set(&mut self, core: &mut Core, set: Option<InSyncSet>) {
-        if set.is_none() && self.set().is_none() {
-            self.in_sync.attempts = 0;
+        if set.is_none() && self.in_sync.set().is_none() {
+            self.in_sync.clear_attempts();
             return;
         }
-        self.count_strikes(core, set.as_ref());
-        let before = self.set().map(|it| it.members.clone()).unwrap_or_default();
+        self.in_sync
+            .count_strikes(core.now, &mut self.replicas, set.as_ref());
+        let before = self
+            .in_sync
+            .set()
+            .map(|it| it.members.clone())
+            .unwrap_or_default();
         self.restore_set(core, set);
-        self.in_sync.durable_with = core.disk.want();
-        let now = self.set().map(|it| it.members.clone()).unwrap_or_default();
+        self.in_sync.persist(core);
+        let now = self
+            .in_sync
+            .set()
+            .map(|it| it.members.clone())
+            .unwrap_or_default();
         for (event, these, others) in [("-in-sync", &before, &now), ("+in-sync", &now, &before)] {
             let changed = these.iter().filter(|it| !others.contains(it));
             for addr in changed
@@ -98,31 +70,19 @@ impl Master {
         for member in set.iter().flat_map(|set| &set.members) {
             self.add_replica(core, &member.addr);
         }
-        let is_empty = set.as_ref().is_some_and(|set| set.members.is_empty());
-        self.in_sync = InSync {
-            set,
-            adopted_at: core.now,
-            adopted_after: core.out.last_command(),
-            empty_since: is_empty.then(|| self.in_sync.empty_since.unwrap_or(core.now)),
-            ..InSync::default()
-        };
+        self.in_sync.replace(core, set);
         core.touch(Key::Master(self.id));
         self.touch_servers(core);
     }
 
     /// Returns true if the set allows a lease for `holder`.
     pub(crate) fn set_allows_lease(&self, core: &Core, holder: &str) -> bool {
-        let is_known = match self.set() {
+        let is_known = match self.in_sync.set() {
             Some(_) => holder.ends_with(HOLDER_SUFFIX),
             // This sentinel may have lost the set with its state.
             None => self.settings.wanted_min().is_none(),
         };
-        is_known && core.disk.is_durable(self.in_sync.durable_with)
-    }
-
-    /// Returns what a server has reported since the set was adopted.
-    fn report<'a>(&self, server: &'a Server) -> Option<&'a Info> {
-        server.info_after(self.in_sync.adopted_after)
+        is_known && self.in_sync.is_durable(core)
     }
 
     fn replica_of(&self, core: &Core, member: &Member) -> Option<&Replica> {
@@ -132,74 +92,43 @@ impl Master {
     /// Returns true if a member is known to have restarted.
     fn has_restarted(&self, core: &Core, member: &Member) -> bool {
         let replica = self.replica_of(core, member);
-        let report = replica.and_then(|it| self.report(&it.server));
+        let report = replica.and_then(|it| self.in_sync.report(&it.server));
         report.is_some_and(|info| info.run_id != member.run_id)
     }
 
     /// Returns true if a member may still have the acknowledged writes. One that does not answer
     /// may, until `unclean-after-milliseconds` has passed. One that an operator has removed from
     /// the group does not count.
-    fn may_have_acks(&self, core: &Core, set: &InSyncSet, member: &Member) -> bool {
+    fn may_have_acks(&self, core: &Core, member: &Member) -> bool {
         let replica = self.replica_of(core, member);
-        let report = replica.and_then(|it| self.report(&it.server));
-        let has_diverged = report.is_some_and(|it| !it.loading && !has_stream(set, it));
+        let has_diverged = replica.is_some_and(|it| self.in_sync.has_diverged(it));
         let is_silent = replica.is_none_or(|it| it.server.node.s_down.is_some());
         let is_removed = replica.is_some_and(|it| self.is_off_record(core, it));
-        let is_given_up = is_removed || (is_silent && self.in_sync.is_waived);
+        let is_given_up = is_removed || (is_silent && self.in_sync.is_waived());
         !(self.has_restarted(core, member) || has_diverged || is_given_up)
     }
 
     /// Returns the members that may still have the acknowledged writes.
     pub(crate) fn holders(&self, core: &Core) -> Vec<&Member> {
-        let Some(set) = self.set() else {
+        let Some(set) = self.in_sync.set() else {
             return Vec::new();
         };
         let members = set.members.iter();
-        members
-            .filter(|it| self.may_have_acks(core, set, it))
-            .collect()
-    }
-
-    /// Returns true if a replica's last report shows that it has all acknowledged writes.
-    pub(crate) fn is_member(&self, replica: &Replica) -> bool {
-        let both = self.set().zip(replica.info());
-        both.is_some_and(|(set, info)| set.has(&info.run_id) && has_stream(set, info))
-    }
-
-    /// Returns true if there is a set, and no member had this replica's address. It may then be
-    /// behind, whatever this sentinel has measured.
-    pub(crate) fn is_outside_set(&self, replica: &Replica) -> bool {
-        let addr = &replica.server.node.shown;
-        self.set()
-            .is_some_and(|set| set.members.iter().all(|it| it.addr != *addr))
-    }
-
-    /// Returns true if the master is another process than the set names, or has another stream.
-    fn has_left_set(&self) -> bool {
-        let both = self.set().zip(self.report(&self.server));
-        both.is_some_and(|(set, info)| {
-            let is_forked = info.role == Role::Master && info.data.history != set.history;
-            info.run_id != set.master || is_forked
-        })
+        members.filter(|it| self.may_have_acks(core, it)).collect()
     }
 
     /// Returns true if the master must be replaced although it answers: it may lack acknowledged
     /// writes that a member has.
     pub(crate) fn must_yield(&self, core: &Core) -> bool {
-        self.has_left_set() && !self.holders(core).is_empty()
+        self.in_sync.has_master_changed(&self.server) && !self.holders(core).is_empty()
     }
 
     /// Returns true if only members may be promoted without an operator. Otherwise the rules of
     /// [`crate::loss`] apply: sets are off, or no member is left and either the operator allows
     /// the loss or the master has lost the data.
     pub(crate) fn promotes_members_only(&self, core: &Core) -> bool {
-        let may_lose = self.in_sync.is_waived || self.lost_data().is_some();
+        let may_lose = self.in_sync.is_waived() || self.restarts.lost_data().is_some();
         self.uses_set() && !(may_lose && self.holders(core).is_empty())
-    }
-
-    /// Returns true if `unclean-after-milliseconds` has passed.
-    pub(crate) const fn is_waived(&self) -> bool {
-        self.in_sync.is_waived
     }
 
     /// Returns why a replica outside the set is not promoted.
@@ -223,12 +152,11 @@ impl Master {
     /// Applies `unclean-after-milliseconds`. Returns when it passes.
     pub(crate) fn judge_waiver(&mut self, core: &mut Core) -> Option<Time> {
         // From O_DOWN: a master that only this sentinel cannot reach still takes writes.
-        let (limit, down) = (self.settings.unclean_after, self.o_down);
+        let (limit, down) = (self.settings.unclean_after, self.o_down.since());
         let due = down.map(|since| since + limit);
         let due = due.filter(|_| !limit.is_zero() && self.uses_set());
-        let is_kept = self.in_sync.is_waived && self.has_left_set();
-        let is_waived = is_kept || due.is_some_and(|at| at <= core.now);
-        if std::mem::replace(&mut self.in_sync.is_waived, is_waived) != is_waived {
+        let has_passed = due.is_some_and(|at| at <= core.now);
+        if self.in_sync.update_waiver(&self.server, has_passed) {
             self.touch_servers(core);
         }
         due.filter(|at| *at > core.now)

@@ -4,14 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
-use codis_core::epoch::Epoch;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::ids::{CommandId, LinkId, SentinelId};
-use crate::in_sync::Joining;
+use crate::ids::{CommandId, LinkId};
 use crate::info::{Data, Info, Role};
-use crate::input::Opinion;
+use crate::master::in_sync::Joining;
 use crate::master::lag::Lag;
 use crate::orders::Orders;
 use crate::restart::Aof;
@@ -209,72 +207,5 @@ impl Replica {
     /// What its last INFO said.
     pub(crate) fn info(&self) -> Option<&Info> {
         self.server.info.as_ref().map(|(_, info)| info.as_ref())
-    }
-}
-
-/// What the last hello of a sentinel said.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct LastHello {
-    pub(crate) at: Time,
-    pub(crate) config_epoch: Epoch,
-    pub(crate) wanted_min: Option<u8>,
-}
-
-/// A sentinel's answer to our request for its vote.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Ballot {
-    /// The epoch that we asked for.
-    pub(crate) epoch: Epoch,
-    /// Whom it voted for in that epoch, if anybody.
-    pub(crate) leader: Option<SentinelId>,
-}
-
-/// Another sentinel.
-#[derive(Debug)]
-pub(crate) struct Peer {
-    pub(crate) node: Node,
-    pub(crate) created: Time,
-    pub(crate) last_hello: Option<LastHello>,
-    /// Its last word about the master.
-    pub(crate) opinion: Option<(Time, Opinion)>,
-    /// It said that the master is down, and then that it is up.
-    pub(crate) took_back: bool,
-    pub(crate) ballot: Option<Ballot>,
-    /// When it was last asked, and by which command.
-    pub(crate) asked: Option<Time>,
-    pub(crate) ask_command: Option<CommandId>,
-    /// The last question was for a vote in this epoch.
-    pub(crate) asked_vote: Option<Epoch>,
-}
-
-impl Peer {
-    pub(crate) fn new(node: Node, now: Time) -> Self {
-        Self {
-            node,
-            created: now,
-            last_hello: None,
-            opinion: None,
-            took_back: false,
-            ballot: None,
-            asked: None,
-            ask_command: None,
-            asked_vote: None,
-        }
-    }
-
-    /// Whether its last word was that the master is down, and came no earlier than `since`.
-    pub(crate) fn says_down_since(&self, since: Option<Time>) -> bool {
-        let word = self.opinion.as_ref().filter(|(_, it)| it.down);
-        word.zip(since).is_some_and(|((at, _), since)| *at >= since)
-    }
-
-    /// Forgets what it said about an address that is no longer the master's.
-    pub(crate) fn forget_opinion(&mut self) {
-        self.opinion = None;
-        self.took_back = false;
-        self.ballot = None;
-        self.asked = None;
-        self.ask_command = None;
-        self.asked_vote = None;
     }
 }

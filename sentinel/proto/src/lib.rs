@@ -10,7 +10,6 @@
 
 mod blocked;
 mod candidate;
-mod candidates;
 mod catch_up;
 mod core;
 mod data_age;
@@ -30,20 +29,16 @@ mod link;
 mod loss;
 mod master;
 mod operator;
-mod opinion;
 mod orders;
-mod rank;
 mod reconf;
 pub mod recorded;
 mod rejoin;
 mod report;
 mod resolve;
 mod restart;
-mod rng;
 mod schedule;
 mod stall;
 mod switch;
-mod topology;
 mod unfit;
 mod unreplicated;
 mod views;

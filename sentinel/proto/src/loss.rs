@@ -5,17 +5,20 @@
 //! last known offset passes them at once, so an ordinary failover is not delayed.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use codis_core::addr::Addr;
 use codis_core::history::Loss;
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::failover::Stage;
+use crate::info::{Info, Role};
 use crate::instance::Replica;
 use crate::master::Master;
-use crate::master::lag::SAMPLE_PERIOD;
-use crate::schedule::Who;
+use crate::master::course::Stage;
+use crate::master::lag::{Lag, SAMPLE_PERIOD};
+use crate::schedule::{Key, Who};
 use crate::unfit::{self, Unfit};
 
 /// The master's last report is no evidence if it precedes O_DOWN by more than down-after and this:
@@ -34,17 +37,65 @@ pub(crate) struct Standing {
 }
 
 impl Master {
+    /// Whether lag is measured and decides promotions.
+    pub(crate) const fn measures_lag(&self) -> bool {
+        !self.settings.master_wait.is_zero() || self.uses_set()
+    }
+
+    /// What is stored: the lag of each replica that has been in sync.
+    pub(crate) fn stored_lags(&self, core: &Core) -> BTreeMap<Addr, u64> {
+        let replicas = self.replicas.iter();
+        let known = replicas.filter(|(_, it)| it.lag.was_in_sync() && self.measures_lag());
+        let stored = known.map(|(addr, it)| (core.hosts.told(addr), it.lag.bytes()));
+        stored.collect()
+    }
+
+    /// Restores [`Self::stored_lags`].
+    pub(crate) fn restore_lags(&mut self, core: &Core, lags: &BTreeMap<Addr, u64>) {
+        for (addr, bytes) in lags {
+            let addr = self.known(core, addr);
+            if let Some(replica) = self.replicas.get_mut(&addr) {
+                replica.lag = Lag::of(*bytes);
+            }
+        }
+    }
+
+    /// Updates the lag of the replicas after an INFO reply was stored.
+    pub(crate) fn note_lag(&mut self, core: &mut Core, who: &Who, info: &Info) {
+        if self.server.node.s_down.is_some() {
+            if self.measures_lag() {
+                core.touch(Key::Master(self.id));
+            }
+            return;
+        }
+        let master = &self.server.node.addr;
+        if *who == Who::Master && info.role == Role::Master && !info.loading {
+            self.samples.sample(core, master, info, &mut self.replicas);
+        }
+        if self.samples.update_lags(master, &mut self.replicas) && self.measures_lag() {
+            core.disk.want();
+            core.touch(Key::Master(self.id));
+        }
+    }
+
+    /// Returns how much of the master's replication stream a replica has, if that is known.
+    pub(crate) fn stream_offset(&self, replica: &Replica) -> Option<u64> {
+        self.samples.stream_offset(self.addr(), replica)
+    }
+
     /// Whether the master is down and these rules choose its successor. A master that restarted
     /// with less data is replaced without them: its replicas are about to copy it.
     pub(crate) fn guards_data(&self) -> bool {
-        self.measures_lag() && self.server.node.s_down.is_some() && self.lost_data().is_none()
+        self.measures_lag()
+            && self.server.node.s_down.is_some()
+            && self.restarts.lost_data().is_none()
     }
 
     fn standing(&self, replica: &Replica) -> Standing {
         let offset = self.stream_offset(replica);
-        let missing = match (offset, &self.samples.last) {
+        let missing = match (offset, self.samples.last()) {
             (Some(offset), Some((_, master))) => master.offset.saturating_sub(offset),
-            _ => replica.lag.bytes,
+            _ => replica.lag.bytes(),
         };
         Standing {
             missing,
@@ -59,16 +110,16 @@ impl Master {
         let replicas = self.replicas.values();
         let missing: Vec<u64> = replicas.map(|it| self.standing(it).missing).collect();
         for (replica, missing) in self.replicas.values_mut().zip(missing) {
-            replica.lag.bytes = missing;
+            replica.lag.set_bytes(missing);
         }
         self.samples.forget_offsets();
     }
 
     /// The part of a replica's rank that precedes its priority.
     pub(crate) fn rank_by_data(&self, replica: &Replica) -> Standing {
-        if self.measures_lag() && self.lost_data().is_some() {
+        if self.measures_lag() && self.restarts.lost_data().is_some() {
             return Standing {
-                size: Reverse(self.offset_of(replica)),
+                size: Reverse(self.restarts.offset_of(replica.info())),
                 ..Standing::default()
             };
         }
@@ -90,22 +141,22 @@ impl Master {
             return measured;
         }
         // The master may have acknowledged writes without it, also after its last report.
-        (!self.is_member(replica)).then(|| measured.unwrap_or_default())
+        (!self.in_sync.is_member(replica)).then(|| measured.unwrap_or_default())
     }
 
     fn measured_loss(&self, core: &Core, replica: &Replica) -> Option<Loss> {
-        if self.measures_lag() && self.lost_data().is_some() {
-            let bytes = Some(replica.lag.bytes).filter(|bytes| *bytes > 0);
-            let may_lose = bytes.is_some() || self.has_missed_last_run();
+        if self.measures_lag() && self.restarts.lost_data().is_some() {
+            let bytes = Some(replica.lag.bytes()).filter(|bytes| *bytes > 0);
+            let may_lose = bytes.is_some() || self.restarts.has_missed_last_run();
             return may_lose.then_some(Loss { bytes, keys: None });
         }
         if !self.guards_data() || self.follows(&replica.server.node.addr) {
             return None;
         }
         let standing = self.standing(replica);
-        let sample = self.samples.last.as_ref();
+        let sample = self.samples.last();
         let age_max = self.settings.down_after.saturating_add(SAMPLE_SLACK);
-        let down = self.o_down.unwrap_or(core.now);
+        let down = self.o_down.since().unwrap_or(core.now);
         let is_recent = sample.is_some_and(|(at, _)| down.since(*at) <= age_max);
         let is_whole = standing.missing == 0 && !standing.has_restarted;
         if is_recent && is_whole && !self.is_deposed(replica) {
@@ -132,7 +183,7 @@ impl Master {
 
     /// Why a replica may not replace a master that is up.
     pub(crate) fn refusal_by_lag(&self, replica: &Replica) -> Option<Unfit> {
-        let bytes = replica.lag.bytes;
+        let bytes = replica.lag.bytes();
         (self.measures_lag() && bytes > 0).then(|| {
             let text = format!("it is at least {bytes} bytes behind the master");
             Unfit::lossy(unfit::NOT_IN_STEP, text)
@@ -156,13 +207,13 @@ impl Master {
             if keys(replica) == Some(0) {
                 return needs_force("it is empty, and other servers may have data");
             }
-            let had_data = replica.lag.was_in_sync || self.is_deposed(replica);
+            let had_data = replica.lag.was_in_sync() || self.is_deposed(replica);
             if !had_data && self.stream_offset(replica).is_none() {
                 return needs_force("it was never seen in sync with the master");
             }
         }
-        let (wait, since) = (self.settings.master_wait, self.samples.awaited_since);
-        let waits = !self.is_waived() && since.is_none_or(|since| core.age(since) < wait);
+        let (wait, since) = (self.settings.master_wait, self.samples.awaited_since());
+        let waits = !self.in_sync.is_waived() && since.is_none_or(|since| core.age(since) < wait);
         waits.then(|| {
             let wait = wait.as_millis();
             let text = format!("it lacks {loss}, so the master has {wait} ms to return");
@@ -190,12 +241,12 @@ impl Master {
             let report = other.server.info.as_ref();
             let is_final = report.is_some_and(|(at, info)| *at >= since && !info.loading);
             if !is_final || other.server.node.s_down.is_some() {
-                return other.lag.was_in_sync && other.lag.bytes <= own.missing;
+                return other.lag.was_in_sync() && other.lag.bytes() <= own.missing;
             }
             let theirs = self.standing(other);
             match (theirs.has_restarted, own.has_restarted) {
                 (false, false) => theirs.size < own.size,
-                (true, _) => other.lag.was_in_sync && theirs < own,
+                (true, _) => other.lag.was_in_sync() && theirs < own,
                 (false, true) => theirs < own,
             }
         };
@@ -241,7 +292,7 @@ impl Master {
     pub(crate) fn await_master(&mut self, core: &mut Core) -> Option<Time> {
         let down = self.server.node.s_down.filter(|_| self.guards_data())?;
         let (mut is_held, mut waiting) = (false, None);
-        for (addr, replica) in &self.replicas {
+        for (addr, replica) in self.replicas.iter() {
             match self.refusals(core, replica).as_slice() {
                 [] => return None,
                 [only] if only.word == unfit::NEEDS_FORCE => is_held = true,
@@ -255,13 +306,14 @@ impl Master {
                 _ => {}
             }
         }
-        if let (Some(text), None) = (waiting, self.samples.awaited_since) {
-            self.samples.awaited_since = Some(core.now);
+        if let Some(text) = waiting
+            && self.samples.start_waiting(core.now)
+        {
             let payload = format!("{} #{text}", self.inst(&Who::Master));
             self.tell(core, "+failover-wait", payload);
         }
         let again = core.now + SAMPLE_PERIOD;
-        let ends = self.samples.awaited_since;
+        let ends = self.samples.awaited_since();
         let ends = ends.map(|since| since + self.settings.master_wait);
         let ends = ends.filter(|ends| *ends > core.now);
         is_held.then(|| ends.map_or(again, |ends| ends.min(again)))

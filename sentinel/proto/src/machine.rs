@@ -265,7 +265,7 @@ impl Machine {
                 if let Purpose::Ask(question) = purpose
                     && let Some(master) = self.masters.get_mut(&question.master)
                 {
-                    master.answered(&mut self.core, id, command, question, opinion);
+                    master.handle_answer(&mut self.core, id, command, question, opinion);
                 }
             }
             Reply::Reconfigured(result) => {
@@ -279,8 +279,10 @@ impl Machine {
             Reply::OrderProbed(answer) => {
                 if let Some((id, who)) = self.server_behind(id)
                     && let Some(master) = self.masters.get_mut(&id)
+                    && let Some(server) = master.server_mut(&who)
+                    && server.orders.note_probe(answer)
                 {
-                    master.note_order_probe(&mut self.core, &who, answer);
+                    self.core.touch(Key::Master(id));
                 }
             }
             Reply::ScriptKilled => {}
@@ -332,7 +334,7 @@ impl Machine {
             return;
         };
         if user.1 == Who::Master {
-            master.note_ping(awake, reply);
+            master.writes.note_ping(awake, reply);
         }
         let Some(server) = master.server_mut(&user.1) else {
             return;
@@ -422,7 +424,7 @@ impl Machine {
             self.core.event(Event::new(name, payload.to_owned(), None));
         }
         for master in self.masters.values() {
-            if changed || master.vote.durable_with == id || master.failover().is_some() {
+            if changed || master.votes.durable_with() == id || master.failover().is_some() {
                 self.core.touch(Key::Master(master.id));
             }
         }

@@ -1,98 +1,90 @@
-//! One monitored master with everything that is known in its context.
+//! One monitored master, composed of parts that own their state.
+//!
+//! Each module below this one has one part. A part has private fields and does not depend on
+//! [`Master`]. Rules that combine several parts are methods of [`Master`], in the top-level module
+//! of their subject ([`crate::down`], [`crate::election`], [`crate::failover`] and so on). They
+//! change a part through its methods, and emit the events.
 
+pub(crate) mod candidacy;
+pub(crate) mod config;
+pub(crate) mod course;
+pub(crate) mod in_sync;
 pub(crate) mod lag;
+pub(crate) mod leases;
+pub(crate) mod o_down;
+pub(crate) mod obstacles;
+pub(crate) mod peers;
+pub(crate) mod published;
+pub(crate) mod replicas;
+pub(crate) mod restarts;
+pub(crate) mod selection;
+pub(crate) mod votes;
 pub(crate) mod writes;
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use codis_core::addr::Addr;
-use codis_core::epoch::Epoch;
 use codis_core::time::Time;
-use codis_core::topology::Refusal;
 
-use crate::blocked::Obstacles;
+use self::candidacy::Candidacy;
+use self::config::Config;
+use self::course::{Course, Failover};
+use self::in_sync::InSync;
+use self::lag::Samples;
+use self::leases::Leases;
+use self::o_down::ObjectiveDown;
+use self::obstacles::Obstacles;
+use self::peers::{Peer, Peers};
+use self::published::Published;
+use self::replicas::Replicas;
+use self::restarts::Restarts;
+use self::selection::Selection;
+use self::votes::Votes;
+use self::writes::Writes;
 use crate::core::Core;
 use crate::effect::ScriptFacts;
 use crate::event::{Event, Notification};
-use crate::failover::Course;
-use crate::ids::{PersistId, SentinelId};
-use crate::in_sync::InSync;
+use crate::ids::SentinelId;
 use crate::info::Role;
-use crate::instance::{Node, Peer, Replica, Server};
-use crate::leases::Leases;
-use crate::master::lag::Samples;
-use crate::master::writes::Writes;
-use crate::restart::{Presence, Restart};
+use crate::instance::{Node, Replica, Server};
 use crate::schedule::{Key, MasterId, User, Who, sooner};
 use crate::settings::MasterSettings;
-use crate::topology::Shown;
 
-/// Our last vote about a master.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Vote {
-    /// Whom it went to; unknown after a restart or a switch.
-    pub(crate) leader: Option<SentinelId>,
-    pub(crate) epoch: Epoch,
-    /// The snapshot that makes it durable.
-    pub(crate) durable_with: PersistId,
-    /// When it was given, in this run.
-    pub(crate) given: Option<Time>,
-}
+/// The most replicas, and the most sentinels, that are kept for one master.
+pub(crate) const INSTANCES_MAX: usize = 1024;
 
-/// One monitored master. Its address is the current one: it changes at the promotion.
+/// One monitored master.
 #[derive(Debug)]
 pub(crate) struct Master {
     pub(crate) id: MasterId,
     pub(crate) name: String,
     pub(crate) quorum: u32,
     pub(crate) settings: MasterSettings,
+    pub(crate) config: Config,
+
+    // Instances.
+    /// The server that is currently the master: it changes at the promotion.
     pub(crate) server: Server,
-    pub(crate) config_epoch: Epoch,
-    /// Counts the addresses that it has had: answers about an earlier one are void.
-    pub(crate) era: u64,
-    /// The address comes from `MONITOR`, not from an election or a hello.
-    pub(crate) addr_by_operator: bool,
-    pub(crate) vote: Vote,
+    pub(crate) replicas: Replicas,
+    pub(crate) peers: Peers,
+
+    // Failure detection.
+    pub(crate) o_down: ObjectiveDown,
+    pub(crate) writes: Writes,
+    pub(crate) restarts: Restarts,
+
+    // Election and failover.
+    pub(crate) votes: Votes,
+    pub(crate) candidacy: Candidacy,
+    pub(crate) course: Course,
+    pub(crate) selection: Selection,
+
+    // Data safety.
     pub(crate) leases: Leases,
     pub(crate) in_sync: InSync,
-    /// Votes about it may have been forgotten: none is given ([`crate::rejoin`]).
-    pub(crate) forgot_votes: bool,
-    pub(crate) replicas: BTreeMap<Addr, Replica>,
-    pub(crate) peers: BTreeMap<SentinelId, Peer>,
-    pub(crate) o_down: Option<Time>,
-    /// When a peer last asked about it, as one does that finds it down.
-    pub(crate) asked_by_peer: Option<Time>,
-    pub(crate) course: Course,
-    pub(crate) presence: Presence,
     pub(crate) samples: Samples,
-    pub(crate) writes: Writes,
-    /// A restart of the master whose data is in question.
-    pub(crate) restart: Option<Restart>,
-    /// The last loss in a restart that no promotion could undo: when it was found, and its size.
-    pub(crate) restart_loss: Option<(Time, String)>,
-    /// The replica whose promotion an operator is forcing, until that attempt ends.
-    pub(crate) forced_to: Option<Addr>,
-    /// No candidacy before this moment.
-    pub(crate) passive_until: Time,
-    /// Elections lost, and failovers without a candidate, in a row.
-    pub(crate) lost: u32,
-    pub(crate) barren: u32,
-    /// Addresses that were master, or were told to become it, at an epoch below the present one.
-    pub(crate) former: BTreeSet<Addr>,
-    /// Why replicas were passed over in the last failover.
-    pub(crate) refused: Vec<Refusal>,
-    /// When that was, and the epoch of that failover.
-    pub(crate) refused_at: Option<(Time, Epoch)>,
-    /// What would prevent a failover now.
+
+    // Reports.
     pub(crate) obstacles: Obstacles,
-    /// An operator's order waits for fresh INFO until that moment.
-    pub(crate) anew_until: Time,
-    /// Sentinels that were forgotten and are no voters, the oldest first.
-    pub(crate) forgotten: Vec<SentinelId>,
-    /// When a voter was forgotten or found again last.
-    pub(crate) voters_changed: Option<Time>,
-    /// What was last published as topology.
-    pub(crate) shown: Option<Shown>,
+    published: Published,
 }
 
 impl Master {
@@ -113,41 +105,22 @@ impl Master {
             name: name.to_owned(),
             quorum: quorum.max(1),
             settings,
+            config: Config::default(),
             server: Server::new(node, Role::Master, core.now),
-            config_epoch: Epoch::ZERO,
-            era: 0,
-            addr_by_operator: false,
-            vote: Vote {
-                leader: None,
-                epoch: Epoch::ZERO,
-                durable_with: PersistId(0),
-                given: None,
-            },
+            replicas: Replicas::default(),
+            peers: Peers::default(),
+            o_down: ObjectiveDown::default(),
+            writes: Writes::default(),
+            restarts: Restarts::default(),
+            votes: Votes::new(core.rejoining),
+            candidacy: Candidacy::new(core.now),
+            course: Course::Idle,
+            selection: Selection::default(),
             leases: Leases::default(),
             in_sync: InSync::default(),
-            forgot_votes: core.rejoining,
-            replicas: BTreeMap::new(),
-            peers: BTreeMap::new(),
-            o_down: None,
-            asked_by_peer: None,
-            course: Course::Idle,
-            presence: Presence::default(),
             samples: Samples::default(),
-            restart: None,
-            restart_loss: None,
-            forced_to: None,
-            writes: Writes::default(),
-            passive_until: core.now,
-            lost: 0,
-            barren: 0,
-            former: BTreeSet::new(),
-            refused: Vec::new(),
-            refused_at: None,
             obstacles: Obstacles::default(),
-            anew_until: core.now,
-            forgotten: Vec::new(),
-            voters_changed: None,
-            shown: None,
+            published: Published::default(),
         };
         master.watch_writes(core);
         master
@@ -155,6 +128,16 @@ impl Master {
 
     pub(crate) fn addr(&self) -> &Addr {
         &self.server.node.addr
+    }
+
+    /// Returns the address under which one of its servers is already known, or else `addr`.
+    pub(crate) fn known(&self, core: &Core, addr: &Addr) -> Addr {
+        self.replicas.known(core, self.addr(), addr)
+    }
+
+    /// Returns this sentinel's own failover, if one is in progress.
+    pub(crate) const fn failover(&self) -> Option<&Failover> {
+        self.course.failover()
     }
 
     pub(crate) fn user(&self, who: Who) -> User {
@@ -165,7 +148,7 @@ impl Master {
         match who {
             Who::Master => Some(&self.server.node),
             Who::Replica(addr) => self.replicas.get(addr).map(|it| &it.server.node),
-            Who::Peer(id) => self.peers.get(id).map(|it| &it.node),
+            Who::Peer(id) => self.peers.get(id).map(Peer::node),
         }
     }
 
@@ -173,7 +156,7 @@ impl Master {
         match who {
             Who::Master => Some(&mut self.server.node),
             Who::Replica(addr) => self.replicas.get_mut(addr).map(|it| &mut it.server.node),
-            Who::Peer(id) => self.peers.get_mut(id).map(|it| &mut it.node),
+            Who::Peer(id) => self.peers.node_mut(id),
         }
     }
 
@@ -196,7 +179,7 @@ impl Master {
     /// Every instance of this master.
     pub(crate) fn everybody(&self) -> Vec<Who> {
         let replicas = self.replicas.keys().cloned().map(Who::Replica);
-        let peers = self.peers.keys().cloned().map(Who::Peer);
+        let peers = self.peers.iter().map(|(id, _)| Who::Peer(id.clone()));
         std::iter::once(Who::Master)
             .chain(replicas)
             .chain(peers)
@@ -214,7 +197,7 @@ impl Master {
     /// Adds a replica that is not known yet; true when it was added.
     pub(crate) fn add_replica(&mut self, core: &mut Core, addr: &Addr) -> bool {
         let same = self.known(core, addr);
-        let known = self.replicas.contains_key(&same) || *self.addr() == same;
+        let known = self.replicas.contains(&same) || *self.addr() == same;
         if known || addr.port() == 0 || self.replicas.len() >= INSTANCES_MAX {
             return false;
         }
@@ -223,7 +206,7 @@ impl Master {
         let node = Node::new(core, link, addr.clone());
         let server = Server::new(node, Role::Replica, core.now);
         self.replicas
-            .insert(addr.clone(), Replica::new(server, core.now));
+            .add(addr.clone(), Replica::new(server, core.now));
         core.touch(Key::Node(self.id, who));
         core.touch(Key::Master(self.id));
         true
@@ -232,11 +215,11 @@ impl Master {
     /// Adds a sentinel that is not known yet.
     pub(crate) fn add_peer(&mut self, core: &mut Core, id: &SentinelId, addr: &Addr) {
         assert!(!core.is_me(id), "a sentinel is not its own peer");
-        assert!(!self.peers.contains_key(id), "a sentinel is added once");
+
         let who = Who::Peer(id.clone());
         let link = core.join_link(self.user(who.clone()), addr, &self.settings);
         let node = Node::new(core, link, addr.clone());
-        self.peers.insert(id.clone(), Peer::new(node, core.now));
+        self.peers.add(core.now, id.clone(), node);
         core.touch(Key::Node(self.id, who));
         core.touch(Key::Master(self.id));
     }
@@ -246,7 +229,7 @@ impl Master {
         let node = match who {
             Who::Master => None,
             Who::Replica(addr) => self.replicas.remove(addr).map(|it| it.server.node),
-            Who::Peer(id) => self.peers.remove(id).map(|it| it.node),
+            Who::Peer(id) => self.peers.remove(id),
         };
         if let Some(node) = node {
             core.leave_link(node.link, &self.user(who.clone()));
@@ -264,6 +247,12 @@ impl Master {
         core.schedule.forget(Key::Master(self.id));
     }
 
+    /// Emits the event that monitoring has started.
+    pub(crate) fn tell_monitor(&self, core: &mut Core) {
+        let inst = self.inst(&Who::Master);
+        self.tell(core, "+monitor", format!("{inst} quorum {}", self.quorum));
+    }
+
     /// How events name an instance.
     pub(crate) fn inst(&self, who: &Who) -> String {
         let at = |addr: &Addr| format!("{} {}", addr.host(), addr.port());
@@ -276,7 +265,7 @@ impl Master {
                 format!("slave {addr} {} @ {own}", at(addr))
             }
             Who::Peer(id) => {
-                let addr = self.peers.get(id).map(|peer| at(&peer.node.shown));
+                let addr = self.peers.get(id).map(|peer| at(&peer.node().shown));
                 format!("sentinel {id} {} @ {own}", addr.unwrap_or_default())
             }
         }
@@ -297,7 +286,7 @@ impl Master {
     pub(crate) fn script_facts(&self, core: &Core) -> Option<ScriptFacts> {
         self.settings.script_stdin_json.then(|| ScriptFacts {
             master: self.name.clone(),
-            config_epoch: self.config_epoch,
+            config_epoch: self.config.epoch(),
             current_epoch: core.current_epoch,
         })
     }
@@ -307,14 +296,13 @@ impl Master {
         self.tell(core, name, self.inst(who));
     }
 
-    /// Known sentinels and we.
-    pub(crate) fn voters(&self) -> usize {
-        self.peers.len() + 1
-    }
-
     /// More than half of the voters, including those on record that we have not heard of.
     pub(crate) fn majority(&self) -> usize {
-        self.voters().max(self.settings.product_sentinels as usize) / 2 + 1
+        self.peers
+            .voters()
+            .max(self.settings.product_sentinels as usize)
+            / 2
+            + 1
     }
 
     /// Says hello about the master on every link, sentinels first: they move clients, and they
@@ -373,9 +361,18 @@ impl Master {
         next
     }
 
+    fn probe_orders_if_due(&mut self, core: &mut Core, who: &Who) -> Option<Time> {
+        let is_master_down = self.server.node.s_down.is_some();
+        let server = self.server_mut(who)?;
+        let (_, info) = server.info.as_ref()?;
+        server
+            .orders
+            .probe_if_due(core, server.node.link, info, is_master_down)
+    }
+
     fn publish_if_due(&mut self, core: &mut Core, who: &Who) -> Option<Time> {
         let period = core.timing.publish_period;
-        if *who == Who::Master && (self.may_hold_writes_back(core) || self.is_leading()) {
+        if *who == Who::Master && (self.may_hold_writes_back(core) || self.course.is_leading()) {
             // It would wait for the end of the pause, and with it PING and INFO; and it is written
             // to the replication log, in which the chosen replica is about to have everything.
             return Some(core.now + core.timing.publish_retry());
@@ -393,17 +390,20 @@ impl Master {
         self.judge_data(core);
         self.fall_back_on_record(core);
         self.watch_joiners(core);
-        let mut next = sooner(self.remember(core), self.judge_waiver(core));
+        let mut next = sooner(self.rejoin_if_due(core), self.judge_waiver(core));
         next = sooner(next, self.judge_o_down(core));
         next = sooner(next, self.answer_candidates(core));
         next = sooner(next, self.advance(core));
-        next = sooner(next, self.ask(core));
+        next = sooner(next, self.ask_peers(core));
         next = sooner(next, self.forget_gone(core));
         next = sooner(next, self.judge_blocked(core));
-        self.show(core);
+        self.publish_topology(core);
         next
     }
-}
 
-/// Replicas, and sentinels, that are kept of one master.
-pub(crate) const INSTANCES_MAX: usize = 1024;
+    /// Publishes the topology record if it has changed.
+    pub(crate) fn publish_topology(&mut self, core: &mut Core) {
+        let topology = self.topology(core, core.now);
+        self.published.update(core, topology);
+    }
+}

@@ -4,13 +4,16 @@ use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
 use codis_core::time::Time;
 
+use crate::core::Core;
 use crate::effect::Auth;
 use crate::epochs::is_plausible;
-use crate::failover::Course;
 use crate::info::HandOver;
 use crate::link::Pace;
 use crate::machine::{Machine, OrderError};
 use crate::master::Master;
+use crate::master::candidacy::Candidacy;
+use crate::master::config::Config;
+use crate::master::course::Course;
 use crate::schedule::{Key, MasterId, Who};
 use crate::settings::MasterSettings;
 use crate::timing::Timing;
@@ -42,10 +45,11 @@ impl Machine {
         let again = self.core.floors.contains_key(name);
         self.core.floors.entry(name.to_owned()).or_default();
         if let Some(master) = self.masters.get_mut(&id) {
-            master.addr_by_operator = known.is_none();
-            master.config_epoch = known.map_or(Epoch::ZERO, |(epoch, _)| epoch);
+            let is_from_operator = known.is_none();
+            let epoch = known.map_or(Epoch::ZERO, |(epoch, _)| epoch);
+            master.config = Config::new(epoch, is_from_operator);
             if again {
-                master.vote.epoch = self.core.current_epoch;
+                master.votes.skip_to(self.core.current_epoch);
             }
             master.tell_monitor(&mut self.core);
         }
@@ -60,8 +64,8 @@ impl Machine {
         let id = self.names.remove(name).ok_or(OrderError::NoSuchMaster)?;
         if let Some(mut master) = self.masters.remove(&id) {
             master.tell_of(&mut self.core, "-monitor", &Who::Master);
-            self.core.raise_floor(name, master.config_epoch);
-            let pair = (master.config_epoch, master.addr().clone());
+            self.core.raise_floor(name, master.config.epoch());
+            let pair = (master.config.epoch(), master.addr().clone());
             self.core.removed.insert(name.to_owned(), pair);
             master.close(&mut self.core);
         }
@@ -133,10 +137,9 @@ impl Machine {
         self.core.raise_floor(name, epoch);
         let id = self.names.get(name);
         if let Some(master) = id.and_then(|id| self.masters.get_mut(id))
-            && master.addr_by_operator
             && master.failover().is_none()
+            && master.config.follow_floor(epoch)
         {
-            master.config_epoch = master.config_epoch.max(epoch);
             self.core.touch(Key::Master(master.id));
         }
         self.core.disk.want();
@@ -223,13 +226,13 @@ impl Machine {
             && master.failover().is_none()
         {
             master.add_replica(&mut self.core, to);
-            master.forced_to = Some(master.known(&self.core, to));
+            master.selection.force(master.known(&self.core, to));
         }
         let ordered = self.order_failover(now, name, Some(to.clone()), false);
         if let Some(master) = self.masters.get_mut(&id)
             && master.failover().is_none()
         {
-            master.forced_to = None;
+            master.selection.stop_forcing();
         }
         self.settle();
         ordered
@@ -252,7 +255,7 @@ impl Machine {
         if coordinated && !able {
             return Err(OrderError::NoGoodPrimary);
         }
-        if master.forgot_votes {
+        if master.votes.is_abstaining() {
             return Err(OrderError::Rejoining);
         }
         if master.failover().is_some() {
@@ -273,9 +276,7 @@ impl Machine {
             return Err(OrderError::NoGoodReplica);
         }
         master.stand(&mut self.core, true, to);
-        if let Course::Failover(failover) = &mut master.course {
-            failover.coordinated = coordinated;
-        }
+        master.course.set_coordinated(coordinated);
         self.core.touch(Key::Master(id));
         self.settle();
         Ok(())
@@ -327,14 +328,17 @@ impl Machine {
 }
 
 impl Master {
-    /// Tells that the master is monitored.
-    pub(crate) fn tell_monitor(&self, core: &mut crate::core::Core) {
-        let inst = self.inst(&Who::Master);
-        self.tell(core, "+monitor", format!("{inst} quorum {}", self.quorum));
+    /// Names of commands have changed: every server is asked again.
+    fn probe_orders_anew(&mut self, core: &mut Core) {
+        self.server.orders.ask_anew();
+        for replica in self.replicas.values_mut() {
+            replica.server.orders.ask_anew();
+        }
+        self.touch_servers(core);
     }
 
     /// Opens the links of the servers again, with the present password.
-    fn greet_anew(&self, core: &mut crate::core::Core) {
+    fn greet_anew(&self, core: &mut Core) {
         let (awake, servers) = (core.awake(), self.replicas.values().map(|it| &it.server));
         for server in std::iter::once(&self.server).chain(servers) {
             let id = server.node.link;
@@ -352,7 +356,7 @@ impl Master {
 
     /// Another down-after counts from now, for everybody that is not S_DOWN: PINGs were sent at
     /// the pace of the former one.
-    fn watch_anew(&mut self, core: &mut crate::core::Core) {
+    fn watch_anew(&mut self, core: &mut Core) {
         let awake = core.awake();
         for who in self.everybody() {
             if let Some(node) = self.node_mut(&who)
@@ -364,7 +368,7 @@ impl Master {
         }
     }
 
-    fn reset(&mut self, core: &mut crate::core::Core) {
+    fn reset(&mut self, core: &mut Core) {
         for who in self.everybody() {
             if !self.is_recorded(core, &who) {
                 self.forget(core, &who);
@@ -375,16 +379,14 @@ impl Master {
         }
         self.server.run_id.clear();
         self.server.change_role(core, crate::info::Role::Master);
-        self.o_down = None;
+        self.o_down.update(core.now, false);
         self.course = Course::Idle;
-        self.forget_restart(core);
+        self.restarts.reset(core, &self.server.node);
         self.forget_writes(core, false);
-        self.vote.leader = None;
-        self.passive_until = core.now;
-        (self.lost, self.barren) = (0, 0);
-        self.refused.clear();
-        self.forgotten.clear();
-        self.refused_at = None;
+        self.votes.forget_leader();
+        self.candidacy = Candidacy::new(core.now);
+        self.selection.clear_refusals();
+        self.peers.set_forgotten(Vec::new());
         self.tell_of(core, "+reset-master", &Who::Master);
         core.touch(Key::Master(self.id));
         self.touch_servers(core);

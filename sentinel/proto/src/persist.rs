@@ -9,6 +9,7 @@ use codis_core::in_sync::InSyncSet;
 use crate::ids::SentinelId;
 use crate::machine::Machine;
 use crate::master::Master;
+use crate::master::config::Config;
 use crate::settings::MasterSettings;
 
 /// All durable state of one sentinel.
@@ -73,17 +74,17 @@ impl Machine {
             addr: self.core.hosts.told(master.addr()),
             quorum: master.quorum,
             settings: master.settings.clone(),
-            config_epoch: master.config_epoch,
-            in_sync: master.set().cloned(),
-            leader_epoch: master.vote.epoch,
+            config_epoch: master.config.epoch(),
+            in_sync: master.in_sync.set().cloned(),
+            leader_epoch: master.votes.epoch(),
             replicas: self.told_replicas(master),
             replica_lags: master.stored_lags(&self.core),
             sentinels: master
                 .peers
                 .iter()
-                .map(|(id, peer)| (id.clone(), self.core.hosts.told(&peer.node.addr)))
+                .map(|(id, peer)| (id.clone(), self.core.hosts.told(&peer.node().addr)))
                 .collect(),
-            forgotten: master.forgotten.clone(),
+            forgotten: master.peers.forgotten().to_vec(),
         };
         Snapshot {
             myid: self.core.settings.myid.clone(),
@@ -120,11 +121,10 @@ impl Machine {
             let Some(master) = self.masters.get_mut(&id) else {
                 continue;
             };
-            master.config_epoch = epoch;
-            master.addr_by_operator = epoch == Epoch::ZERO;
-            master.vote.epoch = stored.leader_epoch;
+            master.config = Config::new(epoch, epoch == Epoch::ZERO);
+            master.votes.skip_to(stored.leader_epoch);
             master.forget_leases(self.core.now);
-            master.forgotten = stored.forgotten;
+            master.peers.set_forgotten(stored.forgotten);
             for addr in &stored.replicas {
                 master.add_replica(&mut self.core, addr);
             }
@@ -141,7 +141,7 @@ impl Machine {
                     .hosts
                     .peer_addr(elsewhere.map(|it| &it.addr), addr);
                 let moved = elsewhere.is_some_and(|link| link.addr != addr);
-                if !self.core.is_me(peer) && !moved && !master.peers.contains_key(peer) {
+                if !self.core.is_me(peer) && !moved && !master.peers.contains(peer) {
                     master.add_peer(&mut self.core, peer, &addr);
                 }
             }

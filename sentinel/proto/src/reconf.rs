@@ -7,11 +7,12 @@ use codis_core::time::Time;
 
 use crate::core::Core;
 use crate::effect::Command;
-use crate::failover::{Course, Failover, Stage};
+use crate::ids::CommandId;
 use crate::info::Role;
 use crate::instance::{Reconf, Replica};
 use crate::link::Purpose;
 use crate::master::Master;
+use crate::master::course::{Course, Failover, Order, Stage};
 use crate::schedule::{Key, Who, sooner};
 
 /// No second order to follow the master within this time.
@@ -19,7 +20,7 @@ const ORDER_PAUSE: Duration = Duration::from_secs(1);
 /// A hello counts as the present word of a sentinel for this long: hellos are 2 s apart.
 const HELLO_FRESH: Duration = Duration::from_secs(5);
 /// An election that somebody opened has made its master within this time, or never will: longer
-/// than [`crate::vote::PASSIVE_AFTER_VOTE`].
+/// than [`crate::master::candidacy::PASSIVE_AFTER_VOTE`].
 const ELECTION_OVER: Duration = Duration::from_secs(5);
 /// INFO of the master counts as its present word for this long.
 const MASTER_INFO_FRESH: Duration = Duration::from_secs(1);
@@ -31,7 +32,7 @@ impl Master {
             return None;
         }
         let ends = failover.since + self.settings.failover_timeout;
-        let over = core.now >= ends || self.o_down.is_some();
+        let over = core.now >= ends || self.o_down.is_down();
         if over {
             self.tell_of(core, "+failover-end-for-timeout", &Who::Master);
             self.end_failover(core);
@@ -39,7 +40,7 @@ impl Master {
             return None;
         }
         let mut next = Some(ends);
-        for addr in self.replicas.keys().cloned().collect::<Vec<_>>() {
+        for addr in self.replicas.addrs() {
             next = sooner(next, self.reconfigure_one(core, &addr));
         }
         let waits = |replica: &Replica| {
@@ -61,14 +62,6 @@ impl Master {
         self.touch_servers(core);
     }
 
-    fn in_progress(&self) -> usize {
-        let busy = |replica: &&Replica| match replica.reconf {
-            Reconf::Sent(_) | Reconf::InProgress(_) => true,
-            Reconf::Waiting | Reconf::Done | Reconf::Exempt => false,
-        };
-        self.replicas.values().filter(busy).count()
-    }
-
     /// Tells one replica whom to follow, when it is its turn. When its time runs out.
     fn reconfigure_one(&mut self, core: &mut Core, addr: &Addr) -> Option<Time> {
         let timeout = core.timing.replica_reconf_timeout;
@@ -83,7 +76,7 @@ impl Master {
             self.tell_of(core, "-slave-reconf-sent-timeout", &who);
         }
         let waiting = self.replicas.get(addr)?.reconf == Reconf::Waiting;
-        let turn = self.in_progress() < self.settings.parallel_syncs.max(1) as usize;
+        let turn = self.replicas.reconfiguring() < self.settings.parallel_syncs.max(1) as usize;
         if waiting && turn && self.order_to_follow(core, addr, Some("+slave-reconf-sent")) {
             self.replicas.get_mut(addr)?.reconf = Reconf::Sent(core.now);
             return Some(core.now + timeout);
@@ -128,6 +121,41 @@ impl Master {
         true
     }
 
+    /// A server refused to change its role in a transaction, or answered about it otherwise.
+    pub(crate) fn reconfigured(
+        &mut self,
+        core: &mut Core,
+        who: &Who,
+        (purpose, command): (Purpose, CommandId),
+        result: Result<(), String>,
+    ) {
+        let refused = purpose == Purpose::Reconfigure && result.is_err();
+        if !(refused && self.reconfigure_singly(core, who, command)) {
+            self.order_answered(core, command, result);
+        }
+        core.touch(Key::Master(self.id));
+    }
+
+    /// Gives the order again, without a transaction; false when it cannot be sent.
+    fn reconfigure_singly(&mut self, core: &mut Core, who: &Who, refused: CommandId) -> bool {
+        let Some(server) = self.server_of(who) else {
+            return false;
+        };
+        let link = server.node.link;
+        let chosen = self.course.chosen();
+        let follow = match who {
+            Who::Replica(addr) if chosen != Some(addr) => Some(core.hosts.told(self.addr())),
+            Who::Replica(_) | Who::Master | Who::Peer(_) => None,
+        };
+        let command = Command::ReconfigureSingly { follow };
+        let Some(sent) = core.send(link, Purpose::ReconfigureSingly, command) else {
+            return false;
+        };
+        self.course.update_order(refused, Order::Sent(sent));
+        self.ask_info_now(core, who);
+        true
+    }
+
     /// INFO of a replica that says it follows somebody: whether its reconfiguration moved on.
     pub(crate) fn follow_reconf(&mut self, core: &mut Core, addr: &Addr) {
         let master = self.addr().clone();
@@ -155,7 +183,7 @@ impl Master {
     fn looks_sane(&self, core: &Core, info_age_max: Duration) -> bool {
         let server = &self.server;
         let fresh = server.info_age(core).is_some_and(|age| age < info_age_max);
-        let up = server.node.s_down.is_none() && self.o_down.is_none();
+        let up = server.node.s_down.is_none() && !self.o_down.is_down();
         fresh && up && server.role == Role::Master
     }
 
@@ -167,7 +195,7 @@ impl Master {
             .is_none_or(|age| age >= MASTER_INFO_FRESH);
         let link = core.link(server.node.link);
         let asked = link.is_some_and(|link| link.waits_for(server.info_command));
-        if self.former.contains(addr) && stale && !asked {
+        if self.config.is_former(addr) && stale && !asked {
             // Judged when the master's own word arrives.
             self.ask_info_now(core, &Who::Master);
         }
@@ -179,9 +207,9 @@ impl Master {
         if core.stall.is_tilt() {
             return;
         }
-        let chosen = self.failover().and_then(Failover::chosen);
+        let chosen = self.course.chosen();
         let returned = |(addr, replica): (&Addr, &Replica)| {
-            let waits = replica.server.role == Role::Master && self.former.contains(addr);
+            let waits = replica.server.role == Role::Master && self.config.is_former(addr);
             (waits && chosen != Some(addr)).then(|| addr.clone())
         };
         for addr in self
@@ -207,7 +235,7 @@ impl Master {
         if replica.ordered_until.is_some_and(|until| core.now < until) {
             return;
         }
-        let known_deposed = self.former.contains(addr)
+        let known_deposed = self.config.is_former(addr)
             && !self.has_succeeded_master(replica)
             && !self.expects_switch(core)
             && self.looks_sane(core, MASTER_INFO_FRESH)
@@ -232,26 +260,25 @@ impl Master {
             Course::Failover(failover) => failover.stage != Stage::ReconfSlaves,
         };
         let open =
-            core.current_epoch > self.config_epoch && core.age(core.epoch_rose) <= ELECTION_OVER;
+            core.current_epoch > self.config.epoch() && core.age(core.epoch_rose) <= ELECTION_OVER;
         let deaf = core.age(core.started) <= ELECTION_OVER;
-        ours || open || deaf || core.now < self.passive_until
+        ours || open || deaf || core.now < self.candidacy.passive_until()
     }
 
     /// Returns false if a server that changed its role at `since` may be the master or a member of
     /// an in-sync set that this sentinel has missed. Servers obey orders of any epoch.
     fn may_overwrite(&self, core: &Core, since: Time) -> bool {
-        !self.uses_set() || (self.vote.epoch <= self.config_epoch && self.most_agree(core, since))
+        !self.uses_set()
+            || (self.votes.epoch() <= self.config.epoch() && self.most_agree(core, since))
     }
 
     /// Whether most sentinels said hello after `since` and lately, with no epoch above ours.
     fn most_agree(&self, core: &Core, since: Time) -> bool {
-        let agrees = |peer: &&crate::instance::Peer| {
-            peer.last_hello.is_some_and(|hello| {
-                let lately = hello.at > since && core.age(hello.at) <= HELLO_FRESH;
-                lately && hello.config_epoch <= self.config_epoch
-            })
-        };
-        self.peers.values().filter(agrees).count() + 1 >= self.majority()
+        let agreeing = self.peers.count_hellos(|hello| {
+            let is_recent = hello.at > since && core.age(hello.at) <= HELLO_FRESH;
+            is_recent && hello.config_epoch <= self.config.epoch()
+        });
+        agreeing + 1 >= self.majority()
     }
 
     /// A replica follows somebody else: after failover-timeout, in which a leader would have led

@@ -47,7 +47,7 @@ impl Master {
         }
         let is_unknown = |addr: &&Addr| {
             let known = self.known(core, addr);
-            known != *self.addr() && !self.replicas.contains_key(&known)
+            known != *self.addr() && !self.replicas.contains(&known)
         };
         recorded.iter().filter(is_unknown).cloned().collect()
     }
@@ -80,9 +80,15 @@ impl Master {
         if recorded == 0 || self.server.node.s_down.is_none() {
             return;
         }
-        let down = self.peers.iter().filter(|(_, it)| it.node.s_down.is_some());
+        let down = self
+            .peers
+            .iter()
+            .filter(|(_, it)| it.node().s_down.is_some());
         let down: Vec<Who> = down.map(|(id, _)| Who::Peer(id.clone())).collect();
-        for who in down.iter().take(self.voters().saturating_sub(recorded)) {
+        for who in down
+            .iter()
+            .take(self.peers.voters().saturating_sub(recorded))
+        {
             self.tell_of(core, "-sentinel", who);
             self.forget(core, who);
         }

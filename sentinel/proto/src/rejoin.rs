@@ -18,41 +18,28 @@
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::instance::Peer;
 use crate::machine::Machine;
 use crate::master::Master;
-use crate::schedule::Who;
+use crate::master::peers::Peers;
 
-impl Master {
-    /// Ends the abstinence when enough others were heard; when to look again.
-    pub(crate) fn remember(&mut self, core: &mut Core) -> Option<Time> {
-        if !self.forgot_votes {
-            return None;
-        }
-        let settled = core.started + core.timing.election_timeout;
-        if core.now < settled {
-            return Some(settled);
-        }
-        let is_late = |peer: &&Peer| peer.last_hello.as_ref().is_some_and(|it| it.at >= settled);
-        let late = self.peers.values().filter(is_late).count();
-        let alone = self.peers.is_empty() && self.quorum == 1;
-        // Of those that we know: the higher majority of a longer record must not lower the count.
-        let needed = (self.voters() / 2 + 1).max(self.quorum as usize);
-        if late < self.voters().saturating_sub(needed) + 1 && !alone {
-            return None;
-        }
-        self.forgot_votes = false;
-        self.vote.epoch = self.vote.epoch.max(core.current_epoch);
-        core.disk.want();
-        self.tell_of(core, "+rejoined", &Who::Master);
-        None
-    }
+/// Returns the time by which every election from before our start has ended.
+pub(crate) fn elections_end_at(core: &Core) -> Time {
+    core.started + core.timing.election_timeout
+}
+
+/// Returns true if enough peers have sent a hello since [`elections_end_at`].
+pub(crate) fn has_enough_hellos(core: &Core, peers: &Peers, quorum: u32) -> bool {
+    let late = peers.count_hellos(|hello| hello.at >= elections_end_at(core));
+    let is_alone = peers.voters() == 1 && quorum == 1;
+    // Only known voters count: the larger majority of a longer record must not lower the number.
+    let needed = (peers.voters() / 2 + 1).max(quorum as usize);
+    is_alone || late > peers.voters().saturating_sub(needed)
 }
 
 impl Machine {
     /// Whether votes are withheld because earlier ones may have been forgotten.
     pub fn is_rejoining(&self) -> bool {
-        let forgot = |master: &Master| master.forgot_votes;
+        let forgot = |master: &Master| master.votes.is_abstaining();
         self.core.rejoining && (self.masters.is_empty() || self.masters.values().any(forgot))
     }
 

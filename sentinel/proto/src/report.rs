@@ -8,12 +8,12 @@ use codis_core::time::Time;
 
 use crate::core::Core;
 use crate::effect::Command;
-use crate::failover::Stage;
 use crate::ids::CommandId;
 use crate::info::{Info, Role};
 use crate::instance::{Reconf, Replica};
 use crate::link::Purpose;
 use crate::master::Master;
+use crate::master::course::Stage;
 use crate::master::lag::SAMPLE_PERIOD;
 use crate::schedule::{Key, Who};
 
@@ -35,9 +35,11 @@ impl Master {
     fn info_period(&self, core: &Core, who: &Who) -> Duration {
         let idle = core.timing.info_period;
         let period = match who {
-            Who::Master | Who::Replica(_) if core.now < self.anew_until => INFO_PERIOD_ANEW,
-            Who::Master if self.hands_over() => INFO_PERIOD_PROMOTION,
-            Who::Master if self.awaits_data() => INFO_PERIOD_MASTER_DOWN,
+            Who::Master | Who::Replica(_) if self.selection.is_refreshing(core.now) => {
+                INFO_PERIOD_ANEW
+            }
+            Who::Master if self.course.hands_over() => INFO_PERIOD_PROMOTION,
+            Who::Master if self.restarts.loading_since().is_some() => INFO_PERIOD_MASTER_DOWN,
             Who::Master if self.server.role == Role::Replica => INFO_PERIOD_ASTRAY,
             Who::Master if self.server.node.s_down.is_some() => INFO_PERIOD_ASTRAY,
             // Replicas are found through it.
@@ -118,10 +120,21 @@ impl Master {
         }
     }
 
+    /// Requests INFO unless a request is already in flight.
+    pub(crate) fn ask_info_unless_in_flight(&mut self, core: &mut Core, who: &Who) {
+        let is_in_flight = self.server_of(who).is_some_and(|server| {
+            core.link(server.node.link)
+                .is_some_and(|link| link.waits_for(server.info_command))
+        });
+        if !is_in_flight {
+            self.ask_info_now(core, who);
+        }
+    }
+
     /// INFO came.
     pub(crate) fn informed(&mut self, core: &mut Core, who: &Who, id: CommandId, info: Arc<Info>) {
         core.touch(Key::Node(self.id, who.clone()));
-        if self.failover().is_some() || self.restart.is_some() {
+        if self.failover().is_some() || self.restarts.open().is_some() {
             core.touch(Key::Master(self.id));
         }
         if self.uses_set() {
@@ -131,9 +144,9 @@ impl Master {
         }
         self.note_run_id(core, who, &info);
         if *who == Who::Master {
-            self.note_trouble(core.awake(), &info);
+            self.writes.note_trouble(core.awake(), &info);
             self.meet_replicas(core, &info.replicas);
-            self.note_successor(&info);
+            self.replicas.note_successor(&self.config, &info);
         }
         let now = core.now;
         let follows = info.master.as_ref().map(|addr| self.known(core, addr));
@@ -151,11 +164,12 @@ impl Master {
             replica.follows_since = now;
         }
         if let Who::Replica(addr) = who {
-            self.keep_data(addr, &info);
+            self.replicas.keep_data(addr, &info);
         }
-        self.note_in_step(who, now, &info);
+
         let role = info.role;
         if let Some(server) = self.server_mut(who) {
+            server.note_in_step(who, now, &info);
             server.info_id = id;
             server.aof.note(&info);
             let before = server.info.replace((now, Arc::clone(&info)));
@@ -201,7 +215,7 @@ impl Master {
             self.tell_of(core, "+reboot", who);
             if *who == Who::Master {
                 self.note_restart(core);
-                self.forget_refusals();
+                self.writes.forget_refusals();
             }
         } else if *who == Who::Master {
             self.note_first_run(core, info);
@@ -246,7 +260,7 @@ impl Master {
         let claimants = self.replicas.values().filter(claims);
         let claimants: Vec<Addr> = claimants.map(|it| it.server.node.addr.clone()).collect();
         for addr in claimants {
-            let chosen = self.failover().and_then(|failover| failover.chosen());
+            let chosen = self.course.chosen();
             if chosen != Some(&addr) {
                 self.convert_if_due(core, &addr);
             }
@@ -259,7 +273,7 @@ impl Master {
             self.fix_if_due(core, addr);
             return;
         }
-        if self.hands_over() {
+        if self.course.hands_over() {
             // Judged together with what the master says.
             return core.touch(Key::Master(self.id));
         }
@@ -270,7 +284,7 @@ impl Master {
         {
             return self.promoted(core, addr);
         }
-        if self.failover().and_then(|failover| failover.chosen()) == Some(addr) {
+        if self.course.chosen() == Some(addr) {
             return;
         }
         self.judge_returned(core, addr);

@@ -12,7 +12,6 @@ use crate::hosts::Names;
 use crate::ids::LinkId;
 use crate::instance::Node;
 use crate::machine::Machine;
-use crate::master::Master;
 use crate::persist::Snapshot;
 use crate::schedule::{Key, Who};
 use crate::settings::{MasterSettings, Settings};
@@ -121,9 +120,7 @@ impl Machine {
             for replica in master.replicas.values_mut() {
                 show(&mut replica.server.node);
             }
-            for peer in master.peers.values_mut() {
-                show(&mut peer.node);
-            }
+            master.peers.nodes_mut().for_each(show);
         }
         for id in self.masters.keys() {
             self.core.schedule.touch(Key::Master(*id));
@@ -139,61 +136,6 @@ impl Core {
             self.out.push(Effect::Resolve {
                 host: host.to_owned(),
             });
-        }
-    }
-}
-
-impl Master {
-    /// The address under which a server of this master is known already, or the given one.
-    pub(crate) fn known(&self, core: &Core, addr: &Addr) -> Addr {
-        if self.replicas.contains_key(addr) {
-            return addr.clone();
-        }
-        let mut all = std::iter::once(self.addr()).chain(self.replicas.keys());
-        let known = all.find(|known| core.hosts.same(known, addr));
-        known.unwrap_or(addr).clone()
-    }
-
-    /// Forgets replicas that turn out to be servers which are known by name. Two names may share an
-    /// address for a while, when one of them moves; then nobody is forgotten.
-    fn merge_twins(&mut self, core: &mut Core) {
-        let chosen = self.failover().and_then(|failover| failover.chosen());
-        let is_literal = |addr: &Addr| addr.host().parse::<IpAddr>().is_ok();
-        let mut names: Vec<Addr> = self.replicas.keys().cloned().collect();
-        names.retain(|addr| !is_literal(addr));
-        names.push(self.addr().clone());
-        let twin = |addr: &Addr, name: &Addr| {
-            let mixed = is_literal(addr) != is_literal(name);
-            addr != name && mixed && core.hosts.same(addr, name)
-        };
-        let mut twins: Vec<Addr> = self.replicas.keys().cloned().collect();
-        twins.retain(|addr| {
-            let of_master = twin(addr, self.addr());
-            let of_replica = is_literal(addr) && names.iter().any(|name| twin(addr, name));
-            (of_master || of_replica) && chosen != Some(addr)
-        });
-        for addr in twins {
-            self.forget(core, &Who::Replica(addr));
-        }
-    }
-
-    /// Adds replicas that the master told of by names which were unknown then.
-    fn find_replicas(&mut self, core: &mut Core) {
-        let info = self.server.info.as_ref().map(|(_, info)| info);
-        let told = info.map(|info| info.replicas.clone()).unwrap_or_default();
-        self.meet_replicas(core, &told);
-    }
-
-    /// Adds the replicas that the master tells of. Those with unknown names are added once the name
-    /// is looked up.
-    pub(crate) fn meet_replicas(&mut self, core: &mut Core, told: &[Addr]) {
-        for addr in told {
-            if core.hosts.is_unknown(addr.host()) {
-                core.resolve(addr.host());
-            } else if self.add_replica(core, addr) {
-                core.disk.want();
-                self.tell_of(core, "+slave", &Who::Replica(addr.clone()));
-            }
         }
     }
 }

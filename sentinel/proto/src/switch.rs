@@ -4,11 +4,12 @@ use codis_core::addr::Addr;
 
 use crate::core::Core;
 use crate::effect::{Command, Effect, ReconfigScript};
-use crate::failover::{Course, Stage};
 use crate::info::Role;
 use crate::instance::{Node, Reconf, Replica, Server};
 use crate::link::Purpose;
 use crate::master::Master;
+use crate::master::candidacy::Candidacy;
+use crate::master::course::{Course, Stage};
 use crate::schedule::{Key, Who};
 
 impl Master {
@@ -21,9 +22,15 @@ impl Master {
             failover.chosen() == Some(to),
             "only the chosen replica is promoted"
         );
-        assert!(failover.epoch > self.config_epoch, "an epoch decides once");
-        let is_member = self.replicas.get(to).is_some_and(|it| self.is_member(it));
-        if self.set().is_some() && failover.loss.is_none() && !is_member {
+        assert!(
+            failover.epoch > self.config.epoch(),
+            "an epoch decides once"
+        );
+        let is_member = self
+            .replicas
+            .get(to)
+            .is_some_and(|it| self.in_sync.is_member(it));
+        if self.in_sync.set().is_some() && failover.loss.is_none() && !is_member {
             // It has restarted or resynced since it was chosen.
             self.fail_candidate(core, to);
             return;
@@ -32,7 +39,7 @@ impl Master {
         let (old, who) = (self.addr().clone(), Who::Replica(to.clone()));
         let old_alive = self.server.node.s_down.is_none() || self.is_alive_but_unfit(core);
         let coordinated = failover.coordinated;
-        self.config_epoch = failover.epoch;
+        self.config.raise(failover.epoch);
         self.tell_of(core, "+promoted-slave", &who);
         if let Some(loss) = failover.loss {
             let payload = format!("{} #{to} lacks {loss}", self.inst(&Who::Master));
@@ -44,8 +51,8 @@ impl Master {
         failover.since = core.now;
         self.switch(core, to, Course::Failover(failover));
         self.adopt_set(core, set);
-        self.show(core);
-        self.barren = 0;
+        self.publish_topology(core);
+
         if coordinated {
             // It is master already; what is left is its file, and its clients' idea of it.
             let command = Command::Reconfigure { follow: None };
@@ -98,29 +105,19 @@ impl Master {
         self.tell(core, "+switch-master", payload);
         let refused = self.write_misfit_at(core).is_some_and(|at| at <= core.now);
         self.swap_servers(core, &old, to);
-        self.restart_lags(&old);
+        self.samples.switch(self.replicas.get_mut(&old));
         self.forget_writes(core, refused);
         self.course = course;
-        if self.restart.is_some() {
-            // Other sentinels could promote the replica that has the data.
-            self.restart_loss = None;
-        }
-        self.forget_restart(core);
-        self.era += 1;
-        self.o_down = None;
-        self.vote.leader = None;
-        self.passive_until = core.now;
-        (self.lost, self.barren) = (0, 0);
-        self.addr_by_operator = false;
-        self.former.remove(to);
-        self.former.insert(old.clone());
-        for peer in self.peers.values_mut() {
-            peer.forget_opinion();
-        }
-        for addr in self.replicas.keys().cloned().collect::<Vec<_>>() {
+        self.restarts.switch(core, &self.server.node);
+        self.config.switch(&old, to);
+        self.o_down.update(core.now, false);
+        self.votes.forget_leader();
+        self.candidacy = Candidacy::new(core.now);
+        self.peers.clear_answers();
+        for addr in self.replicas.addrs() {
             self.restart_replica(core, &addr, addr == old);
         }
-        core.raise_floor(&self.name, self.config_epoch);
+        core.raise_floor(&self.name, self.config.epoch());
         core.disk.want();
         core.touch(Key::Master(self.id));
         for who in self.everybody() {
@@ -155,7 +152,7 @@ impl Master {
         });
         self.server.change_role(core, Role::Master);
         self.replicas
-            .insert(old.clone(), Replica::new(demoted, core.now));
+            .add(old.clone(), Replica::new(demoted, core.now));
     }
 
     fn restart_replica(&mut self, core: &mut Core, addr: &Addr, is_old_master: bool) {

@@ -8,7 +8,7 @@ use codis_core::addr::Addr;
 use codis_core::history::Loss;
 
 use crate::core::Core;
-use crate::info::{Data, Info, Role};
+use crate::info::{Data, Role};
 use crate::instance::Replica;
 use crate::master::Master;
 use crate::schedule::Who;
@@ -20,7 +20,7 @@ impl Master {
     /// With `write_ack` no client has had such writes acknowledged. With an in-sync set a loss is
     /// reported at the promotion.
     const fn reports_unreplicated(&self) -> bool {
-        self.measures_lag() && self.settings.write_ack == 0 && self.set().is_none()
+        self.measures_lag() && self.settings.write_ack == 0 && self.in_sync.set().is_none()
     }
 
     /// Whether a replica last reported the role of a master, and so must not be reconfigured before
@@ -28,17 +28,6 @@ impl Master {
     pub(crate) fn may_have_unreplicated(&self, addr: &Addr) -> bool {
         let info = self.replicas.get(addr).and_then(Replica::info);
         self.reports_unreplicated() && info.is_some_and(|info| info.role == Role::Master)
-    }
-
-    /// Keeps the first INFO of a new master for the one that it replaced. A restart or another
-    /// failover erases the offset at which their streams diverge.
-    pub(crate) fn note_successor(&mut self, info: &Info) {
-        if info.role == Role::Master && !info.loading {
-            let replaced = self.replicas.iter_mut();
-            for (_, replica) in replaced.filter(|(addr, _)| self.former.contains(addr)) {
-                replica.successor.get_or_insert_with(|| info.data.clone());
-            }
-        }
     }
 
     /// Reports the writes that a replaced master is about to discard.
@@ -58,7 +47,7 @@ impl Master {
         if had.history.is_empty() {
             return None;
         }
-        let was_master = self.former.contains(addr);
+        let was_master = self.config.is_former(addr);
         let mut successors = [has].into_iter().chain(&old.successor);
         let shared = successors.find_map(|new| shared_offset(had, new, was_master));
         // Without a shared offset the size is unknown, but growth since the last INFO shows a loss.
@@ -83,7 +72,7 @@ impl Master {
             None => (core.age(old.follows_since)).saturating_add(self.settings.down_after),
         };
         let rounds = span.div_duration_f64(core.timing.publish_period).ceil() as u64;
-        rounds.saturating_mul(HELLO_BYTES * self.voters() as u64)
+        rounds.saturating_mul(HELLO_BYTES * self.peers.voters() as u64)
     }
 }
 

@@ -4,19 +4,23 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
+use codis_core::in_sync::InSyncSet;
 use codis_core::time::Time;
-use codis_core::topology::Topology;
+use codis_core::topology::{Replica as ReplicaRecord, Topology};
 
+use crate::candidate::Rank;
 use crate::core::Core;
 use crate::info::Role;
-use crate::input::Opinion;
-use crate::instance::{Node, Peer, Reconf, Replica, Server};
+use crate::instance::{Node, Reconf, Replica, Server};
 use crate::link::Link;
 use crate::machine::Machine;
 use crate::master::Master;
+use crate::master::peers::Peer;
 use crate::settings::MasterSettings;
 use crate::timing::Timing;
-use crate::view::{InSyncView, InstanceView, MasterView, ReplicaView, RoleView, SentinelView};
+use crate::view::{
+    CandidateView, InSyncView, InstanceView, MasterView, ReplicaView, RoleView, SentinelView,
+};
 
 impl Machine {
     fn find(&self, name: &str) -> Option<&Master> {
@@ -31,7 +35,7 @@ impl Machine {
     /// The epoch and the address of a master, as clients are told.
     pub fn current(&self, name: &str) -> Option<(Epoch, &Addr)> {
         let master = self.find(name)?;
-        Some((master.config_epoch, &master.server.node.shown))
+        Some((master.config.epoch(), &master.server.node.shown))
     }
 
     /// One monitored master.
@@ -42,14 +46,14 @@ impl Machine {
         instance.name.clone_from(&master.name);
         instance.run_id.clone_from(&master.server.run_id);
         instance.flags = master.master_flags(&self.core);
-        instance.o_down = master.o_down.map(|at| now.since(at));
-        let loss = master.restart_loss.as_ref();
+        instance.o_down = master.o_down.since().map(|at| now.since(at));
+        let loss = master.restarts.loss();
         Some(MasterView {
             instance,
             role: role_view(&master.server, now),
             current: master.server.node.shown.clone(),
             failover_state: master.failover().map(|failover| failover.state()),
-            config_epoch: master.config_epoch,
+            config_epoch: master.config.epoch(),
             replicas: master.replicas.len(),
             other_sentinels: master.peers.len(),
             quorum: master.quorum,
@@ -65,14 +69,14 @@ impl Machine {
                 is_wanted: settings.write_ack_sync,
                 min: settings.in_sync_min,
                 unclean_after: settings.unclean_after,
-                set: master.set().cloned(),
-                empty_for: master.in_sync.empty_since.map(|at| now.since(at)),
+                set: master.in_sync.set().cloned(),
+                empty_for: master.in_sync.empty_since().map(|at| now.since(at)),
             },
             product_sentinels: settings.product_sentinels,
             product_servers: settings.product_servers.to_string(),
             notification_script: settings.notification_script.clone(),
             client_reconfig_script: settings.client_reconfig_script.clone(),
-            blocked: master.obstacles.told.clone(),
+            blocked: master.obstacles.reported().to_vec(),
             restart_loss: loss.map(|(at, size)| (now.since(*at), size.clone())),
         })
     }
@@ -84,18 +88,26 @@ impl Machine {
         Some(master.replicas.values().map(view).collect())
     }
 
+    /// The replicas of a master, the one that would be promoted first and the refused ones last.
+    pub fn candidates(&mut self, now: Time, name: &str) -> Option<Vec<CandidateView>> {
+        self.enter(now);
+        self.settle();
+        let master = self.masters.get(self.names.get(name)?)?;
+        Some(master.candidates(&self.core))
+    }
+
     /// The other sentinels of a master.
     pub fn sentinels(&self, now: Time, name: &str) -> Option<Vec<SentinelView>> {
         let master = self.find(name)?;
         let view = |(id, peer): (&_, &Peer)| {
-            let mut instance = master.instance_view(&self.core, now, &peer.node);
+            let mut instance = master.instance_view(&self.core, now, peer.node());
             instance.name = format!("{id}");
             instance.run_id.clone_from(&instance.name);
             instance.flags = master.peer_flags(&self.core, peer);
-            let opinion = peer.opinion.as_ref().map(|(_, opinion)| opinion);
+            let opinion = peer.opinion();
             SentinelView {
                 instance,
-                last_hello: now.since(peer.last_hello.map_or(peer.created, |it| it.at)),
+                last_hello: now.since(peer.last_hello_at().unwrap_or(peer.created())),
                 voted_leader: opinion.and_then(|it| it.leader.clone()),
                 voted_leader_epoch: opinion.map_or(Epoch::ZERO, |it| it.leader_epoch),
             }
@@ -133,9 +145,8 @@ impl Machine {
     /// Peers not S_DOWN plus us, voters, quorum: what CKQUORUM judges.
     pub fn usable_sentinels(&self, name: &str) -> Option<(usize, usize, u32)> {
         let master = self.find(name)?;
-        let up = |peer: &&Peer| peer.node.s_down.is_none();
-        let usable = master.peers.values().filter(up).count() + 1;
-        Some((usable, master.voters(), master.quorum))
+        let usable = master.peers.usable_voters();
+        Some((usable, master.peers.voters(), master.quorum))
     }
 
     /// The time constants.
@@ -160,6 +171,115 @@ impl Machine {
 }
 
 impl Master {
+    /// The present record.
+    pub(crate) fn topology(&self, core: &Core, now: Time) -> Topology {
+        let text = |flags: Vec<&'static str>| flags.into_iter().map(str::to_owned).collect();
+        let record = |replica: &Replica| {
+            let info = replica.info();
+            let at = replica.server.info.as_ref().map(|(at, _)| *at);
+            ReplicaRecord {
+                addr: replica.server.node.shown.clone(),
+                run_id: replica.server.run_id.clone(),
+                offset: info.map_or(0, |info| info.offset),
+                link_up: info.is_some_and(|info| info.master_link_up),
+                priority: info.map_or(0, |info| info.priority),
+                info_age_ms: at.map(|at| now.since(at).as_millis() as u64),
+                flags: text(self.replica_flags(core, replica)),
+            }
+        };
+        Topology {
+            name: self.name.clone(),
+            epoch: self.config.epoch(),
+            master: self.server.node.shown.clone(),
+            run_id: self.server.run_id.clone(),
+            flags: text(self.topology_flags(core)),
+            replicas: self.replicas.values().map(record).collect(),
+            failover_state: self.failover().map_or("none", |it| it.state()).to_owned(),
+            fence_epoch: self.votes.epoch(),
+            sentinel: core.settings.myid.to_string(),
+            refused: self.selection.refusals().to_vec(),
+            blocked: self.obstacles.reported().to_vec(),
+            voters: self.counted_sentinels(),
+            unmonitored: self.unmonitored(core),
+            in_sync: self.in_sync.set().map(InSyncSet::addrs),
+            member_has_acks: !self.holders(core).is_empty(),
+        }
+    }
+
+    /// How many sentinels monitor the master. A dashboard knows of a removal before we forget the
+    /// removed one; our own count is complete only after we have reached a server.
+    fn counted_sentinels(&self) -> Option<usize> {
+        let has_met = !self.server.run_id.is_empty() || !self.replicas.is_empty();
+        match self.settings.product_sentinels {
+            0 => has_met.then(|| self.peers.voters()),
+            count => Some(count as usize),
+        }
+    }
+
+    /// The flags of `SENTINEL MASTER`, and those that a stock sentinel does not have.
+    fn topology_flags(&self, core: &Core) -> Vec<&'static str> {
+        let mut flags = self.master_flags(core);
+        if self.server.node.s_down.is_some() && self.refused_until(core).is_some() {
+            flags.push("refused");
+        }
+        if self.restarts.lost_data().is_some() {
+            flags.push("lost_data");
+        }
+        if self.writes.reported().is_some() {
+            flags.push("write_refused");
+        }
+        // A healthy master has no flag but `master`.
+        let node = &self.server.node;
+        if (node.s_down.is_some() || !core.link_is_up(node.link)) && self.has_heir(core) {
+            flags.push("replica_has_acks");
+        }
+        flags
+    }
+
+    /// Every replica as a candidate, in the order of their ranks; the refused ones last.
+    pub(crate) fn candidates(&self, core: &Core) -> Vec<CandidateView> {
+        let offsets = self.replicas.values().filter_map(Replica::info);
+        let best = offsets.map(|info| info.offset).max().unwrap_or(0);
+        let view = |replica: &Replica| (self.rank(replica), self.candidate(core, replica, best));
+        let mut views: Vec<(Rank, CandidateView)> = self.replicas.values().map(view).collect();
+        views.sort_by(|(a, one), (b, other)| {
+            let refused = |view: &CandidateView| !view.refused.is_empty();
+            (refused(one), a).cmp(&(refused(other), b))
+        });
+        let mut place = 0;
+        let ranked = |(_, mut view): (Rank, CandidateView)| {
+            if view.refused.is_empty() {
+                place += 1;
+                view.rank = Some(place);
+            }
+            view
+        };
+        views.into_iter().map(ranked).collect()
+    }
+
+    fn candidate(&self, core: &Core, replica: &Replica, best: u64) -> CandidateView {
+        let (server, node) = (&replica.server, &replica.server.node);
+        let info = replica.info();
+        let offset = info.map_or(0, |info| info.offset);
+        let link_down = info.map_or(0, |info| info.master_link_down_ms.max(0));
+        let refusals = self.refusals(core, replica);
+        CandidateView {
+            addr: node.addr.clone(),
+            rank: None,
+            priority: info.map(|info| info.priority),
+            offset,
+            behind: best - offset,
+            run_id: server.run_id.clone(),
+            link_up: info.is_some_and(|info| info.master_link_up),
+            link_down: Duration::from_millis(link_down.unsigned_abs()),
+            info_age: server.info_age(core),
+            ok_ping: core.awake().since(node.silent_since(core)),
+            refused_words: refusals.iter().map(|it| it.word).collect(),
+            refused: refusals.into_iter().map(|it| it.text).collect(),
+            last_refused: self.selection.past_refusal(core.now, &node.addr),
+        }
+    }
+
     fn instance_view(&self, core: &Core, now: Time, node: &Node) -> InstanceView {
         let link = core.link(node.link);
         let awake = now.before(core.stall.lost);
@@ -207,14 +327,14 @@ impl Master {
         }
     }
 
-    pub(crate) fn master_flags(&self, core: &Core) -> Vec<&'static str> {
+    fn master_flags(&self, core: &Core) -> Vec<&'static str> {
         let failover = self.failover();
         let forced = failover.is_some_and(|it| it.forced);
         let coordinated = failover.is_some_and(|it| it.coordinated);
         let down = self.server.node.s_down.is_some();
         pick(&[
             (down, "s_down"),
-            (self.o_down.is_some(), "o_down"),
+            (self.o_down.is_down(), "o_down"),
             (true, "master"),
             (!whole(core, &self.server.node), "disconnected"),
             (failover.is_some(), "failover_in_progress"),
@@ -224,9 +344,9 @@ impl Master {
         ])
     }
 
-    pub(crate) fn replica_flags(&self, core: &Core, replica: &Replica) -> Vec<&'static str> {
+    fn replica_flags(&self, core: &Core, replica: &Replica) -> Vec<&'static str> {
         let node = &replica.server.node;
-        let chosen = self.failover().and_then(|failover| failover.chosen());
+        let chosen = self.course.chosen();
         let (sent, inprog, done) = match replica.reconf {
             Reconf::Waiting | Reconf::Exempt => (false, false, false),
             Reconf::Sent(_) => (true, false, false),
@@ -247,11 +367,11 @@ impl Master {
     }
 
     fn peer_flags(&self, core: &Core, peer: &Peer) -> Vec<&'static str> {
-        let agrees = matches!(peer.opinion, Some((_, Opinion { down: true, .. })));
+        let agrees = peer.opinion().is_some_and(|it| it.down);
         pick(&[
-            (peer.node.s_down.is_some(), "s_down"),
+            (peer.node().s_down.is_some(), "s_down"),
             (true, "sentinel"),
-            (!whole(core, &peer.node), "disconnected"),
+            (!whole(core, peer.node()), "disconnected"),
             (agrees, "master_down"),
         ])
     }

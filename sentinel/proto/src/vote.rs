@@ -5,28 +5,18 @@
 //! has shown it a higher epoch; that makes masters that fail together disturb each other's
 //! elections and adds no safety, since what must be unique is the leader of a master in an epoch.
 
-use std::time::Duration;
-
 use codis_core::epoch::Epoch;
+use codis_core::time::Time;
 
 use crate::core::Core;
 use crate::disk::PendingVote;
 use crate::effect::Effect;
-use crate::failover::Course;
 use crate::ids::{RequestId, SentinelId};
 use crate::input::{Configuration, Opinion};
-use crate::master::{Master, Vote};
-use crate::schedule::Key;
-
-/// How long a voter leaves the work to the sentinel that it voted for. A leader of ours ends its
-/// attempt within [`crate::failover::LEAD_TIME_MAX`], which is less; a stock leader needs about
-/// 1.3 s. So a leader that is at work is not disturbed, and one that died costs this long and not
-/// twice the failover-timeout as with the original.
-pub(crate) const PASSIVE_AFTER_VOTE: Duration = Duration::from_secs(4);
-
-/// How long a voter gives no vote to anybody else: a leader of ours promotes within it. Not more,
-/// because voters of a split must be free again for the next attempt.
-const BOUND_AFTER_VOTE: Duration = Duration::from_millis(250);
+use crate::master::Master;
+use crate::master::course::Course;
+use crate::rejoin;
+use crate::schedule::{Key, Who};
 
 impl Core {
     /// Adopts a higher epoch seen elsewhere, in the context of a master.
@@ -41,7 +31,7 @@ impl Core {
     pub(crate) fn answer_with(&mut self, request: RequestId, master: &Master, opinion: Opinion) {
         let pending = PendingVote {
             master: master.id,
-            until: master.vote.durable_with,
+            until: master.votes.durable_with(),
             request,
             opinion,
         };
@@ -79,31 +69,31 @@ impl Master {
                 leader_epoch: Epoch::ZERO,
                 configuration: None,
             };
-            if down && self.o_down.is_none() {
-                self.asked_by_peer = Some(core.now);
+            if down && !self.o_down.is_down() {
+                self.peers.note_prompt(core.now);
                 core.touch(Key::Master(self.id));
             }
             return core.answer(request, Some(opinion));
         };
         core.see_epoch(self, epoch);
-        let is_new = epoch > self.vote.epoch && epoch > self.config_epoch;
-        let wanted = is_new && !self.forgot_votes;
+        let is_new = epoch > self.votes.epoch() && epoch > self.config.epoch();
+        let wanted = is_new && !self.votes.is_abstaining();
         if wanted && core.disk.refuses() {
             return core.answer(request, None);
         }
-        let stranger = self.forgotten.contains(&candidate);
-        let free = !self.is_leading() && !self.is_bound(core, &candidate);
+        let stranger = self.peers.forgotten().contains(&candidate);
+        let free = !self.course.is_leading() && !self.is_bound(core, &candidate);
         if wanted && free && !stranger {
             self.vote_for(core, candidate, epoch);
             self.step_aside(core, epoch);
         }
         let opinion = Opinion {
             down,
-            leader: self.vote.leader.clone(),
-            leader_epoch: self.vote.epoch,
+            leader: self.votes.leader().cloned(),
+            leader_epoch: self.votes.epoch(),
             configuration: self.uses_set().then(|| Configuration {
-                epoch: self.config_epoch,
-                set: self.set().cloned(),
+                epoch: self.config.epoch(),
+                set: self.in_sync.set().cloned(),
             }),
         };
         self.answer_candidate(core, request, opinion);
@@ -112,37 +102,36 @@ impl Master {
     /// Whether our last vote went to somebody else so lately that it may be promoting a replica
     /// now. A candidate that did not hear of it would promote another.
     fn is_bound(&self, core: &Core, candidate: &SentinelId) -> bool {
-        let another = self
-            .vote
-            .leader
-            .as_ref()
-            .is_some_and(|id| id != candidate && !core.is_me(id));
-        let lately = self
-            .vote
-            .given
-            .is_some_and(|at| core.age(at) < BOUND_AFTER_VOTE);
-        // Where every vote is needed, the one that is at work can refuse its own.
-        let needless = self.votes_needed() >= self.voters();
-        another && lately && !needless && self.config_epoch < self.vote.epoch
+        // If every vote is needed, the active leader can refuse its own.
+        let is_unanimous = self.votes_needed() >= self.peers.voters();
+        self.votes.excludes(core, candidate)
+            && !is_unanimous
+            && self.config.epoch() < self.votes.epoch()
     }
 
     /// Gives our vote of `epoch`.
     pub(crate) fn vote_for(&mut self, core: &mut Core, leader: SentinelId, epoch: Epoch) {
-        assert!(epoch > self.vote.epoch, "one vote in each epoch");
-        assert!(
-            epoch <= core.current_epoch,
-            "no vote above the current epoch"
-        );
         let payload = format!("{leader} {epoch}");
-        self.keep_binding_vote(core);
-        self.vote = Vote {
-            leader: Some(leader),
-            epoch,
-            durable_with: core.disk.want(),
-            given: Some(core.now),
-        };
+        self.votes.cast(core, &self.course, leader, epoch);
         self.tell(core, "+vote-for-leader", payload);
         core.touch(Key::Master(self.id));
+    }
+
+    /// Resumes voting after a lost state, once that is safe. Returns when to check again.
+    pub(crate) fn rejoin_if_due(&mut self, core: &mut Core) -> Option<Time> {
+        if !self.votes.is_abstaining() {
+            return None;
+        }
+        let due = rejoin::elections_end_at(core);
+        if core.now < due {
+            return Some(due);
+        }
+        if rejoin::has_enough_hellos(core, &self.peers, self.quorum) {
+            self.votes.stop_abstaining(core.current_epoch);
+            core.disk.want();
+            self.tell_of(core, "+rejoined", &Who::Master);
+        }
+        None
     }
 
     /// Our vote went to another: gives up what we may be attempting ourselves, and leaves the other
@@ -159,7 +148,8 @@ impl Master {
                 }
             }
         }
-        self.passive_until = core.now + PASSIVE_AFTER_VOTE;
-        self.leases.put_confirmation_off(self.passive_until);
+        self.candidacy.defer_to_peer(core.now);
+        self.leases
+            .postpone_confirmation(self.candidacy.passive_until());
     }
 }

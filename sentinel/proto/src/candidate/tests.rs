@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use codis_core::time::Time;
+
 use super::*;
 use crate::ids::SentinelId;
 use crate::info::Info;
@@ -129,7 +131,7 @@ fn every_refusal_has_its_reason() {
         ),
         (
             |_, m| {
-                m.former.insert(Addr::new("h1", 1));
+                m.config.add_former(&Addr::new("h1", 1));
                 let info = "role:master\n";
                 replica(m).server.info = Some((NOW, Arc::new(Info::parse(info))));
             },
@@ -145,7 +147,7 @@ fn every_refusal_has_its_reason() {
         assert!(master.choose(&core, None).is_some());
         spoil(&mut core, &mut master);
         assert_eq!(master.choose(&core, None), None, "{reason}");
-        assert_eq!(master.refused[0].reason, reason);
+        assert_eq!(master.selection.refusals()[0].reason, reason);
     }
 }
 
@@ -169,7 +171,7 @@ fn nothing_is_missed_while_the_master_is_a_replica_itself() {
 fn a_deposed_master_may_be_chosen_when_the_present_one_follows_it() {
     let (core, mut master) = case(&["role:master"]);
     let deposed = Addr::new("h1", 1);
-    master.former.insert(deposed.clone());
+    master.config.add_former(&deposed);
     assert_eq!(master.choose(&core, None), None);
     demote(&mut master, "h1", Duration::ZERO);
     assert_eq!(master.choose(&core, None), Some(deposed));

@@ -11,62 +11,19 @@ use codis_core::in_sync::{InSyncSet, MEMBERS_MAX, Member, is_id};
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::failover::{Failover, Next, Stage};
+use crate::failover::Next;
 use crate::ids::CommandId;
 use crate::info::{Info, Role};
-use crate::instance::{Peer, Replica};
+use crate::instance::Replica;
 use crate::master::Master;
+use crate::master::course::{Check, Failover, Stage};
 use crate::schedule::{Key, Who};
 
-/// How long a replica must be in sync before it joins for the first time.
-const FIRST_JOIN: Duration = Duration::from_secs(1);
-/// The same after a removal or a failed join. It doubles each time, because each election pauses
-/// writes.
-const REJOIN: Duration = Duration::from_secs(5);
-const DOUBLINGS_MAX: u32 = 4;
-/// A member that has stayed this long starts again at [`REJOIN`].
-const STABLE_AFTER: Duration = Duration::from_secs(30);
-/// The lag of a new member counts after this time: older samples may still show it as behind.
-const LAG_COUNTS_AFTER: Duration = Duration::from_secs(3);
 /// How long the leader waits for the master's report, and then for the joiners.
 const MASTER_MAX: Duration = Duration::from_millis(250);
 const JOIN_MAX: Duration = Duration::from_millis(100);
 /// The pause between two questions to a joiner.
 const ASK_PERIOD: Duration = Duration::from_millis(2);
-/// The pause after an election without a result; it doubles with each further one.
-const RETRY_MIN: Duration = Duration::from_millis(25);
-const RETRY_DOUBLINGS_MAX: u32 = 7;
-
-/// The way of a replica process into the set.
-#[derive(Debug, Default)]
-pub(crate) struct Joining {
-    run_id: String,
-    /// Since when it has been in sync without being a member.
-    fit_since: Option<Time>,
-    joined_at: Option<Time>,
-    /// Its removals and failed joins.
-    strikes: u32,
-}
-
-impl Joining {
-    fn due(&self) -> Option<Time> {
-        let delay = match self.strikes.checked_sub(1) {
-            None => FIRST_JOIN,
-            Some(doublings) => REJOIN * 2_u32.pow(doublings.min(DOUBLINGS_MAX)),
-        };
-        self.fit_since.map(|since| since + delay)
-    }
-}
-
-/// What the leader checks before it stores a new set.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Check {
-    /// The last command before the votes were complete.
-    after: CommandId,
-    /// The master's offset, once it has reported.
-    offset: Option<u64>,
-    until: Time,
-}
 
 /// Returns the set of a master without members; `None` if its ids are unusable.
 pub(super) fn empty_set(min: u8, master: &Info) -> Option<InSyncSet> {
@@ -84,38 +41,17 @@ impl Master {
     /// when a majority is configured alike, so that sentinels do not take turns.
     pub(super) fn next_min(&self) -> Option<u8> {
         let wanted = self.settings.wanted_min();
-        let agrees = |peer: &&Peer| peer.last_hello.is_some_and(|it| it.wanted_min == wanted);
-        if self.peers.values().filter(agrees).count() + 1 >= self.majority() {
+        if self.peers.count_hellos(|it| it.wanted_min == wanted) + 1 >= self.majority() {
             wanted
         } else {
-            self.set().map(|set| set.min)
+            self.in_sync.set().map(|set| set.min)
         }
     }
 
     /// A proxy reports that its writes wait for a member.
     pub(crate) fn note_late(&mut self, core: &mut Core, epoch: Epoch, index: u8) {
-        let set = self.set().filter(|_| epoch == self.config_epoch);
-        if let Some(member) = set.and_then(|set| set.members.get(usize::from(index))) {
-            self.in_sync.late.insert(member.run_id.clone());
+        if epoch == self.config.epoch() && self.in_sync.note_late(index) {
             core.touch(Key::Master(self.id));
-        }
-    }
-
-    /// Delays the next join of the replicas that `next` drops, or that were due and did not join.
-    pub(super) fn count_strikes(&mut self, core: &Core, next: Option<&InSyncSet>) {
-        let both = self.in_sync.set.as_ref().zip(next);
-        let Some((set, next)) = both.filter(|(set, next)| set.master == next.master) else {
-            return;
-        };
-        for joining in self.replicas.values_mut().map(|it| &mut it.joining) {
-            if next.has(&joining.run_id) {
-                joining.joined_at.get_or_insert(core.now);
-            } else if set.has(&joining.run_id) || joining.due().is_some_and(|at| at <= core.now) {
-                let is_stable = |at: Time| core.age(at) >= STABLE_AFTER;
-                let was_stable = joining.joined_at.take().is_some_and(is_stable);
-                joining.strikes = if was_stable { 1 } else { joining.strikes + 1 };
-                joining.fit_since = None;
-            }
         }
     }
 
@@ -143,22 +79,22 @@ impl Master {
     /// Notes since when each replica outside the set has been fit to join.
     pub(crate) fn watch_joiners(&mut self, core: &Core) {
         let is_joiner = |it: &Replica| {
-            let is_outside = self.set().is_none_or(|set| !set.has(&it.server.run_id));
+            let is_outside = self
+                .in_sync
+                .set()
+                .is_none_or(|set| !set.has(&it.server.run_id));
             self.uses_set() && is_outside && self.is_fit(core, it)
         };
         let fit: Vec<bool> = self.replicas.values().map(is_joiner).collect();
         for (replica, is_fit) in self.replicas.values_mut().zip(fit) {
-            let joining = &mut replica.joining;
-            if joining.run_id != replica.server.run_id {
-                *joining = Joining::default();
-                joining.run_id.clone_from(&replica.server.run_id);
-            }
-            joining.fit_since = is_fit.then(|| joining.fit_since.unwrap_or(core.now));
+            replica
+                .joining
+                .update(core.now, &replica.server.run_id, is_fit);
         }
     }
 
     fn joiners(&self, core: &Core) -> Vec<Addr> {
-        let is_due = |it: &Replica| it.joining.due().is_some_and(|at| at <= core.now);
+        let is_due = |it: &Replica| it.joining.is_due(core.now);
         let due = self.replicas.iter().filter(|(_, replica)| is_due(replica));
         due.map(|(addr, _)| addr.clone()).collect()
     }
@@ -168,59 +104,46 @@ impl Master {
         let Some(replica) = self.replica_of(core, member) else {
             return true;
         };
-        let is_behind =
-            replica.lag.bytes > 0 && core.age(self.in_sync.adopted_at) >= LAG_COUNTS_AFTER;
-        let report = self.report(&replica.server);
-        is_behind
-            || report.is_some_and(|info| info.priority == 0)
-            || self.in_sync.late.contains(&member.run_id)
+        self.in_sync.is_unfit_member(core.now, member, replica)
             || !self.holders(core).contains(&member)
     }
 
     /// Returns when the set should change next.
     fn change_due(&self, core: &Core) -> Option<Time> {
-        let members = self.set().map_or(&[][..], |set| &set.members);
-        let is_other_mode = self.next_min() != self.set().map(|set| set.min);
+        let members = self.in_sync.set().map_or(&[][..], |set| &set.members);
+        let is_other_mode = self.next_min() != self.in_sync.set().map(|set| set.min);
         if is_other_mode || members.iter().any(|it| self.is_leaving(core, it)) {
             return Some(core.now);
         }
-        let has_room = self.set().is_some() && members.len() < MEMBERS_MAX;
+        let has_room = self.in_sync.set().is_some() && members.len() < MEMBERS_MAX;
         let joins = self.replicas.values().filter_map(|it| it.joining.due());
         joins.min().filter(|_| has_room)
     }
 
     /// Opens an election if the set should change. Returns when to check again.
     pub(crate) fn change_set_if_due(&mut self, core: &mut Core) -> Option<Time> {
-        let is_up = |it: &&Peer| it.node.s_down.is_none() && core.link_is_up(it.node.link);
-        let can_win = self.peers.values().filter(is_up).count() + 1 >= self.votes_needed();
+        let can_win = self.peers.reachable_voters(core) >= self.votes_needed();
         let due = self.change_due(core);
         let due = due.filter(|_| can_win && self.server.node.s_down.is_none());
         if due.is_none_or(|at| at > core.now) {
-            self.in_sync.planned = None;
+            self.in_sync.cancel_change();
             return due;
         }
-        let (at, after) = self
-            .in_sync
-            .planned
-            .unwrap_or_else(|| self.plan_change(core));
+        let planned = self.in_sync.planned_change().unwrap_or_else(|| {
+            let delay = self.peers.candidacy_delay(core, &self.name);
+            let planned = self.in_sync.plan_change(core, delay);
+            self.ask_info_now(core, &Who::Master);
+            planned
+        });
         // An election beside a dead master would only delay its failover.
-        self.master_report(after)?;
-        let at = at.max(self.passive_until);
+        self.master_report(planned.after)?;
+        let at = planned.at.max(self.candidacy.passive_until());
         if at > core.now {
             return Some(at);
         }
-        self.in_sync.planned = None;
-        self.in_sync.attempts += 1;
+        self.in_sync.count_attempt();
         self.stand_to_confirm(core);
         None
-    }
-
-    fn plan_change(&mut self, core: &mut Core) -> (Time, CommandId) {
-        let retries = self.in_sync.attempts.min(RETRY_DOUBLINGS_MAX);
-        let pause = RETRY_MIN * (2_u32.pow(retries) - 1) + self.candidacy_delay(core);
-        let planned = (core.now + pause, core.out.last_command());
-        self.ask_info_now(core, &Who::Master);
-        *self.in_sync.planned.insert(planned)
     }
 
     /// Returns the master's reply to a command after `after`, if it serves as a master.
@@ -250,7 +173,7 @@ impl Master {
             if core.now < check.until {
                 return Next::At(Some(check.until));
             }
-            return self.confirm(core, failover, self.set().cloned());
+            return self.confirm(core, failover, self.in_sync.set().cloned());
         };
         let Some(offset) = check.offset else {
             let (offset, until) = (Some(master.offset), core.now + JOIN_MAX);
@@ -283,7 +206,7 @@ impl Master {
 
     fn next_set(&self, core: &Core, master: &Info, joined: &[Addr]) -> Option<InSyncSet> {
         let mut next = empty_set(self.next_min()?, master)?;
-        if let Some(set) = self.set().filter(|set| next.continues(set)) {
+        if let Some(set) = self.in_sync.set().filter(|set| next.continues(set)) {
             let stays = set.members.iter().filter(|it| !self.is_leaving(core, it));
             next.members.extend(stays.cloned());
         }
@@ -300,12 +223,15 @@ impl Master {
 
     /// Reports a restarted master that is confirmed although a member may have had more.
     fn report_given_up(&mut self, core: &mut Core) {
-        let set = self.set().filter(|_| self.has_left_set());
+        let set = self
+            .in_sync
+            .set()
+            .filter(|_| self.in_sync.has_master_changed(&self.server));
         let mut members = set.iter().flat_map(|set| &set.members);
         if let Some(member) = members.find(|it| !self.has_restarted(core, it)) {
             let size = format!("possibly the last writes, which {} had", member.addr);
             let payload = format!("{} #{} lacks {size}", self.inst(&Who::Master), self.addr());
-            self.restart_loss = Some((core.now, size));
+            self.restarts.record_loss(core.now, size);
             self.tell(core, "+failover-loss", payload);
         }
     }

@@ -5,7 +5,7 @@
 
 use codis_core::epoch::Epoch;
 use codis_core::lease::FenceVerdict;
-use codis_core::table::{Floor, Revision};
+use codis_core::table::Revision;
 use codis_core::time::Time;
 
 use crate::core::Core;
@@ -26,37 +26,16 @@ impl Machine {
 
 impl Master {
     fn fence(&mut self, core: &mut Core, epoch: Epoch, floor: Revision) -> FenceVerdict {
-        if self.settings.lease.is_zero() || self.forgot_votes {
+        if self.settings.lease.is_zero() || self.votes.is_abstaining() {
             return FenceVerdict::Off;
         }
-        if epoch != self.config_epoch || self.is_unsettled(core) {
+        if epoch != self.config.epoch() || self.is_unsettled(core) {
             return FenceVerdict::Epoch;
         }
         if floor == Revision::ZERO {
             return FenceVerdict::Done;
         }
         self.settings.lease_floor.raise(floor);
-        let leases = &mut self.leases;
-        if leases.fenced.0 < floor {
-            leases.fenced = (floor, core.disk.want());
-        }
-        if core.disk.has_refused(leases.fenced.1) {
-            return FenceVerdict::Disk;
-        }
-        let mut lasting = leases.held.values().filter(|it| it.until > core.now);
-        let is_leased = leases.forgotten_until > core.now
-            || lasting.any(|lease| lease.revision.is_some_and(|it| it < floor));
-        if is_leased || !core.disk.is_durable(leases.fenced.1) {
-            FenceVerdict::Pending
-        } else {
-            FenceVerdict::Done
-        }
-    }
-
-    /// A sentinel that lost its last state may have lost a floor too; a dashboard sets it again.
-    pub(super) fn forget_floor(&mut self) {
-        if self.forgot_votes && !self.settings.lease.is_zero() {
-            self.settings.lease_floor = Floor::Unknown;
-        }
+        self.leases.fence(core, floor)
     }
 }

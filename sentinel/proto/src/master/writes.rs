@@ -11,15 +11,15 @@ use std::time::Duration;
 use codis_core::time::Time;
 
 use crate::core::Core;
+use crate::ids::LinkId;
 use crate::info::{Info, Trouble};
 use crate::input::{CannotTell, PingReply, WriteProbe, WriteRefusal};
-use crate::master::Master;
-use crate::schedule::{Key, Who, sooner};
-use crate::settings::WriteCheck;
+use crate::schedule::sooner;
+use crate::settings::{MasterSettings, WriteCheck};
 use crate::unfit::{self, Unfit};
 
 /// A refusal that PING or a probe told stands for this long, unless they tell otherwise.
-const TOLD_FOR: Duration = Duration::from_secs(5);
+const VALID_FOR: Duration = Duration::from_secs(5);
 /// A refusal is over when there has been none for this long.
 const OVER_AFTER: Duration = Duration::from_secs(2);
 
@@ -55,6 +55,12 @@ pub(crate) struct Writes {
     replaced: Option<Time>,
 }
 
+/// A change of the reported refusal.
+pub(crate) enum Change {
+    Began(WriteRefusal),
+    Ended(WriteRefusal),
+}
+
 impl Writes {
     fn slot(&mut self, source: Source) -> &mut Option<ObservedRefusal> {
         match source {
@@ -64,7 +70,7 @@ impl Writes {
         }
     }
 
-    fn tell(&mut self, source: Source, awake: Time, refusal: Option<WriteRefusal>) {
+    fn observe(&mut self, source: Source, awake: Time, refusal: Option<WriteRefusal>) {
         let slot = self.slot(source);
         let since = slot.map(|observed| observed.since);
         *slot = refusal.map(|refusal| ObservedRefusal {
@@ -78,8 +84,8 @@ impl Writes {
     fn expire(&mut self, awake: Time, info_for: Duration) -> Option<Time> {
         let mut next = None;
         for (source, span) in [
-            (Source::Probe, TOLD_FOR),
-            (Source::Ping, TOLD_FOR),
+            (Source::Probe, VALID_FOR),
+            (Source::Ping, VALID_FOR),
             (Source::Info, info_for),
         ] {
             let slot = self.slot(source);
@@ -94,30 +100,34 @@ impl Writes {
         }
         next
     }
-}
 
-impl Master {
     /// The refusal that stands now, and since when, in awake time.
-    fn refusal_now(&self, core: &Core) -> Option<(WriteRefusal, Time)> {
-        let link = core.link(self.server.node.link)?;
+    fn refusal_now(&self, core: &Core, link: LinkId) -> Option<(WriteRefusal, Time)> {
+        let link = core.link(link)?;
         let hang = link
             .writes_hang_since()
             .map(|since| (WriteRefusal::Hang, since));
-        let observed = self.writes.probe.or(self.writes.ping).or(self.writes.info);
+        let observed = self.probe.or(self.ping).or(self.info);
         hang.or(observed.map(|observed| (observed.refusal, observed.since)))
     }
 
     /// Whether the refusal was told at `at` or later: nobody knows before whether it lasts so long.
-    fn was_told_at(&self, at: Time) -> bool {
-        let observed = self.writes.probe.or(self.writes.ping).or(self.writes.info);
+    fn was_observed_at(&self, at: Time) -> bool {
+        let observed = self.probe.or(self.ping).or(self.info);
         observed.is_some_and(|observed| observed.last >= at)
     }
 
     /// When a master that takes no writes is S_DOWN for it.
-    pub(crate) fn write_misfit_at(&self, core: &Core) -> Option<Time> {
-        let (refusal, since) = self.refusal_now(core)?;
+    pub(crate) fn unfit_at(
+        &self,
+        core: &Core,
+        link: LinkId,
+        settings: &MasterSettings,
+        held_until: Option<Time>,
+    ) -> Option<Time> {
+        let (refusal, since) = self.refusal_now(core, link)?;
         let lasts =
-            refusal == WriteRefusal::Hang || self.was_told_at(since + self.settings.down_after);
+            refusal == WriteRefusal::Hang || self.was_observed_at(since + settings.down_after);
         if !lasts {
             return None;
         }
@@ -126,30 +136,25 @@ impl Master {
             WriteRefusal::Disk
             | WriteRefusal::Memory
             | WriteRefusal::ReadOnly
-            | WriteRefusal::Hang => self.settings.write_check == WriteCheck::Yes,
+            | WriteRefusal::Hang => settings.write_check == WriteCheck::Yes,
         };
-        let mut at = core.real(since + self.settings.down_after);
-        if let (WriteRefusal::Hang, Some(held)) = (refusal, self.writes_held_until()) {
+        let mut at = core.real(since + settings.down_after);
+        if let (WriteRefusal::Hang, Some(held)) = (refusal, held_until) {
             at = at.max(held);
         }
         // Replacing one master after the other would help nobody.
-        let pause = self
-            .writes
-            .replaced
-            .map(|at| at + self.settings.failover_timeout);
+        let pause = self.replaced.map(|at| at + settings.failover_timeout);
         counts.then(|| pause.map_or(at, |until| until.max(at)))
     }
 
-    /// Whether the master is S_DOWN although it answers, and must take no more writes once another
-    /// is master.
-    pub(crate) fn is_alive_but_unfit(&self, core: &Core) -> bool {
-        let refuses = self.write_misfit_at(core).is_some_and(|at| at <= core.now);
-        self.lost_data().is_some() || refuses
-    }
-
     /// Whether the present reason of a refusal holds for a replica too.
-    pub(crate) fn refusal_by_trouble(&self, core: &Core, trouble: Trouble) -> Option<Unfit> {
-        let (refusal, _) = self.refusal_now(core)?;
+    pub(crate) fn refusal_of_replica(
+        &self,
+        core: &Core,
+        link: LinkId,
+        trouble: Trouble,
+    ) -> Option<Unfit> {
+        let (refusal, _) = self.refusal_now(core, link)?;
         let text = match refusal {
             WriteRefusal::Disk if trouble.append_failed || trouble.snapshot_failed => {
                 "its disk rejects writes too"
@@ -164,47 +169,33 @@ impl Master {
         Some(Unfit::new(unfit::OTHER, text))
     }
 
-    /// Opens or closes the connection for writes, as the settings want it for the present master.
-    pub(crate) fn watch_writes(&self, core: &mut Core) {
-        let awake = core.awake();
-        let servers = self.replicas.values().map(|it| it.server.node.link);
-        let on = self.settings.write_check != WriteCheck::No;
-        let own = (self.server.node.link, on);
-        for (id, on) in servers.map(|id| (id, false)).chain([own]) {
-            if let Some(link) = core.links.get_mut(&id) {
-                link.watch_writes(on, awake, &mut core.out);
-                core.touch(Key::Link(id));
-            }
-        }
-    }
-
-    /// Forgets what is known: another server is master, or an operator changed what is checked.
-    pub(crate) fn forget_writes(&mut self, core: &mut Core, replaced: bool) {
-        let before = self.writes.replaced;
-        self.writes = Writes {
-            replaced: if replaced { Some(core.now) } else { before },
-            ..Writes::default()
+    /// Discards all observations. `is_replaced` means that the master was replaced for its refusals.
+    pub(crate) fn reset(&mut self, now: Time, is_replaced: bool) {
+        *self = Self {
+            replaced: if is_replaced {
+                Some(now)
+            } else {
+                self.replaced
+            },
+            ..Self::default()
         };
-        self.watch_writes(core);
-        core.touch(Key::Node(self.id, Who::Master));
     }
 
     /// The process behind the master is another one: what the last one said is void.
     pub(crate) fn forget_refusals(&mut self) {
-        (self.writes.probe, self.writes.ping, self.writes.info) = (None, None, None);
+        (self.probe, self.ping, self.info) = (None, None, None);
     }
 
     /// The master answered PING.
     pub(crate) fn note_ping(&mut self, awake: Time, reply: PingReply) {
         match reply {
             PingReply::Misconf => {
-                self.writes
-                    .tell(Source::Ping, awake, Some(WriteRefusal::Disk));
+                self.observe(Source::Ping, awake, Some(WriteRefusal::Disk));
             }
             PingReply::Pong => {
-                self.writes.tell(Source::Ping, awake, None);
+                self.observe(Source::Ping, awake, None);
                 // A master whose disk refuses would not say so.
-                let probe = &mut self.writes.probe;
+                let probe = &mut self.probe;
                 *probe = probe.filter(|observed| observed.refusal != WriteRefusal::Disk);
             }
             PingReply::Loading
@@ -219,72 +210,59 @@ impl Master {
     pub(crate) fn note_trouble(&mut self, awake: Time, info: &Info) {
         let failed = info.trouble.append_failed;
         let refusal = failed.then_some(WriteRefusal::Disk);
-        self.writes.tell(Source::Info, awake, refusal);
+        self.observe(Source::Info, awake, refusal);
     }
 
     /// The master answered a write that changes nothing.
-    pub(crate) fn note_probe(&mut self, core: &mut Core, probe: WriteProbe) {
-        let awake = core.awake();
+    pub(crate) fn note_probe(&mut self, awake: Time, probe: WriteProbe) -> Option<CannotTell> {
         match probe {
             WriteProbe::Accepted => {
                 self.forget_refusals();
-                self.writes.cannot_tell = None;
+                self.cannot_tell = None;
             }
             WriteProbe::Refused(refusal) => {
-                self.writes.tell(Source::Probe, awake, Some(refusal));
-                self.writes.cannot_tell = None;
+                self.observe(Source::Probe, awake, Some(refusal));
+                self.cannot_tell = None;
             }
             WriteProbe::CannotTell(why) => {
-                self.writes.probe = None;
-                if self.writes.cannot_tell.replace(why) != Some(why) {
-                    let inst = self.inst(&Who::Master);
-                    let payload = format!("{inst} #{}", why.as_str());
-                    self.tell(core, "+master-write-check-blind", payload);
+                self.probe = None;
+                if self.cannot_tell.replace(why) != Some(why) {
+                    return Some(why);
                 }
             }
             WriteProbe::NotNow => {}
         }
-        core.touch(Key::Node(self.id, Who::Master));
+        None
     }
 
     /// The refusal that is reported, while the master can be heard.
-    pub(crate) fn reported_refusal(&self) -> Option<WriteRefusal> {
-        self.writes.reported
+    pub(crate) const fn reported(&self) -> Option<WriteRefusal> {
+        self.reported
     }
 
-    /// Reports refusals and their end. When there is something to do next.
-    pub(crate) fn judge_writes(&mut self, core: &mut Core) -> Option<Time> {
-        let info_for = 2 * core.timing.info_period;
-        let next = self.writes.expire(core.awake(), info_for);
+    /// Updates the reported refusal. Returns the change, if any, and when to update again.
+    pub(crate) fn update(&mut self, core: &Core, link: LinkId) -> (Option<Change>, Option<Time>) {
+        let next = self.expire(core.awake(), 2 * core.timing.info_period);
         let next = next.map(|at| core.real(at));
-        if !core.link_is_up(self.server.node.link) {
-            return next;
+        if !core.link_is_up(link) {
+            return (None, next);
         }
-        match (self.refusal_now(core), self.writes.reported) {
+        match (self.refusal_now(core, link), self.reported) {
             (Some((refusal, _)), reported) => {
-                self.writes.fine_since = None;
-                if reported != Some(refusal) {
-                    self.writes.reported = Some(refusal);
-                    self.tell_writes(core, "+master-write-refused", refusal);
-                }
-                next
+                self.fine_since = None;
+                self.reported = Some(refusal);
+                let is_new = reported != Some(refusal);
+                (is_new.then_some(Change::Began(refusal)), next)
             }
             (None, Some(refusal)) => {
-                let over = *self.writes.fine_since.get_or_insert(core.now) + OVER_AFTER;
+                let over = *self.fine_since.get_or_insert(core.now) + OVER_AFTER;
                 if over > core.now {
-                    return sooner(next, Some(over));
+                    return (None, sooner(next, Some(over)));
                 }
-                self.writes.reported = None;
-                self.tell_writes(core, "-master-write-refused", refusal);
-                next
+                self.reported = None;
+                (Some(Change::Ended(refusal)), next)
             }
-            (None, None) => next,
+            (None, None) => (None, next),
         }
-    }
-
-    fn tell_writes(&self, core: &mut Core, event: &'static str, refusal: WriteRefusal) {
-        let payload = format!("{} #{}", self.inst(&Who::Master), refusal.as_str());
-        self.tell(core, event, payload);
-        core.touch(Key::Master(self.id));
     }
 }

@@ -4,8 +4,6 @@
 //! has become shorter is the only sign that the last writes are gone.
 
 use crate::info::Info;
-use crate::instance::Replica;
-use crate::master::Master;
 
 /// The append-only file of one server.
 #[derive(Debug, Default)]
@@ -31,23 +29,9 @@ impl Aof {
         }
         self.bytes = info.aof_bytes;
     }
-}
 
-impl Master {
-    /// Describes what the file of a restarted master with an in-sync set has lost.
-    pub(super) fn aof_shrinkage(&self) -> Option<String> {
-        let lost = self
-            .server
-            .aof
-            .lost
-            .filter(|lost| *lost > 0 && self.set().is_some())?;
-        Some(format!("its append-only file is {lost} bytes shorter"))
-    }
-
-    /// Returns true if a member has restarted with its whole file, and the master has not.
-    pub(super) fn has_better_aof(&self, replica: &Replica) -> bool {
-        self.aof_shrinkage().is_some()
-            && replica.server.aof.lost == Some(0)
-            && !self.is_outside_set(replica)
+    /// Returns the bytes that it lost in the last restart; `None` if that is unknown.
+    pub(crate) const fn lost(&self) -> Option<u64> {
+        self.lost
     }
 }

@@ -8,10 +8,9 @@
 
 use std::time::Duration;
 
+use super::Peers;
 use crate::core::Core;
 use crate::ids::SentinelId;
-use crate::instance::Peer;
-use crate::master::Master;
 
 /// All ranks of a quorum of the usual size stand within this time.
 const SPREAD: Duration = Duration::from_millis(45);
@@ -24,17 +23,13 @@ const SLOW_MAX: Duration = Duration::from_millis(100);
 /// The random part of the delay, in milliseconds: for sentinels that see different orders.
 const JITTER_MS: u64 = 3;
 
-impl Master {
+impl Peers {
     /// How long this sentinel waits before it stands.
-    pub(crate) fn candidacy_delay(&self, core: &mut Core) -> Duration {
+    pub(crate) fn candidacy_delay(&self, core: &mut Core, name: &str) -> Duration {
         let jitter = core.random_ms(0, JITTER_MS);
-        let reachable = |(_, peer): &(&SentinelId, &Peer)| {
-            peer.node.s_down.is_none() && core.link_is_up(peer.node.link)
-        };
-        let others = self.peers.iter().filter(reachable).map(|(id, _)| id);
-        let others: Vec<&SentinelId> = others.collect();
-        let own = weight(&core.settings.myid, &self.name);
-        let before = others.iter().filter(|id| weight(id, &self.name) < own);
+        let others: Vec<&SentinelId> = self.reachable(core).collect();
+        let own = weight(&core.settings.myid, name);
+        let before = others.iter().filter(|id| weight(id, name) < own);
         let rank = u32::try_from(before.count()).unwrap_or(u32::MAX);
         let steps = u32::try_from(others.len()).unwrap_or(u32::MAX);
         step(steps, core.disk.took()).saturating_mul(rank) + jitter

@@ -1,0 +1,185 @@
+//! The stage of this sentinel's own failover. [`crate::failover`] has the steps between the stages.
+
+use codis_core::addr::Addr;
+use codis_core::epoch::Epoch;
+use codis_core::history::Loss;
+use codis_core::time::Time;
+
+use crate::ids::CommandId;
+
+/// What this sentinel is doing about a master.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Course {
+    Idle,
+    /// It starts an election at `at`. Until `probes_until` it may also wait for the result of one
+    /// more connection attempt to the master.
+    Candidate {
+        at: Time,
+        probes_until: Time,
+    },
+    /// Its own failover is in progress.
+    Failover(Failover),
+}
+
+/// A failover in progress.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Failover {
+    pub(crate) epoch: Epoch,
+    /// An operator requested it.
+    pub(crate) forced: bool,
+    /// It re-elects the current master.
+    pub(crate) confirms: bool,
+    /// The master hands over by itself.
+    pub(crate) coordinated: bool,
+    /// The replica that the operator named.
+    pub(crate) target: Option<Addr>,
+    /// The data that the chosen replica is missing.
+    pub(crate) loss: Option<Loss>,
+    pub(crate) started: Time,
+    /// When the current stage began.
+    pub(crate) since: Time,
+    pub(crate) stage: Stage,
+}
+
+/// The stages of a failover.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Stage {
+    /// Collects votes.
+    WaitStart { ends: Time },
+    /// Verifies the in-sync set before the master is re-elected.
+    CheckSet(Check),
+    /// Collects the replicas' INFO.
+    SelectSlave { fresh_by: Time },
+    /// Sends the promotion as soon as the replica's link is up.
+    SendSlaveofNoOne { to: Addr, until: Time },
+    /// Waits for the replica's INFO to show the promotion.
+    WaitPromotion { to: Addr, until: Time, order: Order },
+    /// The replica is master; the other replicas are being reconfigured.
+    ReconfSlaves,
+}
+
+/// What the leader checks before it stores a new in-sync set.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Check {
+    /// The last command before the votes were complete.
+    pub(crate) after: CommandId,
+    /// The master's offset, once it has reported.
+    pub(crate) offset: Option<u64>,
+    pub(crate) until: Time,
+}
+
+/// The state of the promotion command.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Order {
+    Sent(CommandId),
+    Answered,
+}
+
+impl Course {
+    pub(crate) const fn failover(&self) -> Option<&Failover> {
+        match self {
+            Self::Failover(failover) => Some(failover),
+            Self::Idle | Self::Candidate { .. } => None,
+        }
+    }
+
+    /// Returns the chosen replica, until it is promoted.
+    pub(crate) fn chosen(&self) -> Option<&Addr> {
+        self.failover()?.chosen()
+    }
+
+    /// Returns the epoch for which votes are being collected.
+    pub(crate) fn election_epoch(&self) -> Option<Epoch> {
+        let failover = self.failover()?;
+        failover.awaits_votes().then_some(failover.epoch)
+    }
+
+    /// Returns true between our election and the promotion. A vote for another leader in that time
+    /// would promote two replicas.
+    pub(crate) fn is_leading(&self) -> bool {
+        self.failover()
+            .is_some_and(|failover| match failover.stage {
+                Stage::CheckSet(_)
+                | Stage::SelectSlave { .. }
+                | Stage::SendSlaveofNoOne { .. }
+                | Stage::WaitPromotion { .. } => true,
+                Stage::WaitStart { .. } | Stage::ReconfSlaves => false,
+            })
+    }
+
+    /// Returns true if the master was ordered to hand over, and the result is not known yet.
+    pub(crate) fn hands_over(&self) -> bool {
+        let failover = self.failover();
+        failover.is_some_and(|it| it.coordinated && matches!(it.stage, Stage::WaitPromotion { .. }))
+    }
+
+    pub(crate) fn enter(&mut self, now: Time, stage: Stage) {
+        if let Self::Failover(failover) = self {
+            failover.stage = stage;
+            failover.since = now;
+        }
+    }
+
+    pub(crate) const fn set_loss(&mut self, loss: Option<Loss>) {
+        if let Self::Failover(failover) = self {
+            failover.loss = loss;
+        }
+    }
+
+    pub(crate) const fn set_coordinated(&mut self, coordinated: bool) {
+        if let Self::Failover(failover) = self {
+            failover.coordinated = coordinated;
+        }
+    }
+
+    /// Replaces the state of the promotion command if that command is `sent`. Returns the chosen
+    /// replica in that case.
+    pub(crate) fn update_order(&mut self, sent: CommandId, next: Order) -> Option<Addr> {
+        if let Self::Failover(failover) = self
+            && let Stage::WaitPromotion { to, order, .. } = &mut failover.stage
+            && *order == Order::Sent(sent)
+        {
+            *order = next;
+            return Some(to.clone());
+        }
+        None
+    }
+
+    /// Records that the master has processed the hand-over command, so that only later INFO counts.
+    pub(crate) fn note_hand_over_started(&mut self, now: Time) {
+        if let Self::Failover(failover) = self
+            && let Stage::WaitPromotion { order, .. } = &mut failover.stage
+        {
+            *order = Order::Answered;
+            failover.since = now;
+        }
+    }
+}
+
+impl Failover {
+    pub(crate) const fn awaits_votes(&self) -> bool {
+        matches!(self.stage, Stage::WaitStart { .. })
+    }
+
+    /// Returns the name of the stage in `SENTINEL MASTER`.
+    pub(crate) const fn state(&self) -> &'static str {
+        match self.stage {
+            Stage::WaitStart { .. } | Stage::CheckSet(_) => "wait_start",
+            Stage::SelectSlave { .. } => "select_slave",
+            Stage::SendSlaveofNoOne { .. } => "send_slaveof_noone",
+            Stage::WaitPromotion { .. } => "wait_promotion",
+            Stage::ReconfSlaves => "reconf_slaves",
+        }
+    }
+
+    /// Returns the chosen replica, until it is promoted.
+    pub(crate) const fn chosen(&self) -> Option<&Addr> {
+        match &self.stage {
+            Stage::SendSlaveofNoOne { to, .. } | Stage::WaitPromotion { to, .. } => Some(to),
+            Stage::WaitStart { .. }
+            | Stage::CheckSet(_)
+            | Stage::SelectSlave { .. }
+            | Stage::ReconfSlaves => None,
+        }
+    }
+}

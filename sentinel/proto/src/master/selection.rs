@@ -1,0 +1,76 @@
+//! An operator's influence on the choice of a replica, and the result of the last choice.
+//! [`crate::candidate`] has the rules.
+
+use codis_core::addr::Addr;
+use codis_core::epoch::Epoch;
+use codis_core::time::Time;
+use codis_core::topology::Refusal;
+
+use crate::view::PastRefusal;
+
+/// The state of replica selection.
+#[derive(Debug, Default)]
+pub(crate) struct Selection {
+    /// The replica whose promotion an operator is forcing, until that attempt ends.
+    forced: Option<Addr>,
+    /// An operator's request waits for fresh INFO until this time.
+    refresh_until: Time,
+    /// Why replicas were refused in the last failover.
+    refusals: Vec<Refusal>,
+    /// The time and the epoch of that failover's choice.
+    chosen_at: Option<(Time, Epoch)>,
+}
+
+impl Selection {
+    pub(crate) fn is_forced(&self, addr: &Addr) -> bool {
+        self.forced.as_ref() == Some(addr)
+    }
+
+    pub(crate) fn force(&mut self, addr: Addr) {
+        self.forced = Some(addr);
+    }
+
+    pub(crate) fn stop_forcing(&mut self) {
+        self.forced = None;
+    }
+
+    pub(crate) const fn refresh_until(&mut self, until: Time) {
+        self.refresh_until = until;
+    }
+
+    /// Returns true while an operator's request waits for fresh INFO.
+    pub(crate) fn is_refreshing(&self, now: Time) -> bool {
+        now < self.refresh_until
+    }
+
+    pub(crate) fn refusals(&self) -> &[Refusal] {
+        &self.refusals
+    }
+
+    /// Returns why a replica was refused in the last failover.
+    pub(crate) fn past_refusal(&self, now: Time, addr: &Addr) -> Option<PastRefusal> {
+        let refusal = self.refusals.iter().find(|it| it.addr == *addr)?;
+        let (at, epoch) = self.chosen_at?;
+        Some(PastRefusal {
+            reason: refusal.reason.clone(),
+            age: now.since(at),
+            epoch,
+        })
+    }
+
+    /// Records the refusals of a choice.
+    pub(crate) fn record(&mut self, now: Time, epoch: Epoch, refusals: Vec<Refusal>) {
+        self.refusals = refusals;
+        self.chosen_at = Some((now, epoch));
+    }
+
+    /// Records that the master refused to hand over.
+    pub(crate) fn record_master_refusal(&mut self, refusal: Refusal) {
+        self.refusals = vec![refusal];
+    }
+
+    pub(crate) fn clear_refusals(&mut self) {
+        self.refusals.clear();
+        self.chosen_at = None;
+    }
+}
