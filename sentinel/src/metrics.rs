@@ -1,8 +1,8 @@
 //! Metrics for Prometheus, on a port of their own (`sentinel metrics-port`).
 //!
-//! A scrape asks the event loop for its [`SentinelMetrics`] and waits a bounded time; the text is
-//! made outside of the loop. `exporter` has the names of the redis_exporter, `own` those that only
-//! this sentinel has, which start with `codis_sentinel_`.
+//! A scrape requests [`SentinelMetrics`] from the event loop, with a timeout; the text is rendered
+//! outside the loop. `exporter` has the metric names of redis_exporter, and `own` those that start
+//! with `codis_sentinel_`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,18 +12,18 @@ mod families;
 mod own;
 pub mod serve;
 
-/// What the event loop knows at the moment of a scrape.
+/// The event loop's state at the time of a scrape.
 #[derive(Clone, Debug, Default)]
 pub struct SentinelMetrics {
     /// The monitored masters.
     pub masters: Vec<MasterMetrics>,
     /// In TILT.
     pub tilt: bool,
-    /// How often it went into TILT.
+    /// How often it has entered TILT.
     pub tilts: u64,
-    /// Scripts that run.
+    /// Running scripts.
     pub scripts_running: usize,
-    /// Scripts that run or wait.
+    /// Running and queued scripts.
     pub scripts_queued: usize,
     /// Failures to simulate, as INFO shows them.
     pub simulated: u8,
@@ -39,19 +39,19 @@ pub struct SentinelMetrics {
     pub commands: u64,
     /// Connections accepted.
     pub connections: u64,
-    /// Connections refused for the limit.
+    /// Connections refused because of the client limit.
     pub rejected: u64,
-    /// Subscribers cut off for what they left unread.
+    /// Subscribers disconnected for reading too slowly.
     pub cut_off: u64,
     /// Events published, by name.
     pub events: BTreeMap<&'static str, u64>,
     /// Writes of the state that failed.
     pub persist_failures: u64,
-    /// The last write of the state failed, so nothing is voted for.
+    /// The last write of the state failed, so this sentinel does not vote.
     pub disk_refuses: bool,
 }
 
-/// What is known of one master.
+/// The metrics of one master.
 #[derive(Clone, Debug, Default)]
 pub struct MasterMetrics {
     /// Its name.
@@ -62,7 +62,7 @@ pub struct MasterMetrics {
     pub s_down: bool,
     /// O_DOWN.
     pub o_down: bool,
-    /// A failover is under way.
+    /// A failover is in progress.
     pub failing_over: bool,
     /// A failover could not succeed now.
     pub blocked: bool,
@@ -86,14 +86,14 @@ pub struct MasterMetrics {
     pub config_epoch: u64,
     /// The highest epoch at which this sentinel voted about it.
     pub fence_epoch: u64,
-    /// The last failover that moved it.
+    /// The last failover that changed its address.
     pub last_failover: Option<LastFailover>,
 }
 
-/// A failover that moved a master.
+/// A failover that changed a master's address.
 #[derive(Clone, Debug, Default)]
 pub struct LastFailover {
-    /// When it began, after 1970.
+    /// When it began, as Unix time.
     pub start: Duration,
     /// When each stage was reached for the first time, after the beginning.
     pub stages: Vec<(String, Duration)>,

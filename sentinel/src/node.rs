@@ -1,8 +1,8 @@
-//! The event loop: one task that owns the machine and everything that the machine's orders touch.
+//! The event loop: one task that owns the machine and executes its effects.
 //!
-//! Nothing in here waits for anything but the next event. Connections, disk, scripts and clients
-//! are tasks that talk to the loop by bounded queues; when several have something to say, links
-//! come first, since down detection depends on them, and clients last.
+//! The loop waits only for its next event. Connections, disk, scripts and clients are tasks that
+//! communicate with it over bounded queues. If several are ready, links come first, because down
+//! detection depends on them, and clients last.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,19 +44,19 @@ mod waits;
 use deferred::DeferredFailover;
 use waits::Waits;
 
-/// Clients' calls that are taken without looking at anything else.
+/// The most client calls that are handled in a row, before other sources are polled.
 const CALLS_IN_A_ROW: usize = 64;
 
 /// Why the loop ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum End {
-    /// Somebody asked for it.
+    /// A signal or a client requested it.
     Orderly,
     /// A simulated failure.
     Simulated,
 }
 
-/// What the loop is made of.
+/// The components of the loop.
 #[derive(Debug)]
 pub struct Parts {
     /// The origin of the machine's clock.
@@ -65,7 +65,7 @@ pub struct Parts {
     pub machine: Machine,
     /// The settings without a master.
     pub globals: Globals,
-    /// What else goes into the file.
+    /// The other contents of the file.
     pub written: Written,
     /// Signals to the process.
     pub signals: Signals,
@@ -73,23 +73,23 @@ pub struct Parts {
     pub source: Option<Source>,
     /// The encryption of links.
     pub tls: Arc<Tls>,
-    /// Where the state goes.
+    /// Writes the state.
     pub writer: Writer,
     /// The last failovers.
     pub history: History,
-    /// What became of the state.
+    /// The results of state writes.
     pub persisted: mpsc::Receiver<Persisted>,
-    /// What looks names up.
+    /// Resolves host names.
     pub resolver: Resolver,
-    /// What came of it.
+    /// The resolver's answers.
     pub names: mpsc::Receiver<resolver::Answer>,
-    /// What sessions share.
+    /// The state that sessions share.
     pub shared: Arc<Shared>,
-    /// What sessions want.
+    /// Calls from sessions.
     pub calls: mpsc::Receiver<Call>,
     /// Facts about the process.
     pub process: Process,
-    /// Who is told of the end.
+    /// Is notified of the shutdown.
     pub supervisor: Option<Supervisor>,
     /// The log.
     pub log: Log,
@@ -119,7 +119,7 @@ pub struct Node {
     simulated: Simulated,
     tilt_since: Option<Time>,
     tilts: u64,
-    /// Events told, by name.
+    /// Events published, by name.
     events: BTreeMap<&'static str, u64>,
     /// Writes of the state that failed.
     persist_failures: u64,
@@ -128,7 +128,7 @@ pub struct Node {
     end: Option<End>,
 }
 
-/// Where events come from.
+/// The sources of events.
 #[derive(Debug)]
 struct Inlets {
     signals: Signals,
@@ -139,7 +139,7 @@ struct Inlets {
     calls: mpsc::Receiver<Call>,
 }
 
-/// Runs until the process is to end.
+/// Runs until shutdown.
 pub async fn run(parts: Parts) -> End {
     let (links, link_reports) = Links::new();
     let (scripts, script_reports) = Scripts::new();
@@ -230,12 +230,12 @@ impl Node {
         }
     }
 
-    /// The moment for the machine.
+    /// Returns the current time on the machine's clock.
     fn now(&self) -> Time {
         Time::from_origin(self.origin.elapsed())
     }
 
-    /// When something is due even if nothing happens.
+    /// Returns the next deadline.
     fn next_wake(&self) -> Instant {
         const FAR: std::time::Duration = std::time::Duration::from_secs(3600);
         let at = |time: Time| self.origin.checked_add(time.since_origin());
@@ -255,7 +255,7 @@ impl Node {
         }
     }
 
-    /// SIGHUP: opens the log again, and reads certificates again.
+    /// Handles SIGHUP: reopens the log and reloads the certificates.
     fn hang_up(&self) {
         self.log.reopen();
         if !self.tls.is_used() {
@@ -299,7 +299,7 @@ impl Node {
         }
     }
 
-    /// Tells the machine of a hello that can be true.
+    /// Passes a hello to the machine, unless its epochs are implausible.
     fn hear(&mut self, now: Time, hello: Hello) {
         let seen = self.machine.current_epoch();
         let told = [hello.current_epoch, hello.config_epoch];
@@ -324,7 +324,7 @@ impl Node {
         }
         let ok = result.is_ok();
         let error = result.err().map(|error| error.to_string());
-        // Once for each reason, not for each try.
+        // Logged once per cause, not per attempt.
         if let Some(error) = &error
             && self.disk_error.as_ref() != Some(error)
         {
@@ -339,7 +339,7 @@ impl Node {
             .handle_input(self.now(), Input::Persisted { id, ok });
     }
 
-    /// A name was looked up.
+    /// Handles a resolver's answer.
     fn resolved(&mut self, answer: resolver::Answer) {
         self.resolver.answered(&answer);
         let resolver::Answer { host, answers, .. } = answer;
@@ -351,7 +351,7 @@ impl Node {
         self.take_requests(&host);
     }
 
-    /// Carries out the requests that waited for a name, or refuses them.
+    /// Executes or refuses the requests that waited for a host name.
     fn take_requests(&mut self, host: &str) {
         let known = self.machine.knows_host(host);
         for request in self.waits.resolved(host) {
@@ -366,7 +366,7 @@ impl Node {
 
     fn called(&mut self, call: Call) {
         match call {
-            // A scrape that was given up needs no answer.
+            // A cancelled scrape needs no answer.
             Call::Metrics(answer) => drop(answer.send(self.metrics())),
             Call::Gone(session) => self.hub.forget(session),
             Call::Request(request) => self.requested(request),
@@ -386,7 +386,7 @@ impl Node {
         self.carry_out_request(request, false);
     }
 
-    /// Carries out a request, perhaps after the servers concerned were asked anew.
+    /// Executes a request. `is_retry` is true if it was deferred until the servers sent fresh INFO.
     fn carry_out_request(&mut self, request: Request, has_asked_anew: bool) {
         let now = self.now();
         let mut context = Context {
@@ -407,7 +407,7 @@ impl Node {
         };
         let outcome = commands::run(&mut context, &request);
         self.conclude(now, outcome, request);
-        // What one client asked for is done before the next one's request.
+        // One client's effects are executed before the next client's request.
         self.carry_out_all();
     }
 

@@ -25,8 +25,8 @@ pub enum Profile {
     Everything,
     /// Some sentinels, up to all but one, behave like stock; what strikes is what TCP lets through.
     Mixed,
-    /// Even and odd quorums of up to seven that all see the same in the same moment, on lines so
-    /// long that whoever stands cannot know of the others: votes split.
+    /// Even and odd quorums of up to seven detect a failure at the same moment, over links so slow
+    /// that candidates cannot see each other: votes split.
     Votes,
     /// Sentinels stop in the midst of what they do, and their clocks jump and stand still.
     Stall,
@@ -34,7 +34,7 @@ pub enum Profile {
     Restart,
     /// Servers answer and do not work: they refuse writes, or PING itself.
     Sick,
-    /// Whoever is gone for some seconds is forgotten, and comes back.
+    /// Instances that are down for some seconds are forgotten, and then return.
     Forget,
     /// One sentinel at a time comes back without its state, or with an older one.
     Amnesia,
@@ -48,8 +48,8 @@ pub enum Profile {
     Dashboards,
     /// Dashboards are stopped past their lease, and their clocks run 5 % fast or slow.
     Pause,
-    /// Dashboards are suspended with their machines, whose clocks stand still: they go on in the
-    /// belief that they lead, and only the store and the proxies know better.
+    /// Dashboards are suspended together with their clocks. They resume as if they still led, and
+    /// only the store and the proxies reject them.
     Suspend,
     /// Acknowledgements of the store are lost before and after the effect; it is slow, or gone.
     Store,
@@ -73,7 +73,7 @@ pub enum Profile {
     Fleet,
     /// Orders come late, after another dashboard leads.
     Late,
-    /// Most of these at once, while keys migrate between codis-servers.
+    /// Most of these at once, while keys migrate between servers of codis-server 3.2.
     Migrate,
     /// The same with servers that have no commands for slots: these move as whole copies.
     Whole,
@@ -199,7 +199,8 @@ impl fmt::Display for Profile {
 pub enum Parts {
     /// Quorums of sentinels that fail masters over, without a dashboard.
     Sentinels,
-    /// Dashboards that move slots and promote, with their store and proxies, without sentinels.
+    /// Dashboards that migrate slots and promote replicas, with their store and proxies, without
+    /// sentinels.
     Topom,
     /// Sentinels, dashboards, proxies with leases, and servers started by `codis-server-start`.
     Product,

@@ -16,15 +16,16 @@ use crate::master::Master;
 use crate::schedule::Who;
 use crate::unfit::{self, Unfit};
 
-/// Its link to the master was lost no longer before the master's S_DOWN, in down-afters.
+/// How long a candidate's link may have been down before the master's S_DOWN, in multiples of
+/// down-after.
 const LINK_DOWN_AFTERS: u32 = 10;
 
-/// Candidates in order, best first: one that follows rather than one that says it is a master, more
-/// data where a loss is at stake, the lower priority number, the higher offset, the smaller run id.
+/// The sort key of a candidate, best first: the replica role before the master role, more data if a
+/// loss is possible, the lower priority number, the higher offset, the smaller run id.
 pub(crate) type Rank = (bool, Option<Standing>, u32, Reverse<u64>, bool, String);
 
 impl Master {
-    /// Chooses the best replica, or judges the one that an operator named. Keeps the refusals.
+    /// Chooses the best replica, or checks the one that an operator named. Records the refusals.
     pub(crate) fn choose(&mut self, core: &Core, target: Option<&Addr>) -> Option<Addr> {
         let mut refused = Vec::new();
         let mut fit = Vec::new();
@@ -48,7 +49,7 @@ impl Master {
         best
     }
 
-    /// Why a replica may not be promoted now: the first reason.
+    /// Returns the first reason why a replica cannot be promoted now.
     pub(crate) fn refusal(&self, core: &Core, replica: &Replica) -> Option<Unfit> {
         let is_forced = self.selection.is_forced(&replica.server.node.addr);
         let accepts_loss = is_forced && self.server.node.s_down.is_some();
@@ -56,7 +57,7 @@ impl Master {
         reasons.find(|reason| !(reason.is_lossy && accepts_loss))
     }
 
-    /// All the reasons why a replica may not be promoted now.
+    /// Returns all reasons why a replica cannot be promoted now.
     pub(crate) fn refusals(&self, core: &Core, replica: &Replica) -> Vec<Unfit> {
         let node = &replica.server.node;
         let mut reasons = Vec::new();
@@ -121,7 +122,7 @@ impl Master {
         if is_member || self.promotes_members_only(core) {
             return reasons.extend((!is_member).then(|| self.refusal_by_set()));
         }
-        // It may have the last copy, so the rules for losses judge it when they apply.
+        // It may have the last copy, so the loss rules decide if they apply.
         if self.is_deposed(replica) && !self.guards_data() {
             let text = "it was master in an earlier epoch and still reports that role";
             reasons.push(Unfit::lossy(unfit::OTHER, text));
@@ -129,7 +130,7 @@ impl Master {
         reasons.extend(if self.guards_data() {
             self.refusal_by_loss(core, replica)
         } else if self.measures_lag() && self.restarts.lost_data().is_some() {
-            // Any data that the master lacks is better than none.
+            // Any data that the master has lost is better than none.
             None
         } else {
             let by_link = self.refusal_by_link(core, replica, info);
@@ -137,14 +138,14 @@ impl Master {
         });
     }
 
-    /// Whether it was master in an earlier epoch, and has not followed its successor since.
+    /// Returns true if it was master in an earlier epoch, and has not followed its successor since.
     pub(crate) fn is_deposed(&self, replica: &Replica) -> bool {
         let addr = &replica.server.node.addr;
         let is_master = replica.info().is_some_and(|it| it.role == Role::Master);
         is_master && self.config.is_former(addr) && !self.follows(addr) && !self.is_raised(replica)
     }
 
-    /// A replica whose promotion timed out has carried it out after all, and the master is still
+    /// Handles a replica that completed its promotion after the timeout, while the master is still
     /// down. It stays a candidate: the master may return with less data.
     pub(crate) fn note_late_promotion(&mut self, who: &Who) {
         let Who::Replica(addr) = who else {
@@ -159,13 +160,13 @@ impl Master {
         }
     }
 
-    /// Whether an operator has sent it `SLAVEOF NO ONE` since the master went down.
+    /// Returns true if an operator has sent it `SLAVEOF NO ONE` since the master went down.
     pub(crate) fn is_raised(&self, replica: &Replica) -> bool {
         let times = replica.server.raised.zip(self.server.node.s_down);
         times.is_some_and(|(raised, down)| raised >= down)
     }
 
-    /// Whether a replica has been without the master's data for too long.
+    /// Refuses a replica whose link to the master has been down for too long.
     fn refusal_by_link(&self, core: &Core, replica: &Replica, info: &Info) -> Option<Unfit> {
         let s_down = self.server.node.s_down;
         let down_for = s_down.map_or(Duration::ZERO, |at| core.age(at));
@@ -190,13 +191,14 @@ impl Master {
             || self.replicas.have_keys_besides(replica)
     }
 
-    /// Whether the master says that it follows `addr`: then that one has all that the master has.
+    /// Returns true if the master reports that it replicates from `addr`, which then has all its
+    /// data.
     pub(crate) fn follows(&self, addr: &Addr) -> bool {
         let info = self.server.info.as_ref().map(|(_, info)| info);
         info.is_some_and(|info| info.role == Role::Replica && info.master.as_ref() == Some(addr))
     }
 
-    /// The place of a replica among those that are fit.
+    /// Returns the sort key of a promotable replica.
     pub(crate) fn rank(&self, replica: &Replica) -> Rank {
         let run_id = replica.server.run_id.to_ascii_lowercase();
         let (master, priority) = replica.info().map_or((true, u32::MAX), |info| {
@@ -207,8 +209,8 @@ impl Master {
         (master, data, priority, offset, run_id.is_empty(), run_id)
     }
 
-    /// For how long the master may have been taking no writes because it is a replica itself: no
-    /// replica has missed anything in that time.
+    /// Returns how long the master may have been a replica itself. It accepted no writes in that
+    /// time, so no replica has missed any.
     fn idle_for(&self, core: &Core) -> Duration {
         match self.server.role {
             Role::Master => Duration::ZERO,

@@ -1,12 +1,12 @@
 //! Down detection.
 //!
-//! S_DOWN, our own judgement: nothing that proves life came for down-after, on a clock that counts
-//! only while we could hear. PING goes out ten times within down-after, so a server that dies is
-//! S_DOWN no later than down-after afterwards, and never earlier than down-after after the last
-//! proof of life. With `refused-after-milliseconds` a master whose connections are refused for
-//! that long is S_DOWN before; as that may be the fault of one host's network, only a majority of
-//! the sentinels, none of which reached the master since, can make O_DOWN of it until down-after
-//! has passed. O_DOWN, the judgement of many: enough sentinels say S_DOWN about a master.
+//! S_DOWN is this sentinel's own verdict: no valid reply arrived for down-after, measured on a
+//! clock that stops while this process is stalled. PING is sent ten times per down-after, so a
+//! server is S_DOWN at most down-after after it dies, and at least down-after after its last valid
+//! reply. With `refused-after-milliseconds`, a master that refuses connections for that long is
+//! S_DOWN earlier. One host's network may be the cause, so until down-after has passed this leads
+//! to O_DOWN only if a majority of the sentinels agree and none has reached the master since.
+//! O_DOWN is the shared verdict: enough sentinels report S_DOWN for a master.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ use crate::settings::WriteCheck;
 const LOAD_MAX: Duration = Duration::from_secs(1);
 
 impl Master {
-    /// Judges S_DOWN of one instance. When silence will have lasted long enough.
+    /// Updates S_DOWN of one instance. Returns when it becomes S_DOWN if nothing changes.
     pub(crate) fn judge_s_down(&mut self, core: &mut Core, who: &Who) -> Option<Time> {
         let node = self.node(who)?;
         let (silence_over, was) = (self.silence_over(core, node), node.s_down);
@@ -51,12 +51,12 @@ impl Master {
         }
     }
 
-    /// When nothing will have proven life for down-after.
+    /// Returns when an instance will have been silent for down-after.
     pub(crate) fn silence_over(&self, core: &Core, node: &Node) -> Time {
         core.real(node.silent_since(core) + self.settings.down_after)
     }
 
-    /// When connections to the master had been refused for long enough.
+    /// Returns when connections to the master have been refused for long enough.
     fn refused_at(&self, core: &Core, who: &Who) -> Option<Time> {
         let span = match self.replicas.values().any(|it| self.in_sync.is_member(it)) {
             true => self.settings.refusal_span(),
@@ -69,8 +69,8 @@ impl Master {
         refusals.lasted(span).map(|at| core.real(at))
     }
 
-    /// Until when S_DOWN of the master rests on refused connections alone. One sentinel may be
-    /// refused for reasons of its own, so until then a majority has to see the same.
+    /// Returns until when the master's S_DOWN is based only on refused connections. The cause may
+    /// be local to one sentinel, so until then a majority must agree.
     pub(crate) fn refused_until(&self, core: &Core) -> Option<Time> {
         let due = |at: Option<Time>| at.is_some_and(|at| at <= core.now);
         let over = self.silence_over(core, &self.server.node);
@@ -79,8 +79,8 @@ impl Master {
         (only && over > core.now).then_some(over)
     }
 
-    /// When a master that answers is S_DOWN all the same: it says that it is a replica, or it
-    /// restarted and does not get ready or lacks data, or takes no writes.
+    /// Returns when a master is S_DOWN although it answers: it reports the replica role, refuses
+    /// writes, or has restarted and is slow to load or has lost data.
     fn misfit_at(&self, core: &Core, who: &Who) -> Option<Time> {
         match who {
             Who::Replica(_) | Who::Peer(_) => None,
@@ -100,10 +100,10 @@ impl Master {
         }
     }
 
-    /// When a restarted master has been loading for too long beside a replica that has all its
-    /// data. A replica that is behind is no reason: the master is about to return with more.
+    /// Returns when a restarted master has been loading for too long while a replica has all its
+    /// data. A replica that is behind does not count: the master is about to return with more.
     fn slow_load_at(&self, core: &Core) -> Option<Time> {
-        // A report that ends the load is judged here before it ends the wait.
+        // The INFO that ends the load arrives here before it ends the restart check.
         let is_loading = self.server.info.as_ref().is_some_and(|(_, it)| it.loading);
         let since = self
             .restarts
@@ -161,7 +161,7 @@ impl Master {
         }
     }
 
-    /// Whether this sentinel tells others that the master is down.
+    /// Returns true if this sentinel reports the master as down to its peers.
     pub(crate) fn says_down(&self, core: &Core) -> bool {
         self.server.node.s_down.is_some() && !core.stall.is_tilt()
     }
@@ -250,14 +250,14 @@ impl Master {
         self.writes.unfit_at(core, link, &self.settings, held_until)
     }
 
-    /// Whether the master is S_DOWN although it answers, and must take no more writes once another
-    /// is master.
+    /// Returns true if the master is S_DOWN although it answers. It must stop accepting writes once
+    /// it is replaced.
     pub(crate) fn is_alive_but_unfit(&self, core: &Core) -> bool {
         let refuses = self.write_misfit_at(core).is_some_and(|at| at <= core.now);
         self.restarts.lost_data().is_some() || refuses
     }
 
-    /// Opens or closes the connection for writes, as the settings want it for the present master.
+    /// Opens or closes the connections for write probes, as the settings require.
     pub(crate) fn watch_writes(&self, core: &mut Core) {
         let awake = core.awake();
         let servers = self.replicas.values().map(|it| it.server.node.link);

@@ -1,11 +1,11 @@
-//! Candidacy and election: who leads the failover of a master.
+//! Leader election: which sentinel runs the failover of a master.
 //!
-//! A sentinel that sees O_DOWN waits for its turn ([`crate::master::peers`]), looks at the master once more
-//! meanwhile where that costs nothing, then raises the epoch, votes
-//! for itself, and asks the others once that vote is on disk. It leads when more than half of the
-//! known sentinels, and at least quorum, voted for it in that epoch. When nobody can win it tries
-//! again after a random pause with a higher epoch; when somebody else may have won it leaves that
-//! one the time to work.
+//! A sentinel that sees O_DOWN waits for its turn ([`crate::master::peers`]) and meanwhile probes
+//! the master once more, if that causes no delay. It then raises the epoch, votes for itself and
+//! requests the other votes. It is the leader once its own vote is on disk and a majority of the
+//! known sentinels, and at least the quorum, have voted for it in that epoch. After a split vote it
+//! retries with a higher epoch and a random backoff. If another sentinel may have won, it waits for
+//! that failover.
 
 use std::time::Duration;
 
@@ -25,20 +25,20 @@ const LOOK_MAX: Duration = Duration::from_millis(100);
 /// How often a sentinel checks whether a pause has ended while the master is down.
 const PAUSE_CHECK: Duration = Duration::from_millis(250);
 
-/// Where an election stands.
+/// The state of an election.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Tally {
     /// We have the votes.
     Won,
-    /// Votes that may still come could decide it for us.
+    /// Outstanding votes could still elect us.
     Open,
-    /// Somebody else may have won.
+    /// Another sentinel may have won.
     Theirs,
-    /// Nobody can win this epoch any more.
+    /// No candidate can win this epoch.
     Split,
 }
 
-/// Counts votes: ours, those that can still come, and the most that went to one other.
+/// Evaluates our votes, the outstanding ones, and those of the strongest rival.
 pub(crate) fn tally(needed: usize, ours: usize, open: usize, theirs: usize) -> Tally {
     if ours >= needed {
         Tally::Won
@@ -52,12 +52,12 @@ pub(crate) fn tally(needed: usize, ours: usize, open: usize, theirs: usize) -> T
 }
 
 impl Master {
-    /// Votes that elect a leader.
+    /// Returns the number of votes that elect a leader.
     pub(crate) fn votes_needed(&self) -> usize {
         self.majority().max(self.quorum as usize)
     }
 
-    /// Becomes a candidate when it is time to; when that is.
+    /// Becomes a candidate if an election is due. Otherwise returns when to check again.
     pub(crate) fn consider(&mut self, core: &mut Core) -> Option<Time> {
         let may_not = core.stall.is_tilt() || core.disk.refuses() || self.votes.is_abstaining();
         if may_not {
@@ -96,12 +96,12 @@ impl Master {
         wall.as_secs() < self.settings.paused_until && !endangers_replicas
     }
 
-    /// Raises the epoch, votes for us, and so opens a failover.
+    /// Raises the epoch, votes for this sentinel, and starts a failover.
     pub(crate) fn stand(&mut self, core: &mut Core, forced: bool, target: Option<Addr>) {
         self.open_election(core, forced, target, false);
     }
 
-    /// The same, to have the present master elected.
+    /// Starts an election that re-elects the current master.
     pub(crate) fn stand_to_confirm(&mut self, core: &mut Core) {
         self.open_election(core, false, None, true);
     }
@@ -137,7 +137,7 @@ impl Master {
         self.touch_servers(core);
     }
 
-    /// Counts the votes of the present attempt.
+    /// Counts the votes of the current attempt.
     pub(crate) fn count(&self, core: &Core, failover: &Failover) -> Tally {
         if !core.disk.is_durable(self.votes.durable_with()) || self.leased_until(core).is_some() {
             return Tally::Open;
@@ -176,7 +176,7 @@ impl Master {
     }
 }
 
-/// The most votes that went to one.
+/// Returns the highest number of votes for one candidate.
 fn most(votes: &[&SentinelId]) -> usize {
     let count = |id| votes.iter().filter(|other| *other == id).count();
     votes.iter().map(count).max().unwrap_or(0)

@@ -7,10 +7,11 @@
 //!   +---------+------------+-------------+----------------+------------------+---------------+
 //! ```
 //!
-//! Each step is taken as soon as its reason arrives, several in one sweep if need be. Until the
-//! promotion is seen a failover can be given up at any time; what was sent is then repaired as a
-//! replica that says it is a master. From the promotion on the address has changed for everybody,
-//! and the rest is to lead the other replicas to it.
+//! Each step is taken as soon as its condition holds, several in one sweep if possible. Until the
+//! promotion is observed, a failover can be aborted at any time; a replica that was already
+//! promoted is later reconfigured like any replica that reports the master role. After the
+//! promotion the address has changed for all clients, and the remaining work is to reconfigure the
+//! other replicas.
 
 use std::time::Duration;
 
@@ -34,28 +35,28 @@ pub(crate) const LEAD_TIME_MAX: Duration = Duration::from_secs(3);
 const FRESH_INFO_MAX: Duration = Duration::from_millis(100);
 /// The same where a late replica may have acknowledged writes, so that no other can be chosen.
 const FINAL_OFFSETS_MAX: Duration = Duration::from_millis(500);
-/// Replicas whose refusal is told when there is no candidate.
+/// The most refusals that are listed in the event when no replica can be promoted.
 const REASONS_MAX: usize = 8;
 /// A course takes fewer steps than this in one sweep.
 const STEPS_MAX: usize = 16;
 
-/// What a step came to.
+/// The result of a step.
 pub(crate) enum Next {
-    /// Something changed: look again.
+    /// The state changed: take another step.
     Again,
-    /// Nothing to do before that moment.
+    /// Nothing to do before this time.
     At(Option<Time>),
 }
 
 impl Master {
-    /// Takes every step that can be taken now. The next deadline.
+    /// Takes every step that is possible now. Returns the next deadline.
     pub(crate) fn advance(&mut self, core: &mut Core) -> Option<Time> {
         for _ in 0..STEPS_MAX {
             if let Next::At(at) = self.step(core) {
                 return at;
             }
         }
-        // Only attempts that end in the very moment they began can get here.
+        // Only attempts that end at the instant they start can get here.
         core.touch(Key::Master(self.id));
         None
     }
@@ -231,14 +232,14 @@ impl Master {
                 if waits || !core.link_is_up(link) {
                     return Next::At(Some(until));
                 }
-                // Lost with its connection: nobody knows whether it arrived.
+                // The connection was lost, so the command may not have arrived.
                 self.send_slaveof_noone(core, to, until, false)
             }
             Order::Answered => Next::At(Some(until)),
         }
     }
 
-    /// The chosen replica answered the order to become master, or the master that to hand over.
+    /// Handles the reply to the promotion command, or to the hand-over command.
     pub(crate) fn order_answered(
         &mut self,
         core: &mut Core,
@@ -258,13 +259,13 @@ impl Master {
         }
     }
 
-    /// The link of the chosen replica, while it may still become master in time.
+    /// Returns the link of the chosen replica, if it can still be promoted in time.
     fn candidate_link(&self, core: &Core, to: &Addr, until: Time) -> Option<LinkId> {
         let node = &self.replicas.get(to)?.server.node;
         (core.now < until && node.s_down.is_none()).then_some(node.link)
     }
 
-    /// Ends the attempt, and passes the replica over for a while.
+    /// Aborts the attempt, and skips the replica for a while.
     pub(crate) fn fail_candidate(&mut self, core: &mut Core, to: &Addr) -> Next {
         self.replicas.note_failed_promotion(core.now, to);
         self.abort(core, "-failover-abort-slave-timeout");
@@ -272,7 +273,7 @@ impl Master {
         Next::Again
     }
 
-    /// Gives a failover up before its promotion.
+    /// Aborts a failover before its promotion.
     pub(crate) fn abort(&mut self, core: &mut Core, event: &'static str) {
         let payload = self.inst(&Who::Master);
         self.abort_with(core, event, payload);

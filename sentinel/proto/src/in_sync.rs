@@ -29,7 +29,7 @@ impl Master {
         self.in_sync.set().is_some() || self.settings.wanted_min().is_some()
     }
 
-    /// Takes the set of the config epoch, after that epoch or its master has changed.
+    /// Adopts the set of the config epoch, after that epoch or its master has changed.
     pub(crate) fn adopt_set(&mut self, core: &mut Core, set: Option<InSyncSet>) {
         if set.is_none() && self.in_sync.set().is_none() {
             self.in_sync.clear_attempts();
@@ -65,7 +65,7 @@ impl Master {
         }
     }
 
-    /// Takes a set that is already on disk.
+    /// Adopts a set that is already on disk.
     pub(crate) fn restore_set(&mut self, core: &mut Core, set: Option<InSyncSet>) {
         for member in set.iter().flat_map(|set| &set.members) {
             self.add_replica(core, &member.addr);

@@ -1,14 +1,14 @@
-//! Leases for proxies, and what they mean for our votes.
+//! Write leases for proxies, and their effect on votes.
 //!
-//! A proxy writes to a master only with the leases of a majority of the sentinels. We grant one for
-//! the epoch of the master that we know, unless we have voted for another; and whoever asks for our
-//! vote gets its answer when the leases that we granted before have ended. So nobody writes to the
-//! old master any more when a leader has its votes (`docs/design/0015-leases.md`).
+//! A proxy writes to a master only with leases from a majority of the sentinels. A sentinel grants
+//! one for the master's config epoch, unless it has voted at a higher epoch. It sends a vote only
+//! after the leases that it granted earlier have ended. So no proxy writes to the old master once a
+//! leader has its votes (`docs/design/0015-leases.md`).
 //!
-//! An election that ends without a promotion leaves such votes behind, and no leases for a master
-//! that is there. Then we have it elected itself, at a new epoch. That needs the disks of a
-//! majority, so a vote that cannot have elected any sentinel blocks no lease: one that the disk
-//! refused and that was never sent, and our own in an attempt that we have given up.
+//! An election that ends without a promotion leaves such votes behind, which block the leases of a
+//! healthy master. The current master is then re-elected at a new epoch. That needs the disks of a
+//! majority, so a vote that cannot have elected a leader blocks no lease: one that the disk refused
+//! and that was never sent, or our own in an attempt that we aborted.
 
 mod fence;
 
@@ -31,15 +31,15 @@ use crate::master::course::{Course, Failover};
 use crate::master::leases::Lease;
 use crate::schedule::{Key, Who};
 
-/// Proxies whose last request is known.
+/// The most proxies whose last request is remembered.
 const KNOWN_MAX: usize = 4096;
 
-/// The number of the last request of each holder, and when it came.
+/// The sequence number and the arrival time of each holder's last request.
 #[derive(Debug, Default)]
 pub(crate) struct Holders(BTreeMap<String, (u64, Time)>);
 
 impl Holders {
-    /// Whether a request is later than all that came before.
+    /// Records a request. Returns true if it is newer than all earlier ones of its holder.
     fn hear(&mut self, now: Time, holder: &str, number: u64) -> bool {
         if let Some(known) = self.0.get_mut(holder) {
             let is_new = number > known.0;
@@ -58,10 +58,11 @@ impl Holders {
 }
 
 impl Machine {
-    /// A proxy asks for leases, or gives some back. The answers are in the order of the claims.
+    /// Handles a proxy's claims: lease requests, releases and reports. The answers are in the same
+    /// order.
     ///
-    /// A holder numbers its requests. One that was overtaken on its way changes nothing: it may
-    /// give back what a later one has asked for.
+    /// A holder numbers its requests. One that arrives out of order changes nothing, because it
+    /// might release a lease that a later one requested.
     pub fn lease(
         &mut self,
         now: Time,
@@ -150,7 +151,7 @@ impl Master {
         (sentinels / 2 + 1) + (recorded / 2 + 1) > recorded
     }
 
-    /// Checks whether the master is up without waiting for the next time that this is due.
+    /// Probes the master immediately.
     fn look_now(&self, core: &mut Core) {
         let link = self.server.node.link;
         if core.links.get_mut(&link).is_some_and(Link::look_now) {
@@ -183,8 +184,7 @@ impl Master {
             && self.leases.try_grant(core, &self.votes, holder, lease)
     }
 
-    /// Whether there is a higher epoch than that of the master that we know: that of a vote of
-    /// ours, or one that a proxy has heard of.
+    /// Returns true if one of our votes, or a proxy, has a higher epoch than the config epoch.
     fn is_unsettled(&self, core: &Core) -> bool {
         self.votes
             .binding_epoch(core, &self.course)
@@ -198,7 +198,7 @@ impl Master {
         self.is_unsettled(core) || (self.votes.epoch() > self.config.epoch() && may_help)
     }
 
-    /// Nothing is known of the leases of the last run.
+    /// Accounts for the leases of the previous run, which are not stored.
     pub(crate) fn forget_leases(&mut self, now: Time) {
         self.leases
             .restore(now, self.settings.lease, self.config.epoch());
@@ -208,13 +208,13 @@ impl Master {
         }
     }
 
-    /// Until when somebody may write below the epoch of our vote, by our leave.
+    /// Returns when our last lease below the epoch of our vote expires.
     pub(crate) fn leased_until(&self, core: &Core) -> Option<Time> {
         self.leases
             .last_below(core.now, self.votes.binding_epoch(core, &self.course))
     }
 
-    /// Answers a candidate: with our vote only once no lease stands against it.
+    /// Answers a candidate. The vote is sent only after all conflicting leases have ended.
     pub(crate) fn answer_candidate(&mut self, core: &mut Core, request: RequestId, it: Opinion) {
         if self.leased_until(core).is_none() {
             core.answer_with(request, self, it);
@@ -225,7 +225,7 @@ impl Master {
         }
     }
 
-    /// Answers the candidates that waited for leases. When the last of these ends.
+    /// Sends the answers that waited for leases. Returns when the last such lease expires.
     pub(crate) fn answer_candidates(&mut self, core: &mut Core) -> Option<Time> {
         if !self.leases.has_queued_replies() {
             return None;
@@ -240,19 +240,19 @@ impl Master {
         until
     }
 
-    /// Answers whoever still waits, before the master is forgotten.
+    /// Refuses the waiting candidates, before the master is removed.
     pub(crate) fn refuse_candidates(&mut self, core: &mut Core) {
         for (request, _) in self.leases.take_queued_replies() {
             core.answer(request, None);
         }
     }
 
-    /// Has the present master elected anew when votes keep proxies from it. When that is due.
+    /// Starts to re-elect the current master if votes block its leases. Returns when that is due.
     pub(crate) fn confirm_if_due(&mut self, core: &mut Core) -> Option<Time> {
         let at = self.leases.confirm_at()?;
         let is_there = core.link_is_up(self.server.node.link) && self.server.info.is_some();
         if !self.needs_confirmation(core) || !is_there {
-            // The next proxy that is refused begins anew.
+            // The next refused lease request schedules it again.
             self.leases.cancel_confirmation();
             return None;
         }
@@ -264,7 +264,7 @@ impl Master {
         Some(at).filter(|at| *at > core.now)
     }
 
-    /// We were elected to confirm the master: it has a new epoch, with this in-sync set.
+    /// Completes a re-election: the master has a new epoch, with this in-sync set.
     pub(crate) fn confirm(
         &mut self,
         core: &mut Core,

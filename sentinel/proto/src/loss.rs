@@ -28,7 +28,7 @@ const SAMPLE_SLACK: Duration = Duration::from_secs(3);
 /// How much of the master's data a replica has. The one with the most data sorts first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Standing {
-    /// Bytes that it is known to lack.
+    /// Bytes that it is known to be missing.
     missing: u64,
     /// It has no offset in the master's stream.
     has_restarted: bool,
@@ -37,12 +37,12 @@ pub(crate) struct Standing {
 }
 
 impl Master {
-    /// Whether lag is measured and decides promotions.
+    /// Returns true if lag is measured and affects promotions.
     pub(crate) const fn measures_lag(&self) -> bool {
         !self.settings.master_wait.is_zero() || self.uses_set()
     }
 
-    /// What is stored: the lag of each replica that has been in sync.
+    /// Returns the lags to persist: one for each replica that has been in sync.
     pub(crate) fn stored_lags(&self, core: &Core) -> BTreeMap<Addr, u64> {
         let replicas = self.replicas.iter();
         let known = replicas.filter(|(_, it)| it.lag.was_in_sync() && self.measures_lag());
@@ -83,8 +83,8 @@ impl Master {
         self.samples.stream_offset(self.addr(), replica)
     }
 
-    /// Whether the master is down and these rules choose its successor. A master that restarted
-    /// with less data is replaced without them: its replicas are about to copy it.
+    /// Returns true if the master is down and these rules choose its successor. A master that
+    /// restarted with less data is replaced without them: its replicas are about to copy it.
     pub(crate) fn guards_data(&self) -> bool {
         self.measures_lag()
             && self.server.node.s_down.is_some()
@@ -104,8 +104,8 @@ impl Master {
         }
     }
 
-    /// The master's run has ended: records what each replica lacks of its last report, which the
-    /// next run's reports replace.
+    /// Records how far each replica is behind the last report of a run that has ended. The next
+    /// run's reports replace that one.
     pub(crate) fn settle_lags(&mut self) {
         let replicas = self.replicas.values();
         let missing: Vec<u64> = replicas.map(|it| self.standing(it).missing).collect();
@@ -115,7 +115,7 @@ impl Master {
         self.samples.forget_offsets();
     }
 
-    /// The part of a replica's rank that precedes its priority.
+    /// Returns the part of a replica's rank that precedes its priority.
     pub(crate) fn rank_by_data(&self, replica: &Replica) -> Standing {
         if self.measures_lag() && self.restarts.lost_data().is_some() {
             return Standing {
@@ -134,7 +134,8 @@ impl Master {
         standing
     }
 
-    /// What the promotion of a replica would lose. None if it has all that the master reported.
+    /// Returns what the promotion of a replica would lose; `None` if it has all that the master
+    /// reported.
     pub(crate) fn loss(&self, core: &Core, replica: &Replica) -> Option<Loss> {
         let measured = self.measured_loss(core, replica);
         if !self.uses_set() {
@@ -171,8 +172,8 @@ impl Master {
         })
     }
 
-    /// Whether a server was promoted from our master. Then it is newer, not deposed, whatever the
-    /// hellos say that a healed network delivers late.
+    /// Returns true if a server was promoted from our master. It is then newer and not deposed,
+    /// even if hellos that were delayed by a partition say otherwise.
     pub(crate) fn has_succeeded_master(&self, replica: &Replica) -> bool {
         let both = replica.info().zip(self.server.info.as_ref());
         let continues = both.is_some_and(|(own, (_, master))| {
@@ -181,7 +182,7 @@ impl Master {
         self.measures_lag() && continues
     }
 
-    /// Why a replica may not replace a master that is up.
+    /// Returns why a replica cannot replace a master that is up.
     pub(crate) fn refusal_by_lag(&self, replica: &Replica) -> Option<Unfit> {
         let bytes = replica.lag.bytes();
         (self.measures_lag() && bytes > 0).then(|| {
@@ -190,7 +191,7 @@ impl Master {
         })
     }
 
-    /// Why a replica may not replace a master that is down.
+    /// Returns why a replica cannot replace a master that is down.
     pub(crate) fn refusal_by_loss(&self, core: &Core, replica: &Replica) -> Option<Unfit> {
         if self.is_raised(replica) || self.follows(&replica.server.node.addr) {
             return None;
@@ -221,8 +222,9 @@ impl Master {
         })
     }
 
-    /// Why a replica may lack an acknowledged write. Each is on `write_ack` replicas, so it has
-    /// them all if fewer others are ahead of it, unless it has lost data itself.
+    /// Returns why a replica may be missing an acknowledged write. Each write is on `write_ack`
+    /// replicas, so a replica has all of them if fewer others are ahead, unless it has lost data
+    /// itself.
     fn doubt_about_acks(&self, replica: &Replica) -> Option<String> {
         let acks = self.settings.write_ack as usize;
         let (own, info) = (self.standing(replica), replica.info()?);
@@ -274,21 +276,23 @@ impl Master {
         self.measures_lag() && self.settings.write_ack > 0 && self.replicas.values().any(is_heir)
     }
 
-    /// Whether the offsets of several replicas decide which has the acknowledged writes.
+    /// Returns true if the offsets of several replicas decide which one has the acknowledged
+    /// writes.
     pub(crate) fn compares_acks(&self) -> bool {
         self.guards_data() && self.settings.write_ack > 0 && self.replicas.len() > 1
     }
 
-    /// From when the offsets of replicas are final. A master that only the sentinels have lost
-    /// acknowledges writes until the leases end, which is when the leader has its votes.
+    /// Returns the time from which the replicas' offsets are final. A master that only the
+    /// sentinels cannot reach acknowledges writes until the leases end, which is when the leader
+    /// has its votes.
     pub(crate) fn offsets_final_since(&self) -> Option<Time> {
         let failover = self.failover().filter(|_| self.compares_acks());
         let selects = failover.filter(|it| matches!(it.stage, Stage::SelectSlave { .. }));
         selects.map(|it| it.since).or(self.server.node.s_down)
     }
 
-    /// Keeps this sentinel from standing for election while every replica that could be promoted
-    /// would lose data. Returns when to check again.
+    /// Delays the election while every promotable replica would lose data. Returns when to check
+    /// again.
     pub(crate) fn await_master(&mut self, core: &mut Core) -> Option<Time> {
         let down = self.server.node.s_down.filter(|_| self.guards_data())?;
         let (mut is_held, mut waiting) = (false, None);

@@ -1,8 +1,8 @@
 //! The machine: its entry points and its state.
 //!
-//! Each entry brings the clock up to date, applies one input, and then sweeps whatever that touched
-//! until nothing is left to do: evidence first (links), then judgement (instances), then decisions
-//! (masters). At most one snapshot is asked for in a step, at its end.
+//! Each entry point advances the clock, applies one input, and then sweeps everything that the
+//! input affected until no work is left: links first, then instances, then masters. A step requests
+//! at most one snapshot, at its end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,7 +24,7 @@ use crate::persist::Snapshot;
 use crate::schedule::{Key, MasterId, User, Who};
 use crate::settings::Settings;
 
-/// A step sweeps fewer keys than this, or it runs in a circle.
+/// A step that sweeps this many keys is in an endless loop.
 const SWEEPS_MAX: usize = 1_000_000;
 
 /// One sentinel.
@@ -36,7 +36,7 @@ pub struct Machine {
     pub(crate) master_last: u64,
 }
 
-/// Why an operator's order is refused. The texts are those of the original.
+/// Why an operator's command is refused. The texts are those of Redis Sentinel.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OrderError {
     /// The name is not monitored.
@@ -50,27 +50,27 @@ pub enum OrderError {
         "ERR The state of this sentinel was lost: it cannot vote until more sentinels have answered"
     )]
     Rejoining,
-    /// A failover is under way.
+    /// A failover is in progress.
     #[error("INPROG Failover already in progress")]
     FailoverInProgress,
-    /// Nobody can be promoted.
+    /// No replica can be promoted.
     #[error("NOGOODSLAVE No suitable replica to promote")]
     NoGoodReplica,
-    /// The master is too old to hand over by itself.
+    /// The master's version has no `FAILOVER` command.
     #[error("NOGOODPRIMARY Primary does not support FAILOVER command")]
     NoGoodPrimary,
-    /// The replica named is not one that may be promoted, and why.
+    /// The named replica cannot be promoted.
     #[error("NOGOODSLAVE {addr} cannot be promoted: {reason}")]
     BadCandidate {
         /// The replica.
         addr: Addr,
-        /// The rule that ruled it out.
+        /// The reason.
         reason: String,
     },
 }
 
 impl Machine {
-    /// A sentinel that starts with `snapshot` from its last run (or a fresh one).
+    /// Creates a sentinel from the `snapshot` of its last run, or from an empty one.
     pub fn new(now: Time, settings: Settings, snapshot: Snapshot) -> Self {
         let core = Core::new(now, settings, snapshot.current_epoch);
         Self::start(core, snapshot)
@@ -84,13 +84,13 @@ impl Machine {
             master_last: 0,
         };
         machine.restore(snapshot);
-        // A disk that refuses is found before the first vote.
+        // Detects an unwritable disk before the first vote.
         machine.core.disk.want();
         machine.settle();
         machine
     }
 
-    /// Feeds one input.
+    /// Handles one input.
     pub fn handle_input(&mut self, now: Time, input: Input) {
         self.enter(now);
         match input {
@@ -127,35 +127,35 @@ impl Machine {
         self.settle();
     }
 
-    /// Sets the wall clock: at `now`, so much time has passed since 1970.
+    /// Sets the wall clock: `now` corresponds to `since_1970` after the Unix epoch.
     pub fn set_wall_clock(&mut self, now: Time, since_1970: Duration) {
         self.core.wall_origin = since_1970.saturating_sub(now.since(Time::default()));
     }
 
-    /// Does what is due.
+    /// Runs the timers that are due.
     pub fn handle_timeout(&mut self, now: Time) {
         self.enter(now);
         self.core.schedule.touch_due(self.core.now);
         self.settle();
     }
 
-    /// When [`Self::handle_timeout`] is wanted.
+    /// Returns when [`Self::handle_timeout`] must be called next.
     pub fn poll_timeout(&self) -> Option<Time> {
         let next = self.core.schedule.next();
         next.map(|at| at.min(self.core.stall.pulse()))
     }
 
-    /// The next order to the shell.
+    /// Returns the next effect for the shell to execute.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.core.out.pop()
     }
 
-    /// The id of the last snapshot asked for: an order is durable once it is persisted.
+    /// Returns the id of the last requested snapshot. A command is durable once that is persisted.
     pub fn last_persist(&self) -> PersistId {
         self.core.disk.last()
     }
 
-    /// Brings the clock up to date, and notices when this process was stalled.
+    /// Advances the clock, and enters TILT if this process was stalled.
     pub(crate) fn enter(&mut self, now: Time) {
         self.core.now = self.core.now.max(now);
         let deadline = self.poll_timeout();
@@ -176,7 +176,7 @@ impl Machine {
         self.core.event(Event::new("+tilt", payload, None));
     }
 
-    /// Sweeps what was touched until nothing is left, then asks for a snapshot if one is wanted.
+    /// Sweeps the touched keys until none is left, then requests a snapshot if one is needed.
     pub(crate) fn settle(&mut self) {
         let mut sweeps = 0;
         while let Some(key) = self.core.schedule.pop_touched() {
@@ -269,7 +269,7 @@ impl Machine {
                 }
             }
             Reply::Reconfigured(result) => {
-                // What came of it is told by INFO: some of its commands may fail harmlessly.
+                // INFO shows the result: some of the commands may fail harmlessly.
                 if let Some((id, who)) = self.server_behind(id)
                     && let Some(master) = self.masters.get_mut(&id)
                 {
@@ -296,13 +296,13 @@ impl Machine {
                 }
             }
         }
-        // An answer may let a command go that waited for room, or for this one.
+        // A reply may unblock a command that waited for it, or for room on the link.
         if let Some(user) = self.server_behind(id) {
             self.core.touch(Key::Node(user.0, user.1));
         }
     }
 
-    /// The one instance behind the link of a master or a replica.
+    /// Returns the instance that uses a link, if it is a master or a replica.
     fn server_behind(&self, id: LinkId) -> Option<User> {
         let user = self.core.link(id)?.users.first()?;
         match user.1 {
@@ -349,7 +349,7 @@ impl Machine {
         }
     }
 
-    /// A hello was refused: it is said again soon.
+    /// Schedules a retry of a hello that was refused.
     fn publish_again(&mut self, link: LinkId, id: MasterId) {
         let users = self.core.link(link).map(|link| link.users.clone());
         let timing = &self.core.timing;
@@ -379,7 +379,7 @@ impl Machine {
         let same = |master: &&Master| self.core.hosts.same(master.addr(), addr);
         let known = self.masters.values().find(same);
         let Some(id) = known.map(|master| master.id) else {
-            // The next question may know better.
+            // The name may be resolved by the next question.
             self.core.resolve(addr.host());
             let opinion = Opinion {
                 down: false,
@@ -389,9 +389,9 @@ impl Machine {
             };
             return self.core.answer(request, Some(opinion));
         };
-        // Nobody stands at an epoch that cannot be; the question whether it is down is answered.
+        // An implausible epoch gets no vote, but the down state is still reported.
         let candidate = candidate.filter(|_| is_plausible(epoch, self.core.current_epoch));
-        // The answer is about this moment, not about the last deadline.
+        // The answer must reflect the current time, not the last deadline.
         self.core.touch(Key::Node(id, Who::Master));
         self.settle();
         if let Some(master) = self.masters.get_mut(&id) {
@@ -408,7 +408,7 @@ impl Machine {
             ..
         } in self.core.disk.persisted(self.core.now, id, ok)
         {
-            // The master may have come back while the disk was busy.
+            // The master may have recovered during the disk write.
             let master = self.masters.get(&master);
             opinion.down = master.is_some_and(|it| it.says_down(&self.core));
             self.core.answer(request, ok.then_some(opinion));

@@ -176,7 +176,7 @@ impl Master {
         }
     }
 
-    /// Every instance of this master.
+    /// Returns all instances: the master, its replicas and its sentinels.
     pub(crate) fn everybody(&self) -> Vec<Who> {
         let replicas = self.replicas.keys().cloned().map(Who::Replica);
         let peers = self.peers.iter().map(|(id, _)| Who::Peer(id.clone()));
@@ -194,7 +194,7 @@ impl Master {
         }
     }
 
-    /// Adds a replica that is not known yet; true when it was added.
+    /// Adds a replica unless it is already known. Returns true if it was added.
     pub(crate) fn add_replica(&mut self, core: &mut Core, addr: &Addr) -> bool {
         let same = self.known(core, addr);
         let known = self.replicas.contains(&same) || *self.addr() == same;
@@ -237,7 +237,7 @@ impl Master {
         }
     }
 
-    /// Leaves every link, before the master itself is forgotten.
+    /// Releases all links, before the master is removed.
     pub(crate) fn close(&mut self, core: &mut Core) {
         self.refuse_candidates(core);
         for who in self.everybody() {
@@ -253,7 +253,7 @@ impl Master {
         self.tell(core, "+monitor", format!("{inst} quorum {}", self.quorum));
     }
 
-    /// How events name an instance.
+    /// Returns an instance's name as events show it.
     pub(crate) fn inst(&self, who: &Who) -> String {
         let at = |addr: &Addr| format!("{} {}", addr.host(), addr.port());
         let own = format!("{} {}", self.name, at(&self.server.node.shown));
@@ -271,7 +271,7 @@ impl Master {
         }
     }
 
-    /// Tells an event with a payload of its own.
+    /// Emits an event with the given payload.
     pub(crate) fn tell(&self, core: &mut Core, name: &'static str, payload: String) {
         let path = self.settings.notification_script.clone();
         let script = path.map(|path| Notification {
@@ -282,7 +282,7 @@ impl Master {
         self.record(core, name);
     }
 
-    /// What scripts of this master are told besides their arguments.
+    /// Returns what this master's scripts receive on standard input.
     pub(crate) fn script_facts(&self, core: &Core) -> Option<ScriptFacts> {
         self.settings.script_stdin_json.then(|| ScriptFacts {
             master: self.name.clone(),
@@ -291,12 +291,12 @@ impl Master {
         })
     }
 
-    /// Tells an event about an instance.
+    /// Emits an event about an instance.
     pub(crate) fn tell_of(&self, core: &mut Core, name: &'static str, who: &Who) {
         self.tell(core, name, self.inst(who));
     }
 
-    /// More than half of the voters, including those on record that we have not heard of.
+    /// Returns the majority of the voters, including recorded ones that are not discovered yet.
     pub(crate) fn majority(&self) -> usize {
         self.peers
             .voters()
@@ -305,8 +305,8 @@ impl Master {
             + 1
     }
 
-    /// Says hello about the master on every link, sentinels first: they move clients, and they
-    /// must not learn of a promotion later than necessary.
+    /// Publishes a hello on every link. Sentinels come first: they redirect clients, so they must
+    /// learn of a promotion as early as possible.
     pub(crate) fn publish_everywhere(&mut self, core: &mut Core) {
         let rank = |who: &Who| match who {
             Who::Peer(_) => 0,
@@ -321,7 +321,7 @@ impl Master {
         }
     }
 
-    /// Says hello on one link, now.
+    /// Publishes a hello on one link.
     pub(crate) fn publish_to(&mut self, core: &mut Core, who: &Who) {
         let Some(link) = self.node(who).map(|node| node.link) else {
             return;
@@ -333,7 +333,7 @@ impl Master {
         }
     }
 
-    /// Looks at one instance: its connection, S_DOWN, hello, INFO. The next deadline.
+    /// Updates one instance: its connection, S_DOWN, hello and INFO. Returns the next deadline.
     pub(crate) fn sweep_node(&mut self, core: &mut Core, who: &Who) -> Option<Time> {
         let node = self.node(who)?;
         let (link, connection) = (core.link(node.link)?, node.connection);
@@ -373,8 +373,8 @@ impl Master {
     fn publish_if_due(&mut self, core: &mut Core, who: &Who) -> Option<Time> {
         let period = core.timing.publish_period;
         if *who == Who::Master && (self.may_hold_writes_back(core) || self.course.is_leading()) {
-            // It would wait for the end of the pause, and with it PING and INFO; and it is written
-            // to the replication log, in which the chosen replica is about to have everything.
+            // The hello would wait for the end of the pause and delay PING and INFO. It would also
+            // extend the replication stream that the chosen replica is about to complete.
             return Some(core.now + core.timing.publish_retry());
         }
         let due = |node: &Node| node.published.map(|at| at + period);
@@ -385,7 +385,8 @@ impl Master {
         Some(due(self.node(who)?).unwrap_or(core.now + core.timing.publish_retry()))
     }
 
-    /// Looks at the whole: O_DOWN, failover, questions. The next deadline.
+    /// Updates the master as a whole: O_DOWN, the failover and questions to peers. Returns the next
+    /// deadline.
     pub(crate) fn sweep(&mut self, core: &mut Core) -> Option<Time> {
         self.judge_data(core);
         self.fall_back_on_record(core);

@@ -11,7 +11,8 @@ use crate::recorded::ServerList;
 /// The settings of one monitored master: the directives of `sentinel.conf` that carry its name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MasterSettings {
-    /// `down-after-milliseconds`: silence that makes S_DOWN. More than 0.
+    /// `down-after-milliseconds`: an instance is S_DOWN after this long without a valid reply. More
+    /// than 0.
     pub down_after: Duration,
     /// `failover-timeout`. More than 0.
     pub failover_timeout: Duration,
@@ -37,8 +38,8 @@ pub struct MasterSettings {
     /// `refused-after-milliseconds`: connections refused for this long make the master S_DOWN
     /// before down-after; zero is off.
     pub refused_after: Duration,
-    /// `lease-milliseconds`: how long a proxy may write to the master after it has asked for it;
-    /// zero is off.
+    /// `lease-milliseconds`: how long a proxy may write to the master, counted from its lease
+    /// request; zero is off.
     pub lease: Duration,
     /// `lease-floor`: the lowest revision of the slot table that may get a lease.
     pub lease_floor: Floor,
@@ -70,7 +71,7 @@ pub struct MasterSettings {
     pub write_check: WriteCheck,
 }
 
-/// A forget-after below this many down-afters forgets what is only slow to return.
+/// A forget-after below this multiple of down-after forgets instances that are only slow to return.
 const FORGET_AFTER_DOWN_AFTERS: u32 = 10;
 
 /// With an in-sync set a promotion loses nothing, so it need not wait for a restart in place.
@@ -94,7 +95,7 @@ impl MasterSettings {
         }
     }
 
-    /// What an operator may not have meant, in words.
+    /// Returns a warning about settings that are probably unintended.
     pub fn doubt(&self) -> Option<String> {
         let least = self.down_after.saturating_mul(FORGET_AFTER_DOWN_AFTERS);
         let short = !self.forget_after.is_zero() && self.forget_after < least;
@@ -107,7 +108,7 @@ impl MasterSettings {
     }
 }
 
-/// What is done about a master that answers but takes no writes.
+/// How a master that answers but refuses writes is handled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum WriteCheck {
     /// Refusals that PING and INFO show are reported.
@@ -115,19 +116,19 @@ pub enum WriteCheck {
     No,
     /// Writes are probed too, and refusals reported.
     Report,
-    /// ... and a refusal that lasts down-after makes S_DOWN.
+    /// As `Report`, and a refusal that lasts down-after causes S_DOWN.
     Yes,
 }
 
 impl WriteCheck {
-    /// The value from its word in the file, in any case.
+    /// Parses the value in the config file, ignoring case.
     pub fn parse(word: &str) -> Option<Self> {
         let all = [Self::No, Self::Report, Self::Yes];
         all.into_iter()
             .find(|it| it.as_str().eq_ignore_ascii_case(word))
     }
 
-    /// Its word in the file.
+    /// Returns the value as the config file spells it.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::No => "no",

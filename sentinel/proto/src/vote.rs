@@ -1,9 +1,9 @@
-//! Votes: at most one in each epoch of each master, on disk before anybody hears of it.
+//! Votes: at most one per epoch and master, written to disk before it is sent.
 //!
-//! A vote goes to the first who asks at an epoch above that of our last vote about this master and
-//! above the epoch of the address we hold. The original also demands that nobody, about any master,
-//! has shown it a higher epoch; that makes masters that fail together disturb each other's
-//! elections and adds no safety, since what must be unique is the leader of a master in an epoch.
+//! A vote goes to the first candidate that asks at an epoch above both our last vote about this
+//! master and its config epoch. Redis Sentinel also requires that it has seen no higher epoch for
+//! any master. That makes the elections of masters that fail together disturb each other, and adds
+//! no safety: only the leader of one master in one epoch must be unique.
 
 use codis_core::epoch::Epoch;
 use codis_core::time::Time;
@@ -53,7 +53,7 @@ impl Core {
 }
 
 impl Master {
-    /// A peer asks about this master, perhaps for our vote.
+    /// Handles a peer's question about this master, which may request our vote.
     pub(crate) fn asked(
         &mut self,
         core: &mut Core,
@@ -99,8 +99,8 @@ impl Master {
         self.answer_candidate(core, request, opinion);
     }
 
-    /// Whether our last vote went to somebody else so lately that it may be promoting a replica
-    /// now. A candidate that did not hear of it would promote another.
+    /// Returns true if our last vote went to another sentinel so recently that it may be promoting
+    /// a replica now. A candidate that is unaware of that would promote a second one.
     fn is_bound(&self, core: &Core, candidate: &SentinelId) -> bool {
         // If every vote is needed, the active leader can refuse its own.
         let is_unanimous = self.votes_needed() >= self.peers.voters();
@@ -109,7 +109,7 @@ impl Master {
             && self.config.epoch() < self.votes.epoch()
     }
 
-    /// Gives our vote of `epoch`.
+    /// Casts our vote of `epoch`.
     pub(crate) fn vote_for(&mut self, core: &mut Core, leader: SentinelId, epoch: Epoch) {
         let payload = format!("{leader} {epoch}");
         self.votes.cast(core, &self.course, leader, epoch);
@@ -134,8 +134,7 @@ impl Master {
         None
     }
 
-    /// Our vote went to another: gives up what we may be attempting ourselves, and leaves the other
-    /// the time that it needs.
+    /// After a vote for a peer, aborts our own attempt and waits for that peer's failover.
     fn step_aside(&mut self, core: &mut Core, epoch: Epoch) {
         match &self.course {
             Course::Idle => {}

@@ -1,7 +1,7 @@
 //! The `sentinel` directives.
 //!
-//! They are not applied as they are read: a file may set the timeouts of a master before the line
-//! that monitors it. [`Group`] gives the order in which the queued lines are applied.
+//! They are queued, because a file may set a master's timeouts before the line that monitors it.
+//! [`Group`] defines the order in which they are applied.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
@@ -272,8 +272,8 @@ fn millis(value: &str, low: u64) -> Result<Duration, String> {
     number(value, low, i64::MAX as u64).map(Duration::from_millis)
 }
 
-/// How long a lease lasts: 0 for none. A longer one would hold up failovers, and a shorter one end
-/// whenever a proxy is a little late.
+/// Parses a lease duration; 0 disables leases. A longer one would delay failovers, and a shorter
+/// one would expire whenever a proxy is slightly late.
 pub fn lease(value: &str) -> Result<Duration, String> {
     if value == "0" {
         return Ok(Duration::ZERO);
@@ -290,7 +290,7 @@ fn address(host: &str, port: &str, globals: &super::Globals) -> Result<Addr, Str
     ))
 }
 
-/// A script path; a relative one starts at `dir`, which is entered before scripts run.
+/// Parses a script path. A relative one is relative to `dir`, the working directory of scripts.
 fn executable(dir: &Path, path: &str) -> Result<String, String> {
     if is_executable(&dir.join(path)) {
         return Ok(path.to_owned());
@@ -298,7 +298,7 @@ fn executable(dir: &Path, path: &str) -> Result<String, String> {
     Err(format!("`{path}` does not exist or is not executable"))
 }
 
-/// Whether a script may be run: a file with an execute bit.
+/// Returns true if the path is a file with an execute bit.
 pub fn is_executable(path: &Path) -> bool {
     std::fs::metadata(path).is_ok_and(|m| m.is_file() && m.permissions().mode() & 0o111 != 0)
 }

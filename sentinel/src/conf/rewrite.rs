@@ -1,9 +1,9 @@
 //! The durable state as the lines of a file.
 //!
-//! [`lines`] gives them in the order in which Redis writes them; [`super::merge`] puts them into
-//! the text of the present file, so that the operator's comments and order survive. A Redis
-//! Sentinel must still be able to read the file, so what it does not know is written as a comment
-//! that only this crate reads ([`hidden_words`]).
+//! [`lines`] returns them in the order in which Redis writes them. [`super::merge`] merges them
+//! into the existing file, so that the operator's comments and order survive. Redis Sentinel must
+//! still be able to read the file, so extensions are written as comments that only this crate reads
+//! ([`hidden_words`]).
 
 use codis_core::addr::Addr;
 use codis_sentinel_proto::persist::{PersistedMaster, Snapshot};
@@ -13,7 +13,7 @@ use super::{Config, Globals, Server, options, users};
 use crate::acl::Users;
 use codis_core::lex::{quote, quote_always, quote_inside, split_text};
 
-/// What a comment starts with that carries an extension.
+/// The prefix of a comment that holds an extension.
 const HIDDEN: &str = "# codis-ha ";
 
 /// The directives that only this crate knows. Most have a name and a value.
@@ -42,28 +42,28 @@ const EXTENSIONS: &[&str] = &[
     "write-ack-sync",
 ];
 
-/// Which form the file has.
+/// The kind of file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Form {
     /// The operator's file, which Redis Sentinel must be able to read.
     Operator,
-    /// A file of our own.
+    /// The state file in `--state-dir`.
     State,
 }
 
 /// One line that the file must hold.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Line {
-    /// Those after `sentinel`, or all of a server directive.
+    /// The words after `sentinel`, or all words of a server directive.
     words: Vec<String>,
     kind: Kind,
-    /// It says what is the default anyway: kept when present, not added.
+    /// It has the default value: it is kept if present, but not added.
     only_if_present: bool,
     /// Values are in quotes even when they need none, as Redis writes some.
     quoted: bool,
 }
 
-/// Whose directive a line is.
+/// The kind of a directive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Kind {
     Sentinel,
@@ -106,7 +106,7 @@ impl Line {
         self
     }
 
-    /// The same with a word before all others, for a file of our own.
+    /// Returns the line with a word prepended, for the state file.
     pub(super) fn prefixed(&self, word: &str) -> Self {
         let mut line = self.clone();
         line.words.insert(0, word.to_owned());
@@ -114,7 +114,7 @@ impl Line {
         line
     }
 
-    /// The same with another keyword.
+    /// Returns the line with another keyword.
     pub(super) fn renamed(&self, keyword: &str) -> Self {
         let mut line = self.clone();
         if let Some(first) = line.words.first_mut() {
@@ -135,7 +135,7 @@ impl Line {
         self.only_if_present
     }
 
-    /// The line as it stands in a file.
+    /// Returns the line's text in a file.
     pub(super) fn text(&self, form: Form) -> String {
         let prefix = match self.kind {
             Kind::Server => None,
@@ -171,16 +171,16 @@ const fn yes_no(yes: bool) -> &'static str {
     if yes { "yes" } else { "no" }
 }
 
-/// What a file is written from besides the state of the machine.
+/// The contents of a file besides the machine's state.
 #[derive(Clone, Debug)]
 pub struct Written {
-    /// Whose file it is.
+    /// The kind of file.
     pub form: Form,
     /// The server directives, for the operator's file.
     pub server: Server,
-    /// What the operator's file says, for a file of our own.
+    /// The directives of the operator's file, for the state file.
     pub said: Vec<Line>,
-    /// The users that the operator's file makes, for a file of our own.
+    /// The users that the operator's file defines, for the state file.
     pub told_users: Option<Users>,
 }
 
@@ -191,7 +191,7 @@ impl Written {
             Form::Operator => options::lines(&self.server),
             Form::State => self.said.clone(),
         };
-        // Those of a file of their own go there by ACL SAVE.
+        // Users of an ACL file are written there, by ACL SAVE.
         if self.server.acl.file.is_none() && self.told_users.as_ref() != Some(who) {
             out.extend(users::lines(who));
         }
@@ -215,7 +215,7 @@ pub fn lines(snapshot: &Snapshot, globals: &Globals) -> Vec<Line> {
         out.push(Line::new(["rejoining", "yes"]).extension());
     }
     for (name, floor) in &snapshot.epoch_floors {
-        // The config epoch of a monitored master says as much.
+        // A monitored master's config epoch already implies its floor.
         let master = snapshot.masters.get(name);
         if master.is_some_and(|master| master.config_epoch == *floor) {
             continue;
@@ -270,7 +270,7 @@ fn text_lines(globals: &Globals) -> Vec<Line> {
         .collect()
 }
 
-/// The lines of what an operator sets: everything that is not the default.
+/// Returns the lines of all settings that differ from their defaults.
 pub(super) fn setting_lines_of(config: &Config) -> Vec<Line> {
     let mut out = Vec::new();
     if let Some(myid) = &config.myid {

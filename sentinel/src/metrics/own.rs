@@ -8,13 +8,13 @@ use prometheus_client::encoding::DescriptorEncoder;
 use super::families::{Families, Labels};
 use super::{MasterMetrics, SentinelMetrics};
 
-/// Tells them; the names start with `codis_sentinel_`.
+/// Encodes the metrics whose names start with `codis_sentinel_`.
 #[derive(Debug)]
 pub struct Own(pub SentinelMetrics);
 
 const PREFIX: &str = "codis_sentinel_";
 
-/// A figure of a master.
+/// A metric of one master.
 type Row = (&'static str, &'static str, fn(&MasterMetrics) -> f64);
 
 const MASTER: [Row; 6] = [

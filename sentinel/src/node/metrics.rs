@@ -1,4 +1,4 @@
-//! What the loop tells a scrape.
+//! Collects the event loop's metrics for a scrape.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::port::Stats;
 use crate::port::commands::quorum_verdict;
 
 impl Node {
-    /// The metrics of this moment.
+    /// Returns the current metrics.
     pub(super) fn metrics(&self) -> SentinelMetrics {
         let now = self.now();
         let names = self.machine.master_names();
@@ -87,7 +87,7 @@ impl Node {
 fn last_failover(record: &Record) -> LastFailover {
     let mut stages: Vec<(String, Duration)> = Vec::new();
     for stage in &record.stages {
-        // Several replicas may be done; the first is the stage.
+        // The stage occurs once per replica; only the first is reported.
         if !stages.iter().any(|(name, _)| *name == stage.name) {
             stages.push((stage.name.clone(), Duration::from_millis(stage.ms)));
         }

@@ -1,7 +1,7 @@
 //! The commands of a sentinel.
 //!
-//! [`local`] answers what concerns only a session; the rest is answered here, in the event loop,
-//! with the machine at hand. A handler changes the machine and says what the reply waits for
+//! [`local`] answers commands that concern only a session. The others run here, in the event loop,
+//! with access to the machine. A handler changes the machine and returns what the reply waits for
 //! ([`Outcome`]); the loop does the waiting.
 
 use bytes::Bytes;
@@ -44,9 +44,9 @@ mod set;
 
 pub use queries::quorum_verdict;
 
-/// What handlers work on.
+/// The state that handlers use.
 pub struct Context<'a> {
-    /// The moment of the request.
+    /// The time of the request.
     pub now: Time,
     /// The machine.
     pub machine: &'a mut Machine,
@@ -64,20 +64,20 @@ pub struct Context<'a> {
     pub history: &'a History,
     /// The failures to simulate.
     pub simulated: &'a mut Simulated,
-    /// What sessions share.
+    /// The state that sessions share.
     pub shared: &'a Shared,
     /// Facts about the process.
     pub process: &'a Process,
     /// Since when the machine is in TILT.
     pub tilt_since: Option<Time>,
-    /// How often it went into TILT.
+    /// How often it has entered TILT.
     pub tilts: u64,
-    /// The request was held back already, until the servers had spoken.
+    /// The request was already deferred once, for fresh INFO.
     pub has_asked_anew: bool,
 }
 
 impl Context<'_> {
-    /// Makes the machine announce what the settings say.
+    /// Passes the announced address from the settings to the machine.
     fn announce(&mut self) {
         let port = match self.globals.announce_port {
             0 => self.process.port_of_links,
@@ -96,42 +96,41 @@ impl Context<'_> {
     }
 }
 
-/// The answer to an order about a host that cannot be found.
+/// The error for a host that cannot be resolved.
 pub const NO_SUCH_HOST: &str = "ERR Invalid IP address or hostname specified";
 
-/// What becomes of a request.
+/// The result of a handler.
 #[derive(Debug)]
 pub enum Outcome {
-    /// This is the answer.
+    /// Reply immediately.
     Answer(Answer),
-    /// This is the answer once the machine's last snapshot is on disk.
+    /// Reply once the machine's last snapshot is on disk.
     Durable(Value),
-    /// The machine is asked for its opinion, and its answer is the answer.
+    /// Reply with the machine's opinion of a master.
     Asked {
-        /// About which master.
+        /// The master's address.
         master: Addr,
-        /// The asker's epoch.
+        /// The peer's epoch.
         epoch: Epoch,
-        /// Who wants the vote.
+        /// The candidate that requests the vote.
         candidate: Option<SentinelId>,
     },
-    /// The machine is told, and the answer is 1.
+    /// Pass the hello to the machine, and reply 1.
     Hello(Option<Hello>),
-    /// The request is tried again once this name is looked up, and refused with
-    /// [`NO_SUCH_HOST`] when it leads nowhere.
+    /// Retry once this name is resolved, or reply [`NO_SUCH_HOST`] if that fails.
     LookUp {
         /// The name.
         host: String,
     },
-    /// The request is tried again once the servers of a master have spoken: it would be refused by
-    /// what they said some time ago.
+    /// Retry once the master's servers have sent fresh INFO: the refusal may be based on stale
+    /// data.
     AskAnew {
         /// The master.
         master: String,
-        /// The replica that matters; any, if there is none.
+        /// The replica to wait for; all of them if `None`.
         to: Option<Addr>,
     },
-    /// The process ends.
+    /// Shut down.
     Shutdown,
 }
 
@@ -148,7 +147,7 @@ impl Outcome {
     }
 }
 
-/// Carries out a request.
+/// Executes a request.
 pub fn run(context: &mut Context<'_>, request: &Request) -> Outcome {
     let args = &request.args;
     let Some(name) = args.first() else {
@@ -172,7 +171,7 @@ pub fn run(context: &mut Context<'_>, request: &Request) -> Outcome {
     }
 }
 
-/// `SHUTDOWN`. Nothing is saved or waited for, so its options only have to make sense.
+/// `SHUTDOWN`. Nothing is saved or waited for, so its options are only validated.
 fn shutdown(options: &[Bytes]) -> Outcome {
     let words: Vec<String> = options
         .iter()

@@ -1,16 +1,16 @@
 //! The world of one run: all processes, the network between them, and what happens next.
 //!
-//! Everything that decides is the product's code. This module is what surrounds it:
+//! All decisions are made by the product's code. This module simulates its environment:
 //!
 //! | Part | Modules |
 //! |---|---|
 //! | sentinels | `shell`, `storage`, `clockwork`, `operator`; their connections: `transport` |
 //! | dashboards and their store | `dashboards`, `wishes` |
 //! | proxies and clients | `proxies`, `clients` |
-//! | what the others ask of sentinels | `letters` |
+//! | requests to sentinels | `letters` |
 //! | servers | `boot`, `server`, `jobs`, `copy`, `replication` |
 //! | faults | `strike`, `outage` |
-//! | the way to the verdict | `phase`, `blow`, `rest`; data safety: `data`, `acks`, `in_sync` |
+//! | the checks of a run | `phase`, `blow`, `rest`; data safety: `data`, `acks`, `in_sync` |
 
 mod acks;
 mod blow;
@@ -63,7 +63,7 @@ use crate::store::Store;
 use crate::trace::{Sink, Trace};
 use crate::wire::Server;
 
-/// A run that needs more happenings than this has run away.
+/// A run with more events than this does not terminate.
 const HAPPENINGS_MAX: u64 = 4_000_000;
 
 /// The world.
@@ -77,7 +77,7 @@ pub struct World {
     node_rng: Rng,
     fault_rng: Rng,
     shell_rng: Rng,
-    /// For all but sentinels: their clocks, their messages and their clients.
+    /// For the clocks, messages and clients of all processes except sentinels.
     peer_rng: Rng,
     net: Net,
     conns: BTreeMap<ConnId, Conn>,
@@ -96,7 +96,7 @@ pub struct World {
     groups: Vec<data::Group>,
     /// Routes or keys have changed since they were compared.
     dirty: bool,
-    /// By group: so much of the stream clients were promised.
+    /// For each group, the replication offset that was acknowledged to clients.
     confirmed: BTreeMap<usize, u64>,
     sets: in_sync::Sets,
     hosts: BTreeMap<Addr, Host>,
@@ -107,7 +107,7 @@ pub struct World {
     stats: Stats,
 }
 
-/// What runs on a host, by its index among its kind.
+/// The process on a host, by its index among those of its kind.
 #[derive(Clone, Copy, Debug)]
 enum Tenant {
     Sentinel(usize),
@@ -116,7 +116,7 @@ enum Tenant {
     Board(usize),
 }
 
-/// A server and what surrounds it.
+/// A server and its environment.
 struct Member {
     node: Node,
     turn: u64,
@@ -130,13 +130,13 @@ struct Member {
     heard_loaded: BTreeMap<usize, Moment>,
 }
 
-/// A sentinel: what decides in it, its shell and its disk.
+/// A sentinel: its state machine, its shell and its disk.
 struct Process {
     id: SentinelId,
     addr: Addr,
     brain: Option<Brain>,
     clock: Clock,
-    /// Counts deaths and stops: what was planned for an earlier one is void.
+    /// Counts crashes and stalls, so that events scheduled before one can be dropped.
     turn: u64,
     /// Counts starts.
     life: u64,
@@ -149,11 +149,11 @@ struct Process {
     inbox: VecDeque<Message>,
     disk: Disk,
     crash: Option<(CrashPoint, Blow, Duration)>,
-    /// What it loses when it dies next.
+    /// What it loses in its next crash.
     loses: Option<Loss>,
-    /// It stops for so long before or after (true) its next effect of a kind.
+    /// It stalls for this long before or after (true) its next effect of this kind.
     stall_at: Option<(Mark, bool, Duration)>,
-    /// The effect that it was about to carry out when it stopped.
+    /// The effect that it was about to execute when it stalled.
     held: Option<Effect>,
     wake: Option<Moment>,
 }
@@ -175,7 +175,7 @@ struct Request {
     at: Moment,
 }
 
-/// What reaches a sentinel's process.
+/// An input of a sentinel's process.
 #[derive(Debug)]
 enum Message {
     Opened(ConnId),
@@ -249,7 +249,7 @@ impl World {
         });
     }
 
-    /// What runs on a host other than that of the store.
+    /// Returns the process on a host other than the store's.
     fn tenant(&self, host: Host) -> Tenant {
         let node = host.checked_sub(self.sentinels.len());
         let proxy = node.and_then(|node| node.checked_sub(self.nodes.len()));
@@ -273,7 +273,7 @@ impl World {
         Server { group, number }
     }
 
-    /// How long a message takes that no sentinel sends or receives.
+    /// Draws the delay of a message that no sentinel sends or receives.
     fn delay(&mut self) -> Duration {
         if self.peer_rng.chance(20) {
             self.peer_rng.micros(2_000..60_000)
@@ -311,8 +311,8 @@ impl World {
         self.plan.groups.iter().position(|group| group.name == name)
     }
 
-    /// The server that most living sentinels give as the master of a group; without sentinels,
-    /// the one on record.
+    /// Returns the server that most running sentinels report as a group's master; without
+    /// sentinels, the recorded one.
     fn believed_master(&self, group: usize) -> Option<usize> {
         if self.sentinels.is_empty() {
             return Some(self.master_of(group));

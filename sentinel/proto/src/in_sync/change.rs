@@ -22,7 +22,7 @@ use crate::schedule::{Key, Who};
 /// How long the leader waits for the master's report, and then for the joiners.
 const MASTER_MAX: Duration = Duration::from_millis(250);
 const JOIN_MAX: Duration = Duration::from_millis(100);
-/// The pause between two questions to a joiner.
+/// The time between two INFO requests to a joining replica.
 const ASK_PERIOD: Duration = Duration::from_millis(2);
 
 /// Returns the set of a master without members; `None` if its ids are unusable.
@@ -48,7 +48,7 @@ impl Master {
         }
     }
 
-    /// A proxy reports that its writes wait for a member.
+    /// Handles a proxy's report that its writes wait for a member.
     pub(crate) fn note_late(&mut self, core: &mut Core, epoch: Epoch, index: u8) {
         if epoch == self.config.epoch() && self.in_sync.note_late(index) {
             core.touch(Key::Master(self.id));
@@ -76,7 +76,7 @@ impl Master {
             && core.link_is_up(node.link)
     }
 
-    /// Notes since when each replica outside the set has been fit to join.
+    /// Records since when each replica outside the set has been fit to join.
     pub(crate) fn watch_joiners(&mut self, core: &Core) {
         let is_joiner = |it: &Replica| {
             let is_outside = self
@@ -135,7 +135,7 @@ impl Master {
             self.ask_info_now(core, &Who::Master);
             planned
         });
-        // An election beside a dead master would only delay its failover.
+        // An election while the master is dead would only delay its failover.
         self.master_report(planned.after)?;
         let at = planned.at.max(self.candidacy.passive_until());
         if at > core.now {
@@ -152,7 +152,7 @@ impl Master {
         info.filter(|info| info.role == Role::Master && !info.loading)
     }
 
-    /// This sentinel was elected to confirm the master.
+    /// Starts to verify the set, after this sentinel was elected to confirm the master.
     pub(crate) fn begin_check(&mut self, core: &mut Core, failover: &Failover) -> Next {
         if self.next_min().is_none() {
             return self.confirm(core, failover, None);

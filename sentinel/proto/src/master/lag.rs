@@ -18,7 +18,7 @@ use crate::master::replicas::Replicas;
 
 /// The time between two INFO of each server while lag is measured.
 pub(crate) const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
-/// A replica is behind when it lacks what the master had this long ago. Its own offset is up to
+/// A replica is behind if it is missing what the master had this long ago. Its own offset is up to
 /// one period old.
 const LAG_MAX: Duration = Duration::from_secs(2);
 
@@ -33,12 +33,12 @@ pub(crate) struct Samples {
     awaited_since: Option<Time>,
 }
 
-/// What is known of one replica.
+/// The lag of one replica.
 #[derive(Debug, Default)]
 pub(crate) struct Lag {
     /// It has been in sync at some time, so its data is that of this group.
     was_in_sync: bool,
-    /// How many bytes it lacks at least; zero unless it is behind.
+    /// A lower bound of the bytes that it is missing; zero unless it is behind.
     bytes: u64,
     /// The highest offset of the master's present history that it has reported.
     reached: Option<u64>,
@@ -47,7 +47,7 @@ pub(crate) struct Lag {
 }
 
 impl Lag {
-    /// The state of a replica that has been in sync, and now lacks so many bytes.
+    /// Returns the lag of a replica that has been in sync, and is now `bytes` behind.
     pub(crate) fn of(bytes: u64) -> Self {
         Self {
             was_in_sync: true,
@@ -68,7 +68,7 @@ impl Lag {
         self.bytes = bytes;
     }
 
-    /// Whether it was in sync when the master was last seen.
+    /// Returns true if it was in sync when the master was last seen.
     pub(crate) const fn is_in_sync(&self) -> bool {
         self.was_in_sync && self.bytes == 0
     }
@@ -156,8 +156,8 @@ impl Samples {
         }
     }
 
-    /// How much of the master's replication stream a replica has by its own report. None if its
-    /// offset counts another stream, as after a restart from an append-only file.
+    /// Returns how much of the master's replication stream a replica reports. `None` if its offset
+    /// refers to another stream, as after a restart from an append-only file.
     pub(crate) fn stream_offset(&self, master: &Addr, replica: &Replica) -> Option<u64> {
         let info = replica.info().filter(|info| !info.loading)?;
         let (own, offset) = (&info.data, info.offset.max(info.data.offset));
@@ -195,7 +195,7 @@ impl Samples {
             .collect()
     }
 
-    /// Starts again for a new master. The old one is behind if it was down.
+    /// Starts over for a new master. The old one is behind if it was down.
     pub(crate) fn switch(&mut self, old: Option<&mut Replica>) {
         *self = Self::default();
         if let Some(old) = old {

@@ -1,10 +1,10 @@
-//! A master that answers but takes no writes.
+//! Detects a master that answers but refuses writes.
 //!
-//! PING says so when the disk refuses (`-MISCONF`), INFO when the append-only file cannot be
-//! written, and, where `master-write-check` asks for it, a write that changes nothing tells of
-//! every reason. It is reported in any case. With `yes` a refusal that lasts down-after makes
-//! S_DOWN, and so a failover to a replica that would take writes. Too few replicas is no such
-//! reason: another master would have even fewer.
+//! PING shows a failing disk (`-MISCONF`), and INFO an unwritable append-only file. With
+//! `master-write-check`, a write that changes nothing shows every cause. A refusal is always
+//! reported. With `yes`, one that lasts down-after causes S_DOWN, and so a failover to a replica
+//! that would accept writes. Too few replicas is no such cause: another master would have even
+//! fewer.
 
 use std::time::Duration;
 
@@ -18,12 +18,12 @@ use crate::schedule::sooner;
 use crate::settings::{MasterSettings, WriteCheck};
 use crate::unfit::{self, Unfit};
 
-/// A refusal that PING or a probe told stands for this long, unless they tell otherwise.
+/// A refusal from PING or a probe is valid for this long, unless a later reply contradicts it.
 const VALID_FOR: Duration = Duration::from_secs(5);
 /// A refusal is over when there has been none for this long.
 const OVER_AFTER: Duration = Duration::from_secs(2);
 
-/// Who tells of refusals.
+/// Where a refusal was observed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Source {
     Probe,
@@ -39,7 +39,7 @@ struct ObservedRefusal {
     last: Time,
 }
 
-/// What is known of the writes of the present master.
+/// The write refusals of the current master.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Writes {
     probe: Option<ObservedRefusal>,
@@ -49,9 +49,9 @@ pub(crate) struct Writes {
     reported: Option<WriteRefusal>,
     /// Since when there has been none while one is reported.
     fine_since: Option<Time>,
-    /// What was said of a probe that cannot tell.
+    /// The reported reason why probes are inconclusive.
     cannot_tell: Option<CannotTell>,
-    /// When the master before was replaced for its refusals.
+    /// When the previous master was replaced for its refusals.
     replaced: Option<Time>,
 }
 
@@ -80,7 +80,7 @@ impl Writes {
         });
     }
 
-    /// Drops what was told too long ago. When the next one goes.
+    /// Drops expired observations. Returns when the next one expires.
     fn expire(&mut self, awake: Time, info_for: Duration) -> Option<Time> {
         let mut next = None;
         for (source, span) in [
@@ -101,7 +101,7 @@ impl Writes {
         next
     }
 
-    /// The refusal that stands now, and since when, in awake time.
+    /// Returns the current refusal and its start, in awake time.
     fn refusal_now(&self, core: &Core, link: LinkId) -> Option<(WriteRefusal, Time)> {
         let link = core.link(link)?;
         let hang = link
@@ -111,13 +111,14 @@ impl Writes {
         hang.or(observed.map(|observed| (observed.refusal, observed.since)))
     }
 
-    /// Whether the refusal was told at `at` or later: nobody knows before whether it lasts so long.
+    /// Returns true if the refusal was observed at or after `at`, which proves that it lasted so
+    /// long.
     fn was_observed_at(&self, at: Time) -> bool {
         let observed = self.probe.or(self.ping).or(self.info);
         observed.is_some_and(|observed| observed.last >= at)
     }
 
-    /// When a master that takes no writes is S_DOWN for it.
+    /// Returns when a master that refuses writes becomes S_DOWN.
     pub(crate) fn unfit_at(
         &self,
         core: &Core,
@@ -142,12 +143,12 @@ impl Writes {
         if let (WriteRefusal::Hang, Some(held)) = (refusal, held_until) {
             at = at.max(held);
         }
-        // Replacing one master after the other would help nobody.
+        // Replacing one master after another would not help.
         let pause = self.replaced.map(|at| at + settings.failover_timeout);
         counts.then(|| pause.map_or(at, |until| until.max(at)))
     }
 
-    /// Whether the present reason of a refusal holds for a replica too.
+    /// Refuses a replica that has the same problem as the master.
     pub(crate) fn refusal_of_replica(
         &self,
         core: &Core,
@@ -181,12 +182,12 @@ impl Writes {
         };
     }
 
-    /// The process behind the master is another one: what the last one said is void.
+    /// Discards the refusals, because the master has restarted or has accepted a write.
     pub(crate) fn forget_refusals(&mut self) {
         (self.probe, self.ping, self.info) = (None, None, None);
     }
 
-    /// The master answered PING.
+    /// Records the master's reply to PING.
     pub(crate) fn note_ping(&mut self, awake: Time, reply: PingReply) {
         match reply {
             PingReply::Misconf => {
@@ -194,7 +195,7 @@ impl Writes {
             }
             PingReply::Pong => {
                 self.observe(Source::Ping, awake, None);
-                // A master whose disk refuses would not say so.
+                // A master with a failing disk would not reply PONG.
                 let probe = &mut self.probe;
                 *probe = probe.filter(|observed| observed.refusal != WriteRefusal::Disk);
             }
@@ -206,14 +207,14 @@ impl Writes {
         }
     }
 
-    /// The master answered INFO.
+    /// Records the master's reply to INFO.
     pub(crate) fn note_trouble(&mut self, awake: Time, info: &Info) {
         let failed = info.trouble.append_failed;
         let refusal = failed.then_some(WriteRefusal::Disk);
         self.observe(Source::Info, awake, refusal);
     }
 
-    /// The master answered a write that changes nothing.
+    /// Records the reply to a write probe. Returns why it is inconclusive, if that reason is new.
     pub(crate) fn note_probe(&mut self, awake: Time, probe: WriteProbe) -> Option<CannotTell> {
         match probe {
             WriteProbe::Accepted => {
@@ -235,7 +236,7 @@ impl Writes {
         None
     }
 
-    /// The refusal that is reported, while the master can be heard.
+    /// Returns the reported refusal.
     pub(crate) const fn reported(&self) -> Option<WriteRefusal> {
         self.reported
     }

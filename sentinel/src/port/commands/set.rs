@@ -15,13 +15,13 @@ use codis_sentinel_proto::epochs;
 const DENIED: &str = "ERR Reconfiguration of scripts path is denied for security reasons. Check \
 the deny-scripts-reconfig configuration directive in your Sentinel configuration";
 
-/// The settings as they change, and what is told of the changes.
+/// The settings being changed, and the events about the changes.
 struct Draft {
     settings: MasterSettings,
     quorum: u32,
     /// Texts of the `+set` events.
     changes: Vec<String>,
-    /// The highest epoch floor asked for.
+    /// The highest requested epoch floor.
     floor: Option<Epoch>,
     /// The highest epoch seen.
     epoch_seen: Epoch,

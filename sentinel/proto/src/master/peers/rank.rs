@@ -1,10 +1,10 @@
-//! Who stands first for the election about a master.
+//! The order in which sentinels become candidates.
 //!
-//! Candidates that stand in the same moment split the vote. So every sentinel computes the same
-//! order from what all of them know, the ids of the sentinels and the name of the master, and waits
-//! a step for each one before it. Masters that die together have different orders, hence different
-//! leaders. The order only saves a round: when two sentinels see different ones, or the first of it
-//! is dead, the next stands a step later and the votes decide as ever.
+//! Simultaneous candidates split the vote. So every sentinel computes the same order from the
+//! sentinel ids and the master's name, and waits one step for each sentinel before it. Masters that
+//! fail together have different orders, hence different leaders. The order only saves a round: if
+//! two sentinels compute different ones, or the first is dead, the next starts a step later and the
+//! votes decide as usual.
 
 use std::time::Duration;
 
@@ -12,19 +12,18 @@ use super::Peers;
 use crate::core::Core;
 use crate::ids::SentinelId;
 
-/// All ranks of a quorum of the usual size stand within this time.
+/// In a quorum of the usual size, all ranks start within this time.
 const SPREAD: Duration = Duration::from_millis(45);
 /// Limits of the time between two ranks: above the time that a vote takes to reach the others.
 const STEP_MIN: Duration = Duration::from_millis(5);
 const STEP_MAX: Duration = Duration::from_millis(20);
-/// A disk that is slow makes the steps longer, up to this: the first one is not heard before its
-/// own vote is on disk.
+/// A slow disk lengthens the steps up to this limit, because votes wait for the disk.
 const SLOW_MAX: Duration = Duration::from_millis(100);
 /// The random part of the delay, in milliseconds: for sentinels that see different orders.
 const JITTER_MS: u64 = 3;
 
 impl Peers {
-    /// How long this sentinel waits before it stands.
+    /// Returns how long this sentinel waits before it starts an election.
     pub(crate) fn candidacy_delay(&self, core: &mut Core, name: &str) -> Duration {
         let jitter = core.random_ms(0, JITTER_MS);
         let others: Vec<&SentinelId> = self.reachable(core).collect();
@@ -36,15 +35,14 @@ impl Peers {
     }
 }
 
-/// The time between two ranks where `others` sentinels may stand besides us and a disk needs
-/// `disk` for a vote, as ours does.
+/// Returns the time between two ranks, with `others` rival sentinels and `disk` per stored vote.
 fn step(others: u32, disk: Duration) -> Duration {
     let usual = (SPREAD / others.max(1)).clamp(STEP_MIN, STEP_MAX);
     usual.max((2 * disk).min(SLOW_MAX))
 }
 
-/// The place of a sentinel in the order of a master: the lowest stands first. The id decides
-/// between equal hashes (FNV-1a, with the bits mixed at the end).
+/// Returns a sentinel's place in a master's order; the lowest starts first. The id breaks ties
+/// between equal hashes (FNV-1a with a final bit mix).
 fn weight<'a>(id: &'a SentinelId, name: &str) -> (u64, &'a SentinelId) {
     let bytes = name.bytes().chain([0]).chain(id.as_str().bytes());
     let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
