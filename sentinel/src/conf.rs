@@ -52,7 +52,7 @@ pub struct Config {
     /// What a state keeps of the operator's file, as words after [`layers::SAID`].
     pub said: Vec<Vec<String>>,
     /// The users that the operator's file makes, when there is a state beside it.
-    pub told_users: Option<Users>,
+    pub declared_users: Option<Users>,
     /// What was accepted without effect; for the log.
     pub notes: Vec<String>,
     /// What was accepted without the effect that an operator may count on; for the log.

@@ -68,7 +68,7 @@ fn rewritten(config: &Config, users: &Users, present: &str, form: Form) -> Strin
         form,
         server: config.server.clone(),
         said: Vec::new(),
-        told_users: None,
+        declared_users: None,
     };
     let lines = written.lines(&snapshot(config), &config.globals, users);
     merge(present, &lines, form)

@@ -195,7 +195,7 @@ impl Node {
         loop {
             let wall = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
             self.machine.set_wall_clock(self.now(), wall);
-            self.carry_out_all();
+            self.execute_effects();
             self.take_deferred();
             for event in self.scripts.advance() {
                 self.tell(&event);
@@ -206,7 +206,7 @@ impl Node {
             tokio::select! {
                 biased;
                 signal = inlets.signals.next() => match signal {
-                    SIGHUP => self.hang_up(),
+                    SIGHUP => self.handle_sighup(),
                     other => self.stop(signals::name(other)),
                 },
                 Some(report) = inlets.links.recv() => self.link_reported(report),
@@ -256,7 +256,7 @@ impl Node {
     }
 
     /// Handles SIGHUP: reopens the log and reloads the certificates.
-    fn hang_up(&self) {
+    fn handle_sighup(&self) {
         self.log.reopen();
         if !self.tls.is_used() {
             return;
@@ -294,13 +294,13 @@ impl Node {
             self.keep_info(*link, now, &Arc::clone(info));
         }
         match input {
-            Input::Hello(hello) => self.hear(now, hello),
+            Input::Hello(hello) => self.handle_hello(now, hello),
             input => self.machine.handle_input(now, input),
         }
     }
 
     /// Passes a hello to the machine, unless its epochs are implausible.
-    fn hear(&mut self, now: Time, hello: Hello) {
+    fn handle_hello(&mut self, now: Time, hello: Hello) {
         let seen = self.machine.current_epoch();
         let told = [hello.current_epoch, hello.config_epoch];
         if told.iter().all(|epoch| epochs::is_plausible(*epoch, seen)) {
@@ -383,11 +383,11 @@ impl Node {
     }
 
     fn requested(&mut self, request: Request) {
-        self.carry_out_request(request, false);
+        self.execute_request(request, false);
     }
 
     /// Executes a request. `is_retry` is true if it was deferred until the servers sent fresh INFO.
-    fn carry_out_request(&mut self, request: Request, has_asked_anew: bool) {
+    fn execute_request(&mut self, request: Request, is_retry: bool) {
         let now = self.now();
         let mut context = Context {
             now,
@@ -403,12 +403,12 @@ impl Node {
             process: &self.process,
             tilt_since: self.tilt_since,
             tilts: self.tilts,
-            has_asked_anew,
+            is_retry,
         };
         let outcome = commands::run(&mut context, &request);
         self.conclude(now, outcome, request);
         // One client's effects are executed before the next client's request.
-        self.carry_out_all();
+        self.execute_effects();
     }
 
     fn conclude(&mut self, now: Time, outcome: Outcome, request: Request) {
@@ -437,17 +437,17 @@ impl Node {
             Outcome::Hello(hello) => {
                 waits::give(answer, codis_core::resp::Value::Integer(1).into());
                 if let Some(hello) = hello {
-                    self.hear(now, hello);
+                    self.handle_hello(now, hello);
                 }
             }
-            Outcome::LookUp { host } => {
+            Outcome::Resolve { host } => {
                 let request = Request { answer, ..request };
                 self.waits.until_resolved(&host, request);
                 if !self.resolver.resolve(&host) {
                     self.take_requests(&host);
                 }
             }
-            Outcome::AskAnew { master, to } => {
+            Outcome::RefreshInfo { master, to } => {
                 self.defer(now, Request { answer, ..request }, master, to);
             }
             Outcome::Shutdown => self.stop("SHUTDOWN"),

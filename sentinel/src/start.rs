@@ -282,7 +282,7 @@ async fn serve(start: Start) -> Result<End, Error> {
         form: start.store.form,
         server: config.server.clone(),
         said: start.said,
-        told_users: config.told_users.clone(),
+        declared_users: config.declared_users.clone(),
     };
     let (writer, persisted) = Writer::start(start.store);
     if let Some(supervisor) = start.supervisor

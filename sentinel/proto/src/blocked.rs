@@ -20,7 +20,7 @@ const REPORTED_MAX: usize = 8;
 
 impl Master {
     /// Looks for obstacles, reports them and their end. When to look again.
-    pub(crate) fn judge_blocked(&mut self, core: &mut Core) -> Option<Time> {
+    pub(crate) fn check_obstacles(&mut self, core: &mut Core) -> Option<Time> {
         if core.stall.is_tilt() || self.course != Course::Idle {
             return None;
         }
@@ -28,15 +28,15 @@ impl Master {
         match self.obstacles.update(core.now, found) {
             Change::None => {}
             Change::PendingUntil(due) => return Some(due),
-            Change::Cleared => self.tell_of(core, "-failover-blocked", &Who::Master),
+            Change::Cleared => self.emit_for(core, "-failover-blocked", &Who::Master),
             Change::Blocked => {
                 let describe = |it: &Blocked| match it.server.as_str() {
                     "" => format!("{}: {}", it.reason, it.text),
                     server => format!("{}: {server}: {}", it.reason, it.text),
                 };
                 let all: Vec<String> = self.obstacles.reported().iter().map(describe).collect();
-                let payload = format!("{} #{}", self.inst(&Who::Master), all.join("; "));
-                self.tell(core, "+failover-blocked", payload);
+                let payload = format!("{} #{}", self.describe(&Who::Master), all.join("; "));
+                self.emit(core, "+failover-blocked", payload);
             }
         }
         Some(core.now + core.timing.info_period)

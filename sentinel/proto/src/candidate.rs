@@ -75,9 +75,10 @@ impl Master {
             refuse(unfit::DOWN, "it is disconnected".into());
         }
         if replica.failed_until.is_some_and(|until| core.now < until) {
-            let told = "its last promotion failed";
+            let failed = "its last promotion failed";
             let error = replica.failed_with.as_ref();
-            let text = error.map_or_else(|| told.to_owned(), |error| format!("{told}: {error}"));
+            let text =
+                error.map_or_else(|| failed.to_owned(), |error| format!("{failed}: {error}"));
             refuse(unfit::OTHER, text);
         }
         let silence = core.awake().since(node.silent_since(core));
@@ -142,7 +143,10 @@ impl Master {
     pub(crate) fn is_deposed(&self, replica: &Replica) -> bool {
         let addr = &replica.server.node.addr;
         let is_master = replica.info().is_some_and(|it| it.role == Role::Master);
-        is_master && self.config.is_former(addr) && !self.follows(addr) && !self.is_raised(replica)
+        is_master
+            && self.config.is_former(addr)
+            && !self.follows(addr)
+            && !self.is_promoted_by_operator(replica)
     }
 
     /// Handles a replica that completed its promotion after the timeout, while the master is still
@@ -151,7 +155,7 @@ impl Master {
         let Who::Replica(addr) = who else {
             return;
         };
-        let is_late = |it: &Replica| it.failed_until.is_some() && self.is_raised(it);
+        let is_late = |it: &Replica| it.failed_until.is_some() && self.is_promoted_by_operator(it);
         if self.measures_lag() && self.replicas.get(addr).is_some_and(is_late) {
             self.config.remove_former(addr);
             if let Some(replica) = self.replicas.get_mut(addr) {
@@ -161,7 +165,7 @@ impl Master {
     }
 
     /// Returns true if an operator has sent it `SLAVEOF NO ONE` since the master went down.
-    pub(crate) fn is_raised(&self, replica: &Replica) -> bool {
+    pub(crate) fn is_promoted_by_operator(&self, replica: &Replica) -> bool {
         let times = replica.server.raised.zip(self.server.node.s_down);
         times.is_some_and(|(raised, down)| raised >= down)
     }
@@ -181,7 +185,7 @@ impl Master {
             }
             Behind::For(_) | Behind::Ever => return None,
         };
-        Some(Unfit::lossy(unfit::NOT_IN_STEP, text))
+        Some(Unfit::lossy(unfit::NOT_IN_SYNC, text))
     }
 
     /// Returns true if any server other than this replica may have data, or may have had it.

@@ -211,7 +211,7 @@ impl Core {
         link.close(awake, &mut self.out);
         self.links.remove(&id);
         self.peer_links.retain(|_, link| *link != id);
-        self.stall.heard(id);
+        self.stall.note_activity(id);
         self.schedule.forget(Key::Link(id));
     }
 
@@ -267,7 +267,7 @@ impl Core {
             id: self.settings.myid.clone(),
             current_epoch: self.current_epoch,
             master_name: master.name.clone(),
-            master: self.hosts.told(master.addr()),
+            master: self.hosts.announced(master.addr()),
             config_epoch: master.config.epoch(),
             wanted_min: master.settings.wanted_min(),
             set: master.in_sync.set().cloned(),

@@ -35,7 +35,7 @@ impl Server {
     }
 
     /// Records when it last had the group's data: as the master, or as a replica with its link up.
-    pub(crate) fn note_in_step(&mut self, who: &Who, now: Time, info: &Info) {
+    pub(crate) fn note_in_sync(&mut self, who: &Who, now: Time, info: &Info) {
         let at = match (who, info.role) {
             _ if info.loading => None,
             (Who::Master, Role::Master) => Some(now),
@@ -43,7 +43,7 @@ impl Server {
             (_, Role::Replica) => linked_at(now, info),
         };
         if let Some(at) = at {
-            self.in_step = Some((at, info.data.clone()));
+            self.in_sync = Some((at, info.data.clone()));
         }
     }
 }
@@ -56,13 +56,13 @@ impl Replica {
             let kept = known.filter(|(_, had)| had.is_kept_by(&info.data));
             kept.map(|(at, _)| core.age(*at))
         };
-        let has_told =
+        let has_reported =
             info.role == Role::Master || info.master_link_up || info.master_link_down_ms >= 0;
-        let told = if has_told {
+        let told = if has_reported {
             let down = info.master_link_down_ms.max(0).unsigned_abs();
             Some(Duration::from_millis(down))
         } else {
-            age(&self.server.in_step)
+            age(&self.server.in_sync)
         };
         // A former master may count from the last link that it had as a replica.
         let deposed = age(&self.server.deposed).map(|span| span.saturating_sub(ROUNDED));

@@ -73,10 +73,10 @@ impl Machine {
         match master.peers.get(peer) {
             Some(known) if hosts.same(&known.node().addr, addr) => return,
             Some(_) => {
-                let inst = master.inst(&Who::Master);
+                let inst = master.describe(&Who::Master);
                 let (ip, port) = (addr.host(), addr.port());
                 let payload = format!("{inst} ip {ip} port {port} for {peer}");
-                master.tell(&mut self.core, "+sentinel-address-switch", payload);
+                master.emit(&mut self.core, "+sentinel-address-switch", payload);
                 self.move_peer(id, peer, addr);
             }
             None if master.peers.len() >= INSTANCES_MAX => return,
@@ -87,7 +87,7 @@ impl Machine {
                 let displaced = master.peers.iter().find_map(holds);
                 if let Some(displaced) = displaced {
                     let who = Who::Peer(displaced.clone());
-                    master.tell_of(&mut self.core, "+sentinel-invalid-addr", &who);
+                    master.emit_for(&mut self.core, "+sentinel-invalid-addr", &who);
                     for master in self.masters.values_mut() {
                         master.forget(&mut self.core, &who);
                     }
@@ -97,7 +97,7 @@ impl Machine {
                 self.move_peer(id, peer, addr);
                 if let Some(master) = self.masters.get_mut(&id) {
                     master.add_peer(&mut self.core, peer, addr);
-                    master.tell_of(&mut self.core, "+sentinel", &Who::Peer(peer.clone()));
+                    master.emit_for(&mut self.core, "+sentinel", &Who::Peer(peer.clone()));
                 }
             }
         }
@@ -142,9 +142,9 @@ impl Machine {
             && let Some(master) = self.masters.get(&id)
             && master.peers.contains(peer)
         {
-            let inst = master.inst(&Who::Peer(peer.clone()));
+            let inst = master.describe(&Who::Peer(peer.clone()));
             let payload = format!("{inst} {others} additional matching instances");
-            master.tell(&mut self.core, "+sentinel-address-update", payload);
+            master.emit(&mut self.core, "+sentinel-address-update", payload);
         }
     }
 }
@@ -188,7 +188,7 @@ impl Master {
                 core.resolve(addr.host());
             } else if self.add_replica(core, addr) {
                 core.disk.want();
-                self.tell_of(core, "+slave", &Who::Replica(addr.clone()));
+                self.emit_for(core, "+slave", &Who::Replica(addr.clone()));
             }
         }
     }
@@ -205,7 +205,7 @@ impl Master {
         }
         self.raise_config_epoch(core, epoch);
         let old = self.addr().clone();
-        self.tell_of(core, "+config-update-from", &Who::Peer(hello.id.clone()));
+        self.emit_for(core, "+config-update-from", &Who::Peer(hello.id.clone()));
         self.switch(core, &to, Course::Idle);
         self.adopt_set(core, set);
         self.close_observed(core);

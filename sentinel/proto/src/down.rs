@@ -30,10 +30,10 @@ const LOAD_MAX: Duration = Duration::from_secs(1);
 
 impl Master {
     /// Updates S_DOWN of one instance. Returns when it becomes S_DOWN if nothing changes.
-    pub(crate) fn judge_s_down(&mut self, core: &mut Core, who: &Who) -> Option<Time> {
+    pub(crate) fn update_s_down(&mut self, core: &mut Core, who: &Who) -> Option<Time> {
         let node = self.node(who)?;
-        let (silence_over, was) = (self.silence_over(core, node), node.s_down);
-        let early = sooner(self.misfit_at(core, who), self.refused_at(core, who));
+        let (silence_over, was) = (self.silence_deadline(core, node), node.s_down);
+        let early = sooner(self.unfit_at(core, who), self.refused_at(core, who));
         let at = sooner(Some(silence_over), early);
         let is = at.is_some_and(|at| at <= core.now);
         match (was, is) {
@@ -52,7 +52,7 @@ impl Master {
     }
 
     /// Returns when an instance will have been silent for down-after.
-    pub(crate) fn silence_over(&self, core: &Core, node: &Node) -> Time {
+    pub(crate) fn silence_deadline(&self, core: &Core, node: &Node) -> Time {
         core.real(node.silent_since(core) + self.settings.down_after)
     }
 
@@ -73,15 +73,15 @@ impl Master {
     /// be local to one sentinel, so until then a majority must agree.
     pub(crate) fn refused_until(&self, core: &Core) -> Option<Time> {
         let due = |at: Option<Time>| at.is_some_and(|at| at <= core.now);
-        let over = self.silence_over(core, &self.server.node);
+        let over = self.silence_deadline(core, &self.server.node);
         let only =
-            due(self.refused_at(core, &Who::Master)) && !due(self.misfit_at(core, &Who::Master));
+            due(self.refused_at(core, &Who::Master)) && !due(self.unfit_at(core, &Who::Master));
         (only && over > core.now).then_some(over)
     }
 
     /// Returns when a master is S_DOWN although it answers: it reports the replica role, refuses
     /// writes, or has restarted and is slow to load or has lost data.
-    fn misfit_at(&self, core: &Core, who: &Who) -> Option<Time> {
+    fn unfit_at(&self, core: &Core, who: &Who) -> Option<Time> {
         match who {
             Who::Replica(_) | Who::Peer(_) => None,
             Who::Master => {
@@ -94,7 +94,7 @@ impl Master {
                     .filter(|_| settings.lost_data_failover);
                 let lost_data = lost_data.or(self.must_yield(core).then_some(core.now));
                 let rebooted = server.rebooted.map(|at| at + settings.reboot_down_after);
-                let refuses = sooner(self.write_misfit_at(core), self.slow_load_at(core));
+                let refuses = sooner(self.write_unfit_at(core), self.slow_load_at(core));
                 sooner(sooner(lost_data, refuses), sooner(wrong_role, rebooted))
             }
         }
@@ -131,9 +131,9 @@ impl Master {
             link.down.insert(user);
         }
         if *who == Who::Master && self.must_yield(core) {
-            self.tell_of(core, "+master-yields", who);
+            self.emit_for(core, "+master-yields", who);
         }
-        self.tell_of(core, "+sdown", who);
+        self.emit_for(core, "+sdown", who);
         self.s_down_changed(core, who);
     }
 
@@ -150,7 +150,7 @@ impl Master {
         if let Some(server) = self.server_mut(who) {
             server.script_kill_sent = false;
         }
-        self.tell_of(core, "-sdown", who);
+        self.emit_for(core, "-sdown", who);
         self.s_down_changed(core, who);
     }
 
@@ -162,12 +162,12 @@ impl Master {
     }
 
     /// Returns true if this sentinel reports the master as down to its peers.
-    pub(crate) fn says_down(&self, core: &Core) -> bool {
+    pub(crate) fn reports_down(&self, core: &Core) -> bool {
         self.server.node.s_down.is_some() && !core.stall.is_tilt()
     }
 
     /// Updates O_DOWN. Returns when the first of the supporting opinions expires.
-    pub(crate) fn judge_o_down(&mut self, core: &mut Core) -> Option<Time> {
+    pub(crate) fn update_o_down(&mut self, core: &mut Core) -> Option<Time> {
         if core.stall.is_tilt() {
             return None;
         }
@@ -181,11 +181,11 @@ impl Master {
         let is_down = s_down.is_some() && count >= needed && !is_disputed;
         if self.o_down.update(core.now, is_down) {
             if is_down {
-                let payload = format!("{} #quorum {count}/{needed}", self.inst(&Who::Master));
-                self.tell(core, "+odown", payload);
+                let payload = format!("{} #quorum {count}/{needed}", self.describe(&Who::Master));
+                self.emit(core, "+odown", payload);
             } else {
                 self.candidacy.clear_failures();
-                self.tell_of(core, "-odown", &Who::Master);
+                self.emit_for(core, "-odown", &Who::Master);
             }
         }
         sooner(agreeing.into_iter().min(), early).filter(|_| s_down.is_some())
@@ -197,7 +197,7 @@ impl Master {
     /// failover and may vote for another candidate.
     pub(crate) fn ask_peers(&mut self, core: &mut Core) -> Option<Time> {
         let vote = self.course.election_epoch();
-        if !self.says_down(core) && vote.is_none() {
+        if !self.reports_down(core) && vote.is_none() {
             return None;
         }
         let poll = Poll {
@@ -245,7 +245,7 @@ impl Master {
     }
 
     /// Returns when a master that refuses writes becomes S_DOWN.
-    pub(crate) fn write_misfit_at(&self, core: &Core) -> Option<Time> {
+    pub(crate) fn write_unfit_at(&self, core: &Core) -> Option<Time> {
         let (link, held_until) = (self.server.node.link, self.writes_held_until());
         self.writes.unfit_at(core, link, &self.settings, held_until)
     }
@@ -253,7 +253,7 @@ impl Master {
     /// Returns true if the master is S_DOWN although it answers. It must stop accepting writes once
     /// it is replaced.
     pub(crate) fn is_alive_but_unfit(&self, core: &Core) -> bool {
-        let refuses = self.write_misfit_at(core).is_some_and(|at| at <= core.now);
+        let refuses = self.write_unfit_at(core).is_some_and(|at| at <= core.now);
         self.restarts.lost_data().is_some() || refuses
     }
 
@@ -281,22 +281,22 @@ impl Master {
     /// Handles the master's reply to a write probe.
     pub(crate) fn note_probe(&mut self, core: &mut Core, probe: WriteProbe) {
         if let Some(why) = self.writes.note_probe(core.awake(), probe) {
-            let payload = format!("{} #{}", self.inst(&Who::Master), why.as_str());
-            self.tell(core, "+master-write-check-blind", payload);
+            let payload = format!("{} #{}", self.describe(&Who::Master), why.as_str());
+            self.emit(core, "+master-write-check-blind", payload);
         }
         core.touch(Key::Node(self.id, Who::Master));
     }
 
     /// Reports when the master starts or stops refusing writes. Returns when to check again.
-    pub(crate) fn judge_writes(&mut self, core: &mut Core) -> Option<Time> {
+    pub(crate) fn check_writes(&mut self, core: &mut Core) -> Option<Time> {
         let (change, next) = self.writes.update(core, self.server.node.link);
         let (event, refusal) = match change {
             None => return next,
             Some(Change::Began(refusal)) => ("+master-write-refused", refusal),
             Some(Change::Ended(refusal)) => ("-master-write-refused", refusal),
         };
-        let payload = format!("{} #{}", self.inst(&Who::Master), refusal.as_str());
-        self.tell(core, event, payload);
+        let payload = format!("{} #{}", self.describe(&Who::Master), refusal.as_str());
+        self.emit(core, event, payload);
         core.touch(Key::Master(self.id));
         next
     }

@@ -21,7 +21,7 @@ use crate::schedule::{Key, Who, sooner};
 
 /// How long a candidate waits for the master to refuse one more connection. A host that refused the
 /// last one answers in a round trip, so this costs time only when the master is back.
-const LOOK_MAX: Duration = Duration::from_millis(100);
+const PROBE_MAX: Duration = Duration::from_millis(100);
 /// How often a sentinel checks whether a pause has ended while the master is down.
 const PAUSE_CHECK: Duration = Duration::from_millis(250);
 
@@ -58,7 +58,7 @@ impl Master {
     }
 
     /// Becomes a candidate if an election is due. Otherwise returns when to check again.
-    pub(crate) fn consider(&mut self, core: &mut Core) -> Option<Time> {
+    pub(crate) fn plan_candidacy(&mut self, core: &mut Core) -> Option<Time> {
         let may_not = core.stall.is_tilt() || core.disk.refuses() || self.votes.is_abstaining();
         if may_not {
             return None;
@@ -79,11 +79,15 @@ impl Master {
         }
         let at = core.now + self.peers.candidacy_delay(core, &self.name);
         let link = self.server.node.link;
-        let looks = core.links.get_mut(&link).is_some_and(Link::look_again);
-        if looks {
+        let is_probing = core.links.get_mut(&link).is_some_and(Link::probe_again);
+        if is_probing {
             core.touch(Key::Link(link));
         }
-        let probes_until = if looks { core.now + LOOK_MAX } else { core.now };
+        let probes_until = if is_probing {
+            core.now + PROBE_MAX
+        } else {
+            core.now
+        };
         self.course = Course::Candidate { at, probes_until };
         None
     }
@@ -97,12 +101,12 @@ impl Master {
     }
 
     /// Raises the epoch, votes for this sentinel, and starts a failover.
-    pub(crate) fn stand(&mut self, core: &mut Core, forced: bool, target: Option<Addr>) {
+    pub(crate) fn start_election(&mut self, core: &mut Core, forced: bool, target: Option<Addr>) {
         self.open_election(core, forced, target, false);
     }
 
     /// Starts an election that re-elects the current master.
-    pub(crate) fn stand_to_confirm(&mut self, core: &mut Core) {
+    pub(crate) fn start_reelection(&mut self, core: &mut Core) {
         self.open_election(core, false, None, true);
     }
 
@@ -116,7 +120,7 @@ impl Master {
         let epoch = core.current_epoch.next();
         core.see_epoch(self, epoch);
         if !confirms {
-            self.tell_of(core, "+try-failover", &Who::Master);
+            self.emit_for(core, "+try-failover", &Who::Master);
         }
         self.vote_for(core, core.settings.myid.clone(), epoch);
         let leased_until = self.leased_until(core);

@@ -65,7 +65,7 @@ impl Master {
         match self.course.clone() {
             Course::Idle => {
                 self.selection.stop_forcing();
-                let at = self.consider(core);
+                let at = self.plan_candidacy(core);
                 if self.course == Course::Idle {
                     return Next::At(at);
                 }
@@ -77,12 +77,12 @@ impl Master {
                     return Next::Again;
                 }
                 let link = core.link(self.server.node.link);
-                let looks = probes_until > core.now && link.is_some_and(Link::is_looking);
-                let at = if looks { at.max(probes_until) } else { at };
+                let is_probing = probes_until > core.now && link.is_some_and(Link::is_probing);
+                let at = if is_probing { at.max(probes_until) } else { at };
                 if at > core.now {
                     return Next::At(Some(at));
                 }
-                self.stand(core, false, None);
+                self.start_election(core, false, None);
                 Next::Again
             }
             Course::Failover(failover) => self.step_failover(core, failover),
@@ -117,19 +117,19 @@ impl Master {
     }
 
     fn await_votes(&mut self, core: &mut Core, failover: &Failover, ends: Time) -> Next {
-        let needless = if failover.confirms {
+        let is_unnecessary = if failover.confirms {
             self.server.node.s_down.is_some()
         } else {
             !failover.forced && !self.o_down.is_down() && !core.stall.is_tilt()
         };
         let tally = self.count(core, failover);
-        let over = core.now >= ends || needless || core.disk.refuses();
+        let over = core.now >= ends || is_unnecessary || core.disk.refuses();
         match tally {
             Tally::Won if !over && failover.confirms => self.begin_check(core, failover),
             Tally::Won if !over && !core.stall.is_tilt() => {
                 self.candidacy.note_won(core.now);
-                self.tell_of(core, "+elected-leader", &Who::Master);
-                self.tell_of(core, "+failover-state-select-slave", &Who::Master);
+                self.emit_for(core, "+elected-leader", &Who::Master);
+                self.emit_for(core, "+failover-state-select-slave", &Who::Master);
                 let mut fresh_by = core.now + FRESH_INFO_MAX;
                 if self.compares_acks() {
                     fresh_by = core.now + FINAL_OFFSETS_MAX;
@@ -164,7 +164,7 @@ impl Master {
             return Next::At(Some(fresh_by));
         }
         let Some(to) = self.choose(core, failover.target.as_ref()) else {
-            let inst = self.inst(&Who::Master);
+            let inst = self.describe(&Who::Master);
             let why = self.selection.refusals().iter().take(REASONS_MAX);
             let why: Vec<String> = why.map(|it| format!("{} {}", it.addr, it.reason)).collect();
             let text = if why.is_empty() {
@@ -182,7 +182,8 @@ impl Master {
                 Progress::Ready => {}
                 Progress::Behind(again) => return Next::At(Some(again)),
                 Progress::TooLate(bytes) => {
-                    let payload = format!("{} #{to} lacks {bytes} bytes", self.inst(&Who::Master));
+                    let payload =
+                        format!("{} #{to} lacks {bytes} bytes", self.describe(&Who::Master));
                     self.abort_with(core, "-failover-abort-slave-timeout", payload);
                     return Next::Again;
                 }
@@ -191,8 +192,8 @@ impl Master {
         let loss = self.replicas.get(&to).and_then(|it| self.loss(core, it));
         self.course.set_loss(loss);
         let chosen = Who::Replica(to.clone());
-        self.tell_of(core, "+selected-slave", &chosen);
-        self.tell_of(core, "+failover-state-send-slaveof-noone", &chosen);
+        self.emit_for(core, "+selected-slave", &chosen);
+        self.emit_for(core, "+failover-state-send-slaveof-noone", &chosen);
         let until = core.now + LEAD_TIME_MAX.min(self.settings.failover_timeout);
         self.enter(core, Stage::SendSlaveofNoOne { to, until })
     }
@@ -212,7 +213,7 @@ impl Master {
         let who = Who::Replica(to.clone());
         self.ask_info_now(core, &who);
         if first {
-            self.tell_of(core, "+failover-state-wait-promotion", &who);
+            self.emit_for(core, "+failover-state-wait-promotion", &who);
         }
         let order = Order::Sent(sent);
         let to = to.clone();
@@ -275,7 +276,7 @@ impl Master {
 
     /// Aborts a failover before its promotion.
     pub(crate) fn abort(&mut self, core: &mut Core, event: &'static str) {
-        let payload = self.inst(&Who::Master);
+        let payload = self.describe(&Who::Master);
         self.abort_with(core, event, payload);
     }
 
@@ -285,7 +286,7 @@ impl Master {
             .is_some_and(|f| f.stage == Stage::ReconfSlaves);
         assert!(!reconfiguring, "a promotion is not taken back");
         if self.failover().is_none_or(|failover| !failover.confirms) {
-            self.tell(core, event, payload);
+            self.emit(core, event, payload);
         }
         self.course = Course::Idle;
         core.touch(Key::Master(self.id));

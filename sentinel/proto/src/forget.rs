@@ -32,14 +32,14 @@ impl Master {
             return None;
         }
         let mut next = None;
-        for who in self.everybody() {
+        for who in self.instances() {
             let Some(at) = self.gone_at(core, &who) else {
                 continue;
             };
             let due = at <= core.now;
             let again = core.now + LOOK_AGAIN;
             if due && self.may_forget(core, &who) {
-                self.let_go(core, &who);
+                self.forget_instance(core, &who);
             } else {
                 next = sooner(next, Some(if due { again } else { at }));
             }
@@ -101,7 +101,7 @@ impl Master {
             && !core.disk.refuses()
     }
 
-    fn let_go(&mut self, core: &mut Core, who: &Who) {
+    fn forget_instance(&mut self, core: &mut Core, who: &Who) {
         let event = match who {
             Who::Master => return,
             Who::Replica(_) => "-slave",
@@ -110,7 +110,7 @@ impl Master {
                 "-sentinel"
             }
         };
-        self.tell_of(core, event, who);
+        self.emit_for(core, event, who);
         self.forget(core, who);
         core.disk.want();
     }

@@ -80,7 +80,7 @@ impl Master {
         let who = Who::Replica(to.clone());
         self.ask_info_now(core, &Who::Master);
         self.ask_info_now(core, &who);
-        self.tell_of(core, "+failover-state-wait-promotion", &who);
+        self.emit_for(core, "+failover-state-wait-promotion", &who);
         let order = Order::Sent(sent);
         let to = to.clone();
         self.enter(core, Stage::WaitPromotion { to, until, order });
@@ -176,17 +176,17 @@ impl Master {
         let Err(error) = result else {
             return self.hand_over_answered(core);
         };
-        let payload = format!("{} #{error}", self.inst(&Who::Master));
+        let payload = format!("{} #{error}", self.describe(&Who::Master));
         self.selection.record_master_refusal(Refusal {
             addr: self.server.node.shown.clone(),
             reason: format!("it refuses to hand over: {error}"),
         });
-        self.tell(core, "-failover-abort-master-refused", payload);
+        self.emit(core, "-failover-abort-master-refused", payload);
         self.forget_hand_over(core);
     }
 
     fn end_hand_over(&mut self, core: &mut Core, event: &'static str) -> Next {
-        self.tell_of(core, event, &Who::Master);
+        self.emit_for(core, event, &Who::Master);
         self.forget_hand_over(core);
         Next::Again
     }

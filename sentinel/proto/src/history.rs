@@ -64,7 +64,7 @@ impl Open {
         self.record.stages.iter().any(done)
     }
 
-    fn tell(&self, core: &mut Core) {
+    fn emit(&self, core: &mut Core) {
         let record = Box::new(self.record.clone());
         let zero = self.zero;
         core.out.push(Effect::Failover { zero, record });
@@ -104,7 +104,7 @@ impl Master {
             "+elected-leader" => self.note(core, "elected", |open, master, core| {
                 open.record.role = Role::Leader;
                 open.record.leader = Some(core.settings.myid.to_string());
-                open.add_votes(master.votes_heard(core, open));
+                open.add_votes(master.known_votes(core, open));
             }),
             "+selected-slave" => self.note(core, "selected", |open, master, core| {
                 open.record.candidates = master.table(core);
@@ -115,7 +115,7 @@ impl Master {
             "+promoted-slave" => self.note(core, "promoted", |open, master, core| {
                 open.record.loss = master.failover().and_then(|failover| failover.loss);
                 open.record.to = master.course.chosen().cloned();
-                open.add_votes(master.votes_heard(core, open));
+                open.add_votes(master.known_votes(core, open));
             }),
             "+switch-master" => self.note(core, "told", |_, _, _| {}),
             "+slave-reconf-done" => self.note_done(core),
@@ -164,7 +164,7 @@ impl Master {
         if let Some((leader, at)) = voted {
             open.record.leader = Some(leader.to_string());
             open.mark("voted", at, None);
-            let votes = self.votes_heard(core, &open);
+            let votes = self.known_votes(core, &open);
             open.add_votes(votes);
         }
         open.mark("heard", core.now, None);
@@ -225,7 +225,7 @@ impl Master {
 
     /// Why the master is down.
     fn down_cause(&self, core: &Core) -> &'static str {
-        let unwritable = self.write_misfit_at(core);
+        let unwritable = self.write_unfit_at(core);
         if (self.settings.lost_data_failover && self.restarts.lost_data().is_some())
             || self.must_yield(core)
         {
@@ -284,7 +284,7 @@ impl Master {
         };
         if done.record.epoch == epoch && core.now < done.zero + FIRST_WRITE_MAX {
             done.mark(FIRST_WRITE, core.now, address(holder));
-            done.tell(core);
+            done.emit(core);
         }
         core.history.done.insert(self.id, done);
     }
@@ -297,7 +297,7 @@ impl Master {
         if done.record.to.as_ref() == Some(&self.server.node.shown) {
             let known = done.record.loss.get_or_insert_default();
             known.bytes = loss.bytes.or(known.bytes);
-            done.tell(core);
+            done.emit(core);
         }
         core.history.done.insert(self.id, done);
     }
@@ -307,7 +307,7 @@ impl Master {
         let Some(mut open) = core.history.open.remove(&self.id) else {
             return;
         };
-        open.add_votes(self.votes_heard(core, &open));
+        open.add_votes(self.known_votes(core, &open));
         self.note_order(&mut open);
         if open.record.role == Role::Leader && open.record.candidates.is_empty() {
             open.record.candidates = self.table(core);
@@ -333,7 +333,7 @@ impl Master {
             }
         }
         if open.record.attempts.is_power_of_two() {
-            open.tell(core);
+            open.emit(core);
         }
         let has_failed = !promoted && outcome != "promoted";
         let kept = if has_failed {
@@ -353,7 +353,7 @@ impl Master {
     }
 
     /// The votes of the record's epoch that we know of.
-    fn votes_heard(&self, core: &Core, open: &Open) -> Vec<Vote> {
+    fn known_votes(&self, core: &Core, open: &Open) -> Vec<Vote> {
         let epoch = open.record.epoch;
         let own = self.votes.leader().filter(|_| self.votes.epoch() == epoch);
         let own = own.map(|leader| (&core.settings.myid, leader));

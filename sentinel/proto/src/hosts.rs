@@ -92,7 +92,7 @@ impl Hosts {
     }
 
     /// What servers and files are told: what is shown, or the name when there is nothing to show.
-    pub(crate) fn told(&self, addr: &Addr) -> Addr {
+    pub(crate) fn announced(&self, addr: &Addr) -> Addr {
         let shown = self.shown(addr);
         if shown.host().is_empty() {
             return addr.clone();
@@ -184,7 +184,7 @@ mod tests {
         assert_eq!(by_ip.shown(&name), Addr::new("10.0.0.1", 1));
         assert_eq!(by_name.shown(&name), name);
         assert_eq!(by_ip.shown(&lost), Addr::new("", 1));
-        assert_eq!(by_ip.told(&lost), lost);
+        assert_eq!(by_ip.announced(&lost), lost);
         assert_eq!(by_ip.reachable(&name), Some(Addr::new("10.0.0.1", 1)));
         assert_eq!(by_ip.reachable(&lost), None);
         let off = Hosts::default();

@@ -56,11 +56,11 @@ impl Master {
                 .collect::<Vec<_>>()
             {
                 if addr != *self.addr() {
-                    self.tell_of(core, event, &Who::Replica(addr));
+                    self.emit_for(core, event, &Who::Replica(addr));
                 }
             }
         }
-        for who in self.everybody() {
+        for who in self.instances() {
             self.ask_info_now(core, &who);
         }
     }
@@ -135,7 +135,7 @@ impl Master {
     pub(crate) fn refusal_by_set(&self) -> Unfit {
         const TEXT: &str = "it is not in the in-sync set";
         if self.server.node.s_down.is_none() {
-            return Unfit::lossy(unfit::NOT_IN_STEP, TEXT);
+            return Unfit::lossy(unfit::NOT_IN_SYNC, TEXT);
         }
         let text = format!(
             "{TEXT} and may lack acknowledged writes; only a forced promotion accepts the loss"
@@ -150,7 +150,7 @@ impl Master {
     }
 
     /// Applies `unclean-after-milliseconds`. Returns when it passes.
-    pub(crate) fn judge_waiver(&mut self, core: &mut Core) -> Option<Time> {
+    pub(crate) fn update_waiver(&mut self, core: &mut Core) -> Option<Time> {
         // From O_DOWN: a master that only this sentinel cannot reach still takes writes.
         let (limit, down) = (self.settings.unclean_after, self.o_down.since());
         let due = down.map(|since| since + limit);

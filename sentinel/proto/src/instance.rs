@@ -53,7 +53,7 @@ impl Node {
     }
 
     /// Forgets what was concluded about it in its former role.
-    pub(crate) fn watch_anew(&mut self, core: &Core) {
+    pub(crate) fn restart_watch(&mut self, core: &Core) {
         self.watched_since = core.awake();
         self.s_down = None;
         self.s_down_last = None;
@@ -94,7 +94,7 @@ pub(crate) struct Server {
     /// Whether it would take orders.
     pub(crate) orders: Orders,
     /// When it last was master, or its link to the master up, and what it said of its data then.
-    pub(crate) in_step: Option<(Time, Data)>,
+    pub(crate) in_sync: Option<(Time, Data)>,
     /// Until when it was the master that a failover replaced, and what it last said of its data.
     pub(crate) deposed: Option<(Time, Data)>,
 }
@@ -115,14 +115,14 @@ impl Server {
             rebooted: None,
             script_kill_sent: false,
             orders: Orders::default(),
-            in_step: None,
+            in_sync: None,
             deposed: None,
         }
     }
 
     /// Takes up another role at a switch.
     pub(crate) fn change_role(&mut self, core: &Core, role: Role) {
-        self.node.watch_anew(core);
+        self.node.restart_watch(core);
         self.role = role;
         self.role_since = core.now;
         self.rebooted = None;

@@ -40,7 +40,7 @@ pub(crate) struct Holders(BTreeMap<String, (u64, Time)>);
 
 impl Holders {
     /// Records a request. Returns true if it is newer than all earlier ones of its holder.
-    fn hear(&mut self, now: Time, holder: &str, number: u64) -> bool {
+    fn note_request(&mut self, now: Time, holder: &str, number: u64) -> bool {
         if let Some(known) = self.0.get_mut(holder) {
             let is_new = number > known.0;
             *known = (number.max(known.0), now);
@@ -70,7 +70,7 @@ impl Machine {
         claims: &[(String, Claim)],
     ) -> Vec<Answer> {
         self.enter(now);
-        let is_new = self.core.holders.hear(now, holder, number);
+        let is_new = self.core.holders.note_request(now, holder, number);
         let mut answers = Vec::with_capacity(claims.len());
         for (name, claim) in claims {
             let id = self.names.get(name);
@@ -103,7 +103,7 @@ impl Master {
             }
             Some(Claim::Lost(epoch)) => {
                 if epoch == self.config.epoch() {
-                    self.look_now(core);
+                    self.probe_now(core);
                 }
                 Verdict::Refused
             }
@@ -152,9 +152,9 @@ impl Master {
     }
 
     /// Probes the master immediately.
-    fn look_now(&self, core: &mut Core) {
+    fn probe_now(&self, core: &mut Core) {
         let link = self.server.node.link;
-        if core.links.get_mut(&link).is_some_and(Link::look_now) {
+        if core.links.get_mut(&link).is_some_and(Link::probe_now) {
             core.touch(Key::Link(link));
         }
     }
@@ -199,7 +199,7 @@ impl Master {
     }
 
     /// Accounts for the leases of the previous run, which are not stored.
-    pub(crate) fn forget_leases(&mut self, now: Time) {
+    pub(crate) fn restore_leases(&mut self, now: Time) {
         self.leases
             .restore(now, self.settings.lease, self.config.epoch());
         // A sentinel that lost its state may have lost a floor too; a dashboard sets it again.
@@ -233,7 +233,7 @@ impl Master {
         let until = self.leased_until(core);
         if until.is_none() {
             for (request, mut opinion) in self.leases.take_queued_replies() {
-                opinion.down = self.says_down(core);
+                opinion.down = self.reports_down(core);
                 core.answer_with(request, self, opinion);
             }
         }
@@ -259,7 +259,7 @@ impl Master {
         if at <= core.now {
             core.rise(self.leases.applied());
             self.leases.count_confirmation();
-            self.stand_to_confirm(core);
+            self.start_reelection(core);
         }
         Some(at).filter(|at| *at > core.now)
     }
@@ -277,8 +277,12 @@ impl Master {
         self.course = Course::Idle;
         core.raise_floor(&self.name, self.config.epoch());
         core.disk.want();
-        let payload = format!("{} #epoch {}", self.inst(&Who::Master), self.config.epoch());
-        self.tell(core, "+master-confirmed", payload);
+        let payload = format!(
+            "{} #epoch {}",
+            self.describe(&Who::Master),
+            self.config.epoch()
+        );
+        self.emit(core, "+master-confirmed", payload);
         self.adopt_set(core, set);
         self.publish_everywhere(core);
         core.touch(Key::Master(self.id));

@@ -291,7 +291,7 @@ impl Link {
     }
 
     /// Something arrived on the pub/sub connection.
-    pub(crate) fn heard(&mut self, now: Time) {
+    pub(crate) fn note_activity(&mut self, now: Time) {
         if let Some(Conn {
             state: State::Up { heard, .. },
             ..

@@ -46,7 +46,7 @@ impl Master {
     pub(crate) fn stored_lags(&self, core: &Core) -> BTreeMap<Addr, u64> {
         let replicas = self.replicas.iter();
         let known = replicas.filter(|(_, it)| it.lag.was_in_sync() && self.measures_lag());
-        let stored = known.map(|(addr, it)| (core.hosts.told(addr), it.lag.bytes()));
+        let stored = known.map(|(addr, it)| (core.hosts.announced(addr), it.lag.bytes()));
         stored.collect()
     }
 
@@ -187,20 +187,20 @@ impl Master {
         let bytes = replica.lag.bytes();
         (self.measures_lag() && bytes > 0).then(|| {
             let text = format!("it is at least {bytes} bytes behind the master");
-            Unfit::lossy(unfit::NOT_IN_STEP, text)
+            Unfit::lossy(unfit::NOT_IN_SYNC, text)
         })
     }
 
     /// Returns why a replica cannot replace a master that is down.
     pub(crate) fn refusal_by_loss(&self, core: &Core, replica: &Replica) -> Option<Unfit> {
-        if self.is_raised(replica) || self.follows(&replica.server.node.addr) {
+        if self.is_promoted_by_operator(replica) || self.follows(&replica.server.node.addr) {
             return None;
         }
         let needs_force = |why: &str| {
             let text = format!("{why}; only a forced promotion accepts the loss");
             Some(Unfit::lossy(unfit::NEEDS_FORCE, text))
         };
-        if let Some(why) = self.doubt_about_acks(replica) {
+        if let Some(why) = self.why_acks_may_be_missing(replica) {
             return needs_force(&why);
         }
         let loss = self.loss(core, replica)?;
@@ -225,7 +225,7 @@ impl Master {
     /// Returns why a replica may be missing an acknowledged write. Each write is on `write_ack`
     /// replicas, so a replica has all of them if fewer others are ahead, unless it has lost data
     /// itself.
-    fn doubt_about_acks(&self, replica: &Replica) -> Option<String> {
+    fn why_acks_may_be_missing(&self, replica: &Replica) -> Option<String> {
         let acks = self.settings.write_ack as usize;
         let (own, info) = (self.standing(replica), replica.info()?);
         if acks == 0 {
@@ -234,7 +234,7 @@ impl Master {
         if self.is_deposed(replica) {
             return Some("it has not followed the master that replaced it".to_owned());
         }
-        let had = replica.server.in_step.as_ref();
+        let had = replica.server.in_sync.as_ref();
         if own.has_restarted && had.is_some_and(|(_, had)| !had.is_kept_by(&info.data)) {
             return Some("it has restarted with less data than it had acknowledged".to_owned());
         }
@@ -266,7 +266,7 @@ impl Master {
 
     /// Returns true if a replica has every acknowledged write in memory and could be promoted
     /// without an operator. A master that restarts may have lost some, so it yields.
-    pub(crate) fn has_heir(&self, core: &Core) -> bool {
+    pub(crate) fn has_lossless_successor(&self, core: &Core) -> bool {
         let is_heir = |replica: &Replica| {
             let mut refusals = self.refusals(core, replica).into_iter();
             replica.lag.is_in_sync()
@@ -313,8 +313,8 @@ impl Master {
         if let Some(text) = waiting
             && self.samples.start_waiting(core.now)
         {
-            let payload = format!("{} #{text}", self.inst(&Who::Master));
-            self.tell(core, "+failover-wait", payload);
+            let payload = format!("{} #{text}", self.describe(&Who::Master));
+            self.emit(core, "+failover-wait", payload);
         }
         let again = core.now + SAMPLE_PERIOD;
         let ends = self.samples.awaited_since();

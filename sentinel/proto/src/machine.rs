@@ -111,7 +111,7 @@ impl Machine {
             } => self.replied(link, command, reply),
             Input::PubSubActivity { link } => {
                 if let Some(link) = self.core.links.get_mut(&link) {
-                    link.heard(self.core.now);
+                    link.note_activity(self.core.now);
                 }
             }
             Input::Hello(hello) => self.hello(&hello),
@@ -121,7 +121,7 @@ impl Machine {
                 master,
                 epoch,
                 candidate,
-            } => self.asked(request, &master, epoch, candidate),
+            } => self.handle_question(request, &master, epoch, candidate),
             Input::Persisted { id, ok } => self.persisted(id, ok),
         }
         self.settle();
@@ -164,13 +164,13 @@ impl Machine {
             return;
         }
         let up = self.core.links.values().filter(|link| link.is_up());
-        let unheard: BTreeSet<LinkId> = up.map(|link| link.id).collect();
+        let silent: BTreeSet<LinkId> = up.map(|link| link.id).collect();
         let down_after = self.masters.values().map(|it| it.settings.down_after).max();
         let span = down_after
             .unwrap_or_default()
             .min(self.core.timing.tilt_period);
         let until = self.core.now + span;
-        self.core.stall.enter_tilt(until, unheard);
+        self.core.stall.enter_tilt(until, silent);
         self.core.touch(Key::Tilt);
         let payload = "#tilt mode entered".to_owned();
         self.core.event(Event::new("+tilt", payload, None));
@@ -213,7 +213,7 @@ impl Machine {
             self.core.event(Event::new("-tilt", payload, None));
             for master in self.masters.values() {
                 self.core.touch(Key::Master(master.id));
-                for who in master.everybody() {
+                for who in master.instances() {
                     self.core.touch(Key::Node(master.id, who));
                 }
             }
@@ -233,7 +233,7 @@ impl Machine {
         let awake = self.core.awake();
         if let Some(link) = self.core.links.get_mut(&id) {
             link.lost(awake, channel, reason);
-            self.core.stall.heard(id);
+            self.core.stall.note_activity(id);
             self.core.touch(Key::Tilt);
             self.core.touch(Key::Link(id));
             self.core.touch_users(id);
@@ -322,7 +322,7 @@ impl Machine {
                 self.core.touch(Key::Node(master, who));
             }
         }
-        self.core.stall.heard(id);
+        self.core.stall.note_activity(id);
         if self.core.stall.is_tilt() {
             self.core.touch(Key::Tilt);
         }
@@ -369,7 +369,7 @@ impl Machine {
         }
     }
 
-    fn asked(
+    fn handle_question(
         &mut self,
         request: RequestId,
         addr: &Addr,
@@ -395,7 +395,7 @@ impl Machine {
         self.core.touch(Key::Node(id, Who::Master));
         self.settle();
         if let Some(master) = self.masters.get_mut(&id) {
-            master.asked(&mut self.core, request, epoch, candidate);
+            master.handle_question(&mut self.core, request, epoch, candidate);
         }
     }
 
@@ -410,7 +410,7 @@ impl Machine {
         {
             // The master may have recovered during the disk write.
             let master = self.masters.get(&master);
-            opinion.down = master.is_some_and(|it| it.says_down(&self.core));
+            opinion.down = master.is_some_and(|it| it.reports_down(&self.core));
             self.core.answer(request, ok.then_some(opinion));
         }
         self.core.touch(Key::Disk);

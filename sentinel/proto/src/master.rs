@@ -177,7 +177,7 @@ impl Master {
     }
 
     /// Returns all instances: the master, its replicas and its sentinels.
-    pub(crate) fn everybody(&self) -> Vec<Who> {
+    pub(crate) fn instances(&self) -> Vec<Who> {
         let replicas = self.replicas.keys().cloned().map(Who::Replica);
         let peers = self.peers.iter().map(|(id, _)| Who::Peer(id.clone()));
         std::iter::once(Who::Master)
@@ -240,7 +240,7 @@ impl Master {
     /// Releases all links, before the master is removed.
     pub(crate) fn close(&mut self, core: &mut Core) {
         self.refuse_candidates(core);
-        for who in self.everybody() {
+        for who in self.instances() {
             self.forget(core, &who);
         }
         core.leave_link(self.server.node.link, &self.user(Who::Master));
@@ -248,13 +248,13 @@ impl Master {
     }
 
     /// Emits the event that monitoring has started.
-    pub(crate) fn tell_monitor(&self, core: &mut Core) {
-        let inst = self.inst(&Who::Master);
-        self.tell(core, "+monitor", format!("{inst} quorum {}", self.quorum));
+    pub(crate) fn emit_monitor(&self, core: &mut Core) {
+        let inst = self.describe(&Who::Master);
+        self.emit(core, "+monitor", format!("{inst} quorum {}", self.quorum));
     }
 
     /// Returns an instance's name as events show it.
-    pub(crate) fn inst(&self, who: &Who) -> String {
+    pub(crate) fn describe(&self, who: &Who) -> String {
         let at = |addr: &Addr| format!("{} {}", addr.host(), addr.port());
         let own = format!("{} {}", self.name, at(&self.server.node.shown));
         match who {
@@ -272,7 +272,7 @@ impl Master {
     }
 
     /// Emits an event with the given payload.
-    pub(crate) fn tell(&self, core: &mut Core, name: &'static str, payload: String) {
+    pub(crate) fn emit(&self, core: &mut Core, name: &'static str, payload: String) {
         let path = self.settings.notification_script.clone();
         let script = path.map(|path| Notification {
             path,
@@ -292,8 +292,8 @@ impl Master {
     }
 
     /// Emits an event about an instance.
-    pub(crate) fn tell_of(&self, core: &mut Core, name: &'static str, who: &Who) {
-        self.tell(core, name, self.inst(who));
+    pub(crate) fn emit_for(&self, core: &mut Core, name: &'static str, who: &Who) {
+        self.emit(core, name, self.describe(who));
     }
 
     /// Returns the majority of the voters, including recorded ones that are not discovered yet.
@@ -313,9 +313,9 @@ impl Master {
             Who::Replica(_) => 1,
             Who::Master => 2,
         };
-        let mut everybody = self.everybody();
-        everybody.sort_by_key(rank);
-        for who in everybody {
+        let mut instances = self.instances();
+        instances.sort_by_key(rank);
+        for who in instances {
             self.publish_to(core, &who);
             core.touch(Key::Node(self.id, who));
         }
@@ -344,15 +344,15 @@ impl Master {
             if let Some(server) = self.server_mut(who) {
                 server.info_sent = None;
                 server.info_command = None;
-                server.orders.ask_anew();
+                server.orders.reset_probe();
             }
         }
         let mut next = None;
         if *who == Who::Master {
             self.note_presence(core);
-            next = self.judge_writes(core);
+            next = self.check_writes(core);
         }
-        next = sooner(next, self.judge_s_down(core, who));
+        next = sooner(next, self.update_s_down(core, who));
         if core.link_is_up(self.node(who)?.link) {
             next = sooner(next, self.publish_if_due(core, who));
             next = sooner(next, self.info_if_due(core, who));
@@ -388,16 +388,16 @@ impl Master {
     /// Updates the master as a whole: O_DOWN, the failover and questions to peers. Returns the next
     /// deadline.
     pub(crate) fn sweep(&mut self, core: &mut Core) -> Option<Time> {
-        self.judge_data(core);
+        self.check_restart(core);
         self.fall_back_on_record(core);
         self.watch_joiners(core);
-        let mut next = sooner(self.rejoin_if_due(core), self.judge_waiver(core));
-        next = sooner(next, self.judge_o_down(core));
+        let mut next = sooner(self.rejoin_if_due(core), self.update_waiver(core));
+        next = sooner(next, self.update_o_down(core));
         next = sooner(next, self.answer_candidates(core));
         next = sooner(next, self.advance(core));
         next = sooner(next, self.ask_peers(core));
         next = sooner(next, self.forget_gone(core));
-        next = sooner(next, self.judge_blocked(core));
+        next = sooner(next, self.check_obstacles(core));
         self.publish_topology(core);
         next
     }

@@ -51,7 +51,7 @@ impl Machine {
             if again {
                 master.votes.skip_to(self.core.current_epoch);
             }
-            master.tell_monitor(&mut self.core);
+            master.emit_monitor(&mut self.core);
         }
         self.core.disk.want();
         self.settle();
@@ -63,7 +63,7 @@ impl Machine {
         self.enter(now);
         let id = self.names.remove(name).ok_or(OrderError::NoSuchMaster)?;
         if let Some(mut master) = self.masters.remove(&id) {
-            master.tell_of(&mut self.core, "-monitor", &Who::Master);
+            master.emit_for(&mut self.core, "-monitor", &Who::Master);
             self.core.raise_floor(name, master.config.epoch());
             let pair = (master.config.epoch(), master.addr().clone());
             self.core.removed.insert(name.to_owned(), pair);
@@ -92,13 +92,13 @@ impl Machine {
             master.quorum = quorum.max(1);
             let auth = |it: &MasterSettings| (it.auth_user.clone(), it.auth_pass.clone());
             if auth(&before) != auth(&master.settings) {
-                master.greet_anew(&mut self.core);
+                master.reconnect_servers(&mut self.core);
             }
             if before.renamed_commands != master.settings.renamed_commands {
-                master.probe_orders_anew(&mut self.core);
+                master.reprobe_orders(&mut self.core);
             }
             if before.down_after != master.settings.down_after {
-                master.watch_anew(&mut self.core);
+                master.restart_watch(&mut self.core);
             }
             if before.write_check != master.settings.write_check {
                 master.forget_writes(&mut self.core, false);
@@ -114,8 +114,8 @@ impl Machine {
                 master.recount(&mut self.core);
             }
             for change in changes {
-                let payload = format!("{} {change}", master.inst(&Who::Master));
-                master.tell(&mut self.core, "+set", payload);
+                let payload = format!("{} {change}", master.describe(&Who::Master));
+                master.emit(&mut self.core, "+set", payload);
             }
         }
         self.repace();
@@ -166,7 +166,7 @@ impl Machine {
             }
         }
         for master in self.masters.values() {
-            for who in master.everybody() {
+            for who in master.instances() {
                 self.core.touch(Key::Node(master.id, who));
             }
         }
@@ -184,7 +184,7 @@ impl Machine {
         self.core.touch_links();
         for master in self.masters.values() {
             self.core.touch(Key::Master(master.id));
-            for who in master.everybody() {
+            for who in master.instances() {
                 self.core.touch(Key::Node(master.id, who));
             }
         }
@@ -275,7 +275,7 @@ impl Machine {
         if master.choose(&self.core, to.as_ref()).is_none() {
             return Err(OrderError::NoGoodReplica);
         }
-        master.stand(&mut self.core, true, to);
+        master.start_election(&mut self.core, true, to);
         master.course.set_coordinated(coordinated);
         self.core.touch(Key::Master(id));
         self.settle();
@@ -329,16 +329,16 @@ impl Machine {
 
 impl Master {
     /// Names of commands have changed: every server is asked again.
-    fn probe_orders_anew(&mut self, core: &mut Core) {
-        self.server.orders.ask_anew();
+    fn reprobe_orders(&mut self, core: &mut Core) {
+        self.server.orders.reset_probe();
         for replica in self.replicas.values_mut() {
-            replica.server.orders.ask_anew();
+            replica.server.orders.reset_probe();
         }
         self.touch_servers(core);
     }
 
     /// Opens the links of the servers again, with the present password.
-    fn greet_anew(&self, core: &mut Core) {
+    fn reconnect_servers(&self, core: &mut Core) {
         let (awake, servers) = (core.awake(), self.replicas.values().map(|it| &it.server));
         for server in std::iter::once(&self.server).chain(servers) {
             let id = server.node.link;
@@ -356,9 +356,9 @@ impl Master {
 
     /// Another down-after counts from now, for everybody that is not S_DOWN: PINGs were sent at
     /// the pace of the former one.
-    fn watch_anew(&mut self, core: &mut Core) {
+    fn restart_watch(&mut self, core: &mut Core) {
         let awake = core.awake();
-        for who in self.everybody() {
+        for who in self.instances() {
             if let Some(node) = self.node_mut(&who)
                 && node.s_down.is_none()
             {
@@ -369,7 +369,7 @@ impl Master {
     }
 
     fn reset(&mut self, core: &mut Core) {
-        for who in self.everybody() {
+        for who in self.instances() {
             if !self.is_recorded(core, &who) {
                 self.forget(core, &who);
             }
@@ -387,7 +387,7 @@ impl Master {
         self.candidacy = Candidacy::new(core.now);
         self.selection.clear_refusals();
         self.peers.set_forgotten(Vec::new());
-        self.tell_of(core, "+reset-master", &Who::Master);
+        self.emit_for(core, "+reset-master", &Who::Master);
         core.touch(Key::Master(self.id));
         self.touch_servers(core);
     }

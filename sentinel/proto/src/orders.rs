@@ -40,7 +40,7 @@ pub(crate) struct Orders {
 
 impl Orders {
     /// The next question is due at once: the connection is another one, or names have changed.
-    pub(crate) fn ask_anew(&mut self) {
+    pub(crate) fn reset_probe(&mut self) {
         (self.asked, self.command, self.old_name) = (None, None, None);
     }
 

@@ -71,18 +71,18 @@ impl Machine {
     /// All durable state, as it is now.
     pub fn snapshot(&self) -> Snapshot {
         let persisted = |master: &Master| PersistedMaster {
-            addr: self.core.hosts.told(master.addr()),
+            addr: self.core.hosts.announced(master.addr()),
             quorum: master.quorum,
             settings: master.settings.clone(),
             config_epoch: master.config.epoch(),
             in_sync: master.in_sync.set().cloned(),
             leader_epoch: master.votes.epoch(),
-            replicas: self.told_replicas(master),
+            replicas: self.announced_replicas(master),
             replica_lags: master.stored_lags(&self.core),
             sentinels: master
                 .peers
                 .iter()
-                .map(|(id, peer)| (id.clone(), self.core.hosts.told(&peer.node().addr)))
+                .map(|(id, peer)| (id.clone(), self.core.hosts.announced(&peer.node().addr)))
                 .collect(),
             forgotten: master.peers.forgotten().to_vec(),
         };
@@ -100,10 +100,14 @@ impl Machine {
     }
 
     /// The replicas as they are told. Two names may lead to one place for a while: it is told once.
-    fn told_replicas(&self, master: &Master) -> Vec<Addr> {
+    fn announced_replicas(&self, master: &Master) -> Vec<Addr> {
         let hosts = &self.core.hosts;
-        let told: BTreeSet<Addr> = master.replicas.keys().map(|it| hosts.told(it)).collect();
-        let own = hosts.told(master.addr());
+        let told: BTreeSet<Addr> = master
+            .replicas
+            .keys()
+            .map(|it| hosts.announced(it))
+            .collect();
+        let own = hosts.announced(master.addr());
         told.into_iter().filter(|addr| *addr != own).collect()
     }
 
@@ -123,7 +127,7 @@ impl Machine {
             };
             master.config = Config::new(epoch, epoch == Epoch::ZERO);
             master.votes.skip_to(stored.leader_epoch);
-            master.forget_leases(self.core.now);
+            master.restore_leases(self.core.now);
             master.peers.set_forgotten(stored.forgotten);
             for addr in &stored.replicas {
                 master.add_replica(&mut self.core, addr);
@@ -145,7 +149,7 @@ impl Machine {
                     master.add_peer(&mut self.core, peer, &addr);
                 }
             }
-            master.tell_monitor(&mut self.core);
+            master.emit_monitor(&mut self.core);
         }
         self.repace();
     }

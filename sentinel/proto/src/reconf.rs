@@ -34,7 +34,7 @@ impl Master {
         let ends = failover.since + self.settings.failover_timeout;
         let over = core.now >= ends || self.o_down.is_down();
         if over {
-            self.tell_of(core, "+failover-end-for-timeout", &Who::Master);
+            self.emit_for(core, "+failover-end-for-timeout", &Who::Master);
             self.end_failover(core);
             self.reconfigure_the_rest(core);
             return None;
@@ -56,7 +56,7 @@ impl Master {
     }
 
     fn end_failover(&mut self, core: &mut Core) {
-        self.tell_of(core, "+failover-end", &Who::Master);
+        self.emit_for(core, "+failover-end", &Who::Master);
         self.course = Course::Idle;
         core.touch(Key::Master(self.id));
         self.touch_servers(core);
@@ -73,7 +73,7 @@ impl Master {
             let again = !std::mem::replace(&mut replica.reconf_retried, true);
             replica.reconf = if again { Reconf::Waiting } else { Reconf::Done };
             let who = Who::Replica(addr.clone());
-            self.tell_of(core, "-slave-reconf-sent-timeout", &who);
+            self.emit_for(core, "-slave-reconf-sent-timeout", &who);
         }
         let waiting = self.replicas.get(addr)?.reconf == Reconf::Waiting;
         let turn = self.replicas.reconfiguring() < self.settings.parallel_syncs.max(1) as usize;
@@ -103,7 +103,7 @@ impl Master {
         addr: &Addr,
         event: Option<&'static str>,
     ) -> bool {
-        let follow = Some(core.hosts.told(self.addr()));
+        let follow = Some(core.hosts.announced(self.addr()));
         let Some(replica) = self.replicas.get_mut(addr) else {
             return false;
         };
@@ -115,7 +115,7 @@ impl Master {
         replica.ordered_until = Some(core.now + ORDER_PAUSE);
         let who = Who::Replica(addr.clone());
         if let Some(event) = event {
-            self.tell_of(core, event, &who);
+            self.emit_for(core, event, &who);
         }
         self.ask_info_now(core, &who);
         true
@@ -144,7 +144,7 @@ impl Master {
         let link = server.node.link;
         let chosen = self.course.chosen();
         let follow = match who {
-            Who::Replica(addr) if chosen != Some(addr) => Some(core.hosts.told(self.addr())),
+            Who::Replica(addr) if chosen != Some(addr) => Some(core.hosts.announced(self.addr())),
             Who::Replica(_) | Who::Master | Who::Peer(_) => None,
         };
         let command = Command::ReconfigureSingly { follow };
@@ -167,14 +167,14 @@ impl Master {
         let link_up = replica.info().is_some_and(|info| info.master_link_up);
         if let (Reconf::Sent(at), true) = (replica.reconf, follows) {
             replica.reconf = Reconf::InProgress(at);
-            self.tell_of(core, "+slave-reconf-inprog", &who);
+            self.emit_for(core, "+slave-reconf-inprog", &who);
         }
         let Some(replica) = self.replicas.get_mut(addr) else {
             return;
         };
         if let (Reconf::InProgress(_), true, true) = (replica.reconf, follows, link_up) {
             replica.reconf = Reconf::Done;
-            self.tell_of(core, "+slave-reconf-done", &who);
+            self.emit_for(core, "+slave-reconf-done", &who);
         }
         core.touch(Key::Master(self.id));
     }

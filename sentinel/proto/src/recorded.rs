@@ -89,7 +89,7 @@ impl Master {
             .iter()
             .take(self.peers.voters().saturating_sub(recorded))
         {
-            self.tell_of(core, "-sentinel", who);
+            self.emit_for(core, "-sentinel", who);
             self.forget(core, who);
         }
     }
@@ -104,7 +104,7 @@ impl Master {
         let is_literal = |addr: &Addr| addr.host().parse::<IpAddr>().is_ok();
         for addr in self.unmonitored(core).into_iter().filter(is_literal) {
             if self.add_replica(core, &addr) {
-                self.tell_of(core, "+slave", &Who::Replica(addr));
+                self.emit_for(core, "+slave", &Who::Replica(addr));
                 core.disk.want();
             }
         }

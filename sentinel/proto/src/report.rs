@@ -27,7 +27,7 @@ const INFO_PERIOD_PROMOTION: Duration = Duration::from_millis(10);
 /// ... of a replica that is being led to the master.
 const INFO_PERIOD_RECONF: Duration = Duration::from_millis(50);
 /// ... while an operator's order waits for what the servers say now.
-const INFO_PERIOD_ANEW: Duration = Duration::from_millis(100);
+const INFO_PERIOD_REFRESH: Duration = Duration::from_millis(100);
 /// What is expected soon is asked for often only this long.
 const EXPECTED_SOON: Duration = Duration::from_secs(10);
 
@@ -36,7 +36,7 @@ impl Master {
         let idle = core.timing.info_period;
         let period = match who {
             Who::Master | Who::Replica(_) if self.selection.is_refreshing(core.now) => {
-                INFO_PERIOD_ANEW
+                INFO_PERIOD_REFRESH
             }
             Who::Master if self.course.hands_over() => INFO_PERIOD_PROMOTION,
             Who::Master if self.restarts.loading_since().is_some() => INFO_PERIOD_MASTER_DOWN,
@@ -169,7 +169,7 @@ impl Master {
 
         let role = info.role;
         if let Some(server) = self.server_mut(who) {
-            server.note_in_step(who, now, &info);
+            server.note_in_sync(who, now, &info);
             server.info_id = id;
             server.aof.note(&info);
             let before = server.info.replace((now, Arc::clone(&info)));
@@ -212,7 +212,7 @@ impl Master {
             if counts {
                 server.rebooted = Some(now);
             }
-            self.tell_of(core, "+reboot", who);
+            self.emit_for(core, "+reboot", who);
             if *who == Who::Master {
                 self.note_restart(core);
                 self.writes.forget_refusals();
@@ -246,8 +246,8 @@ impl Master {
             Role::Master => "master",
             Role::Replica => "slave",
         };
-        let payload = format!("{} new reported role is {name}", self.inst(who));
-        self.tell(core, event, payload);
+        let payload = format!("{} new reported role is {name}", self.describe(who));
+        self.emit(core, event, payload);
         core.touch(Key::Master(self.id));
     }
 

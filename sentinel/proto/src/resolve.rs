@@ -38,7 +38,7 @@ impl Machine {
         self.enter(now);
         if self.core.hosts.names != names {
             self.core.hosts.names = names;
-            self.show_addresses_anew();
+            self.refresh_shown_addresses();
         }
         self.settle();
     }
@@ -75,7 +75,7 @@ impl Machine {
                 master.merge_twins(&mut self.core);
                 master.find_replicas(&mut self.core);
             }
-            self.show_addresses_anew();
+            self.refresh_shown_addresses();
         }
         for hello in self.core.hosts.unpark(host) {
             self.heard(&hello);
@@ -112,7 +112,7 @@ impl Machine {
         }
     }
 
-    fn show_addresses_anew(&mut self) {
+    fn refresh_shown_addresses(&mut self) {
         let hosts = &self.core.hosts;
         for master in self.masters.values_mut() {
             let show = |node: &mut Node| node.shown = hosts.shown(&node.addr);

@@ -109,7 +109,7 @@ impl Master {
     }
 
     /// Sets the word of the master against that of its replicas.
-    pub(crate) fn judge_data(&mut self, core: &mut Core) {
+    pub(crate) fn check_restart(&mut self, core: &mut Core) {
         if self.restarts.open().is_none() || core.stall.is_tilt() {
             return;
         }
@@ -132,8 +132,8 @@ impl Master {
 
     fn report_lost_data(&mut self, core: &mut Core, what: &str) {
         if self.restarts.set_verdict(core.now) {
-            let payload = format!("{} #{what}", self.inst(&Who::Master));
-            self.tell(core, "+master-lost-data", payload);
+            let payload = format!("{} #{what}", self.describe(&Who::Master));
+            self.emit(core, "+master-lost-data", payload);
             core.touch(Key::Node(self.id, Who::Master));
         }
     }
@@ -142,8 +142,8 @@ impl Master {
     fn accept_loss(&mut self, core: &mut Core, what: String) {
         let is_new = self.restarts.mark_reported();
         if is_new {
-            let payload = format!("{} #{what}", self.inst(&Who::Master));
-            self.tell(core, "+master-lost-data", payload);
+            let payload = format!("{} #{what}", self.describe(&Who::Master));
+            self.emit(core, "+master-lost-data", payload);
         }
         if self.restarts.clear_verdict() || is_new {
             self.report_accepted(core, &what);
@@ -158,8 +158,8 @@ impl Master {
     }
 
     fn report_accepted(&self, core: &mut Core, why: &str) {
-        let payload = format!("{} #followed: {why}", self.inst(&Who::Master));
-        self.tell(core, "-master-lost-data", payload);
+        let payload = format!("{} #followed: {why}", self.describe(&Who::Master));
+        self.emit(core, "-master-lost-data", payload);
         core.touch(Key::Node(self.id, Who::Master));
     }
 
@@ -289,7 +289,7 @@ impl Master {
         let (master, info) = (&self.server.info.as_ref()?.1, replica.info()?);
         let has_more = |it: &Replica| self.surplus(restart, &master.data, it).is_some();
         let mut others = self.replicas.values();
-        let silent = self.silence_over(core, &self.server.node) <= core.now;
+        let silent = self.silence_deadline(core, &self.server.node) <= core.now;
         if silent && !others.any(|it| has_more(it) && self.is_usable(core, it)) {
             return None;
         }

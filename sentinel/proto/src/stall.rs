@@ -34,7 +34,7 @@ pub(crate) struct Stall {
 struct Tilt {
     until: Time,
     /// Links that have not yet answered a PING sent since.
-    unheard: BTreeSet<LinkId>,
+    silent: BTreeSet<LinkId>,
 }
 
 impl Stall {
@@ -56,8 +56,8 @@ impl Stall {
     }
 
     /// Enters TILT, or starts it again.
-    pub(crate) fn enter_tilt(&mut self, until: Time, unheard: BTreeSet<LinkId>) {
-        self.tilt = Some(Tilt { until, unheard });
+    pub(crate) fn enter_tilt(&mut self, until: Time, silent: BTreeSet<LinkId>) {
+        self.tilt = Some(Tilt { until, silent });
     }
 
     /// Ends a present TILT at `latest`, if not before.
@@ -68,9 +68,9 @@ impl Stall {
     }
 
     /// A link has answered, or is gone.
-    pub(crate) fn heard(&mut self, link: LinkId) {
+    pub(crate) fn note_activity(&mut self, link: LinkId) {
         if let Some(tilt) = &mut self.tilt {
-            tilt.unheard.remove(&link);
+            tilt.silent.remove(&link);
         }
     }
 
@@ -88,7 +88,7 @@ impl Stall {
         let over = self
             .tilt
             .as_ref()
-            .is_some_and(|tilt| tilt.unheard.is_empty() || now >= tilt.until);
+            .is_some_and(|tilt| tilt.silent.is_empty() || now >= tilt.until);
         if over {
             self.tilt = None;
         }

@@ -40,12 +40,12 @@ impl Master {
         let old_alive = self.server.node.s_down.is_none() || self.is_alive_but_unfit(core);
         let coordinated = failover.coordinated;
         self.config.raise(failover.epoch);
-        self.tell_of(core, "+promoted-slave", &who);
+        self.emit_for(core, "+promoted-slave", &who);
         if let Some(loss) = failover.loss {
-            let payload = format!("{} #{to} lacks {loss}", self.inst(&Who::Master));
-            self.tell(core, "+failover-loss", payload);
+            let payload = format!("{} #{to} lacks {loss}", self.describe(&Who::Master));
+            self.emit(core, "+failover-loss", payload);
         }
-        self.tell_of(core, "+failover-state-reconf-slaves", &Who::Master);
+        self.emit_for(core, "+failover-state-reconf-slaves", &Who::Master);
         self.run_reconfig_script(core, true, &old, to);
         failover.stage = Stage::ReconfSlaves;
         failover.since = core.now;
@@ -81,8 +81,8 @@ impl Master {
             path,
             master: self.name.clone(),
             leader,
-            from: core.hosts.told(from),
-            to: core.hosts.told(to),
+            from: core.hosts.announced(from),
+            to: core.hosts.announced(to),
             stdin: self.script_facts(core),
         }));
     }
@@ -102,8 +102,8 @@ impl Master {
             shown.host(),
             shown.port()
         );
-        self.tell(core, "+switch-master", payload);
-        let refused = self.write_misfit_at(core).is_some_and(|at| at <= core.now);
+        self.emit(core, "+switch-master", payload);
+        let refused = self.write_unfit_at(core).is_some_and(|at| at <= core.now);
         self.swap_servers(core, &old, to);
         self.samples.switch(self.replicas.get_mut(&old));
         self.forget_writes(core, refused);
@@ -120,7 +120,7 @@ impl Master {
         core.raise_floor(&self.name, self.config.epoch());
         core.disk.want();
         core.touch(Key::Master(self.id));
-        for who in self.everybody() {
+        for who in self.instances() {
             core.touch(Key::Node(self.id, who));
         }
     }
@@ -163,7 +163,7 @@ impl Master {
                 replica.server.change_role(core, Role::Replica);
             } else {
                 // Silence counts from now; what it said stays true.
-                replica.server.node.watch_anew(core);
+                replica.server.node.restart_watch(core);
             }
             if let Some(link) = core.links.get_mut(&replica.server.node.link) {
                 link.down.remove(&user);
@@ -175,6 +175,6 @@ impl Master {
                 Reconf::Waiting
             };
         }
-        self.tell_of(core, "+slave", &Who::Replica(addr.clone()));
+        self.emit_for(core, "+slave", &Who::Replica(addr.clone()));
     }
 }

@@ -13,7 +13,7 @@ pub(crate) struct Unfit {
 }
 
 /// Its link to the master is down for too long, or was never up.
-pub(crate) const NOT_IN_STEP: &str = "no-replica-in-step";
+pub(crate) const NOT_IN_SYNC: &str = "no-replica-in-step";
 /// It may lack data, and the master still has time to return.
 pub(crate) const WAITING: &str = "waiting-for-master";
 /// It may lack data that only an operator may give up.
@@ -73,7 +73,7 @@ pub(crate) fn advice(word: &str) -> Option<&'static str> {
         "no-permission" => "run on the replica: ACL SETUSER <auth-user> +slaveof",
         "cluster-mode" => "start it with cluster-enabled no",
         PRIORITY_ZERO => "to allow it, run on the replica: CONFIG SET slave-priority 100",
-        NOT_IN_STEP => "check its master_link_status and its log",
+        NOT_IN_SYNC => "check its master_link_status and its log",
         WRONG_PASSWORD => "correct it: SENTINEL SET <master> auth-pass <password>",
         DOWN => "start it, or add another replica",
         _ => return None,

@@ -34,9 +34,9 @@ impl Master {
     pub(crate) fn report_unreplicated(&self, core: &mut Core, addr: &Addr) {
         let loss = self.unreplicated(core, addr);
         if let Some(loss) = loss.filter(|_| self.reports_unreplicated()) {
-            let (inst, master) = (self.inst(&Who::Master), &self.server.node.shown);
+            let (inst, master) = (self.describe(&Who::Master), &self.server.node.shown);
             let payload = format!("{inst} #{master} lacks {loss}");
-            self.tell(core, "+failover-loss", payload);
+            self.emit(core, "+failover-loss", payload);
             self.note_loss(core, loss);
         }
     }

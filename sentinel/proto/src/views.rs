@@ -230,7 +230,9 @@ impl Master {
         }
         // A healthy master has no flag but `master`.
         let node = &self.server.node;
-        if (node.s_down.is_some() || !core.link_is_up(node.link)) && self.has_heir(core) {
+        if (node.s_down.is_some() || !core.link_is_up(node.link))
+            && self.has_lossless_successor(core)
+        {
             flags.push("replica_has_acks");
         }
         flags

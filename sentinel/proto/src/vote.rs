@@ -23,7 +23,7 @@ impl Core {
     pub(crate) fn see_epoch(&mut self, master: &Master, epoch: Epoch) {
         if self.rise(epoch) {
             self.disk.want();
-            master.tell(self, "+new-epoch", epoch.to_string());
+            master.emit(self, "+new-epoch", epoch.to_string());
         }
     }
 
@@ -54,14 +54,14 @@ impl Core {
 
 impl Master {
     /// Handles a peer's question about this master, which may request our vote.
-    pub(crate) fn asked(
+    pub(crate) fn handle_question(
         &mut self,
         core: &mut Core,
         request: RequestId,
         epoch: Epoch,
         candidate: Option<SentinelId>,
     ) {
-        let down = self.says_down(core);
+        let down = self.reports_down(core);
         let Some(candidate) = candidate.filter(|id| !core.is_me(id)) else {
             let opinion = Opinion {
                 down,
@@ -81,11 +81,11 @@ impl Master {
         if wanted && core.disk.refuses() {
             return core.answer(request, None);
         }
-        let stranger = self.peers.forgotten().contains(&candidate);
+        let is_forgotten = self.peers.forgotten().contains(&candidate);
         let free = !self.course.is_leading() && !self.is_bound(core, &candidate);
-        if wanted && free && !stranger {
+        if wanted && free && !is_forgotten {
             self.vote_for(core, candidate, epoch);
-            self.step_aside(core, epoch);
+            self.defer_to_candidate(core, epoch);
         }
         let opinion = Opinion {
             down,
@@ -113,7 +113,7 @@ impl Master {
     pub(crate) fn vote_for(&mut self, core: &mut Core, leader: SentinelId, epoch: Epoch) {
         let payload = format!("{leader} {epoch}");
         self.votes.cast(core, &self.course, leader, epoch);
-        self.tell(core, "+vote-for-leader", payload);
+        self.emit(core, "+vote-for-leader", payload);
         core.touch(Key::Master(self.id));
     }
 
@@ -129,13 +129,13 @@ impl Master {
         if rejoin::has_enough_hellos(core, &self.peers, self.quorum) {
             self.votes.stop_abstaining(core.current_epoch);
             core.disk.want();
-            self.tell_of(core, "+rejoined", &Who::Master);
+            self.emit_for(core, "+rejoined", &Who::Master);
         }
         None
     }
 
     /// After a vote for a peer, aborts our own attempt and waits for that peer's failover.
-    fn step_aside(&mut self, core: &mut Core, epoch: Epoch) {
+    fn defer_to_candidate(&mut self, core: &mut Core, epoch: Epoch) {
         match &self.course {
             Course::Idle => {}
             Course::Candidate { .. } => self.course = Course::Idle,

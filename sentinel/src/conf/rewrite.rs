@@ -181,7 +181,7 @@ pub struct Written {
     /// The directives of the operator's file, for the state file.
     pub said: Vec<Line>,
     /// The users that the operator's file defines, for the state file.
-    pub told_users: Option<Users>,
+    pub declared_users: Option<Users>,
 }
 
 impl Written {
@@ -192,7 +192,7 @@ impl Written {
             Form::State => self.said.clone(),
         };
         // Users of an ACL file are written there, by ACL SAVE.
-        if self.server.acl.file.is_none() && self.told_users.as_ref() != Some(who) {
+        if self.server.acl.file.is_none() && self.declared_users.as_ref() != Some(who) {
             out.extend(users::lines(who));
         }
         out.extend(lines(snapshot, globals));

@@ -45,7 +45,7 @@ impl Node {
         };
         let due: Vec<DeferredFailover> = self.deferred.extract_if(.., is_due).collect();
         for deferred in due {
-            self.carry_out_request(deferred.request, true);
+            self.execute_request(deferred.request, true);
         }
     }
 }

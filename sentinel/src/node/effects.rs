@@ -25,7 +25,7 @@ const NAME_ID_LEN: usize = 8;
 
 impl Node {
     /// Carries out all orders, and those that follow from them.
-    pub(super) fn carry_out_all(&mut self) {
+    pub(super) fn execute_effects(&mut self) {
         while self.end != Some(End::Simulated) {
             let Some(effect) = self.machine.poll_effect() else {
                 return;

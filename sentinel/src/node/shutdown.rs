@@ -15,7 +15,7 @@ impl Node {
     /// Writes the state a last time.
     pub(super) async fn finish(&mut self, persisted: &mut mpsc::Receiver<Persisted>) {
         self.machine.flush(self.now());
-        self.carry_out_all();
+        self.execute_effects();
         let last = self.machine.last_persist();
         let written = async {
             while !self.waits.is_settled(last) {

@@ -73,7 +73,7 @@ pub struct Context<'a> {
     /// How often it has entered TILT.
     pub tilts: u64,
     /// The request was already deferred once, for fresh INFO.
-    pub has_asked_anew: bool,
+    pub is_retry: bool,
 }
 
 impl Context<'_> {
@@ -118,13 +118,13 @@ pub enum Outcome {
     /// Pass the hello to the machine, and reply 1.
     Hello(Option<Hello>),
     /// Retry once this name is resolved, or reply [`NO_SUCH_HOST`] if that fails.
-    LookUp {
+    Resolve {
         /// The name.
         host: String,
     },
     /// Retry once the master's servers have sent fresh INFO: the refusal may be based on stale
     /// data.
-    AskAnew {
+    RefreshInfo {
         /// The master.
         master: String,
         /// The replica to wait for; all of them if `None`.

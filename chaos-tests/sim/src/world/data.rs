@@ -103,9 +103,9 @@ impl World {
             && let Reply::Ping(answer) = reply
             && let Some(node) = self.conns.get(&conn).and_then(|it| self.node_of(it.server))
         {
-            self.nodes[node].heard.insert(who, self.now);
+            self.nodes[node].last_pong.insert(who, self.now);
             if *answer != PingReply::Loading {
-                self.nodes[node].heard_loaded.insert(who, self.now);
+                self.nodes[node].last_pong_loaded.insert(who, self.now);
             }
         }
     }
@@ -157,8 +157,8 @@ impl World {
         let patience = self.plan.down_after.mul_f32(0.9);
         // A master that died while it was loading has not returned: it may do so forever.
         let heard = match &self.nodes[old] {
-            member if member.node.life == Life::Dead => member.heard_loaded.values(),
-            member => member.heard.values(),
+            member if member.node.life == Life::Dead => member.last_pong_loaded.values(),
+            member => member.last_pong.values(),
         };
         let heard = heard.filter(|at| self.now.since(**at) < patience).count();
         let is_ordered = (0..self.sentinels.len()).any(|who| self.safety.is_forced(who));
@@ -171,7 +171,7 @@ impl World {
             return self.fail(Rule::EarlyPromotion, text);
         }
         let last_heard = self.nodes[old]
-            .heard
+            .last_pong
             .values()
             .min()
             .copied()

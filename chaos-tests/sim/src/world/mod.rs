@@ -125,9 +125,9 @@ struct Member {
     jobs: Vec<jobs::Job>,
     boot: boot::Boot,
     /// When each sentinel last received its answer to PING.
-    heard: BTreeMap<usize, Moment>,
+    last_pong: BTreeMap<usize, Moment>,
     /// The same without the answers `-LOADING`.
-    heard_loaded: BTreeMap<usize, Moment>,
+    last_pong_loaded: BTreeMap<usize, Moment>,
 }
 
 /// A sentinel: its state machine, its shell and its disk.

@@ -214,8 +214,8 @@ fn nodes(plan: &Plan, rng: &mut Rng) -> Vec<Member> {
                 inbox: VecDeque::new(),
                 jobs: Vec::new(),
                 boot: boot::Boot::new((index == 0).then(|| shape.name.clone())),
-                heard: BTreeMap::new(),
-                heard_loaded: BTreeMap::new(),
+                last_pong: BTreeMap::new(),
+                last_pong_loaded: BTreeMap::new(),
             });
         }
     }

@@ -142,7 +142,7 @@ impl Master {
             return Some(at);
         }
         self.in_sync.count_attempt();
-        self.stand_to_confirm(core);
+        self.start_reelection(core);
         None
     }
 
@@ -230,9 +230,13 @@ impl Master {
         let mut members = set.iter().flat_map(|set| &set.members);
         if let Some(member) = members.find(|it| !self.has_restarted(core, it)) {
             let size = format!("possibly the last writes, which {} had", member.addr);
-            let payload = format!("{} #{} lacks {size}", self.inst(&Who::Master), self.addr());
+            let payload = format!(
+                "{} #{} lacks {size}",
+                self.describe(&Who::Master),
+                self.addr()
+            );
             self.restarts.record_loss(core.now, size);
-            self.tell(core, "+failover-loss", payload);
+            self.emit(core, "+failover-loss", payload);
         }
     }
 }

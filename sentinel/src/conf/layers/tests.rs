@@ -27,7 +27,7 @@ fn state_after(operator: &str, change: impl FnOnce(&mut Config)) -> String {
         form: Form::State,
         server: config.server.clone(),
         said: said(&config),
-        told_users: users::made_by(&config.server),
+        declared_users: users::made_by(&config.server),
     };
     let mut held = config;
     change(&mut held);

@@ -40,7 +40,7 @@ fn lines_of(config: &Config, form: Form) -> Vec<Line> {
         form,
         server: config.server.clone(),
         said: Vec::new(),
-        told_users: None,
+        declared_users: None,
     };
     let users = users_of(config);
     written.lines(&config.snapshot(id()), &config.globals, &users)

@@ -39,12 +39,12 @@ pub(super) fn run(context: &mut Context<'_>, words: &[String]) -> Outcome {
 
 fn apply(context: &mut Context<'_>, draft: Draft) -> Outcome {
     let credentials = |it: &Globals| (it.sentinel_user.clone(), it.sentinel_pass.clone());
-    let greet_anew = credentials(context.globals) != credentials(&draft.globals);
+    let must_reconnect = credentials(context.globals) != credentials(&draft.globals);
     *context.globals = draft.globals;
     context.server.loglevel = draft.loglevel;
     context.shared.log.set_threshold(draft.loglevel);
     context.announce();
-    if greet_anew {
+    if must_reconnect {
         context.machine.greet_sentinels_anew(context.now);
     }
     context.machine.flush(context.now);

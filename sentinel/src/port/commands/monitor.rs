@@ -39,7 +39,7 @@ pub(super) fn monitor(context: &mut Context<'_>, words: &[String]) -> Outcome {
         return Outcome::error("ERR Invalid port number.");
     };
     if !context.machine.knows_host(host) {
-        return Outcome::LookUp { host: host.clone() };
+        return Outcome::Resolve { host: host.clone() };
     }
     let addr = Addr::new(host, port);
     let quorum = quorum.unsigned_abs();
@@ -97,7 +97,7 @@ pub(super) fn failover(context: &mut Context<'_>, words: &[String]) -> Outcome {
     };
     match ordered {
         Ok(()) => Value::ok().into(),
-        Err(error) if error.may_be_outdated() && !context.has_asked_anew => Outcome::AskAnew {
+        Err(error) if error.may_be_outdated() && !context.is_retry => Outcome::RefreshInfo {
             master: name.clone(),
             to,
         },

@@ -185,7 +185,7 @@ impl Peer {
             return due;
         }
         let command = Command::IsMasterDown {
-            master: core.hosts.told(poll.master),
+            master: core.hosts.announced(poll.master),
             epoch: vote.unwrap_or(core.current_epoch),
             candidate: vote.map(|_| core.settings.myid.clone()),
         };
