@@ -36,7 +36,7 @@ pub fn config_file(bytes: &[u8]) {
     let again = read(&once).map(|config| rewritten(&config, &users, &once, Form::Operator));
     // As with Redis, an empty line may come to the end, once.
     let again = again.as_deref().map(str::trim_end);
-    assert_eq!(again, Ok(once.trim_end()), "the second rewrite is another");
+    assert_eq!(again, Ok(once.trim_end()), "the second rewrite differs");
     check_state(&config, &rewritten(&config, &users, "", Form::State));
 }
 

@@ -100,7 +100,7 @@ impl History {
         };
         let sent = self.jobs.try_send(job).is_ok();
         if !sent && !self.torn {
-            let text = "The disk is too slow for the history of failovers: it is written later";
+            let text = "The disk is too slow for the failover history: the write is deferred";
             self.log.warning(text);
         }
         self.torn = !sent;

@@ -186,7 +186,7 @@ impl Stats {
             ("terms", self.terms),
             ("commits", self.commits),
             ("flips", self.flips),
-            ("keys moved", self.moved),
+            ("keys migrated", self.moved),
             ("promoted", self.promoted),
             ("starts", self.starts),
             ("late", self.late),

@@ -101,10 +101,7 @@ impl Disk {
     /// The result of a snapshot. Gives the answers that no longer wait: with `ok` they may be told,
     /// without they may not.
     pub(crate) fn persisted(&mut self, now: Time, id: PersistId, ok: bool) -> Vec<PendingVote> {
-        assert!(
-            id <= self.asked,
-            "only a snapshot that was asked for can be done"
-        );
+        assert!(id <= self.asked, "only a requested snapshot can complete");
         self.answered = self.answered.max(id);
         self.took = now.since(self.asked_at);
         if ok {

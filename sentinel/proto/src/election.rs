@@ -148,7 +148,7 @@ impl Master {
         }
         assert!(
             self.votes.epoch() >= failover.epoch,
-            "we voted when we stood"
+            "a candidate has voted"
         );
         let (mut ours, mut others) = (usize::from(self.votes.is_for_us(core)), Vec::new());
         for (_, leader) in self.peers.votes(failover.epoch) {

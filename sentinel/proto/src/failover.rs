@@ -284,7 +284,7 @@ impl Master {
         let reconfiguring = self
             .failover()
             .is_some_and(|f| f.stage == Stage::ReconfSlaves);
-        assert!(!reconfiguring, "a promotion is not taken back");
+        assert!(!reconfiguring, "a promotion cannot be aborted");
         if self.failover().is_none_or(|failover| !failover.confirms) {
             self.emit(core, event, payload);
         }

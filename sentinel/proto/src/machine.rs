@@ -181,7 +181,7 @@ impl Machine {
         let mut sweeps = 0;
         while let Some(key) = self.core.schedule.pop_touched() {
             sweeps += 1;
-            assert!(sweeps < SWEEPS_MAX, "sweeping runs in a circle at {key:?}");
+            assert!(sweeps < SWEEPS_MAX, "endless sweep at {key:?}");
             let next = self.sweep(&key);
             let now = self.core.now;
             assert!(

@@ -25,7 +25,8 @@ impl FromStr for ServerList {
         let addrs = text.split(',').filter(|addr| !addr.is_empty());
         let addrs: Result<Vec<Addr>, _> = addrs.map(str::parse).collect();
         let addrs = addrs.ok().filter(|addrs| addrs.len() <= INSTANCES_MAX);
-        let invalid = || format!("`{text}`: must be at most {INSTANCES_MAX} addresses with commas");
+        let invalid =
+            || format!("`{text}`: must be at most {INSTANCES_MAX} comma-separated addresses");
         addrs.map(Self).ok_or_else(invalid)
     }
 }

@@ -232,7 +232,7 @@ impl Loader {
             return Err((place, "wrong number of arguments".into()));
         };
         if depth >= INCLUDE_DEPTH_MAX {
-            return Err((place, "files include each other too deeply".into()));
+            return Err((place, "includes are nested too deeply".into()));
         }
         // `dir` counts from its line on, as in Redis.
         let dir = self.config.server.dir.clone().unwrap_or_default();

@@ -308,7 +308,7 @@ fn reconfigured(values: &[Value]) -> Result<(), String> {
     let results = values.last().and_then(Value::as_array);
     let changed = results
         .and_then(|r| r.first())
-        .ok_or("EXEC gave no result")?;
+        .ok_or("EXEC returned no result")?;
     changed
         .as_error()
         .map_or(Ok(()), |error| Err(error.into_owned()))

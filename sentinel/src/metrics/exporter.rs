@@ -20,9 +20,11 @@ const MASTER: [Row; 10] = [
     ("ok_slaves", "Replicas that are not S_DOWN", |m| {
         m.replicas[1] as f64
     }),
-    ("sentinels", "Sentinels of the master, with this one", |m| {
-        m.sentinels[0] as f64
-    }),
+    (
+        "sentinels",
+        "Sentinels of the master, including this one",
+        |m| m.sentinels[0] as f64,
+    ),
     ("ok_sentinels", "Sentinels that are not S_DOWN", |m| {
         m.sentinels[1] as f64
     }),
@@ -31,7 +33,7 @@ const MASTER: [Row; 10] = [
         "Age of the last good reply to a PING",
         |m| m.last_ok_ping.as_secs_f64(),
     ),
-    ("config_epoch", "Epoch of the address", |m| {
+    ("config_epoch", "Config epoch of the master", |m| {
         m.config_epoch as f64
     }),
     ("setting_ckquorum", "The quorum", |m| f64::from(m.quorum)),
@@ -63,12 +65,12 @@ impl Collector for Exporter {
             ("tilt", "In TILT", f64::from(u8::from(metrics.tilt))),
             (
                 "running_scripts",
-                "Scripts that run",
+                "Running scripts",
                 metrics.scripts_running as f64,
             ),
             (
                 "scripts_queue_length",
-                "Scripts that run or wait",
+                "Running and queued scripts",
                 metrics.scripts_queued as f64,
             ),
             (

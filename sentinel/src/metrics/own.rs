@@ -22,7 +22,7 @@ const MASTER: [Row; 6] = [
     ("master_o_down", "The master is O_DOWN", |m| truth(m.o_down)),
     (
         "master_failover_in_progress",
-        "A failover is under way",
+        "A failover is in progress",
         |m| truth(m.failing_over),
     ),
     (
@@ -30,12 +30,12 @@ const MASTER: [Row; 6] = [
         "A failover could not succeed now",
         |m| truth(m.blocked),
     ),
-    ("master_config_epoch", "Epoch of the address", |m| {
+    ("master_config_epoch", "Config epoch of the master", |m| {
         m.config_epoch as f64
     }),
     (
         "master_fence_epoch",
-        "Highest epoch of an own vote about the master",
+        "Highest epoch at which this sentinel voted for this master's failover",
         |m| m.fence_epoch as f64,
     ),
 ];
@@ -44,7 +44,7 @@ const MASTER: [Row; 6] = [
 const COUNTED: [(&str, &str, &str); 8] = [
     (
         "votes_given",
-        "Votes given, own ones included",
+        "Votes cast, including those for this sentinel",
         "+vote-for-leader",
     ),
     ("failovers_started", "Elections started", "+try-failover"),
@@ -66,7 +66,7 @@ const COUNTED: [(&str, &str, &str); 8] = [
     ),
     (
         "script_errors",
-        "Scripts given up after an error",
+        "Scripts abandoned after an error",
         "-script-error",
     ),
     (
@@ -114,7 +114,7 @@ impl Collector for Own {
             ("connections", "Connections accepted", metrics.connections),
             (
                 "connections_rejected",
-                "Connections over the limit",
+                "Connections rejected because of the client limit",
                 metrics.rejected,
             ),
             (
@@ -124,7 +124,7 @@ impl Collector for Own {
             ),
             (
                 "persist_failures",
-                "Writes of the state that failed",
+                "Failed writes of the state",
                 metrics.persist_failures,
             ),
             ("tilts", "How often TILT was entered", metrics.tilts),
@@ -156,12 +156,12 @@ fn last_failovers(out: &mut Families<'_>, masters: &[MasterMetrics]) -> fmt::Res
     };
     out.gauges(
         &format!("{PREFIX}last_failover_timestamp_seconds"),
-        "When the last failover that moved the master began",
+        "Start time of the last failover that changed the master",
         last().map(|(master, failover)| (labels(master), failover.start.as_secs_f64())),
     )?;
     out.gauges(
         &format!("{PREFIX}last_failover_stage_seconds"),
-        "When it reached each stage, after the last proof of life of the old master",
+        "Time from the old master's last valid reply to each stage of that failover",
         last().flat_map(|(master, failover)| {
             failover.stages.iter().map(|(stage, after)| {
                 let mut labels = labels(master);

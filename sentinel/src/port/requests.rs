@@ -1,8 +1,8 @@
 //! Reads requests with [`RequestScanner`], and applies the limits and error texts of Redis.
 //!
-//! The scanner follows Codis, which accepts more forms of a length and reports other errors. So each
-//! header line is also checked by the rules of Redis, which take precedence. A request that would
-//! exceed [`QUERY_BYTES_MAX`] is refused as soon as its lengths show that.
+//! The scanner follows Codis, which accepts more forms of a length and reports other errors. So
+//! each header line is also checked by the rules of Redis, which take precedence. A request that
+//! would exceed [`QUERY_BYTES_MAX`] is refused as soon as its lengths show that.
 
 use bytes::{Buf, Bytes, BytesMut};
 use memchr::memchr;
@@ -120,8 +120,8 @@ impl Default for Reader {
 }
 
 impl Reader {
-    /// Removes the next request from `input`. Returns `None` if it is incomplete, and no words if it
-    /// is empty.
+    /// Removes the next request from `input`. Returns `None` if it is incomplete, and no words if
+    /// it is empty.
     pub fn next(
         &mut self,
         input: &mut BytesMut,

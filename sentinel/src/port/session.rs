@@ -230,7 +230,7 @@ impl Session {
     /// A browser that was made to send a request to this port must not be heard.
     fn refuse_browser(&mut self) {
         self.shared.log.warning(
-            "A client sent POST or Host:, as a browser does and no client of a sentinel: \
+            "A client sent POST or Host:, which indicates an HTTP request: \
              possible attack, connection closed",
         );
         self.closing = true;

@@ -108,7 +108,10 @@ fn forgotten(config: &Config, path: &Path) -> Option<String> {
         let text = Text::decode(&std::fs::read(path).ok()?).lossy();
         (!text.ends_with('\n')).then(|| "its last line is incomplete".to_owned())
     })?;
-    Some(format!("{} was cut off or edited ({what})", path.display()))
+    Some(format!(
+        "{} was truncated or edited ({what})",
+        path.display()
+    ))
 }
 
 #[cfg(test)]

@@ -84,7 +84,8 @@ fn read_one(path: &Path) -> Result<Option<String>, String> {
     };
     let text = String::from_utf8(bytes).ok();
     let whole = text.as_deref().and_then(open).map(str::to_owned);
-    let damaged = || "it is cut off or was changed (its checksum is wrong or missing)".to_owned();
+    let damaged =
+        || "it is truncated or was modified (its checksum is wrong or missing)".to_owned();
     whole.map(Some).ok_or_else(damaged)
 }
 

@@ -454,7 +454,7 @@ impl Safety {
             agree.count() + usize::from(watched.down.get(&group).is_some_and(|d| d == addr));
         if !watched.down.contains_key(&group) || votes < self.quorums[group] {
             let text = format!(
-                "s{} starts a failover of {} ({addr}) with {votes} of {} opinions, itself: {:?}",
+                "s{} starts a failover of {} ({addr}) with {votes} of {} opinions, its own: {:?}",
                 who + 1,
                 self.names[group],
                 self.quorums[group],

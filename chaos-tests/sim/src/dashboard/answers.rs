@@ -18,7 +18,7 @@ impl Process {
     /// A proxy that has seen a higher term refuses the call.
     pub(super) fn hear_of_others(&mut self, now: Time, answer: &Answer) {
         if let Answer::Proxy(wire::ProxyAnswer::Stale(seen)) = answer {
-            let (why, seen) = ("a proxy says so".to_owned(), Some(*seen));
+            let (why, seen) = ("reported by a proxy".to_owned(), Some(*seen));
             self.machine.handle(now, Input::Refused { why, seen });
         }
     }
@@ -46,7 +46,7 @@ impl Process {
                     Outcome::Moved { left, next_db }
                 }
                 Answer::Server(ServerAnswer::Complete(mark)) => Outcome::Complete(mark),
-                Answer::Server(ServerAnswer::Lost) => Outcome::Lost("the copy broke".to_owned()),
+                Answer::Server(ServerAnswer::Lost) => Outcome::Lost("the copy failed".to_owned()),
                 other => Outcome::Failed(format!("{other:?}")),
             }),
             Kind::Info(master) => dashboard::Answer::Server(sight(master, &answer)),

@@ -116,7 +116,7 @@ impl Lock {
         let held = self.held.as_mut()?;
         if held.until <= now {
             self.held = None;
-            return Some(Input::LockLost("its lease ran out".to_owned()));
+            return Some(Input::LockLost("its lock expired locally".to_owned()));
         }
         if held.renew_at <= now && !held.is_renewing {
             held.is_renewing = true;

@@ -57,13 +57,13 @@ impl World {
         let confirmed = self.confirmed.get(&group).copied().unwrap_or(0);
         log!(
             self,
-            "n{} is master with {has}, confirmed are {confirmed}",
+            "n{} is master at offset {has}, {confirmed} is acknowledged",
             node + 1
         );
         if has < confirmed {
             let name = &self.plan.groups[group].name;
             let text = format!(
-                "n{} of {name} is made master with {has}, but clients were promised {confirmed}",
+                "n{} of {name} is promoted at offset {has}, but {confirmed} was acknowledged",
                 node + 1
             );
             self.fail(Rule::LostWrite, text);

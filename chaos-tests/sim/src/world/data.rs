@@ -250,7 +250,7 @@ impl World {
         let oldest = *counted.min_by_key(|write| write.at)?;
         let span = self.groups[group].wrote_at.since(oldest.at);
         let text = format!(
-            "the master n{} lacks {} acknowledged writes of {span:?}, first {oldest:?}",
+            "the master n{} is missing {} acknowledged writes of {span:?}, first {oldest:?}",
             master + 1,
             lost.len()
         );

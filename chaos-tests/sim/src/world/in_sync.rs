@@ -154,7 +154,7 @@ impl World {
                 self.sets.promised.remove(&group);
             } else if let Some(node) = self.plan.nodes_of(group).find(lacks) {
                 let sets: Vec<_> = self.sets.binding(group).collect();
-                let text = format!("n{} lacks {write:?} of {key:?}; {sets:?}", node + 1);
+                let text = format!("n{} is missing {write:?} of {key:?}; {sets:?}", node + 1);
                 self.fail(Rule::InSync, text);
             }
         }
@@ -179,7 +179,7 @@ impl World {
         let is_member = self.sets.is_in_a_set(group, &server.run_id);
         if server.life != Life::Dead && (lost.is_some() || !is_member) {
             let text = format!(
-                "n{} is promoted; member: {is_member}, lacks {lost:?}",
+                "n{} is promoted; member: {is_member}, missing {lost:?}",
                 new + 1
             );
             self.fail(Rule::InSync, text);

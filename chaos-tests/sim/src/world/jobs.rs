@@ -236,7 +236,7 @@ impl World {
         self.stats.moved += 1;
         self.dirty = true;
         let (from, to) = (node + 1, target + 1);
-        log!(self, "key {key:?} moves from n{from} to n{to}");
+        log!(self, "key {key:?} migrates from n{from} to n{to}");
         let buried = self.nodes[target].node.keys.get(key);
         self.change(node, key, None);
         self.change(target, key, Some(value));

@@ -88,7 +88,7 @@ impl World {
     }
 
     fn cut_power(&mut self, site: usize, erases: bool, down: Duration) {
-        log!(self, "site {site} loses its power");
+        log!(self, "site {site} loses power");
         self.power_cuts[site] += 1;
         for host in self.hosts_at(site) {
             self.net.off[host] = true;

@@ -230,7 +230,7 @@ impl World {
             return Some(format!("{} follows the wrong master", server.addr()));
         }
         if !cluster.slot_actions().cancelled.is_empty() {
-            return Some("a request to cancel is left".to_owned());
+            return Some("a cancel request is still pending".to_owned());
         }
         if !cluster.slot_actions().copies.is_empty() {
             return Some("outdated keys are not deleted".to_owned());

@@ -366,7 +366,7 @@ impl World {
             Effect::Send { link, id, command } => self.send(who, link, id, command),
             Effect::Persist { id, snapshot } => {
                 if id <= self.sentinels[who].last_persist {
-                    let text = format!("s{}: {id:?} does not ascend", who + 1);
+                    let text = format!("s{}: {id:?} does not increase", who + 1);
                     return self.fail(Rule::Contract, text);
                 }
                 self.sentinels[who].last_persist = id;

@@ -27,7 +27,7 @@ const LAG_MAX: Duration = Duration::from_secs(2);
 pub(crate) struct Samples {
     /// The last report.
     last: Option<(Time, Data)>,
-    /// Offsets of the present history, oldest first. Only the first is older than [`LAG_MAX`].
+    /// Offsets of the current history, oldest first. Only the first is older than [`LAG_MAX`].
     offsets: VecDeque<(Time, u64)>,
     /// Since when a replica has waited for the master to return.
     awaited_since: Option<Time>,
@@ -40,7 +40,7 @@ pub(crate) struct Lag {
     was_in_sync: bool,
     /// A lower bound of the bytes that it is missing; zero unless it is behind.
     bytes: u64,
-    /// The highest offset of the master's present history that it has reported.
+    /// The highest offset of the master's current history that it has reported.
     reached: Option<u64>,
     /// Its own history at the master's last report.
     history: String,

@@ -170,7 +170,8 @@ impl Writes {
         Some(Unfit::new(unfit::OTHER, text))
     }
 
-    /// Discards all observations. `is_replaced` means that the master was replaced for its refusals.
+    /// Discards all observations. `is_replaced` is true if the master was replaced for refusing
+    /// writes.
     pub(crate) fn reset(&mut self, now: Time, is_replaced: bool) {
         *self = Self {
             replaced: if is_replaced {

@@ -205,19 +205,19 @@ fn update(session: &Session, change: impl FnOnce(&mut Client)) {
 const HELP: &str = "\
 CLIENT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:
 CACHING (YES|NO)
-    Whether the keys of the next command are tracked; a sentinel has no keys.
+    Enable or disable key tracking for the next command; a sentinel has no keys.
 GETREDIR
-    The id of the client that gets the invalidations, -1 without tracking.
+    Return the id of the client that receives invalidations, or -1 without tracking.
 GETNAME
-    The name of this connection.
+    Return the name of this connection.
 ID
-    The id of this connection.
+    Return the id of this connection.
 INFO
-    The line of this connection.
+    Return information about this connection.
 KILL <ip:port>
     Close the connection made from <ip:port>.
 KILL <option> <value> [<option> <value> [...]]
-    Close all connections for which every option holds. Options are:
+    Close all connections that match all options. Options are:
     * ADDR (<ip:port>|<unixsocket>:0)
       Made from this address.
     * LADDR (<ip:port>|<unixsocket>:0)
@@ -233,7 +233,7 @@ KILL <option> <value> [<option> <value> [...]]
     * MAXAGE <maxage>
       Connected for at least <maxage> seconds.
 LIST [options ...]
-    A line for each connection. Options:
+    Return information about all connections. Options:
     * TYPE (NORMAL|MASTER|REPLICA|PUBSUB)
       Only those of this type.
     * ID <client-id> [<client-id> ...]
@@ -243,7 +243,7 @@ UNPAUSE
 PAUSE <timeout> [WRITE|ALL]
     Delay all commands, or only PUBLISH, for <timeout> milliseconds.
 REPLY (ON|OFF|SKIP)
-    Whether commands of this connection are answered.
+    Enable or disable replies on this connection.
 SETNAME <name>
     Name this connection.
 SETINFO <option> <value>
@@ -251,13 +251,13 @@ SETINFO <option> <value>
     * LIB-NAME: the name of its library.
     * LIB-VER: the version of its library.
 UNBLOCK <clientid> [TIMEOUT|ERROR]
-    End the wait of a blocked client; a sentinel blocks none.
+    Unblock a client; a sentinel never blocks clients.
 TRACKING (ON|OFF) [REDIRECT <id>] [BCAST] [PREFIX <prefix> [...]]
          [OPTIN] [OPTOUT] [NOLOOP]
     Track keys; a sentinel has none.
 TRACKINGINFO
-    What was set by TRACKING.
+    Return the tracking settings of this connection.
 NO-EVICT (ON|OFF)
-    Keep this connection when memory is short; a sentinel closes none for that.
+    Protect this connection from eviction; a sentinel never evicts clients.
 HELP
-    This text.";
+    Print this help.";

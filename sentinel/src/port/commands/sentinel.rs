@@ -57,58 +57,58 @@ fn simulate_failure(context: &mut Context<'_>, words: &[String]) -> Outcome {
 const HELP: &str = "\
 SENTINEL <subcommand> [<arg> [value] [opt] ...]. Subcommands are:
 CANDIDATES <name>
-    The replicas, the next one to promote first, and why others cannot be promoted.
+    List the replicas in promotion order, with the reasons why some cannot be promoted.
 CKQUORUM <name>
     Check whether the quorum and the majority for a failover can be reached.
 CONFIG GET <pattern>
-    Read settings of the whole sentinel.
+    Get global settings.
 CONFIG SET <option> <value>
-    Change a setting of the whole sentinel.
+    Set a global setting.
 DEBUG [<name> <ms> ...]
-    Show the time constants, or replace some until the next start.
+    Show the timing parameters, or override some until the next restart.
 FAILOVER <name> [COORDINATED] [TO <ip> <port> [FORCE]]
-    Start a failover although the master is up, to the given replica if there is one.
+    Start a failover even if the master is up, optionally to the given replica.
     With COORDINATED the master hands over by itself, so that no write is lost.
-    With FORCE a replica that lacks data replaces a master that is down.
+    With FORCE a replica replaces a master that is down even if it is missing data.
 FENCE <name> <epoch> <revision>
     For dashboards: end the leases of older slot tables, if the master is still at this epoch.
 FLUSHCONFIG
     Write the state to disk.
 GET-MASTER-ADDR-BY-NAME <name>
-    The address of the present master.
+    Return the address of the current master.
 HELP
-    This text.
+    Print this help.
 HISTORY [<name>]
-    The last failovers, with what happened when.
+    List the most recent failovers with their timelines.
 INFO-CACHE <name> [<name> ...]
-    The last INFO of masters and their replicas.
+    Return the cached INFO of masters and their replicas.
 IS-MASTER-DOWN-BY-ADDR <ip> <port> <current-epoch> <id>
-    Whether this sentinel sees the master down; with an id, a request for its vote.
+    Check whether this sentinel sees the master as down; with an id, also request its vote.
 LEASE <holder> <number> [APPLIED|FENCED <name> <epoch>] ...
-    For proxies: asks for leave to write to masters at these epochs, or gives it back below them.
-    TABLE <name> <epoch>/<revision>/<sentinels> is APPLIED with what the proxy routes by.
+    For proxies: request write leases at these epochs (APPLIED), or release lower ones (FENCED).
+    TABLE <name> <epoch>/<revision>/<sentinels> is APPLIED with the proxy's slot table revision.
     LATE <name> <epoch>/<index> reports that writes wait for a member of the in-sync set.
 MASTER <name>
-    The state of a master.
+    Show the state of a master.
 MASTERS
-    The state of all masters.
+    Show the state of all masters.
 MONITOR <name> <ip> <port> <quorum>
     Start monitoring a master.
 MYID
-    The id of this sentinel.
+    Return the id of this sentinel.
 PENDING-SCRIPTS
-    The scripts that run or wait.
+    List the running and queued scripts.
 REMOVE <name>
     Stop monitoring a master.
 REPLICAS <name>
-    The state of the replicas of a master.
+    Show the state of a master's replicas.
 RESET <pattern>
     Forget replicas and sentinels of the masters with matching names.
 SENTINELS <name>
-    The state of the other sentinels of a master.
+    Show the state of a master's other sentinels.
 SET <name> <option> <value> [<option> <value> ...]
-    Change settings of a master. Option epoch-floor raises the lowest epoch it may have.
+    Change settings of a master. Option epoch-floor raises its minimum epoch.
 SIMULATE-FAILURE <CRASH-AFTER-ELECTION|CRASH-AFTER-PROMOTION|HELP> [...]
-    End the process at that moment.
+    Exit the process at that point of a failover.
 TOPOLOGY [<pattern>]
-    The topology of the masters with matching names, as JSON, one each.";
+    Return one JSON topology record for each master with a matching name.";
