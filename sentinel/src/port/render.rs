@@ -289,6 +289,6 @@ mod tests {
         // The value at 33 of the flat array.
         assert_eq!(at(16), (Some("num-other-sentinels"), Some("4")));
         assert_eq!(at(20), (Some("refused-after-milliseconds"), Some("0")));
-        assert_eq!(fields.len(), 30);
+        assert_eq!(fields.len(), 31);
     }
 }
