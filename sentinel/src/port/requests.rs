@@ -106,7 +106,7 @@ impl Default for Reader {
         let limits = Limits {
             array_len_max: WORDS_MAX as usize,
             bulk_bytes_max: QUERY_BYTES_MAX,
-            inline_bytes_max: LINE_BYTES_MAX - 1,
+            inline_bytes_max: LINE_BYTES_MAX,
             ..Limits::default()
         };
         Self {
@@ -150,10 +150,15 @@ impl Reader {
             }
             scanned = self.scanner.scan(input);
         }
+        if self.scanner.is_inline()
+            && input.len() > LINE_BYTES_MAX
+            && memchr(b'\n', &input[..LINE_BYTES_MAX]).is_none()
+        {
+            return Err(Fault::InlineTooBig);
+        }
         match scanned.map_err(|error| error.fault) {
             Ok(None) => Ok(None),
             Ok(Some(len)) => self.take(input, len).map(Some),
-            Err(resp::Fault::InlineTooLong) => Err(Fault::InlineTooBig),
             Err(resp::Fault::Quotes) => Err(Fault::Quotes),
             // All header lines are valid, so only the end of a word can be wrong.
             Err(_) => Err(Fault::LineEnd),
@@ -188,16 +193,14 @@ impl Reader {
 
     /// Removes a complete request of `len` bytes from `input`, and returns its words.
     fn take(&mut self, input: &mut BytesMut, len: usize) -> Result<Vec<Bytes>, Fault> {
-        let words = if !self.scanner.is_inline() {
+        let words = if self.scanner.is_inline() {
+            let words = lex::split(&input[..len]).ok_or(Fault::Quotes)?;
+            words.into_iter().map(Bytes::from).collect()
+        } else {
             // Copies, so that a short word does not keep a large buffer alive.
             let args = self.scanner.args().iter().cloned();
             args.map(|arg| Bytes::copy_from_slice(&input[arg]))
                 .collect()
-        } else if len <= LINE_BYTES_MAX {
-            let words = lex::split(&input[..len]).ok_or(Fault::Quotes)?;
-            words.into_iter().map(Bytes::from).collect()
-        } else {
-            return Err(Fault::InlineTooBig);
         };
         input.advance(len);
         *self = Self::default();
@@ -288,6 +291,8 @@ mod tests {
         }
         let long = vec![b'x'; LINE_BYTES_MAX + 1];
         assert_eq!(read(&long, true), Err(Fault::InlineTooBig));
+        let unclosed = [b"'", &long[2..], b"\n"].concat();
+        assert_eq!(read(&unclosed, true), Err(Fault::InlineTooBig));
         let long = [b"*".as_slice(), &[b'1'; LINE_BYTES_MAX]].concat();
         assert_eq!(read(&long, true), Err(Fault::CountTooBig));
     }
