@@ -16,7 +16,7 @@ use codis_core::slot::SlotId;
 use codis_runtime::peer::{Login, Peer};
 use codis_topom::mover::{Outcome, SlotCopy};
 use codis_transfer::{
-    Act, Carrier, Done, Error, Failure, Limits, Names, Pace, Progress, Request, Route, STOPPED,
+    Act, Copier, Done, Error, Failure, Limits, Names, Pace, Progress, Request, Route, STOPPED,
     sweep,
 };
 use tokio::sync::{mpsc, oneshot};
@@ -44,7 +44,7 @@ pub struct Copies {
     login: Login,
     names: Names,
     guard: Arc<Guard>,
-    /// The copies that a carrier has made and follows, by slot.
+    /// The copies that a copier has made and follows, by slot.
     followed: Mutex<BTreeMap<u16, (SlotCopy, Instant)>>,
     sources: Mutex<BTreeMap<String, Source>>,
     searches: Mutex<BTreeMap<(String, Act), Vec<Searched>>>,
@@ -252,13 +252,13 @@ impl Copies {
             let of = context.clone();
             let pace = Pace::new(move || limits(&of));
             // The reason is stored before the channels close, as the waiting calls read it then.
-            match Carrier::begin(route, name, pace, progress).await {
-                Ok(mut carrier) => {
-                    carrier.confirm_by(guard);
+            match Copier::begin(route, name, pace, progress).await {
+                Ok(mut copier) => {
+                    copier.confirm_by(guard);
                     if context.settings.migration_allow_eviction {
-                        carrier.allow_eviction();
+                        copier.allow_eviction();
                     }
-                    note(&ended, &carrier.run(&mut received).await);
+                    note(&ended, &copier.run(&mut received).await);
                 }
                 Err(error) => note(&ended, &Err(error)),
             }

@@ -7,7 +7,7 @@
 //!
 //! ```text
 //! source --- values, in batches ---> +---------+
-//!                                    | Carrier | --> targets
+//!                                    | Copier  | --> targets
 //!        --- log, from now on -----> +---------+
 //! ```
 //!
@@ -15,8 +15,8 @@
 //! fork is cheap and many keys leave, their first values come from a snapshot. A target that
 //! refuses the source's `DUMP` format receives each value as the commands that rebuild it.
 
-mod carrier;
 mod compare;
+mod copier;
 mod copy;
 mod duplicates;
 mod error;
@@ -26,7 +26,6 @@ mod format;
 mod functions;
 mod ledger;
 mod link;
-mod log;
 mod manifest;
 mod meaning;
 mod obstacle;
@@ -37,6 +36,7 @@ mod preflight;
 mod progress;
 mod read;
 mod replicas;
+mod replication;
 mod request;
 mod scan;
 mod slots;
@@ -45,8 +45,10 @@ mod sweep;
 mod target;
 mod witness;
 
-pub use carrier::Carrier;
 pub use compare::{Comparison, compare};
+pub use copier::Copier;
+#[doc(hidden)]
+pub use copier::Copier as Carrier;
 pub use duplicates::{Duplicates, duplicates};
 pub use error::Error;
 pub use fence::{Name, Names};

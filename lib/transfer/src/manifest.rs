@@ -105,15 +105,15 @@ impl Manifest {
         Ok((db, keys))
     }
 
-    /// Makes a carrier delete the copies of the keys before `end` that its source lacks.
+    /// Makes a copier delete the copies of the keys before `end` that its source lacks.
     ///
     /// # Errors
-    /// The file or the source cannot be read, or the carrier has ended.
+    /// The file or the source cannot be read, or the copier has ended.
     pub async fn prune(
         &self,
         end: u64,
         (source, login): (&str, &Login),
-        carrier: &mpsc::Sender<Request>,
+        copier: &mpsc::Sender<Request>,
     ) -> Result<(), Error> {
         let mut link = Link::open(source, login).await?;
         let mut at = 0;
@@ -122,7 +122,7 @@ impl Manifest {
             let keys = missing(&mut link, db, keys).await?;
             if !keys.is_empty() {
                 let (done, answer) = oneshot::channel();
-                drop(carrier.send(Request::Reread { db, keys, done }).await);
+                drop(copier.send(Request::Reread { db, keys, done }).await);
                 if answer.await != Ok(Ok(())) {
                     return Err(broken(source, &"the copy ended"));
                 }

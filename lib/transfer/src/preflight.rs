@@ -40,7 +40,7 @@ const WRITES: &[&[&str]] = &[
 const FOLLOWS: &[&[&str]] = &[
     &["REPLCONF", "capa", "eof"],
     &["PSYNC", "?", "-1"],
-    &["PUBLISH", log::CHANNEL, ""],
+    &["PUBLISH", replication::CHANNEL, ""],
 ];
 /// A server that answers `PING`, but no write within twice this time, is paused.
 const PAUSED_AFTER: Duration = Duration::from_millis(1500);

@@ -16,7 +16,7 @@ use codis_core::slot::SlotId;
 
 use crate::error::{Error, Refusal};
 use crate::link::{Link, broken, refused};
-use crate::log;
+use crate::replication;
 use crate::scan::Page;
 pub use piece::{Kind, Large, Piece};
 pub use whole::Outline;
@@ -265,7 +265,7 @@ impl PendingRead {
             return Ok(None);
         }
         let info = link.reply().await?;
-        match info.as_str().and_then(log::offset) {
+        match info.as_str().and_then(replication::offset) {
             None => Err(broken(link.addr(), &"no replication offset")),
             offset => Ok(offset),
         }

@@ -3,7 +3,7 @@
 
 use crate::error::Error;
 use crate::link::{Link, broken};
-use crate::log;
+use crate::replication;
 
 /// How long `WAIT` may take, in milliseconds: while clients wait, and while they do not.
 const HELD_MAX: &str = "500";
@@ -36,7 +36,8 @@ pub async fn replicate(link: &mut Link) -> Result<(), Error> {
 /// sets that to the end of the log: a distant replica never has the writes of the last moment.
 pub async fn have_reached(link: &mut Link, goal: &mut Option<u64>) -> Result<bool, Error> {
     let info = link.info("replication").await?;
-    let end = log::offset(&info).ok_or_else(|| broken(link.addr(), &"no replication offset"))?;
+    let end =
+        replication::offset(&info).ok_or_else(|| broken(link.addr(), &"no replication offset"))?;
     let (goal, listed) = (*goal.get_or_insert(end), listed(&info));
     // Without `WAIT` a replica reports its offset only once a second.
     Ok(listed.iter().all(|it| it.is_online && it.offset >= goal)
@@ -51,7 +52,7 @@ async fn wait(link: &mut Link, replicas: usize, millis: &str) -> Result<usize, E
     Ok(have.as_int().and_then(|it| it.try_into().ok()).unwrap_or(0))
 }
 
-/// By the text of `INFO`. A carrier that follows the log is listed with port 0, and has no data.
+/// By the text of `INFO`. A copier that follows the log is listed with port 0, and has no data.
 fn listed(info: &str) -> Vec<Replica> {
     let replica = |line: &str| {
         let (_, fields) = line.trim_end().strip_prefix("slave")?.split_once(':')?;
@@ -70,7 +71,7 @@ mod tests {
     use super::{Replica, listed};
 
     #[test]
-    fn replicas_are_listed_without_carriers() {
+    fn replicas_are_listed_without_copiers() {
         let info = "slave_read_only:1\r\nconnected_slaves:3\r\n\
                     slave0:ip=::1,port=6380,state=online,offset=71,lag=0\r\n\
                     slave1:ip=10.0.0.1,port=0,state=online,offset=0,lag=0\r\n\

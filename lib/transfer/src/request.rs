@@ -1,4 +1,4 @@
-//! Requests to a [`Carrier`](crate::Carrier).
+//! Requests to a [`Copier`](crate::Copier).
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use crate::error::Error;
 use crate::obstacle::Obstacle;
 
-/// A request to a carrier.
+/// A request to a copier.
 #[derive(Debug)]
 pub enum Request {
     /// Copy slots to a server, and follow their changes. Answered when the copy is in sync, also at

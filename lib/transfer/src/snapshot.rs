@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 
 use crate::error::Error;
 use crate::link::{ANSWER_MAX, Link, broken, field};
-use crate::log::Position;
+use crate::replication::Position;
 use crate::slots::Slots;
 use rdb::Batch;
 

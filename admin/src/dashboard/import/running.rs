@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::anyhow;
 use codis_core::slot::{SLOTS, SlotId};
 use codis_transfer::{
-    Carrier, Done, Failure, Limits, Manifest, Name, Pace, Progress, Request, Route,
+    Copier, Done, Failure, Limits, Manifest, Name, Pace, Progress, Request, Route,
 };
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
@@ -40,16 +40,16 @@ impl Running {
     ) -> anyhow::Result<Self> {
         let (source, login) = (route.master.clone(), route.login.clone());
         let pace = Pace::new(Limits::default);
-        let carrier = Carrier::begin(route, name, pace, progress).await;
-        let mut carrier = carrier.map_err(|why| error(Failure::of(&why)))?;
+        let copier = Copier::begin(route, name, pace, progress).await;
+        let mut copier = copier.map_err(|why| error(Failure::of(&why)))?;
         if is_idle {
-            carrier.assume_idle();
+            copier.assume_idle();
         }
         let earlier_tries = manifest.end();
-        carrier.list_keys_in(manifest.clone());
+        copier.list_keys_in(manifest.clone());
         let (requests, mut received) = mpsc::channel(SLOTS);
         let ended = tokio::spawn(async move {
-            let outcome = carrier.run(&mut received).await;
+            let outcome = copier.run(&mut received).await;
             outcome.map_err(|error| Failure::of(&error))
         });
         let mut running = Self { requests, ended };

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use codis_core::slot::SlotId;
 
-use super::Carrier;
+use super::Copier;
 use crate::error::Error;
 use crate::obstacle::Obstacle;
 use crate::preflight::{Survey, needed_memory};
 use crate::request::Failure;
 use crate::sweep;
 
-impl Carrier {
+impl Copier {
     /// Fails the requested slots whose target cannot take them. `info` is that of the source.
     pub(super) async fn check_targets(&mut self, info: &str) {
         let mut by_target: BTreeMap<usize, Vec<SlotId>> = BTreeMap::new();

@@ -10,12 +10,12 @@ use codis_core::slot::SlotId;
 
 use super::catch_up::CatchUp;
 use super::phase::{Loading, Phase, Window, is_sparse};
-use super::{Carrier, STALE_MAX};
+use super::{Copier, STALE_MAX};
 use crate::error::Error;
 use crate::link::field;
-use crate::log::{self, Log};
 use crate::progress::OVERTAKEN;
 use crate::read::{Aspect, Keys, Read};
+use crate::replication::{self, ReplicationStream};
 use crate::request::Done;
 use crate::scan::Page;
 use crate::slots::Slots;
@@ -96,7 +96,7 @@ pub async fn next_batch(pass: Option<&mut Pass>) {
     }
 }
 
-impl Carrier {
+impl Copier {
     /// Starts the scan for the slots that were requested.
     pub(super) async fn begin_pass(&mut self) -> Result<(), Error> {
         if self.pass.is_some() || self.next.wait() != Some(Duration::ZERO) {
@@ -111,20 +111,21 @@ impl Carrier {
         }
         // A master without replicas forks to start its log. If that is the fork of the snapshot,
         // its clients wait once.
-        let starts_log = field(&info, "role") == Some("master") && !log::is_kept(&info);
-        if !starts_log {
-            self.follow_log().await?;
+        let starts_stream = field(&info, "role") == Some("master") && !replication::is_kept(&info);
+        if !starts_stream {
+            self.open_stream().await?;
         }
         let mut loading = None;
         if self.snapshot_pays(&info).await? {
             loading = self.begin_snapshot(&info).await;
         }
-        if let (None, Some(loading)) = (&self.log, &loading) {
+        if let (None, Some(loading)) = (&self.stream, &loading) {
             // The log that follows a snapshot begins with a `SELECT`.
             let (server, position) = (self.source.addr(), loading.snapshot.position.clone());
-            self.log = Some(Log::follow_from(server, &self.route.login, position).await?);
+            self.stream =
+                Some(ReplicationStream::follow_from(server, &self.route.login, position).await?);
         }
-        self.follow_log().await?;
+        self.open_stream().await?;
         // A key that gets a TTL from here on is in the log, so without `expires` in `INFO` the
         // other keys of a database need no `PTTL`.
         let dbs = sweep::databases(&mut self.source).await?;
@@ -142,13 +143,14 @@ impl Carrier {
     }
 
     /// Follows the log from its current end, unless it is followed already.
-    async fn follow_log(&mut self) -> Result<(), Error> {
-        if self.log.is_none() && !self.is_idle {
-            let mut log = Log::follow(self.source.addr(), &self.route.login).await?;
+    async fn open_stream(&mut self) -> Result<(), Error> {
+        if self.stream.is_none() && !self.is_idle {
+            let mut stream =
+                ReplicationStream::follow(self.source.addr(), &self.route.login).await?;
             if !self.features.is_cluster {
-                log.find_database(&mut self.master).await?;
+                stream.find_database(&mut self.master).await?;
             }
-            self.log = Some(log);
+            self.stream = Some(stream);
         }
         Ok(())
     }

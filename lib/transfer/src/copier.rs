@@ -6,9 +6,9 @@
 
 mod admit;
 mod catch_up;
-mod orders;
 mod pass;
 mod phase;
+mod requests;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 use std::sync::Arc;
@@ -27,13 +27,13 @@ use crate::fence::Name;
 use crate::format;
 use crate::ledger::{Clock, Ledger, Verdict};
 use crate::link::{ANSWER_MAX, Link, broken, timed_out};
-use crate::log::{self, Entry, Log};
 use crate::manifest::Manifest;
 use crate::obstacle::Obstacle;
 use crate::pace::Pace;
 use crate::portable::{self, Fit};
 use crate::progress::Progress;
 use crate::read::{Aspect, Keys, PendingRead, Read};
+use crate::replication::{self, Entry, ReplicationStream};
 use crate::request::{Failure, Request, Route};
 use crate::sweep;
 use crate::target::Target;
@@ -51,13 +51,13 @@ const STALE_MAX: usize = 2000;
 const PROBE: Duration = Duration::from_millis(20);
 /// How often connections are kept alive, and the memory of the targets is checked.
 const TICK: Duration = Duration::from_secs(1);
-/// How long a carrier waits for its first slot, and for another one after its last.
+/// How long a copier waits for its first slot, and for another one after its last.
 const FIRST_SLOT_MAX: Duration = Duration::from_secs(10);
 const NEXT_SLOT_MAX: Duration = Duration::from_secs(1);
 
 /// Copies the slots of one source.
 #[derive(Debug)]
-pub struct Carrier {
+pub struct Copier {
     route: Route,
     name: Name,
     /// Values are read on this connection.
@@ -66,7 +66,7 @@ pub struct Carrier {
     /// For the offset and the latency of the master.
     master: Link,
     /// Followed from the first pass on.
-    log: Option<Log>,
+    stream: Option<ReplicationStream>,
     /// Nothing writes to the source, so its log is not followed.
     is_idle: bool,
     targets: Vec<Target>,
@@ -95,7 +95,7 @@ pub struct Carrier {
     ends: Instant,
 }
 
-impl Carrier {
+impl Copier {
     /// Connects to the source.
     ///
     /// # Errors
@@ -127,7 +127,7 @@ impl Carrier {
             source,
             selected: 0,
             master,
-            log: None,
+            stream: None,
             is_idle: false,
             may_evict: false,
             route,
@@ -211,7 +211,7 @@ impl Carrier {
                     Some(request) => self.handle(vec![request]).await?,
                     None => return Ok(()),
                 },
-                filled = log::fill(self.log.as_mut()) => filled?,
+                filled = replication::fill(self.stream.as_mut()) => filled?,
                 () = pass::next_batch(self.pass.as_mut()), if may_read => {}
                 () = tokio::time::sleep(idle) => {}
             }
@@ -243,8 +243,8 @@ impl Carrier {
         self.ticked = Instant::now();
         self.unfollow_abandoned();
         self.forget_left();
-        if let Some(log) = &mut self.log {
-            log.keep_alive().await?;
+        if let Some(stream) = &mut self.stream {
+            stream.keep_alive().await?;
         }
         // A server may close connections on which nothing is sent.
         self.master.call(&["PING"]).await?;
@@ -261,7 +261,7 @@ impl Carrier {
     /// The next read, if any. While clients wait for the slots in `held`, other slots are not read.
     fn next_read(&mut self, held: Option<&BTreeSet<SlotId>>) -> Option<Read> {
         // A value that is read before the log is followed would not stay in sync.
-        if self.log.is_none() && !self.is_idle {
+        if self.stream.is_none() && !self.is_idle {
             return None;
         }
         let is_due = self.pace.may_scan();
@@ -331,9 +331,9 @@ impl Carrier {
             self.take_page(db, page);
             // A scan that finds no key reads no value, and the log would pile up at the source.
             if self.pending.is_empty()
-                && let Some(log) = &mut self.log
+                && let Some(stream) = &mut self.stream
             {
-                log.try_fill()?;
+                stream.try_fill()?;
                 self.follow(None, |_| ()).await?;
             }
             return Ok(Some(Copied::default()));
@@ -400,14 +400,14 @@ impl Carrier {
     /// Applies the log: what has arrived, or everything up to an offset.
     async fn follow(&mut self, to: Option<u64>, mut each: impl FnMut(&Entry)) -> Result<(), Error> {
         let clock = self.clock();
-        while let Some(log) = &mut self.log
-            && to.is_none_or(|to| log.position().offset < to)
+        while let Some(stream) = &mut self.stream
+            && to.is_none_or(|to| stream.position().offset < to)
         {
-            let Some(entry) = log.take()? else {
+            let Some(entry) = stream.take()? else {
                 if to.is_none() {
                     return Ok(());
                 }
-                let filled = tokio::time::timeout(ANSWER_MAX, log.fill()).await;
+                let filled = tokio::time::timeout(ANSWER_MAX, stream.fill()).await;
                 filled.map_err(|_| timed_out(self.source.addr()))??;
                 continue;
             };

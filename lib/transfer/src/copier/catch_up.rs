@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use codis_core::slot::SlotId;
 
-use super::{Carrier, Pass, Phase};
+use super::{Copier, Pass, Phase};
 
 /// How long a pass waits for the replicas of its targets: by default a master drops one that is
 /// silent for so long.
@@ -40,7 +40,7 @@ impl CatchUp {
     }
 }
 
-impl Carrier {
+impl Copier {
     /// Whether a replica of a target lacks keys of the pass.
     pub(super) async fn waits_for_replicas(&mut self) -> bool {
         let Some(Pass {

@@ -103,7 +103,7 @@ pub fn is_kept(info: &str) -> bool {
 
 /// The log of one server.
 #[derive(Debug)]
-pub struct Log {
+pub struct ReplicationStream {
     addr: String,
     stream: TcpStream,
     input: BytesMut,
@@ -113,7 +113,7 @@ pub struct Log {
     next: Option<usize>,
 }
 
-impl Log {
+impl ReplicationStream {
     /// Follows the log of a server from its current end.
     pub async fn follow(addr: &str, login: &Login) -> Result<Self, Error> {
         let mut link = Link::open(addr, login).await?;
@@ -252,7 +252,7 @@ impl Log {
 }
 
 /// Waits for more input; stays pending without a log. Cancel-safe.
-pub async fn fill(log: Option<&mut Log>) -> Result<(), Error> {
+pub async fn fill(log: Option<&mut ReplicationStream>) -> Result<(), Error> {
     match log {
         Some(log) => log.fill().await,
         None => std::future::pending().await,

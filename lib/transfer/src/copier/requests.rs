@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::slot::SlotId;
 
-use super::{Carrier, Waiting};
+use super::{Copier, Waiting};
 use crate::error::Error;
 use crate::functions;
 use crate::link::{broken, field};
-use crate::log::Position;
+use crate::replication::Position;
 use crate::request::{Done, Failure, Request};
 use crate::target::Target;
 
-impl Carrier {
+impl Copier {
     /// Handles requests. Slots that are completed together share one wait.
     pub(super) async fn handle(&mut self, requests: Vec<Request>) -> Result<(), Error> {
         let mut complete = Vec::new();
@@ -207,7 +207,7 @@ impl Carrier {
         slots: &BTreeSet<SlotId>,
     ) -> Result<BTreeMap<usize, Failure>, Error> {
         let position = Position::of(&mut self.master).await?;
-        let followed = self.log.as_ref().map(|log| &log.position().id);
+        let followed = self.stream.as_ref().map(|stream| &stream.position().id);
         if !self.is_idle && followed != Some(&position.id) {
             let why = "its replication history changed during the copy";
             return Err(broken(&self.route.master, &why));
