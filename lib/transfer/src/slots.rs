@@ -23,6 +23,11 @@ impl Slots {
         self.0[slot.index()]
     }
 
+    /// Returns the slots in ascending order.
+    pub fn iter(&self) -> impl Iterator<Item = SlotId> {
+        SlotId::all().filter(|slot| self.contains(*slot))
+    }
+
     /// Their number.
     pub fn len(&self) -> usize {
         self.0.iter().filter(|is_in| **is_in).count()

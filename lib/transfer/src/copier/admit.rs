@@ -1,9 +1,5 @@
 //! Runs the preflight on the targets of a pass, before the pass reads its first key.
 
-use std::collections::BTreeMap;
-
-use codis_core::slot::SlotId;
-
 use super::Copier;
 use crate::error::Error;
 use crate::obstacle::Obstacle;
@@ -14,12 +10,7 @@ use crate::sweep;
 impl Copier {
     /// Fails the requested slots whose target cannot take them. `info` is that of the source.
     pub(super) async fn check_targets(&mut self, info: &str) {
-        let mut by_target: BTreeMap<usize, Vec<SlotId>> = BTreeMap::new();
-        for slot in SlotId::all().filter(|slot| self.next.slots.contains(*slot)) {
-            if let Some(number) = self.ledger.routes.get(slot) {
-                by_target.entry(number).or_default().push(slot);
-            }
-        }
+        let by_target = self.machine.by_target(self.machine.requested().iter());
         let last_db = sweep::databases_in(info).last().map_or(0, |(db, _)| *db);
         for (number, slots) in by_target {
             let failure = match self.obstacle_at(number, last_db).await {
@@ -27,9 +18,8 @@ impl Copier {
                 Ok(Some(obstacle)) => Failure::Stopped(obstacle),
                 Err(error) => Failure::of(&error),
             };
-            self.lost
-                .extend(slots.iter().map(|slot| (*slot, failure.clone())));
-            self.unfollow(&slots);
+            self.machine.fail(&slots, &failure);
+            self.execute_effects();
         }
     }
 
@@ -39,7 +29,7 @@ impl Copier {
         let may_overflow = self.may_evict && survey.memory.evicts();
         let mut needed = 0;
         if survey.memory.free().is_some() && !may_overflow {
-            let (slots, routes) = (&self.next.slots, &self.ledger.routes);
+            let (slots, routes) = (self.machine.requested(), &self.machine.ledger.routes);
             let is_wanted = |key: &[u8]| slots.has_key(key) && routes.of(key) == Some(number);
             let source = (self.source.addr(), &self.route.login);
             needed = needed_memory(source, target, is_wanted).await?;

@@ -6,18 +6,16 @@
 //!     +--------> Scanning ---------------+
 //! ```
 
-use std::collections::VecDeque;
-use std::time::Instant;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use codis_core::time::Time;
 
-use super::catch_up::CatchUp;
 use crate::ledger::Key;
 use crate::read::Read;
 use crate::scan::Page;
-use crate::snapshot::Snapshot;
 
-/// A sparse scan collects so many keys before they are read.
+/// A sparse scan collects this many keys before they are read.
 const FOUND_MIN: usize = 100;
 
 /// What a pass is doing.
@@ -26,19 +24,16 @@ pub enum Phase {
     /// It collects requests for slots; `None` before the first one.
     Gathering(Option<Window>),
     /// It takes the keys from a snapshot.
-    Snapshot(Loading),
+    Snapshot {
+        /// The last key so far. The target may have only some of its elements.
+        last: Option<Key>,
+    },
     /// It finds the keys by `SCAN`.
     Scanning(Scan),
     /// All keys are found, and the last ones are being read.
     Draining,
     /// All keys are at the targets, but not at their replicas.
     CatchingUp(CatchUp),
-}
-
-impl Default for Phase {
-    fn default() -> Self {
-        Self::Gathering(None)
-    }
 }
 
 impl Phase {
@@ -58,7 +53,7 @@ impl Phase {
 
     /// Returns true if the pass may still find keys.
     pub const fn is_searching(&self) -> bool {
-        matches!(self, Self::Snapshot(_) | Self::Scanning(_))
+        matches!(self, Self::Snapshot { .. } | Self::Scanning(_))
     }
 }
 
@@ -66,20 +61,22 @@ impl Phase {
 #[derive(Clone, Copy, Debug)]
 pub struct Window {
     /// When the first request arrived.
-    pub opened: Instant,
+    pub opened: Time,
     /// When the pass may begin.
-    pub closes: Instant,
+    pub closes: Time,
 }
 
-/// A snapshot that a pass reads.
+/// The wait for the replicas of the targets.
 #[derive(Debug)]
-pub struct Loading {
-    pub snapshot: Snapshot,
-    /// The number of keys at the server.
-    pub keys: u64,
-    /// The last key so far. The target may have only some of its elements.
-    pub last: Option<Key>,
+pub struct CatchUp {
+    pub began: Time,
+    /// When they are checked next.
+    pub due: Time,
+    pub goals: Goals,
 }
+
+/// The offset that the replicas of each target must reach; `None` until a check has set it.
+pub type Goals = BTreeMap<usize, Option<u64>>;
 
 /// The position of a scan.
 #[derive(Debug)]
