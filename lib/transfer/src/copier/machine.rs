@@ -170,6 +170,8 @@ impl<T> Machine<T> {
         if let Some(failure) = slots.iter().find_map(failure) {
             return Err(failure.clone());
         }
+        // Another request of the same batch may have ended the copy since it was checked.
+        self.check_copied(slots)?;
         // After this answer the owner changes, and the old one deletes its keys. The deletion
         // must not be forwarded, so the slots are removed first.
         if !is_cancelled {

@@ -156,3 +156,13 @@ fn a_slot_stays_followed_until_its_completion_is_delivered() {
     assert!(!machine.poll_finished(NOW));
     assert!(machine.poll_finished(NOW + NEXT_SLOT_MAX));
 }
+
+#[test]
+fn a_completion_fails_if_the_copy_ended_after_it_was_accepted() {
+    let (mut machine, slots) = (copied(), [slot("a")]);
+    assert_eq!(machine.check_copied(&slots), Ok(()));
+    let failure = Failure::Lost("closed".to_owned());
+    machine.handle_target_failure(0, &failure);
+    let outcome = machine.handle_completed(&slots, &BTreeMap::new(), false);
+    assert_eq!(outcome, Err(failure));
+}
