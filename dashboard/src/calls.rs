@@ -30,7 +30,7 @@ pub struct Caller {
     proxies: proxies::Kept,
     sources: migrate::Connections,
     sentinels: fence::Connections,
-    copies: Arc<Copies>,
+    copies: Copies,
     inspected: Inspected,
 }
 
@@ -41,7 +41,7 @@ impl Caller {
             proxies: proxies::Kept::default(),
             sources: migrate::Connections::new(&context.settings),
             sentinels: fence::Connections::default(),
-            copies: Arc::new(Copies::new(context.clone())),
+            copies: Copies::new(context.clone()),
             inspected: Inspected::default(),
             context,
         }
@@ -66,7 +66,7 @@ impl Caller {
             Call::CanMove(slot) => Answer::Way(mover::way(context, &slot).await),
             Call::Search { slot, server } => Answer::Done(self.copies.search(slot, &server).await),
             Call::Sweep { slot, server } => {
-                Answer::Slot(self.copies.sweep((id, slot), &server).await)
+                Answer::Slot(self.copies.sweep(id, slot, &server).await)
             }
             Call::Copy(copy) => Answer::Slot(self.copies.copy(id, &copy).await),
             Call::Complete(copy) => Answer::Slot(self.copies.complete(id, &copy).await),

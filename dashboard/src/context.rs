@@ -6,11 +6,11 @@
 use codis_core::model::Topom;
 use codis_core::records::Term;
 use codis_core::write_ack::WriteAck;
+use codis_transfer::Copying;
 
 use crate::audit::AuditLog;
 use crate::claims::Claims;
 use crate::config::Settings;
-use crate::copies::Copying;
 use crate::counters::Counters;
 use crate::failure::Failure;
 use crate::health::Health;

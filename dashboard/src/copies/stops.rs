@@ -5,7 +5,7 @@
 //! after an eviction are stored for the next leader; any other copy is harmless to retry once.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use codis_core::model::ActionState;
@@ -14,12 +14,12 @@ use codis_transfer::{Obstacle, STOPPED};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 
-use super::guard::POLL;
-use super::lock;
 use crate::context::Context;
 
 /// How long a target may take to report its `maxmemory`.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
+/// The pause between two checks of the stopped groups.
+const POLL: Duration = Duration::from_millis(100);
 /// The pause after an error of the store.
 const RETRY: Duration = Duration::from_secs(1);
 
@@ -173,6 +173,10 @@ pub fn describe(obstacle: &Obstacle) -> String {
         "{STOPPED}: {obstacle}; {advice}`codis-admin --slot-action --cancel-range --beg=0 \
          --end=1023` cancels all moves, and they can then be queued again"
     )
+}
+
+fn lock(groups: &Mutex<ByGroup>) -> MutexGuard<'_, ByGroup> {
+    groups.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn memory_limit(context: &Context, server: &str) -> Option<u64> {

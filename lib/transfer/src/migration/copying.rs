@@ -1,12 +1,12 @@
-//! What the statistics and the API see of the copies.
+//! The status of the copies, for the statistics and the API.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, Weak};
 
 use codis_core::api::CopyProgress;
-use codis_transfer::Progress;
 
 use super::lock;
+use crate::progress::Progress;
 
 /// The progress of all running copies, for the statistics.
 #[derive(Debug, Default)]
@@ -14,7 +14,7 @@ pub struct Copying {
     sources: Mutex<BTreeMap<String, Weak<Progress>>>,
     /// Why copies wait for the replicas of a target, by target; empty before the first check.
     waits: Mutex<BTreeMap<String, Weak<Mutex<String>>>>,
-    pub(super) doubted: Mutex<BTreeSet<u16>>,
+    doubted: Mutex<BTreeSet<u16>>,
 }
 
 impl Copying {
@@ -22,7 +22,7 @@ impl Copying {
         lock(&self.sources).insert(source.to_owned(), Arc::downgrade(progress));
     }
 
-    /// A source whose copy waits for written keys, and their number.
+    /// Returns a source whose copy waits for written keys, and their number.
     pub fn backlog(&self) -> Option<(String, u64)> {
         lock(&self.sources).iter().find_map(|(source, progress)| {
             let keys = progress.upgrade()?.figures().backlog;
@@ -41,7 +41,7 @@ impl Copying {
         })
     }
 
-    /// The targets whose replicas copies wait for, each with the reason and the advice.
+    /// Returns the targets whose replicas copies wait for, each with the reason and the advice.
     pub fn waits(&self) -> BTreeMap<String, String> {
         let waits = lock(&self.waits);
         let waits = waits.iter().filter_map(|(target, why)| {
@@ -51,12 +51,22 @@ impl Copying {
         waits.collect()
     }
 
-    /// The slots whose old keys are kept because the new owner's master may lack the copy.
+    /// Returns the slots whose old keys are kept because the new owner's master may lack the copy.
     pub fn doubted(&self) -> BTreeSet<u16> {
         lock(&self.doubted).clone()
     }
 
-    /// The progress of each copy.
+    /// Adds slots to [`Self::doubted`], or removes them. Returns true if one of them was in it.
+    pub fn set_doubted(&self, slots: &[u16], is_doubted: bool) -> bool {
+        let mut doubted = lock(&self.doubted);
+        let removed = slots.iter().filter(|slot| doubted.remove(slot)).count();
+        if is_doubted {
+            doubted.extend(slots);
+        }
+        removed > 0
+    }
+
+    /// Returns the progress of each copy.
     pub fn shown(&self) -> Vec<CopyProgress> {
         let mut copies = lock(&self.sources);
         copies.retain(|_, progress| progress.strong_count() > 0);
