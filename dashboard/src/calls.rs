@@ -20,10 +20,10 @@ use crate::promote::Inspected;
 use crate::state::Audit;
 use crate::{mover, orders, sentinels, servers, store};
 
-/// What a call may take longer than its limit: its own end says more than that it was late.
+/// How long a call may exceed its limit: its own error is more informative than a timeout.
 const GRACE: Duration = Duration::from_millis(100);
 
-/// What calls leave for later ones.
+/// The state that calls share.
 #[derive(Debug)]
 pub struct Caller {
     context: Arc<Context>,
@@ -35,7 +35,7 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// Makes calls with these parts.
+    /// Creates the caller of a term.
     pub fn new(context: Arc<Context>) -> Self {
         Self {
             proxies: proxies::Kept::default(),
@@ -47,7 +47,7 @@ impl Caller {
         }
     }
 
-    /// Makes a call, and hands its answer over.
+    /// Makes a call, and passes its answer to the machine.
     pub async fn make(self: Arc<Self>, id: u64, limit: Duration, call: Call) {
         let answered = tokio::time::timeout(limit + GRACE, self.answer((id, limit), call)).await;
         let answer = answered.unwrap_or(Answer::Nothing);
@@ -103,7 +103,7 @@ impl Caller {
         }
     }
 
-    /// Moves some keys of a slot.
+    /// Migrates some keys of a slot.
     async fn migrate(&self, command: &Command) -> Outcome {
         let moved = ordered(&self.context, self.sources.migrate(command)).await;
         let counters = &self.context.counters;
@@ -114,8 +114,8 @@ impl Caller {
         moved
     }
 
-    /// Makes sure that no migrate command given before is alive at the source. One that cannot move
-    /// keys at all has never had any.
+    /// Ensures that no earlier migrate command still runs at the source. A source without migrate
+    /// commands has never run one.
     async fn quiesce(&self, slot: u16, source: &str) -> Outcome {
         ordered(&self.context, async {
             if let Some(group) = mover::stranded(&self.context, slot).await? {
@@ -143,7 +143,7 @@ async fn load(context: &Context) -> Result<Records, StoreFailure> {
     })
 }
 
-/// One that is refused because another dashboard leads ends the lease at once.
+/// Converts an error of the store. A refusal because another dashboard leads ends the term.
 fn failure(context: &Context, error: store::Error) -> StoreFailure {
     let (text, is_fenced) = (error.to_string(), error.is_fenced());
     if is_fenced {
@@ -165,7 +165,7 @@ async fn role(context: &Context, server: &str) -> Seen {
     }
 }
 
-/// What came of an order to a server, if the lease lets it leave.
+/// Sends a command to a server unless the term has ended, and returns the outcome.
 async fn ordered<E: ToString>(
     context: &Context,
     work: impl Future<Output = Result<Outcome, E>>,

@@ -1,4 +1,4 @@
-//! What the tasks of a term work with.
+//! The state that the tasks of a term share.
 //!
 //! It is made of parts that do not depend on any task, so that each task can be read, moved and
 //! tested by itself.
@@ -20,22 +20,22 @@ use crate::proxies::ProxyApi;
 use crate::state::State;
 use crate::store::Store;
 
-/// The parts of a dashboard that leads.
+/// The parts of the leading dashboard.
 #[derive(Debug)]
 pub struct Context {
     /// The settings.
     pub settings: Settings,
     /// Which dashboard this is.
     pub model: Topom,
-    /// The store; records are written by calls of the machine alone.
+    /// The store; records are written only by calls of the machine.
     pub store: Store,
-    /// The time as the leader. Tasks that act are spawned with it.
+    /// The term of this leader. Tasks that change anything are spawned through it.
     pub lease: Lease,
-    /// The way to the machine.
+    /// The handle of the machine.
     pub state: State,
     /// The proxies' API.
     pub proxies: ProxyApi,
-    /// What the pollers saw last.
+    /// The latest results of the pollers.
     pub polls: Polls,
     /// The state behind findings and charts.
     pub health: Health,
@@ -45,16 +45,16 @@ pub struct Context {
     pub audit: AuditLog,
     /// Slots that are being copied.
     pub copying: Copying,
-    /// Groups in which a promotion by hand is under way.
+    /// Groups in which a manual promotion is in progress.
     pub promoting: Claims,
 }
 
 impl Context {
-    /// The term, if an order may leave now. Each order to a server, a sentinel or a proxy needs it
-    /// right before, because this process may have been stopped while another one took over.
+    /// Returns the term if a command may be sent now. Call it right before each command to a
+    /// server, sentinel or proxy: this process may have been paused while another one took over.
     ///
     /// # Errors
-    /// The lease is over.
+    /// The term has ended.
     pub fn order(&self) -> Result<Term, Failure> {
         self.lease.order()
     }

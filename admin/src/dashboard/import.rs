@@ -48,7 +48,7 @@ use crate::progress::Bar;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The value of every n-th key is compared.
 const COMPARE_EVERY: u64 = 100;
-/// How often the import is started.
+/// The maximum number of attempts.
 const TRIES_MAX: u32 = 20;
 
 /// The master of each slot.
@@ -112,7 +112,7 @@ async fn import(
         "the import ends with a cut-over that pauses writes at the source, and there is no \
          terminal to confirm it: add --cut-over, or run it at a terminal; nothing was changed"
     );
-    // No other import has this name. Each try kills the connections of the one before.
+    // No other import has this name. Each attempt kills the connections of the previous one.
     let began = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let name = format!("import-{}-{}", std::process::id(), began.as_nanos());
     let found = preflight::run(sources, product, &first).await?;
@@ -188,7 +188,7 @@ fn is_permanent(error: &anyhow::Error) -> bool {
         || error.downcast_ref().is_some_and(is_denied)
 }
 
-/// The master of each slot. Fails if a slot has none, or migrates.
+/// Returns the master of each slot. Fails if a slot has none, or migrates.
 async fn masters(dashboard: &Dashboard) -> anyhow::Result<Masters> {
     masters_in(&dashboard.fresh_stats().await?)
 }
@@ -202,7 +202,7 @@ fn masters_in(stats: &Stats) -> anyhow::Result<Masters> {
     for slot in &stats.slots {
         ensure!(
             slot.action.state == ActionState::Nothing,
-            "slot {} is migrating: import when all slots are at rest",
+            "slot {} is migrating: import when all migrations have finished",
             slot.id
         );
         let master = first(slot.group_id);
@@ -218,7 +218,7 @@ fn masters_in(stats: &Stats) -> anyhow::Result<Masters> {
     Ok(masters)
 }
 
-/// What all tries of an import share.
+/// The state that all attempts of an import share.
 struct Import<'a> {
     dashboard: &'a Dashboard,
     product: &'a Login,
@@ -286,7 +286,7 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Copies all sources side by side, until all are in sync.
+    /// Copies all sources concurrently, until all are in sync.
     async fn copy(&self, masters: &Masters) -> anyhow::Result<Vec<Running>> {
         let progress = Arc::new(Progress::default());
         let keys = sources::keys(self.sources).await?;
@@ -385,7 +385,7 @@ impl Import<'_> {
     }
 }
 
-/// The number of keys of all masters.
+/// Returns the number of keys of all masters.
 async fn product_keys(masters: &Masters, login: &Login) -> anyhow::Result<usize> {
     let mut keys = 0;
     for addr in masters.values().collect::<BTreeSet<_>>() {
@@ -412,7 +412,7 @@ async fn watch(dashboard: &Dashboard, masters: &Masters, mut each: impl FnMut())
 fn compare_masters(stats: &Stats, masters: &Masters) -> anyhow::Result<()> {
     ensure!(
         masters_in(stats)? == *masters,
-        "a master of the product was replaced, or slots have moved"
+        "a master of the product was replaced, or slots have migrated"
     );
     Ok(())
 }

@@ -1,8 +1,9 @@
-//! Keeps moves to a group stopped after a copy failed there in a way that a retry would repeat.
+//! Stops migrations to a group after a copy failed there in a way that a retry would repeat.
 //!
 //! Each retry at a full target would evict more of its keys, until the copy fits. So a stop lasts
-//! until the operator changes the target's `maxmemory`, or cancels all moves to its group. Stops
-//! after an eviction are stored for the next leader; any other copy is harmless to retry once.
+//! until the operator changes the target's `maxmemory`, or cancels all migrations to its group.
+//! Stops after an eviction are stored for the next leader; any other copy is harmless to retry
+//! once.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -135,13 +136,14 @@ impl Stops {
         match self.context.store.put_stopped_moves(record).await {
             Ok(()) => *stored = current,
             Err(error) => {
-                tracing::warn!(%error, cause = error.cause, "stopped moves not stored; retrying");
+                let cause = &error.cause;
+                tracing::warn!(%error, cause, "cannot store stopped migrations; retrying");
                 tokio::time::sleep(RETRY).await;
             }
         }
     }
 
-    /// Ends a stop if no move to the group is left, or its `maxmemory` has changed.
+    /// Ends a stop if no migration to the group is left, or its `maxmemory` has changed.
     async fn review(&self, group: u32, before: Option<u64>) {
         let cluster = self.context.state.cluster();
         let mut actions = cluster.slots().iter().map(|slot| &slot.action);
@@ -161,7 +163,7 @@ impl Stops {
     }
 }
 
-/// Returns the error of a slot that cannot move, with the ways to continue.
+/// Returns the error of a slot that cannot migrate, with the ways to continue.
 pub fn describe(obstacle: &Obstacle) -> String {
     let advice = match obstacle {
         Obstacle::Evicted(_) | Obstacle::NoRoom { evicts: true, .. } => {
@@ -171,7 +173,7 @@ pub fn describe(obstacle: &Obstacle) -> String {
     };
     format!(
         "{STOPPED}: {obstacle}; {advice}`codis-admin --slot-action --cancel-range --beg=0 \
-         --end=1023` cancels all moves, and they can then be queued again"
+         --end=1023` cancels all migrations, and they can then be queued again"
     )
 }
 

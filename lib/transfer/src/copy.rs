@@ -1,4 +1,4 @@
-//! Turns answers of the source into commands for the targets.
+//! Turns replies of the source into commands for the targets.
 
 mod large;
 mod snapshot;
@@ -22,7 +22,7 @@ pub const LARGE: usize = 256 * 1024;
 const BATCH_BYTES: usize = 256 * 1024;
 /// Dumps that are read together.
 const DUMP_KEYS: usize = 100;
-/// What a key counts as at a server that cannot report its size.
+/// The assumed size of a key at a server that cannot report sizes.
 const UNKNOWN_BYTES: usize = 4096;
 /// The TTL of a key or field that does not exist.
 const GONE: Value = Value::Integer(-2);
@@ -38,31 +38,31 @@ pub struct Copied {
     pub bytes: u64,
 }
 
-/// Processes answers. The log is applied up to the offset of each answer before it.
+/// Processes replies. The replication stream must be applied up to the offset of each reply.
 #[derive(Debug)]
 pub struct Copy<'a> {
-    /// Now.
+    /// The current time.
     pub clock: Clock,
     /// Which keys are in sync.
     pub ledger: &'a mut Ledger,
-    /// By number.
+    /// The targets, by index.
     pub targets: &'a mut [Target],
-    /// Takes the next reads.
+    /// Receives the follow-up reads.
     pub todo: &'a mut VecDeque<Read>,
-    /// Those of the source.
+    /// The features of the source.
     pub features: Features,
     /// The keys that may be deleted at the targets, if not all may.
     pub manifest: Option<&'a Manifest>,
-    /// The arguments of the commands that were logged during the read. The value of a key among
+    /// The arguments of the commands that were replicated during the read. The value of a key among
     /// them belongs to no known offset, and is read again.
     pub written: HashSet<Bytes>,
 }
 
 impl Copy<'_> {
-    /// Queues the commands of an answer at the targets.
+    /// Queues the commands for a reply at the targets.
     ///
     /// # Errors
-    /// The answer has another form than the read.
+    /// The reply does not match the read.
     pub fn take(&mut self, read: Read, values: Vec<Value>) -> Result<Copied, &'static str> {
         match read {
             Read::Scan { .. } => {}
@@ -87,8 +87,8 @@ impl Copy<'_> {
         self.todo.extend(keys.chunks(together).map(read));
     }
 
-    /// The target of a key. `None` if its slot stays, or if the key was written since the scan
-    /// found it: then it is read separately.
+    /// Returns the target of a key. `None` if its slot stays, or if the key was written since the
+    /// scan found it: then it is read separately.
     fn target_of(&self, keys: &Keys, key: &[u8]) -> Option<usize> {
         let target = self.ledger.routes.of(key)?;
         let is_read = !keys.is_found || !self.ledger.has(keys.db, key);
@@ -135,7 +135,7 @@ impl Copy<'_> {
 
     fn strings(&mut self, mut keys: Keys, values: Vec<Value>) -> Result<Copied, &'static str> {
         if !keys.is_timed && self.ledger.has_forgotten {
-            // One of them may have got a TTL, and the entry that shows it may be dropped.
+            // One of them may have received a TTL, and the entry that shows it may be dropped.
             keys.is_timed = true;
             self.todo.push_back(Read::Keys(keys, Aspect::String));
             return Ok(Copied::default());
@@ -191,7 +191,7 @@ impl Copy<'_> {
         let mut refused = Vec::new();
         for key in &keys.keys {
             let (Some(dump), Some(time)) = (values.next(), values.next()) else {
-                return Err("DUMP has too few answers");
+                return Err("too few replies to DUMP");
             };
             let Some(target) = self.target_of(keys, key) else {
                 continue;
@@ -238,8 +238,8 @@ impl Copy<'_> {
     }
 }
 
-/// The TTL in an answer to `PTTL`, at least 1 ms: `SET ... PX 0` is refused. A key may have expired
-/// since its value was read.
+/// Returns the TTL in a reply to `PTTL`, at least 1 ms: `SET ... PX 0` is refused. A key may have
+/// expired since its value was read.
 fn ends_in(answer: Option<&Value>) -> Option<u64> {
     match answer?.as_int()? {
         -1 => None,
@@ -253,7 +253,7 @@ fn warn_if_blocking(key: &[u8], bytes: usize) {
             key = %key.escape_ascii(),
             bytes,
             "a large key is copied in one piece, and clients of both servers wait meanwhile: \
-             trim or split it before its slot moves again"
+             trim or split it before its slot migrates again"
         );
     }
 }

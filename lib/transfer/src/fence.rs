@@ -99,7 +99,8 @@ impl Name {
         (self.names.may_write)().map_err(Error::Fenced)
     }
 
-    /// Gives a connection this name, and kills those of the product whose names are not in use.
+    /// Assigns this name to a connection, and kills those of the product whose names are not in
+    /// use.
     pub async fn take(&self, link: &mut Link) -> Result<(), Error> {
         link.call(&["CLIENT", "SETNAME", &self.name]).await?;
         // The next process that may write finds the connection by its name, and kills it.

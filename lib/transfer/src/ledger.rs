@@ -66,7 +66,7 @@ impl Routes {
     }
 }
 
-/// The current time by both clocks: the log has absolute times.
+/// The current time by both clocks: the replication stream has absolute times.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Clock {
     /// The monotonic one.
@@ -93,7 +93,7 @@ enum Known {
     Interrupted,
 }
 
-/// What to do with a command of the log.
+/// What to do with a command of the replication stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Nothing.
@@ -129,7 +129,7 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// Processes the next command of the log.
+    /// Processes the next command of the replication stream.
     pub fn take<A: Args + ?Sized>(&mut self, clock: Clock, args: &A) -> Verdict {
         match meaning::of(args) {
             Meaning::Nothing => Verdict::Drop,

@@ -1,15 +1,18 @@
 //! Copies keys from one Redis server to others while clients use them.
 //!
-//! A slot leaves a server that still serves it, and stock servers have no command for that. So the
-//! values are read in batches while the replication log is followed. Each value belongs to an
-//! offset of the log: it contains all commands before that offset, and all later ones are sent to
-//! the target.
+//! A slot migrates from a server that still serves it, and stock servers have no command for that.
+//! So the values are read in batches while the replication stream is followed. Each value belongs
+//! to an offset of the stream: it contains all commands before that offset, and all later ones are
+//! sent to the target.
 //!
 //! ```text
-//! source --- values, in batches ---> +---------+
-//!                                    | Copier  | --> targets
-//!        --- log, from now on -----> +---------+
+//! source --- values, in batches ---> +--------+
+//!                                    | Copier | --> targets
+//!        --- replication stream ---> +--------+
 //! ```
+//!
+//! An import drives one [`Copier`] per source. A dashboard uses [`Migrations`], which starts
+//! copiers on demand and deletes the old keys afterwards.
 //!
 //! Any server since Redis 3.2 can be the source. If it has a replica, the replica is read. Where a
 //! fork is cheap and many keys leave, their first values come from a snapshot. A target that

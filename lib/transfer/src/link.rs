@@ -20,7 +20,7 @@ const INPUT_BYTES_MIN: usize = 16 * 1024;
 /// Far above the largest value and its dump.
 const BULK_BYTES_MAX: usize = 1 << 40;
 
-/// Limits for replies and logged commands. The servers are trusted.
+/// Limits for replies and replicated commands. The servers are trusted.
 pub const fn limits() -> Limits {
     Limits {
         array_len_max: 1 << 30,
@@ -109,7 +109,7 @@ impl Link {
     pub async fn receive(&mut self) -> Result<Value, Error> {
         let reply = self.receive_encoded().await?;
         let value = Value::of_reply(&reply).map_err(|error| broken(&self.addr, &error))?;
-        value.ok_or_else(|| broken(&self.addr, &"a reply without an end"))
+        value.ok_or_else(|| broken(&self.addr, &"incomplete reply"))
     }
 
     /// The next reply. An error reply is an error.

@@ -2,7 +2,7 @@
 //!
 //! Only a listed key is ever deleted there: an argument of an unknown command may look like a key
 //! that the source lacks. And a key that is deleted at the source between two tries of an import is
-//! in no log that is followed, so only the list finds its copy.
+//! in no replication stream that is followed, so only the list finds its copy.
 
 use std::collections::HashSet;
 use std::fs::File;

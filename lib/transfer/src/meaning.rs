@@ -1,4 +1,4 @@
-//! Which keys a command of the replication log changes.
+//! Which keys a command of the replication stream changes.
 
 use codis_core::command::{Args, Handling, lookup};
 
@@ -43,7 +43,7 @@ pub fn of<A: Args + ?Sized>(args: &A) -> Meaning {
                 other_db: db.and_then(|at| number(args.get(at + 1))),
             };
         }
-        // Servers before Redis 5 may log the script instead of its commands.
+        // Servers before Redis 5 may replicate the script instead of its commands.
         b"EVAL" | b"EVALSHA" | b"FCALL" => return UNKNOWN,
         // `BY` and `GET` read keys that no argument names, and that the target may lack.
         b"SORT" => return UNKNOWN,
@@ -64,7 +64,7 @@ pub fn of<A: Args + ?Sized>(args: &A) -> Meaning {
 
 const UNKNOWN: Meaning = Meaning::Unknown { other_db: None };
 
-/// Whether a command gives all its keys a state that does not depend on the one before.
+/// Whether a command sets all its keys to a state that does not depend on the one before.
 pub fn overwrites<A: Args + ?Sized>(args: &A) -> bool {
     let word = |at| args.get(at).to_ascii_uppercase();
     match (&word(0)[..], args.count()) {
@@ -87,7 +87,7 @@ pub enum Expiry {
     At(u64),
 }
 
-/// The TTL that a command gives to its only key.
+/// The TTL that a command sets on its only key.
 pub fn expiry<A: Args + ?Sized>(args: &A) -> Expiry {
     let value = |at: usize| number::<u64>(args.get(at)).unwrap_or(0);
     match args.get(0).to_ascii_uppercase().as_slice() {

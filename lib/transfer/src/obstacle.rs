@@ -2,7 +2,7 @@
 
 use crate::error::{Error, Refusal};
 
-/// Begins the error of a slot move that waits for the operator.
+/// Begins the error of a migration that waits for the operator. codis-admin matches this text.
 pub const STOPPED: &str = "the move is stopped";
 
 /// A reason why a copy cannot succeed until the operator changes something.

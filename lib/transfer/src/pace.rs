@@ -90,7 +90,7 @@ impl Pace {
     }
 
     /// Waits until the next batch is allowed, if that is soon. Otherwise only the scan pauses, and
-    /// the log is followed meanwhile.
+    /// the replication stream is followed meanwhile.
     pub async fn rest(&mut self, copied: Copied) {
         let limits = (self.limits)();
         let span = span(copied, limits).max(limits.pause).max(self.brake);

@@ -10,7 +10,7 @@ use codis_core::command::Args;
 /// The size of a piece of a list, a stream or a string.
 pub const PIECE_BYTES: usize = 128 * 1024;
 
-/// What the log has shown of a key since its first piece.
+/// What the replication stream has shown of a key since its first piece.
 #[derive(Debug)]
 pub enum Pieces {
     /// A hash, a set or a sorted set.

@@ -1,8 +1,9 @@
 //! Reads at the source.
 //!
-//! Values are read between two `INFO replication`, which give offsets of the log. A value belongs
-//! to the second offset if its key was not written between the two. A transaction would need one
-//! offset only, but a full server refuses it, and so does a Redis Cluster for keys of two slots.
+//! Values are read between two `INFO replication`, which report offsets of the replication stream.
+//! A value belongs to the second offset if its key was not written between the two. A transaction
+//! would need one offset only, but a full server refuses it, and so does a Redis Cluster for keys
+//! of two slots.
 
 mod piece;
 mod whole;
@@ -185,7 +186,8 @@ pub fn command<'a>(head: &[&'a [u8]], list: &'a [impl AsRef<[u8]>]) -> Vec<&'a [
 /// The answer to a read.
 #[derive(Debug)]
 pub struct Answer {
-    /// The part of the log that was written during the read; `None` for sizes and types.
+    /// The part of the replication stream that was written during the read; `None` for sizes and
+    /// types.
     pub offsets: Option<Range<u64>>,
     /// One value for each command.
     pub values: Vec<Value>,

@@ -1,5 +1,5 @@
 //! Waits for the replicas that a server lists: for imports and deletions, which destroy no last
-//! copy. Slot moves ask the replicas on record ([`crate::Witness`]).
+//! copy. Migrations query the replicas on record ([`crate::Witness`]).
 
 use crate::error::Error;
 use crate::link::{Link, broken};
@@ -32,8 +32,9 @@ pub async fn replicate(link: &mut Link) -> Result<(), Error> {
     })
 }
 
-/// Whether all replicas, also those in their first sync, have the log up to `goal`. The first call
-/// sets that to the end of the log: a distant replica never has the writes of the last moment.
+/// Whether all replicas, also those in their first sync, have the replication stream up to `goal`.
+/// The first call sets that to the end of the replication stream: a distant replica never has the
+/// writes of the last moment.
 pub async fn have_reached(link: &mut Link, goal: &mut Option<u64>) -> Result<bool, Error> {
     let info = link.info("replication").await?;
     let end =
@@ -52,7 +53,8 @@ async fn wait(link: &mut Link, replicas: usize, millis: &str) -> Result<usize, E
     Ok(have.as_int().and_then(|it| it.try_into().ok()).unwrap_or(0))
 }
 
-/// By the text of `INFO`. A copier that follows the log is listed with port 0, and has no data.
+/// By the text of `INFO`. A copier that follows the replication stream is listed with port 0, and
+/// has no data.
 fn listed(info: &str) -> Vec<Replica> {
     let replica = |line: &str| {
         let (_, fields) = line.trim_end().strip_prefix("slave")?.split_once(':')?;

@@ -1,8 +1,8 @@
-//! Follows the replication log of a server from its current end.
+//! Follows the replication stream of a server from its current end.
 //!
-//! A replica that reconnects sends `PSYNC` with the offset that it needs next, and receives the log
-//! from there. With the offset after the last byte, it receives all later writes, and the server
-//! makes no snapshot.
+//! A replica that reconnects sends `PSYNC` with the offset that it needs next, and receives the
+//! stream from there. With the offset after the last byte, it receives all later writes, and the
+//! server makes no snapshot.
 
 use std::io;
 use std::ops::Range;
@@ -21,12 +21,12 @@ use crate::link::{ANSWER_MAX, Link, broken, field, limits, refused, timed_out};
 /// A server closes the connection of a replica that is silent for `repl-timeout`. The offset is
 /// always 0, so that `WAIT` never counts this connection as a replica with the data.
 const ALIVE: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$3\r\nACK\r\n$1\r\n0\r\n";
-/// The channel of the message that shows the database of the log.
+/// The channel of the message that shows the database of the stream.
 pub const CHANNEL: &str = "codis-transfer:database-0";
 /// The initial size of the input buffer.
 const INPUT_BYTES: usize = 256 * 1024;
 
-/// A command of the log.
+/// A command of the stream.
 #[derive(Debug)]
 pub struct Entry {
     /// The encoded command.
@@ -56,7 +56,7 @@ impl Args for Entry {
     }
 }
 
-/// A position in the log of a server.
+/// A position in the replication stream of a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Position {
     /// The replication id.
@@ -66,7 +66,7 @@ pub struct Position {
 }
 
 impl Position {
-    /// The current end of the log.
+    /// The current end of the stream.
     pub async fn of(link: &mut Link) -> Result<Self, Error> {
         let info = link.info("replication").await?;
         let id = match field(&info, "master_replid") {
@@ -96,12 +96,12 @@ pub fn offset(info: &str) -> Option<u64> {
     field(info, "master_repl_offset")?.parse().ok()
 }
 
-/// Whether a server keeps a log, by the text of `INFO`.
+/// Whether a server keeps a replication backlog, by the text of `INFO`.
 pub fn is_kept(info: &str) -> bool {
     field(info, "repl_backlog_active") == Some("1")
 }
 
-/// The log of one server.
+/// The replication stream of one server.
 #[derive(Debug)]
 pub struct ReplicationStream {
     addr: String,
@@ -114,7 +114,7 @@ pub struct ReplicationStream {
 }
 
 impl ReplicationStream {
-    /// Follows the log of a server from its current end.
+    /// Follows the replication stream of a server from its current end.
     pub async fn follow(addr: &str, login: &Login) -> Result<Self, Error> {
         let mut link = Link::open(addr, login).await?;
         begin(&mut link, login).await?;
@@ -171,9 +171,9 @@ impl ReplicationStream {
         }
     }
 
-    /// Reads up to a point where the selected database is 0. The log has a `SELECT` only when the
-    /// database changes, so at first it is unknown. `PUBLISH` is logged for the database of its
-    /// connection, and changes no key.
+    /// Reads up to a point where the selected database is 0. The stream has a `SELECT` only when
+    /// the database changes, so at first it is unknown. `PUBLISH` is replicated for the database of
+    /// its connection, and changes no key.
     ///
     /// # Errors
     /// The master refuses to publish, or the message does not arrive.
@@ -238,7 +238,10 @@ impl ReplicationStream {
 
     fn check(&self, read: io::Result<usize>) -> Result<(), Error> {
         match read {
-            Ok(0) => Err(broken(&self.addr, &"the server ended its replication log")),
+            Ok(0) => Err(broken(
+                &self.addr,
+                &"the server ended its replication stream",
+            )),
             Ok(_) => Ok(()),
             Err(error) => Err(broken(&self.addr, &error)),
         }
@@ -251,7 +254,7 @@ impl ReplicationStream {
     }
 }
 
-/// Waits for more input; stays pending without a log. Cancel-safe.
+/// Waits for more input; stays pending without a stream. Cancel-safe.
 pub async fn fill(log: Option<&mut ReplicationStream>) -> Result<(), Error> {
     match log {
         Some(log) => log.fill().await,
@@ -259,10 +262,11 @@ pub async fn fill(log: Option<&mut ReplicationStream>) -> Result<(), Error> {
     }
 }
 
-/// Makes a server keep a log. A server starts one when its first replica connects. The connection
-/// is closed at once, which ends the snapshot; with diskless replication it leaves no file.
+/// Makes a server keep a replication backlog. A server starts one when its first replica connects.
+/// The connection is closed at once, which ends the snapshot; with diskless replication it leaves
+/// no file.
 async fn begin(link: &mut Link, login: &Login) -> Result<(), Error> {
-    const LOOKS: u32 = 200;
+    const POLLS: u32 = 200;
     const REFUSAL_MAX: Duration = Duration::from_millis(100);
     if is_kept(&link.info("replication").await?) {
         return Ok(());
@@ -271,7 +275,7 @@ async fn begin(link: &mut Link, login: &Login) -> Result<(), Error> {
     replica.call(&["REPLCONF", "capa", "eof"]).await?;
     replica.push(&["PSYNC", "?", "-1"]);
     replica.flush().await?;
-    for _ in 0..LOOKS {
+    for _ in 0..POLLS {
         if is_kept(&link.info("replication").await?) {
             return Ok(());
         }
@@ -283,5 +287,8 @@ async fn begin(link: &mut Link, login: &Login) -> Result<(), Error> {
     {
         return Err(error);
     }
-    Err(broken(link.addr(), &"the server keeps no replication log"))
+    Err(broken(
+        link.addr(),
+        &"the server keeps no replication stream",
+    ))
 }

@@ -37,7 +37,7 @@ const PREAMBLE_BYTES_MAX: usize = 1024;
 /// A snapshot that is being received. Dropping it ends the child process of the server.
 #[derive(Debug)]
 pub struct Snapshot {
-    /// The end of the log at the fork.
+    /// The end of the replication stream at the fork.
     pub position: Position,
     stream: TcpStream,
     batches: mpsc::Receiver<io::Result<Batch>>,
@@ -86,7 +86,7 @@ impl Snapshot {
         }
         let answer = link.call(&["PSYNC", "?", "-1"]).await?;
         let position = answer.as_str().and_then(Position::of_snapshot);
-        let position = position.ok_or_else(|| broken(addr, &"PSYNC gave no offset"))?;
+        let position = position.ok_or_else(|| broken(addr, &"the reply to PSYNC has no offset"))?;
         Self::receive(link, slots, position, date).map_err(|error| broken(addr, &error))
     }
 
@@ -156,7 +156,7 @@ async fn date(link: &mut Link) -> Result<u64, Error> {
         let (seconds, micros) = (number(time.first()?)?, number(time.get(1)?)?);
         seconds.checked_mul(1000)?.checked_add(micros / 1000)
     });
-    millis.ok_or_else(|| broken(link.addr(), &"TIME gave no time"))
+    millis.ok_or_else(|| broken(link.addr(), &"unexpected reply to TIME"))
 }
 
 fn decode(

@@ -85,7 +85,7 @@ pub async fn sweep(
         }
     }
     if act == Act::Delete {
-        // Otherwise the promotion of a replica brings the keys back.
+        // Otherwise the promotion of a replica restores the keys.
         replicate(&mut link).await?;
     }
     Ok(found)

@@ -267,7 +267,7 @@ impl Target {
         });
     }
 
-    /// Whether a replica lacks the log up to `goal`; see [`replicas::have_reached`].
+    /// Whether a replica lacks the replication stream up to `goal`; see [`replicas::have_reached`].
     pub async fn has_late_replica(&mut self, goal: &mut Option<u64>) -> bool {
         self.settle().await;
         if self.failure.is_some() {

@@ -20,7 +20,7 @@ const REPLICAS_MAX: Duration = Duration::from_millis(500);
 const EAGER_POLLS: u32 = 4;
 const POLL: Duration = Duration::from_millis(1);
 
-/// The records of a product, for a copier that moves its slots.
+/// The records of a product, for a copier that migrates its slots.
 pub trait Records: Debug + Send + Sync {
     /// Returns the replicas on record of a master.
     fn replicas(&self, master: &str) -> Vec<String>;

@@ -17,7 +17,7 @@ use super::Masters;
 /// How long replicas of the product may take to receive the last changes.
 const LATE_MAX: Duration = Duration::from_secs(30);
 
-/// A copy, which ends with this value.
+/// A running copy. Dropping it ends the copy.
 pub struct Running {
     requests: mpsc::Sender<Request>,
     ended: JoinHandle<Result<(), Failure>>,
@@ -25,7 +25,7 @@ pub struct Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // Its writes must not meet those of the next try.
+        // Its writes must not interleave with those of the next attempt.
         self.ended.abort();
     }
 }
@@ -86,7 +86,7 @@ impl Running {
         answer
     }
 
-    /// The answer to a request, or the error that ended the copy.
+    /// Returns the answer to a request, or the error that ended the copy.
     async fn answer(&mut self, answer: Answered) -> Result<(), Failure> {
         if let Ok(outcome) = answer.await {
             return outcome;

@@ -3,7 +3,7 @@
 //! A failed import leaves its copies. If the source deletes one of those keys before the next
 //! import, nothing deletes the copy. A marker key for each source stores how many keys the product
 //! had before, so the next import can tell such copies from the product's own keys. As an ordinary
-//! key it survives failovers and slot moves, and `FLUSHALL` removes it together with the copies.
+//! key it survives failovers and migrations, and `FLUSHALL` removes it together with the copies.
 
 use std::time::Duration;
 

@@ -127,7 +127,7 @@ impl Copier {
         // A former master keeps its replication id until it has synchronised with the new one.
         let info = self.master.info("replication").await?;
         if field(&info, "role") != Some("master") {
-            return Err(broken(&self.route.master, &"it is a replica by now"));
+            return Err(broken(&self.route.master, &"it has become a replica"));
         }
         self.finish_reads().await?;
         self.follow(Some(position.offset), |_| ()).await?;

@@ -36,8 +36,8 @@ impl Copy<'_> {
 
     pub(super) fn piece(&mut self, of: Large, piece: Piece, mut values: Vec<Value>) -> Copied {
         let (db, key, ttl) = (of.db, &of.key[..], values.pop());
-        // A key that has expired looks empty before the log has its deletion, and at a late replica
-        // it may return.
+        // A key that has expired looks empty before the replication stream has its deletion, and at
+        // a late replica it may return.
         let number = self.ledger.routes.of(key).filter(|_| ttl != Some(GONE));
         let Some((number, pieces)) = number.zip(self.ledger.pieces(db, key)) else {
             self.ledger.restart(db, key);

@@ -1,7 +1,8 @@
 //! Turns batches of a snapshot into commands for the targets.
 //!
-//! The log was followed before the snapshot was made. So a key without an entry in the ledger still
-//! has the value of the snapshot, or the log will show a write, after which it is read again.
+//! The replication stream was followed before the snapshot was made. So a key without an entry in
+//! the ledger still has the value of the snapshot, or the replication stream will show a write,
+//! after which it is read again.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,8 @@
 //! Large lists, which are read in pieces while clients push and pop at both ends.
 //!
-//! The target has one run of neighbouring elements. The log shows how far that run is from either
-//! end of the list, and each read extends it at both sides, until it is the whole list.
+//! The target has one run of neighbouring elements. The replication stream shows how far that run
+//! is from either end of the list, and each read extends it at both sides, until it is the whole
+//! list.
 //!
 //! ```text
 //! source:  | missing[Head] |  copied  | missing[Tail] |
@@ -29,7 +30,7 @@ pub struct Run {
 /// What a read changes at the target, in this order.
 #[derive(Debug)]
 pub struct Extension<'a, T> {
-    /// So many elements are removed at the head and at the tail; `None` for all.
+    /// This many elements are removed at the head and at the tail; `None` for all.
     pub trim: Option<[usize; 2]>,
     /// These come before the first element.
     pub head: &'a [T],
@@ -108,7 +109,8 @@ impl Run {
     }
 
     /// Takes the answer to a read: the length of the list, and for both ranges their first index
-    /// and their elements. `None` if the length is not the one that follows from the log.
+    /// and their elements. `None` if the length is not the one that follows from the replication
+    /// stream.
     pub fn extend<'a, T>(
         &mut self,
         len: usize,

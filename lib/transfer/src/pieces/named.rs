@@ -7,7 +7,7 @@
 
 use codis_core::command::Args;
 
-/// What the log has shown of a collection since its first piece.
+/// What the replication stream has shown of a collection since its first piece.
 #[derive(Clone, Debug, Default)]
 pub struct Elements {
     /// The target may have a score that it computed without the old one.

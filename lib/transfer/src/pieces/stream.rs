@@ -1,8 +1,9 @@
 //! Large streams, which are read in the order of their ids while clients add, read and trim.
 //!
 //! Each piece has the entries of a range of ids, and the deliveries that are pending in that range.
-//! Deliveries, acknowledgements and deletions in the log are forwarded: they do nothing at ids that
-//! the target does not have yet. The last piece brings the consumers and the last ids.
+//! Deliveries, acknowledgements and deletions in the replication stream are forwarded: they do
+//! nothing at ids that the target does not have yet. The last piece has the consumers and the last
+//! ids.
 
 mod page;
 
@@ -68,7 +69,7 @@ impl Cursor {
         Some(self.groups.as_ref().map_or(Followed::Noted, |_| followed))
     }
 
-    /// Gives the commands that add a piece at the target. `None` if the stream must be read from
+    /// Returns the commands that add a piece at the target. `None` if the stream must be read from
     /// the start.
     pub fn extend(
         &mut self,

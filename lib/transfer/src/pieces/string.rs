@@ -10,7 +10,7 @@ use codis_core::command::Args;
 use super::{Followed, PIECE_BYTES};
 use crate::meaning::number;
 
-/// A field of `BITFIELD` touches at most so many bytes.
+/// A field of `BITFIELD` touches at most this many bytes.
 const FIELD_BYTES: u64 = 9;
 
 /// The part of a string that the target has.

@@ -1,4 +1,5 @@
-//! The preflight of a move between two codis-servers, which send the keys themselves.
+//! The preflight of a migration between instances of codis-server 3.2, which send the keys
+//! themselves.
 
 use std::collections::BTreeSet;
 

@@ -84,7 +84,7 @@ pub enum Piece {
 }
 
 impl Piece {
-    /// Gives the commands that read it.
+    /// Returns the commands that read it.
     pub fn commands(&self, key: &[u8], push: &mut impl FnMut(&[&[u8]])) {
         match self {
             Self::Page(kind, cursor) => {

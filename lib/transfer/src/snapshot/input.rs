@@ -16,7 +16,7 @@ pub fn invalid(what: impl Into<String>) -> io::Error {
 /// What stands before a string.
 enum Prefix {
     Length(u64),
-    /// The string is a number, in so many bytes.
+    /// The string is a number, in this many bytes.
     Integer(usize),
     Compressed,
 }
@@ -124,7 +124,9 @@ impl<R: Read> Input<R> {
     pub fn number(&mut self) -> io::Result<u64> {
         match self.prefix()? {
             Prefix::Length(number) => Ok(number),
-            Prefix::Integer(_) | Prefix::Compressed => Err(invalid("a string for a number")),
+            Prefix::Integer(_) | Prefix::Compressed => {
+                Err(invalid("expected a number, found a string"))
+            }
         }
     }
 

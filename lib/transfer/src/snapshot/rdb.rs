@@ -16,7 +16,8 @@ use crate::slots::Slots;
 use crate::target::Argument;
 use layout::{Dialect, Part};
 
-/// A batch is full with so many bytes or words. It keeps a target busy for less than a millisecond.
+/// A batch is full with this many bytes or words. It keeps a target busy for less than a
+/// millisecond.
 const BATCH_BYTES: usize = 64 * 1024;
 const BATCH_WORDS: usize = 1000;
 
@@ -217,7 +218,7 @@ impl<R: Read> Decoder<R> {
                 END => return Ok(None),
                 SELECT => {
                     let db = self.input.number()?.try_into();
-                    self.db = db.map_err(|_| invalid("no database has this number"))?;
+                    self.db = db.map_err(|_| invalid("invalid database number"))?;
                     continue;
                 }
                 EXPIRES => {
@@ -268,7 +269,7 @@ impl<R: Read> Decoder<R> {
         }
     }
 
-    /// `DUMP` gives the bytes of the file, followed by its version and a checksum.
+    /// `DUMP` returns the bytes of the file, followed by its version and a checksum.
     fn dump(&mut self, batch: &mut Batch, record: &mut Record, code: u8) -> io::Result<Form> {
         let parts = layout::of(code, self.dialect)?;
         let Some(value) = self.input.record(LARGE, |it| layout::skip(it, parts))? else {

@@ -123,7 +123,7 @@ async fn a_flush_is_never_missed() {
         source.run(&["SET", "key", "value"]);
         let running = start(&source).await;
         running.copy(&target, all()).await;
-        // This thread also runs the carrier, so it finds the flush and the request together.
+        // This thread also runs the copier, so it finds the flush and the request together.
         source.run(&["FLUSHALL"]);
         let first = running.try_complete(all()).await;
         assert!(!first && !running.try_complete(all()).await);
@@ -296,7 +296,7 @@ async fn a_key_that_seems_expired_at_a_late_replica_is_kept() {
     replica.follow(&source);
     let running = Running::start(&source, Some(&replica), &Names::new("test", "1")).await;
     running.copy(&target, all()).await;
-    // This thread also runs the carrier, so the key is read only after these steps.
+    // This thread also runs the copier, so the key is read only after these steps.
     let is_shown = || replica.run(&["EXISTS", "key"]).text() == "1";
     source.run(&["APPEND", "key", "value"]);
     source.run(&["EXPIRE", "key", "3"]);

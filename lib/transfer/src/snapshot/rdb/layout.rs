@@ -10,17 +10,17 @@ use Part::{Bytes, Module, Numbers, Repeated, Text};
 pub enum Part {
     /// A string, which may hold a whole listpack.
     Text,
-    /// So many numbers.
+    /// This many numbers.
     Numbers(u8),
-    /// So many bytes.
+    /// This many bytes.
     Bytes(u64),
-    /// A count, and so many times these parts.
+    /// A count, and this many times these parts.
     Repeated(&'static [Part]),
     /// The id of a module, and its data, each datum behind its type.
     Module,
 }
 
-/// From type 22 on, Redis and Valkey give the same numbers to different types.
+/// From type 22 on, Redis and Valkey assign the same numbers to different types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
     /// Also that of Valkey before version 9.
@@ -41,7 +41,7 @@ const CONSUMERS_7_2: Part = Repeated(&[Text, DATE, DATE, Repeated(&[ENTRY_ID])])
 const GROUPS_5_0: Part = Repeated(&[Text, Numbers(2), PENDING, CONSUMERS]);
 const GROUPS_7_0: Part = Repeated(&[Text, Numbers(3), PENDING, CONSUMERS]);
 const GROUPS_7_2: Part = Repeated(&[Text, Numbers(3), PENDING, CONSUMERS_7_2]);
-/// Entries that `XNACK` gave back.
+/// Entries that `XNACK` released.
 const RELEASED: Part = Repeated(&[ENTRY_ID]);
 const GROUPS_8_8: Part = Repeated(&[Text, Numbers(3), PENDING, CONSUMERS_7_2, RELEASED]);
 /// Idempotent producers, each with the ids of its messages.
@@ -101,7 +101,7 @@ fn skip_module(input: &mut Input<impl Read>) -> io::Result<()> {
             3 => Bytes(4),
             4 => Bytes(8),
             5 => Text,
-            code => return Err(invalid(format!("unknown datum {code} of a module"))),
+            code => return Err(invalid(format!("unknown opcode {code} in module data"))),
         };
         skip(input, &[datum])?;
     }

@@ -22,7 +22,7 @@ fn slots(is_in: impl Fn(SlotId) -> bool) -> Slots {
     slots
 }
 
-/// Gives at most so many bytes at a time.
+/// Returns at most this many bytes at a time.
 struct Trickle<'a>(&'a [u8], usize);
 
 impl Read for Trickle<'_> {
