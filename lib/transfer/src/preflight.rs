@@ -16,7 +16,7 @@ use codis_runtime::peer::Login;
 use crate::error::{Error, Refusal};
 use crate::link::{Link, field};
 use crate::obstacle::Obstacle;
-use crate::{log, sweep};
+use crate::{replication, sweep};
 pub use migration::check_migration;
 pub use sentinels::sentinels;
 pub use size::needed_memory;

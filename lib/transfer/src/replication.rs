@@ -129,7 +129,7 @@ impl ReplicationStream {
 
     async fn psync(link: Link, position: Position) -> Result<Self, Error> {
         let addr = link.addr().to_owned();
-        let mut log = Self {
+        let mut this = Self {
             stream: link.into_parts().0,
             input: BytesMut::with_capacity(INPUT_BYTES),
             scanner: RequestScanner::new(limits()),
@@ -137,21 +137,21 @@ impl ReplicationStream {
             next: None,
             addr,
         };
-        let next = (log.position.offset + 1).to_string();
+        let next = (this.position.offset + 1).to_string();
         let mut question = Vec::new();
-        let words = ["PSYNC", &log.position.id, &next];
+        let words = ["PSYNC", &this.position.id, &next];
         codis_core::resp::encode_command(&mut question, &words);
-        let sent = log.stream.write_all(&question).await;
-        sent.map_err(|error| broken(&log.addr, &error))?;
-        let answer = tokio::time::timeout(ANSWER_MAX, log.line()).await;
-        let answer = answer.map_err(|_| timed_out(&log.addr))??;
+        let sent = this.stream.write_all(&question).await;
+        sent.map_err(|error| broken(&this.addr, &error))?;
+        let answer = tokio::time::timeout(ANSWER_MAX, this.line()).await;
+        let answer = answer.map_err(|_| timed_out(&this.addr))??;
         if answer.starts_with("+CONTINUE") {
-            return Ok(log);
+            return Ok(this);
         }
         Err(match answer.strip_prefix('-') {
-            Some(reply) => refused(&log.addr, reply),
+            Some(reply) => refused(&this.addr, reply),
             None => Error::NotFollowed {
-                addr: log.addr,
+                addr: this.addr,
                 reply: answer,
             },
         })
@@ -255,9 +255,9 @@ impl ReplicationStream {
 }
 
 /// Waits for more input; stays pending without a stream. Cancel-safe.
-pub async fn fill(log: Option<&mut ReplicationStream>) -> Result<(), Error> {
-    match log {
-        Some(log) => log.fill().await,
+pub async fn fill(stream: Option<&mut ReplicationStream>) -> Result<(), Error> {
+    match stream {
+        Some(stream) => stream.fill().await,
         None => std::future::pending().await,
     }
 }
