@@ -150,7 +150,7 @@ fn check(action: &Action, given: &[&str]) -> Result<(), String> {
         let or = if others.is_empty() {
             String::new()
         } else {
-            format!(", or give {}", list(&others))
+            format!(", or pass {}", list(&others))
         };
         return Err(format!("option --{missing} is required by {shown}{or}"));
     }
@@ -200,7 +200,7 @@ fn stray_option(stray: &str, action: &Action, shown: &str) -> String {
             "{dashed} only reads a file: remove the option that names a dashboard, proxy or \
              coordinator"
         ),
-        None => format!("option {dashed} does not go with {shown}"),
+        None => format!("option {dashed} cannot be used with {shown}"),
     }
 }
 

@@ -37,7 +37,7 @@ pub struct Common {
     /// Admin addresses of the dashboards, separated by commas [default: CODIS_DASHBOARD]
     #[arg(long, global = true, value_name = "ADDR")]
     pub dashboard: Option<String>,
-    /// Their password; visible in `ps`: prefer CODIS_ADMIN_AUTH or CODIS_ADMIN_AUTH_FILE
+    /// Dashboard password; visible in `ps`: prefer CODIS_ADMIN_AUTH or CODIS_ADMIN_AUTH_FILE
     #[arg(long, global = true, value_name = "AUTH")]
     pub admin_auth: Option<String>,
     /// With json, print one JSON value, and errors as JSON on stderr
@@ -49,7 +49,7 @@ pub struct Common {
         value_name = "FORMAT"
     )]
     pub output: Format,
-    /// Repeat a command that only reads, every 2 seconds or as given, until Ctrl-C
+    /// Repeat a read-only command every 2 seconds, or every SECONDS, until Ctrl-C
     #[arg(
         long,
         global = true,
@@ -141,14 +141,14 @@ pub enum DashboardCommand {
     /// List the slow requests of all proxies, newest first
     #[command(after_help = "Example:\n  codis-admin slowlog --limit 10")]
     Slowlog {
-        /// The most requests to list
+        /// Maximum number of requests to list
         #[arg(long, value_name = "N", default_value_t = 25)]
         limit: usize,
     },
     /// List and change groups and their servers
     #[command(subcommand, alias = "groups", after_help = objects::GROUP_EXAMPLES)]
     Group(GroupCommand),
-    /// List, assign and move slots
+    /// List, assign and migrate slots
     #[command(subcommand, after_help = objects::SLOTS_EXAMPLES)]
     Slots(SlotsCommand),
     /// List, add and remove proxies
@@ -157,7 +157,7 @@ pub enum DashboardCommand {
     /// List, add and remove sentinels
     #[command(subcommand, alias = "sentinels", after_help = objects::SENTINEL_EXAMPLES)]
     Sentinel(SentinelCommand),
-    /// Copy the data of other servers into the product, or compare it
+    /// Import the data of other servers into the product, or compare it
     #[command(subcommand, after_help = objects::IMPORT_EXAMPLES)]
     Import(ImportCommand),
     /// Set when the proxies acknowledge a write
@@ -186,13 +186,13 @@ pub enum DashboardCommand {
 /// Which entries of the audit log to list.
 #[derive(Args, Debug)]
 pub struct AuditFilter {
-    /// The most entries to list
+    /// Maximum number of entries to list
     #[arg(long, value_name = "N", default_value_t = 50)]
     pub limit: usize,
-    /// Only those of this user or host
+    /// Only entries of this user or host
     #[arg(long, value_name = "NAME")]
     pub who: Option<String>,
-    /// Only those that contain this text
+    /// Only entries that contain this text
     #[arg(long, value_name = "TEXT")]
     pub grep: Option<String>,
     /// List the dashboard's own steps and refused calls instead

@@ -185,7 +185,7 @@ impl Dashboard {
     async fn get_json<T: DeserializeOwned>(&self, what: &str) -> anyhow::Result<T> {
         let path = format!("/api/topom/{what}/{}", self.xauth);
         let answer = self.get_path(&path).await;
-        answer.with_context(|| format!("read {what}"))
+        answer.with_context(|| format!("cannot read {what}"))
     }
 
     /// The path of a call: its name, the secret, then the parameters.
@@ -253,12 +253,15 @@ impl Dashboard {
         let path = format!("/api/topom/stats/{}", self.xauth);
         let client = self.client.fresh_only();
         let get = async |addr: &str| client.get(addr, &path).await;
-        self.ask(get, is_lost).await.context("read stats")
+        self.ask(get, is_lost).await.context("cannot read stats")
     }
 
     /// The overview or a part of it, as the dashboard wrote it: another version's members stay.
     async fn overview(&self, part: Option<&str>) -> anyhow::Result<Answer> {
-        let overview: Value = self.get_path("/topom").await.context("read the overview")?;
+        let overview: Value = self
+            .get_path("/topom")
+            .await
+            .context("cannot read the overview")?;
         match part {
             None => Ok(Answer::Json(overview)),
             Some(part @ ("config" | "model" | "stats")) => Answer::json(&overview[part]),

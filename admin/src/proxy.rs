@@ -86,7 +86,7 @@ async fn fill_slots(
     xauth: &str,
     (file, locked): (&str, bool),
 ) -> anyhow::Result<Answer> {
-    let text = read_text(file).with_context(|| format!("read {file}"))?;
+    let text = read_text(file).with_context(|| format!("cannot read {file}"))?;
     let mut slots: Vec<Slot> = codis_core::json::decode(text.as_bytes())
         .with_context(|| format!("{file} is not a JSON array of slots"))?;
     if locked {
@@ -96,6 +96,6 @@ async fn fill_slots(
     let _: serde_json::Value = client
         .put_json(addr, &path, &slots)
         .await
-        .with_context(|| format!("fill {} slots", slots.len()))?;
+        .with_context(|| format!("cannot fill {} slots", slots.len()))?;
     Ok(Answer::Done)
 }

@@ -44,7 +44,7 @@ pub async fn run(
     let Named { name, addr, auth } = named;
     let store = codis_coordinator::open(name, addr, auth.as_deref().unwrap_or_default())
         .await
-        .with_context(|| format!("open the coordinator --{name}={addr}"))?;
+        .with_context(|| format!("cannot open the coordinator --{name}={addr}"))?;
     let records = Records::new(store, verbose);
     match action {
         StoreAction::List => list(&records).await,

@@ -254,8 +254,8 @@ impl Settings {
             ("sentinel_failover_timeout", s.sentinel_failover_timeout),
         ] {
             if span > WAIT_USUAL_MAX {
-                let text = "is longer than an hour: a number without a unit is in seconds, \
-                            \"5000ms\" are milliseconds";
+                let text = "is longer than an hour: a number without a unit is in seconds; write \
+                            \"5000ms\" for milliseconds";
                 d.doubt(key, format_args!("{span} {text}"));
             }
         }
@@ -378,7 +378,7 @@ fn not_empty(text: &str) -> Result<(), String> {
 /// Redis splits a command line at blanks, and a user of its ACL has none.
 fn one_word(text: &str) -> Result<(), String> {
     if text.contains(char::is_whitespace) {
-        Err("it must not contain blanks".to_owned())
+        Err("it must not contain whitespace".to_owned())
     } else {
         Ok(())
     }

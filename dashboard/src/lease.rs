@@ -190,7 +190,7 @@ mod tests {
         lease.refuse(RefusedBy::Store, "a write was refused", None);
         assert!(lease.order().is_err());
         lease.renew(until + Duration::from_secs(60));
-        assert!(lease.order().is_err(), "somebody else leads");
+        assert!(lease.order().is_err(), "another dashboard leads");
     }
 
     #[tokio::test]

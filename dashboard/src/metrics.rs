@@ -144,7 +144,7 @@ fn plain(
         ),
         (
             "sentinels_out_of_sync",
-            "1 if some sentinels lack the newest groups",
+            "1 if some sentinels do not have the newest groups",
             usize::from(cluster.sentinel().out_of_sync),
         ),
         (

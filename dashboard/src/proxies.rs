@@ -216,7 +216,7 @@ impl ProxyApi {
             && let Some(terms) = cause.strip_prefix(STALE_PREFIX)
         {
             let seen = terms.rsplit(' ').next().and_then(|term| term.parse().ok());
-            let why = format!("a proxy refused an order: {cause}");
+            let why = format!("a proxy refused a request: {cause}");
             self.lease.refuse(RefusedBy::Proxy, why, seen.map(Term));
         }
         outcome.map(drop)

@@ -35,7 +35,7 @@ pub async fn run(
     options: Options,
     log: telemetry::Handle,
 ) -> anyhow::Result<()> {
-    let shutdown = Shutdown::on_signals().context("install signal handlers")?;
+    let shutdown = Shutdown::on_signals().context("cannot install signal handlers")?;
     let listener = http::bind(&settings.admin_addr).await?;
     let model = model(
         &settings,
@@ -90,10 +90,13 @@ pub async fn run(
         standby,
     };
     let owner = Owner::new(parts, app, leads).start(shutdown.clone());
-    let outcome = owner.await.context("the dashboard's machine").flatten();
+    let outcome = owner
+        .await
+        .context("the dashboard's state machine failed")
+        .flatten();
     reading.abort();
     asking.abort();
-    shutdown.request("the dashboard ended");
+    shutdown.request("the dashboard has stopped");
     // Requests in flight have their own deadline in there.
     let served = server.await.context("http server")?;
     keeper.end().await;

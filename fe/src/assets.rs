@@ -76,7 +76,7 @@ impl Assets {
         let index = dir.join(INDEX);
         anyhow::ensure!(
             index.is_file(),
-            "--assets-dir: {} is missing; leave the option out for the embedded page",
+            "--assets-dir: {} is missing; omit the option to use the embedded page",
             index.display()
         );
         let root = dir.canonicalize();

@@ -40,18 +40,18 @@ pub struct Options {
     // `--a` was unique before there was --admin-auth.
     #[arg(long, value_name = "PATH", alias = "a")]
     pub assets_dir: Option<PathBuf>,
-    /// Password that browsers must send, with any user name, or with --users the one that codis-fe
-    /// sends to dashboards; visible in `ps`: prefer
-    /// CODIS_ADMIN_AUTH in the environment, or CODIS_ADMIN_AUTH_FILE with the path of a file
+    /// Password that browsers must send, with any user name; with --users, the password that
+    /// codis-fe sends to dashboards. Visible in `ps`: prefer CODIS_ADMIN_AUTH in the environment,
+    /// or CODIS_ADMIN_AUTH_FILE with the path of a file
     #[arg(long, value_name = "AUTH")]
     pub admin_auth: Option<String>,
-    /// Further host names that browsers may use in the address, separated by commas
+    /// Additional host names that browsers may use in the address, separated by commas
     #[arg(long, value_name = "NAMES")]
     pub admin_hosts: Option<String>,
     /// File with the users who may log in, one NAME:HASH:ROLE per line; ROLE is viewer or operator
     #[arg(long, value_name = "FILE")]
     pub users: Option<PathBuf>,
-    /// Header in which a reverse proxy names the user; one that --users does not list is a viewer
+    /// Header in which a reverse proxy names the user; a user not in --users is a viewer
     #[arg(long, value_name = "NAME", requires_all = ["users", "trusted_proxies"])]
     pub user_header: Option<HeaderName>,
     /// IP addresses of that reverse proxy, separated by commas

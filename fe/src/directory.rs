@@ -167,7 +167,7 @@ impl Directory {
         match read {
             Ok(List { dashboards, doubts }) => {
                 if table.trouble.take().is_some() {
-                    tracing::info!(products = %self.source, "list of products is read again");
+                    tracing::info!(products = %self.source, "list of products is readable again");
                 }
                 // The file is read every few seconds: once is enough.
                 if table.doubts != doubts {

@@ -34,7 +34,7 @@ pub struct List {
 pub fn load(file: &Path) -> anyhow::Result<List> {
     let text = read_text(file).map_err(anyhow::Error::from);
     text.and_then(|text| parse(&text))
-        .with_context(|| format!("read {}", file.display()))
+        .with_context(|| format!("cannot read {}", file.display()))
 }
 
 fn parse(text: &str) -> anyhow::Result<List> {

@@ -197,7 +197,8 @@ pub(crate) async fn pass(
         Ok(users) => users,
         Err(error) => {
             tracing::error!("{error:#}");
-            let text = "codis-fe cannot read its file of users, so nobody is let in: see its log\n";
+            let text =
+                "codis-fe cannot read its users file, so all logins are refused: see its log\n";
             return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
         }
     };
@@ -215,7 +216,7 @@ pub(crate) async fn pass(
     }
     if !reads && role == Role::Viewer {
         tracing::warn!(user = name, "change refused: the user is a viewer");
-        let text = "viewers cannot change anything: ask for the role operator\n";
+        let text = "viewers cannot change anything: ask for the operator role\n";
         return (StatusCode::FORBIDDEN, text).into_response();
     }
     parts.headers.remove(header::COOKIE);

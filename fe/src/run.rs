@@ -19,7 +19,7 @@ use super::serve::{self, Counters, Fe};
 /// The port, the assets or the address of the coordinator cannot be used. A coordinator that does
 /// not answer is asked again and again, and so is a file that cannot be read.
 pub async fn run(options: Options, log: telemetry::Handle) -> anyhow::Result<()> {
-    let shutdown = Shutdown::on_signals().context("install signal handlers")?;
+    let shutdown = Shutdown::on_signals().context("cannot install signal handlers")?;
     let assets = match &options.assets_dir {
         Some(dir) => Assets::of_dir(dir)?,
         None => Assets::embedded(),

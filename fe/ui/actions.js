@@ -83,7 +83,7 @@ export const addServer = ({ id, servers: [master] }) => ({
   fields: [
     { name: "addr", label: t("Address (host:port)") },
     { name: "dc", label: t("Data center"), optional: true },
-    ...(master ? [/** @type {Field} */ ({ name: "replicate", kind: "checkbox", value: true, label: t("Make it a replica at once") })] : []),
+    ...(master ? [/** @type {Field} */ ({ name: "replicate", kind: "checkbox", value: true, label: t("Make it a replica immediately") })] : []),
     force(t("Add it even if it has data or seems to belong to another product")),
   ],
   danger: forced,
@@ -177,7 +177,7 @@ export function moveSlots(status, selected) {
   const slot = { kind: /** @type {const} */ ("number"), min: 0, max: SLOTS - 1 };
   const owners = new Set(selected ? bySlot(status.slots).slice(selected[0], selected[1] + 1).map((range) => range.group_id) : []);
   const targets = status.groups.filter((group) => group.servers.length);
-  /** @param {Values} v @param {Status} now @returns {string} why the dashboard would refuse the move, if it would */
+  /** @param {Values} v @param {Status} now @returns {string} why the dashboard would refuse the migration, if it would */
   const obstacle = (v, now) => {
     if (Number(v.first) > Number(v.last)) return t("The first slot must not be greater than the last.");
     const chosen = bySlot(now.slots).slice(v.first, v.last + 1);
@@ -185,7 +185,7 @@ export function moveSlots(status, selected) {
     return isTaken ? t("Some of these slots are migrating or already in that group. Choose other slots or another group.") : "";
   };
   return {
-    title: t("Move slots"),
+    title: t("Migrate slots"),
     fields: [
       { ...slot, name: "first", label: t("First slot"), value: selected?.[0] },
       { ...slot, name: "last", label: t("Last slot"), value: selected?.[1] },
@@ -194,7 +194,7 @@ export function moveSlots(status, selected) {
     steps: (v) => [step("slots/action/create-range", [v.first, v.last, v.gid], ["slots", "move", `${v.first}-${v.last}`, "--to", v.gid])],
     moves: (v, now) => (obstacle(v, now) ? {}
       : Object.fromEntries(Array.from({ length: v.last - v.first + 1 }, (_, i) => [v.first + i, Number(v.gid)]))),
-    effect: (v, now) => [obstacle(v, now) || t("The slots move with their keys, and clients are served meanwhile.")],
+    effect: (v, now) => [obstacle(v, now) || t("The slots migrate with their keys, and clients are served meanwhile.")],
   };
 }
 
@@ -207,7 +207,7 @@ export function rebalance() {
     fields: [{ name: "by", label: t("Balance by"), choices: [["slots", t("Slots")], ["memory", t("Memory")], ["keys", t("Keys")]] }],
     plan: (v) => ({ route: "slots/rebalance", parameters: [0], query: query(v) }),
     steps: (v) => [step("slots/rebalance", [1], ["slots", "rebalance", v.by !== "slots" && `--by=${v.by}`, "--confirm"], query(v))],
-    effect: () => [t("The slots move with their keys, and clients are served meanwhile.")],
+    effect: () => [t("The slots migrate with their keys, and clients are served meanwhile.")],
   };
 }
 

@@ -135,7 +135,7 @@ function body() {
   });
   return [
     banner, status !== lastGood && h("div", { key: "silent" }, findingList({ status, action: () => null }, status.findings)),
-    isStale && lastGood && h("p", { key: "age", class: "dim" }, t("This is the state of {time}.", { time: moment(lastGood.time) })),
+    isStale && lastGood && h("p", { key: "age", class: "dim" }, t("This is the state as of {time}.", { time: moment(lastGood.time) })),
     h("div", { key: "view", class: isStale ? "view stale" : "view" }, shown),
   ];
 }

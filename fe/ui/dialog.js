@@ -50,7 +50,7 @@ function valueOf({ kind }, element) {
 /** @param {Status} status @param {Record<number, number>} moves */
 function shareTable(status, moves) {
   const rows = shares(status.slots, moves);
-  if (rows.length === 0) return h("p", { class: "dim" }, t("No slot would move."));
+  if (rows.length === 0) return h("p", { class: "dim" }, t("No slot would migrate."));
   /** @param {number} slots */
   const cell = (slots) => h("span", { class: "gauge" }, bar(slots / SLOTS), `${slots} (${share(slots)})`);
   return table([t("Group"), t("Slots before"), t("Slots after")],
@@ -82,7 +82,7 @@ export function ask(action, status, done) {
       const moves = action.plan ? (await api.put(product, action.plan(mine))).answer : action.moves?.(mine, status());
       if (mine !== values) return;
       update(preview, action.effect(mine, status()).map((line) => h("p", {}, line)), moves && shareTable(status(), moves),
-        h("h3", {}, t("The same on the command line")), h("pre", { class: "command" }, commands(action, mine, dashboard)));
+        h("h3", {}, t("Equivalent command")), h("pre", { class: "command" }, commands(action, mine, dashboard)));
       confirm.disabled = moves !== undefined && Object.keys(moves).length === 0;
     } catch (error) {
       alert.textContent = message(error);

@@ -43,7 +43,7 @@ const nodes = (children) => children.flat(Infinity)
   .map((child) => (child instanceof Node ? child : document.createTextNode(String(child))));
 
 /**
- * Gives `parent` these children, and touches only what differs from those that it has. So focus, marked text,
+ * Sets the children of `parent`, and changes only what differs from the current ones. So focus, selected text,
  * scroll positions and opened details stay where they are.
  * @param {Element} parent
  * @param {...any} children
@@ -112,7 +112,7 @@ function dropped(node) {
 
 const isLike = (old, next) => old.nodeName === next.nodeName && old.key === next.key;
 
-/** Gives an element, or a text, what another one of its kind has. */
+/** Updates an element or a text node to match another one of the same kind. */
 function become(old, next) {
   if (old.nodeType === Node.TEXT_NODE) {
     if (old.data !== next.data) old.data = next.data;

@@ -59,8 +59,9 @@ const VALUES: &[(&str, Option<char>, &str, &str)] = &[
         "write-ack",
         None,
         "MODE",
-        "acknowledge a write when the in-sync set has it (sync), or so many replicas (0, 1, ...); \
-         stored with the product. `file`: use proxy_write_ack of dashboard.toml again",
+        "acknowledge a write when the in-sync set has it (sync), or when this number of replicas \
+         has it (0, 1, ...); stored with the product. `file`: use proxy_write_ack from \
+         dashboard.toml again",
     ),
     (
         "fillslots",
@@ -120,21 +121,21 @@ const INTEGERS: &[(&str, Option<char>, &str, &str)] = &[
 const SWITCHES: &[(&str, &str)] = &[
     ("start", "bring the proxy online"),
     ("shutdown", "stop the proxy or dashboard"),
-    ("reset-stats", "set the proxy's counters to zero"),
+    ("reset-stats", "reset the proxy's counters"),
     ("forcegc", "no effect; accepted for compatibility"),
     ("locked", "with --fillslots: lock the slots"),
     ("list-group", "all groups, as JSON"),
     ("list-proxy", "all proxies, as JSON"),
-    ("reload", "read the store again"),
+    ("reload", "reload the records from the coordinator"),
     (
         "slots-assign",
-        "assign slots to a group without moving keys",
+        "assign slots to a group without migrating their keys",
     ),
     (
         "slots-status",
         "all slots as the proxies should have them, as JSON",
     ),
-    ("offline", "with --slots-assign: set the slots offline"),
+    ("offline", "with --slots-assign: take the slots offline"),
     ("confirm", "apply the change (default: only print the plan)"),
     ("create-proxy", "register a proxy"),
     (
@@ -167,18 +168,21 @@ const SWITCHES: &[(&str, &str)] = &[
     ("enable", "with --replica-groups: allow reads"),
     ("disable", "with --replica-groups: forbid reads"),
     ("promote-server", "make a replica the master of its group"),
-    ("sync-action", "order a server to follow its group's master"),
+    (
+        "sync-action",
+        "make a server a replica of its group's master",
+    ),
     (
         "slot-action",
         "queue slots for migration, or change how they migrate",
     ),
     (
         "create",
-        "with --sync-action or --slot-action: queue the action",
+        "with --sync-action or --slot-action: queue the sync or the migration",
     ),
     (
         "remove",
-        "with --sync-action or --slot-action: remove a pending action",
+        "with --sync-action or --slot-action: remove a queued sync or migration",
     ),
     (
         "cancel",
@@ -190,11 +194,11 @@ const SWITCHES: &[(&str, &str)] = &[
     ),
     (
         "create-some",
-        "with --slot-action: move --num-slots slots from one group to another",
+        "with --slot-action: migrate --num-slots slots from one group to another",
     ),
     (
         "create-range",
-        "with --slot-action: move a range of slots to a group",
+        "with --slot-action: migrate a range of slots to a group",
     ),
     (
         "rebalance",
@@ -202,11 +206,11 @@ const SWITCHES: &[(&str, &str)] = &[
     ),
     (
         "wait",
-        "with --slot-action and --rebalance: wait until the slots have moved",
+        "with --slot-action and --rebalance: wait until the slots have migrated",
     ),
     (
         "import",
-        "copy the data of other servers into the product while their clients go on",
+        "import the data of other servers into the product while they keep serving clients",
     ),
     (
         "cut-over",
@@ -232,7 +236,7 @@ const SWITCHES: &[(&str, &str)] = &[
     ),
     (
         "config-dump",
-        "all records of a product, as JSON that --config-restore takes",
+        "all records of a product, as JSON that --config-restore accepts",
     ),
     (
         "dashboard-list",

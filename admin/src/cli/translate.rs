@@ -25,7 +25,7 @@ impl Invocation {
                 action: on_proxy(verb, options)?,
             }),
             Target::Store => {
-                let store = options.store()?.context("no coordinator is named")?;
+                let store = options.store()?.context("no coordinator given")?;
                 Command::Store(store, on_store(verb, options)?)
             }
             Target::File => Command::Convert(options.required("config-convert")?),
@@ -99,7 +99,7 @@ fn dashboard(verb: &str, form: &str, options: &Options) -> anyhow::Result<Dashbo
         "create-proxy" => Asked::Proxy(ProxyCommand::Add { addr: addr()? }),
         "online-proxy" => Asked::Proxy(ProxyCommand::Online { addr: addr()? }),
         "remove-proxy" => {
-            let proxy = proxy().context("no proxy is named")?;
+            let proxy = proxy().context("no proxy given")?;
             Asked::Proxy(ProxyCommand::Remove { proxy, force })
         }
         "reinit-proxy" => Asked::Proxy(ProxyCommand::Resync {

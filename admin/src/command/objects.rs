@@ -87,14 +87,14 @@ pub enum GroupCommand {
     Pause {
         /// The id of the group
         group: u32,
-        /// For how long, such as 30m; at most 24h
+        /// Length of the pause, such as 30m; at most 24h
         #[arg(long = "for", value_name = "DURATION", value_parser = seconds)]
         seconds: u64,
         /// A note for the other operators
         #[arg(long)]
         note: Option<String>,
     },
-    /// End the pause of the automatic failover of a group
+    /// Resume the automatic failover of a group
     Resume {
         /// The id of the group
         group: u32,
@@ -130,12 +130,12 @@ pub enum GroupCommand {
 pub enum SlotsCommand {
     /// List the slots of each group, and the migrations
     List,
-    /// Move slots with their keys to another group
+    /// Migrate slots with their keys to another group
     Move {
         /// A slot or a range, such as 0-127
         #[arg(required_unless_present = "from")]
         slots: Option<Slots>,
-        /// Take them from this group instead; 0 for slots without a group
+        /// Take the slots from this group instead; 0 for slots without a group
         #[arg(
             long,
             value_name = "GROUP",
@@ -143,13 +143,13 @@ pub enum SlotsCommand {
             requires = "count"
         )]
         from: Option<u32>,
-        /// How many to take from it
+        /// Number of slots to take from that group
         #[arg(long, value_name = "N", conflicts_with = "slots")]
         count: Option<u32>,
-        /// The group that gets them
+        /// The target group
         #[arg(long, value_name = "GROUP")]
         to: u32,
-        /// Wait until they have moved
+        /// Wait until the slots have migrated
         #[arg(long)]
         wait: bool,
     },
@@ -158,10 +158,10 @@ pub enum SlotsCommand {
         /// What to balance [default: slots]
         #[arg(long, value_name = "WHAT", value_parser = ["slots", "memory", "keys"])]
         by: Option<String>,
-        /// Move the slots
+        /// Migrate the slots
         #[arg(long)]
         confirm: bool,
-        /// Wait until they have moved
+        /// Wait until the slots have migrated
         #[arg(long, requires = "confirm")]
         wait: bool,
     },
@@ -179,14 +179,14 @@ pub enum SlotsCommand {
         /// Microseconds, 0 to 1000000
         micros: i64,
     },
-    /// Assign slots to a group without moving their keys
+    /// Assign slots to a group without migrating their keys
     Assign {
         /// A slot or a range, such as 0-127
         slots: Slots,
-        /// The group that gets them
+        /// The target group
         #[arg(long, value_name = "GROUP", required_unless_present = "offline")]
         to: Option<u32>,
-        /// Take them offline instead
+        /// Take the slots offline instead
         #[arg(long, conflicts_with = "to")]
         offline: bool,
         /// Apply the change [default: only print it]
@@ -259,9 +259,9 @@ pub enum SentinelCommand {
 /// A command for imports.
 #[derive(Debug, Subcommand)]
 pub enum ImportCommand {
-    /// Copy the data while the clients of the source continue
+    /// Import the data while the source keeps serving clients
     Run {
-        /// What to copy.
+        /// What to import.
         #[command(flatten)]
         source: Source,
         /// Stop writes at the source as soon as everything is copied, without asking

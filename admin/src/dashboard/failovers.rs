@@ -15,7 +15,7 @@ pub async fn run(
 ) -> anyhow::Result<Answer> {
     let path = "/topom/failovers";
     let read: Result<Vec<Failover>, _> = dashboard.get_path(path).await;
-    let failovers = read.context("read the failovers")?;
+    let failovers = read.context("cannot read the failovers")?;
     let Some(gid) = gid else {
         let rows: Vec<_> = failovers.iter().map(row).collect();
         let notes = match rows.is_empty() {
@@ -118,7 +118,7 @@ fn timeline(failover: &Failover) -> String {
     rows.extend(failover.stages.iter().map(stage));
     text.push_str(&aligned(&rows));
     if !failover.candidates.is_empty() {
-        text.push_str("\nreplicas at the choice, best first:\n");
+        text.push_str("\ncandidate replicas, best first:\n");
         let rows: Vec<_> = failover.candidates.iter().map(candidate).collect();
         text.push_str(&aligned(&rows));
     }
@@ -132,16 +132,16 @@ fn describe(stage: &Stage, failover: &Failover) -> String {
     let addr = stage.addr.as_ref().map(ToString::to_string);
     let addr_or = |unknown: &str| addr.clone().unwrap_or_else(|| unknown.to_owned());
     match stage.name.as_str() {
-        "s_down" => "down for one sentinel".to_owned(),
-        "o_down" => "down for the quorum".to_owned(),
-        "stood" => format!("{leader} stands for election"),
+        "s_down" => "one sentinel finds the master down".to_owned(),
+        "o_down" => "the quorum agrees".to_owned(),
+        "stood" => format!("{leader} starts an election"),
         "elected" => format!("{leader} is elected by {}", failover.voters.join(", ")),
         "selected" => format!("{to} is chosen"),
-        "ordered" => format!("{to} is ordered to be the master"),
+        "ordered" => format!("{to} receives the command to take over"),
         "promoted" => format!("{to} is the master"),
         "told" => "dashboards and proxies are notified".to_owned(),
-        "replica-done" => format!("{} follows it", addr_or("a replica")),
-        "proxy-stopped" => format!("{} writes to {} no more", addr_or("a proxy"), failover.from),
+        "replica-done" => format!("{} replicates the new master", addr_or("a replica")),
+        "proxy-stopped" => format!("{} stops writing to {}", addr_or("a proxy"), failover.from),
         "first-write" => format!("first write through {}", addr_or("a proxy")),
         "end" => "the failover is over".to_owned(),
         other => other.to_owned(),

@@ -90,7 +90,9 @@ fn actions(entries: Vec<Entry>) -> Vec<Entry> {
 pub async fn audit(dashboard: &Dashboard, filter: &AuditFilter) -> anyhow::Result<Answer> {
     let of = if filter.steps { "steps" } else { "acts" };
     let path = format!("{}?of={of}", dashboard.path("audit", &[ENTRIES_MAX]));
-    let mut entries: Vec<Entry> = read(dashboard, &path).await.context("read the audit log")?;
+    let mut entries: Vec<Entry> = read(dashboard, &path)
+        .await
+        .context("cannot read the audit log")?;
     if !filter.steps {
         entries = actions(entries);
     }
@@ -110,7 +112,9 @@ pub async fn audit(dashboard: &Dashboard, filter: &AuditFilter) -> anyhow::Resul
 /// `slowlog`.
 pub async fn slow(dashboard: &Dashboard, limit: usize) -> anyhow::Result<Answer> {
     let path = dashboard.path("slowlog", &[]);
-    let mut log: SlowLog = read(dashboard, &path).await.context("read the slow log")?;
+    let mut log: SlowLog = read(dashboard, &path)
+        .await
+        .context("cannot read the slow log")?;
     log.requests.truncate(limit);
     let rows = log.requests.iter().map(|request| {
         vec![

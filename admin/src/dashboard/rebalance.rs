@@ -25,7 +25,7 @@ pub async fn run(
 ) -> anyhow::Result<Answer> {
     let confirm = options.confirm;
     if options.wait && !confirm {
-        bail!("--wait needs --confirm: without it no slot moves");
+        bail!("--wait needs --confirm: without it no slot is migrated");
     }
     let mut path = dashboard.path("slots/rebalance", &[flag(confirm)]);
     if let Some(by) = by {
@@ -34,10 +34,10 @@ pub async fn run(
         path.push_str(by);
     }
     let plan: BTreeMap<u16, u32> =
-        advised(dashboard.put_path(&path).await).context("rebalance the slots")?;
+        advised(dashboard.put_path(&path).await).context("cannot rebalance the slots")?;
     if !confirm && !plan.is_empty() {
         eprintln!(
-            "codis-admin: nothing was changed; add --confirm to move these {} slots",
+            "codis-admin: nothing was changed; add --confirm to migrate these {} slots",
             plan.len()
         );
     }

@@ -36,7 +36,7 @@ pub async fn run(
                 (Some(Slots::One(slot)), _) => ("create", &[slot, to]),
                 (Some(Slots::Range(first, last)), _) => ("create-range", &[first, last, to]),
                 (None, Some((from, count))) => ("create-some", &[from, to, count]),
-                (None, None) => bail!("no slots are named"),
+                (None, None) => bail!("no slots given"),
             };
             queue(dashboard, call, to, wait).await
         }
@@ -77,7 +77,7 @@ async fn assign(
     let (beg, end) = slots.bounds();
     ensure!(
         beg <= end && end <= SLOT_MAX,
-        "invalid slot range [{beg},{end}]: give 0 <= --beg <= --end <= {SLOT_MAX}"
+        "invalid slot range [{beg},{end}]: expected 0 <= --beg <= --end <= {SLOT_MAX}"
     );
     ensure!(group != Some(0), "invalid group id = 0, out of range");
     let group_id = group.unwrap_or(0);
@@ -103,7 +103,7 @@ async fn assign(
     };
     send(dashboard, &path, &slots)
         .await
-        .with_context(|| format!("assign slots {beg} to {end}"))?;
+        .with_context(|| format!("cannot assign slots {beg} to {end}"))?;
     Ok(Answer::Done)
 }
 

@@ -44,12 +44,14 @@ impl Dashboard {
         let get = async |addr: &str| client.get(addr, "/topom/status").await;
         match self.ask(get, super::is_lost).await {
             Err(ClientError::Status { code: 404, .. }) => {}
-            status => return status.context("read the status"),
+            status => return status.context("cannot read the status"),
         }
         let mut judge = Judge::default();
         let mut read = async || {
-            let mut overview: Overview =
-                self.get_path("/topom").await.context("read the status")?;
+            let mut overview: Overview = self
+                .get_path("/topom")
+                .await
+                .context("cannot read the status")?;
             let found = judge.judge_older(&overview.model.product_name, &overview.stats, now());
             overview.stats.findings = Some(found);
             Ok(Status::of(overview, now()))

@@ -129,7 +129,7 @@ fn slot_table(status: &Status) -> String {
             ranges.iter().map(span).collect::<Vec<_>>().join(" "),
         ]
     });
-    let text = table("GROUP MOVING-TO SLOTS SHARE RANGES", rows.collect());
+    let text = table("GROUP MIGRATING-TO SLOTS SHARE RANGES", rows.collect());
     let (migration, mut slots) = (&status.migration, status.slots.iter());
     match slots.any(|it| it.state != ActionState::Nothing) {
         true if migration.disabled => text + "\nMigration is paused (codis-admin slots resume).\n",

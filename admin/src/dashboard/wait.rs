@@ -27,7 +27,7 @@ struct Seen {
 
 /// Waits until each slot belongs to its group and its migration is over.
 pub async fn until_moved(dashboard: &Dashboard, wanted: &BTreeMap<u16, u32>) -> anyhow::Result<()> {
-    let bar = Bar::new("slots moved", wanted.len());
+    let bar = Bar::new("slots migrated", wanted.len());
     let (mut answered, mut paused) = (Instant::now(), false);
     let mut reasons = BTreeSet::new();
     loop {
@@ -51,7 +51,7 @@ pub async fn until_moved(dashboard: &Dashboard, wanted: &BTreeMap<u16, u32>) -> 
                         bail!("slot {} stays queued: {}", slot.id, slot.error);
                     }
                     if fails && reasons.insert(slot.error.clone()) {
-                        bar.note(&format!("slot {} is tried again: {}", slot.id, slot.error));
+                        bar.note(&format!("slot {} is retried: {}", slot.id, slot.error));
                     }
                 }
                 if seen.moved + seen.left.len() == wanted.len() {
@@ -59,7 +59,7 @@ pub async fn until_moved(dashboard: &Dashboard, wanted: &BTreeMap<u16, u32>) -> 
                 }
                 if stats.slot_action.disabled && !paused {
                     bar.note(
-                        "slot actions are disabled: no slot moves until you run --slot-action \
+                        "migration is paused: no slot migrates until you run --slot-action \
                          --disabled=0",
                     );
                 }
@@ -68,8 +68,8 @@ pub async fn until_moved(dashboard: &Dashboard, wanted: &BTreeMap<u16, u32>) -> 
             Err(error) if answered.elapsed() < SILENCE_MAX => bar.tell(&format!("{error:#}")),
             Err(error) => {
                 return Err(error).context(
-                    "no dashboard answers; the slots stay queued and move when a dashboard leads \
-                     again",
+                    "no dashboard answers; the slots stay queued and migrate when there is a \
+                     leader again",
                 );
             }
         }
@@ -108,8 +108,8 @@ fn settled(left: &[u16]) -> anyhow::Result<()> {
     };
     ensure!(
         left.is_empty(),
-        "{} slots did not move because their actions were removed or cancelled: {}{more}; queue \
-         them again to move them",
+        "{} slots did not migrate because their migrations were removed or cancelled: {}{more}; \
+         queue them again to migrate them",
         left.len(),
         shown.join(", ")
     );
@@ -149,7 +149,7 @@ mod tests {
         };
         assert_eq!(seen, expected);
         let told = settled(&seen.left).unwrap_err().to_string();
-        assert!(told.starts_with("1 slots did not move"), "{told}");
+        assert!(told.starts_with("1 slots did not migrate"), "{told}");
         assert!(settled(&[]).is_ok());
     }
 }

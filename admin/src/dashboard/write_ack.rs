@@ -86,7 +86,7 @@ fn pending(stats: &Stats) -> Vec<String> {
         .filter(|it| !it.servers.is_empty());
     let unknown = groups.filter(|it| !section.sets.contains_key(&it.id.to_string()));
     unknown
-        .map(|it| format!("no sentinel reports a set of group-[{}]", it.id))
+        .map(|it| format!("no sentinel reports an in-sync set for group-[{}]", it.id))
         .collect()
 }
 

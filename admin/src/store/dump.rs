@@ -48,8 +48,8 @@ pub async fn run(records: &Records, product: &str) -> anyhow::Result<Answer> {
     let (mut dump, is_steady) = read_steadily(records, product).await?;
     if dump.ha.contains_key(EDIT) {
         bail!(
-            "product {product} has an unfinished edit because its dashboard has ended or is slow: \
-             start codis-dashboard, which completes the edit, then dump again"
+            "product {product} has an unfinished edit because its dashboard has stopped or is \
+             slow: start codis-dashboard, which completes the edit, then dump again"
         );
     }
     if dump.group.is_empty() && dump.proxy.is_empty() {

@@ -131,7 +131,7 @@ pub fn pieces(changes: &[Change]) -> impl Iterator<Item = &[Change]> {
 }
 
 fn decode<T: DeserializeOwned>(path: &str, text: &[u8]) -> anyhow::Result<T> {
-    json::decode(text).with_context(|| format!("decode {path}"))
+    json::decode(text).with_context(|| format!("cannot decode {path}"))
 }
 
 #[cfg(test)]

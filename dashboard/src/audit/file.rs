@@ -101,7 +101,7 @@ fn run(mut log: Log, lines: &Receiver<Message>, lost: &Counter) {
             Ok(()) => {
                 told += missing;
                 if !well {
-                    tracing::info!(path = %log.path.display(), "audit log is written again");
+                    tracing::info!(path = %log.path.display(), "audit log is writable again");
                 }
                 well = true;
             }

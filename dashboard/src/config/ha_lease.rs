@@ -46,8 +46,8 @@ pub enum Invalid {
     Span(#[from] InvalidTimeSpan),
     /// Too short or too long.
     #[error(
-        "not from {} to {}: a shorter lease ends whenever a proxy is a little late, a longer one \
-         delays failovers",
+        "not between {} and {}: a shorter lease expires whenever a proxy is a little late, a \
+         longer one delays failovers",
         RANGE.start(),
         RANGE.end()
     )]

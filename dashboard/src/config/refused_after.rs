@@ -47,7 +47,7 @@ pub enum Invalid {
     #[error("{0}, or \"off\"")]
     Span(#[from] InvalidTimeSpan),
     /// Too short.
-    #[error("shorter than {MIN}, in which a server cannot start again; \"off\" disables it")]
+    #[error("shorter than {MIN}, which is too short for a server to restart; \"off\" disables it")]
     Short,
 }
 

@@ -122,7 +122,7 @@ impl Default for Refusals {
 
 impl Refusals {
     pub(super) fn register(&self, registry: &mut Registry) {
-        let help = "Orders and changes refused because this dashboard is no longer the leader";
+        let help = "Commands and changes refused because this dashboard is no longer the leader";
         registry.register("stale_leader_refusals", help, self.0.clone());
     }
 

@@ -124,7 +124,7 @@ impl Finding {
                  product_auth of dashboard.toml, or leave both empty"
             ),
             Self::SameServer { addr, group } => format!(
-                "it is server-[{addr}] of group-[{group}] by another address: remove that first \
+                "it is server-[{addr}] of group-[{group}] under another address: remove that first \
                  (group/del)"
             ),
             Self::OtherProduct { product, group } => format!(

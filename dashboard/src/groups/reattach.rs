@@ -59,7 +59,7 @@ pub async fn reattach(context: Arc<Context>) {
             tracing::info!(
                 server = addr,
                 master,
-                "server answers again; ordering it to follow its master"
+                "server answers again; making it replicate its master"
             );
             let audit = Audit::own(format!("group/reattach {addr}"));
             let queue = move |cluster: &Cluster| edit::create_sync(cluster, &addr);

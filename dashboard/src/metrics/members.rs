@@ -73,7 +73,7 @@ const GAUGES: [Row; 7] = [
     }),
     (
         "server_memory_bytes_max",
-        "Limit of the memory, 0 without one",
+        "Memory limit, 0 if there is none",
         |server| server.number("maxmemory"),
     ),
     ("server_clients", "Connected clients", |server| {
@@ -82,12 +82,14 @@ const GAUGES: [Row; 7] = [
 ];
 
 const COUNTERS: [Row; 2] = [
-    ("server_commands", "Commands of the server", |server| {
-        server.number("total_commands_processed")
-    }),
+    (
+        "server_commands",
+        "Commands processed by the server",
+        |server| server.number("total_commands_processed"),
+    ),
     (
         "server_evicted_keys",
-        "Keys deleted because the memory was full",
+        "Keys evicted because the memory was full",
         |server| server.number("evicted_keys"),
     ),
 ];
@@ -209,7 +211,7 @@ pub fn sets(out: &mut DescriptorEncoder<'_>, section: &WriteAckSection) -> Encod
     }
     let (name, help) = (
         "group_single_copy_seconds",
-        "For how long the in-sync set has been empty",
+        "Time since the in-sync set became empty",
     );
     let mut family = out.encode_descriptor(name, help, None, MetricType::Gauge)?;
     for (group, set) in &section.sets {
@@ -221,7 +223,7 @@ pub fn sets(out: &mut DescriptorEncoder<'_>, section: &WriteAckSection) -> Encod
 
 /// The size of recent losses.
 pub fn losses(out: &mut DescriptorEncoder<'_>, cluster: &Cluster, all: &[LostWrites]) -> Encoded {
-    let help = "Bytes of writes that failovers of the last 15 minutes lost at least";
+    let help = "Lower bound of the bytes of writes lost in failovers of the last 15 minutes";
     let mut family = out.encode_descriptor("group_lost_bytes", help, None, MetricType::Gauge)?;
     for group in cluster.groups() {
         let losses = all.iter().filter(|loss| loss.group == group.id);
@@ -246,7 +248,7 @@ pub fn proxies(out: &mut DescriptorEncoder<'_>, context: &Context, cluster: &Clu
     };
     let help = "1 if the proxy answers";
     by_proxy(out, cluster, "proxy_up", help, is_up)?;
-    let help = "1 if the proxy lacks the newest slots, or refused them";
+    let help = "1 if the proxy does not have the newest slots, or refused them";
     by_proxy(out, cluster, "proxy_behind", help, is_behind)
 }
 

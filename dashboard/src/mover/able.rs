@@ -132,7 +132,7 @@ pub async fn stranded(context: &Context, slot: u16) -> Result<Option<u32>, Failu
     match (here, keyspace::has_slot(&mut other, slot).await?) {
         (true, true) => Err(Failure::new(format!(
             "group-[{source}] and group-[{target}] both have keys of slot-[{slot}], and \
-             server-[{}] can't move them: delete the outdated keys, and the migration ends",
+             server-[{}] can't migrate them: delete the outdated keys, and the migration ends",
             peer.addr()
         ))),
         (false, true) => Ok(Some(target)),

@@ -151,7 +151,7 @@ mod tests {
         let waiting = pace.next_of_server(turn);
         tokio::pin!(waiting);
         let soon = tokio::time::timeout(EVERY * 2, &mut waiting).await;
-        assert!(soon.is_err(), "nobody reads");
+        assert!(soon.is_err(), "no client reads");
         pace.handle_read();
         let limit = Duration::from_secs(60);
         tokio::time::timeout(limit, waiting).await.unwrap();

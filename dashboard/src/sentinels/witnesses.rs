@@ -43,7 +43,7 @@ pub async fn adopt_newer_masters(context: &Context, cluster: &Cluster) -> Result
             group,
             epoch,
             master,
-            "adopting the master that a proxy holds"
+            "adopting the master that a proxy reports"
         );
         let audit = Audit::own(format!("adopt {group} {master}"));
         let adopt = move |cluster: &Cluster| adopt::adopt(cluster, &claim, &host::now_rfc3339());

@@ -137,7 +137,7 @@ impl Cluster {
             Change::PutTopology(topology) => {
                 assert!(
                     topology.epoch >= self.epoch(topology.group_id),
-                    "the epoch of group-[{}] never falls",
+                    "the epoch of group-[{}] must never decrease",
                     topology.group_id
                 );
                 self.topologies.insert(topology.group_id, topology.clone());

@@ -76,7 +76,7 @@ pub enum Effect {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
     /// No sentinel took the order.
-    #[error("no sentinel accepted the order to promote server-[{server}]: {reasons}")]
+    #[error("no sentinel accepted the request to promote server-[{server}]: {reasons}")]
     Refused {
         /// The candidate.
         server: String,
@@ -85,8 +85,8 @@ pub enum Failure {
     },
     /// The order was taken and the pair did not come.
     #[error(
-        "the sentinels accepted the order but server-[{server}] did not become master within {} s; \
-         see what blocks it (codis-admin --group-status), and promote again",
+        "the sentinels accepted the request but server-[{server}] did not become master within {} \
+         s; see what blocks it (codis-admin --group-status), and promote again",
         within.as_secs()
     )]
     TimedOut {

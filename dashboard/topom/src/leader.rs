@@ -263,7 +263,7 @@ impl Leader {
             State::Fencing { .. }
             | State::Loading { .. }
             | State::Pausing { .. }
-            | State::Leading { .. } => self.leave("the dashboard stops"),
+            | State::Leading { .. } => self.leave("the dashboard is shutting down"),
             State::Locking | State::Leaving | State::Releasing | State::Closed => {}
         }
     }

@@ -206,8 +206,8 @@ mod tests {
         pulse.handle(CallResult::Answer);
         assert!(pulse.liveness(at(5_000)).blocks());
         assert!(!pulse.has_probe() && !pulse.is_quiet());
-        assert!(!pulse.handle_silence(at(0)), "it was heard meanwhile");
-        assert_eq!(silent().handle_stats(true, 1), Some(1), "it stood still");
+        assert!(!pulse.handle_silence(at(0)), "it answered meanwhile");
+        assert_eq!(silent().handle_stats(true, 1), Some(1), "it stalled");
     }
 
     #[test]

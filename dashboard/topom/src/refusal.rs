@@ -61,11 +61,11 @@ pub enum Refusal {
     #[error("slot-[{0}] action state is invalid")]
     ActionState(u16),
     #[error(
-        "slot-[{0}] came from no group: wait for its action to end, then use slots-assign to take \
-         it offline"
+        "slot-[{0}] had no group before: wait for its migration to end, then use slots-assign to \
+         take it offline"
     )]
     NoWayBack(u16),
-    #[error("slot-[{0}] has already moved: create an action to move it back")]
+    #[error("slot-[{0}] has already migrated: queue a new migration to return it")]
     SlotMoved(u16),
     #[error(
         "group-[{group}] has outdated keys of slot-[{slot}], which are being deleted: try again in \
@@ -76,7 +76,7 @@ pub enum Refusal {
     NotAllOnline,
     #[error("server-[{0}] has no maxmemory: set it, or rebalance by slots")]
     NoMaxmemory(String),
-    #[error("server-[{0}] isn't polled yet: try again in a few seconds")]
+    #[error("server-[{0}] hasn't been polled yet: try again in a few seconds")]
     NotPolled(String),
     #[error("group of slot-[{0}] should be 0")]
     SlotNotOffline(u16),

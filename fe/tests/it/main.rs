@@ -1,6 +1,6 @@
 //! The web front end: its list, what it passes on, its page, its command line.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+#![allow(clippy::unwrap_used, reason = "a test that cannot continue fails")]
 
 mod browser;
 mod command;

@@ -122,7 +122,7 @@ async fn changes_are_previewed_and_then_listed_in_the_history() {
     moved_by_keyboard(&mut page, &dashboard).await;
 
     page.click("nav.tabs a", "History").await;
-    page.shows("#history", "Moved slots 0 to 32 to group 2")
+    page.shows("#history", "Migrated slots 0 to 32 to group 2")
         .await;
     page.fill("#history input", "promoted").await;
     let rows = page.text("#history tbody").await;
@@ -177,11 +177,12 @@ async fn moved_by_keyboard(page: &mut Browser, dashboard: &Dashboard) {
     page.press("ArrowRight", false).await;
     page.press("ArrowDown", true).await;
     assert_eq!(page.eval("location.hash").await, "#demo/slots/0-32");
-    page.click("#slots button", "Move slots").await;
+    page.click("#slots button", "Migrate slots").await;
     page.shows("#dialog tbody tr:first-child", "991 (96.8 %)")
         .await;
-    page.click("#dialog button", "Move slots").await;
-    page.shows("#migration", "0 of 33 slots have moved").await;
+    page.click("#dialog button", "Migrate slots").await;
+    page.shows("#migration", "0 of 33 slots have migrated")
+        .await;
     page.click("#migration button", "Resume migration").await;
     page.click("#dialog button", "Resume migration").await;
     until("the slots have moved", async || {

@@ -49,7 +49,7 @@ test("an action is one row with its records", () => {
   ];
   assert.deepEqual(folded(entries), [{ ...call, kind: "call", records }]);
   assert.equal(describe(call), "Promoted b:1 in group 1 (forced)");
-  assert.equal(describe({ what: "slots/action/create-range/0/9/2" }), "Moved slots 0 to 9 to group 2");
+  assert.equal(describe({ what: "slots/action/create-range/0/9/2" }), "Migrated slots 0 to 9 to group 2");
   assert.deepEqual([call, { ...call, for: "10.0.0.1, 10.0.0.2" }, { ...call, user: "ana" }].map(who), ["10.0.0.9", "10.0.0.1", "ana"]);
   assert.deepEqual(fromAudit(entries).map(({ from, to }) => [from, to]), [["a:1", "b:1"]]);
 });

@@ -58,7 +58,7 @@ function describe({ leader, voters, from, to }, { name, addr }) {
   const texts = {
     s_down: t("One sentinel finds the master down"),
     o_down: t("The quorum agrees"),
-    stood: t("{leader} stands for election", values),
+    stood: t("{leader} starts an election", values),
     elected: t("{leader} is elected with {voters} votes", values),
     selected: t("{to} is chosen", values),
     ordered: t("{to} receives the command to take over", values),
@@ -86,7 +86,7 @@ function timeline(failover) {
   return [
     section("timeline", `${groupName(groupOf(failover))} · ${moment(failover.start_unix_ms / 1000)}`, failover.loss && badge("critical", t("Data lost")),
       h("p", { class: "lead" }, sentence(failover)), table([numeric(t("Time")), t("Step"), ""], rows)),
-    candidates.length > 0 && section("candidates", t("Replicas at the choice, best first"), null,
+    candidates.length > 0 && section("candidates", t("Candidate replicas, best first"), null,
       table([t("Replica"), numeric(t("Offset")), t("Refused because")],
         candidates.map(({ addr, offset, refused = [] }) => ({ key: addr, cells: [mono(addr), count(offset), refused.join(", ") || "–"] })))),
   ];

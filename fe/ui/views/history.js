@@ -52,9 +52,9 @@ export function describe({ what, order, to }) {
     "group/replica-groups": (v) => (v.c === "0" ? t("Stopped reads from {b}", v) : t("Allowed reads from {b}", v)),
     "slots/assign": () => t("Assigned slots"),
     "slots/rebalance": () => t("Started a rebalance"),
-    "slots/action/create": (v) => t("Moved slot {a} to group {b}", v),
-    "slots/action/create-range": (v) => t("Moved slots {a} to {b} to group {c}", v),
-    "slots/action/create-some": (v) => t("Moved {c} slots from group {a} to group {b}", v),
+    "slots/action/create": (v) => t("Migrated slot {a} to group {b}", v),
+    "slots/action/create-range": (v) => t("Migrated slots {a} to {b} to group {c}", v),
+    "slots/action/create-some": (v) => t("Migrated {c} slots from group {a} to group {b}", v),
     "slots/action/cancel-range": (v) => t("Cancelled the migration of slots {a} to {b}", v),
     "slots/action/disabled": ({ a }) => (a === "0" ? t("Resumed migration") : t("Paused migration")),
     "proxy/create": (v) => t("Added proxy {a}", v),
@@ -102,7 +102,7 @@ export function history(view) {
     h("nav", { class: "choice" }, kind("", t("Actions")), kind("steps", t("Steps and refusals"))),
     h("select", { "aria-label": t("Who"), oninput: (/** @type {Event} */ event) =>
       replace({ query: { ...query, who: /** @type {HTMLSelectElement} */ (event.target).value } }) },
-    h("option", { key: "", value: "" }, t("Everybody")), people.map((name) => h("option", { key: name, value: name, selected: name === query.who }, name))),
+    h("option", { key: "", value: "" }, t("Anyone")), people.map((name) => h("option", { key: name, value: name, selected: name === query.who }, name))),
     filter(view, t("Filter by text")),
   ], loaded(entries, () => (shown.length === 0 ? empty(t("None")) : [
     table([t("Time"), t("Who"), t("Action"), t("Result")], shown.slice(0, ROWS_MAX).map(row)),

@@ -88,7 +88,7 @@ export function migration({ status, series, action }) {
   const pace = secondsLeft === null ? t("Estimating the time left") : `${speed} · ${t("about {time} left", { time: duration(secondsLeft) })}`;
   return section("migration", t("Migration"), [action(actions.pauseMigration(!disabled)), action(actions.cancelMigration([0, SLOTS - 1]))],
     h("div", { class: "panel progress" },
-      h("p", {}, h("b", {}, `${Math.floor(100 * part)} %`), t("{done} of {total} slots have moved", { done, total }),
+      h("p", {}, h("b", {}, `${Math.floor(100 * part)} %`), t("{done} of {total} slots have migrated", { done, total }),
         h("span", { class: `end ${disabled ? "warning" : "dim"}` }, disabled ? t("Paused") : pace)),
       bar(part), !inKeys && h("p", { class: "dim detail" }, status.migration.progress.status.replace(/^\[\w+\] /, ""))));
 }

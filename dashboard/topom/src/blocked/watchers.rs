@@ -20,10 +20,11 @@ pub(super) fn judge(seen: &ObservedProduct<'_>, group: &Group) -> Vec<Blocked> {
         return vec![blocked(
             "no-sentinels",
             "",
-            "the product has no sentinels, and no codis-ha that promotes polls this dashboard \
-             (codis-ha of Codis 3.2 is not recognised): if a master fails, its group is down until \
-             you promote a replica (codis-admin --promote-server --gid=GROUP --addr=REPLICA); add \
-             three sentinels (codis-admin --sentinel-add --addr=SENTINEL), or run codis-ha",
+            "the product has no sentinels, and no codis-ha with promotion enabled polls this \
+             dashboard (codis-ha of Codis 3.2 is not recognised): if a master fails, its group is \
+             down until you promote a replica (codis-admin --promote-server --gid=GROUP \
+             --addr=REPLICA); add three sentinels (codis-admin --sentinel-add --addr=SENTINEL), or \
+             run codis-ha",
         )];
     }
     // One that was not asked yet may be all that is missing.

@@ -196,7 +196,7 @@ impl Fences {
             Answer::Fence(Ok(FenceVerdict::Pending)) => {
                 Reply::Due(now + (now.since(fence.began) / 4).clamp(POLL_MIN, POLL_MAX))
             }
-            Answer::Fence(Ok(FenceVerdict::Epoch)) => failed("has or elects another master"),
+            Answer::Fence(Ok(FenceVerdict::Epoch)) => failed("has or is electing another master"),
             Answer::Fence(Ok(FenceVerdict::Disk)) => failed("cannot write its state file"),
             Answer::Fence(Ok(FenceVerdict::Off)) => failed("grants no leases yet"),
             Answer::Fence(Err(why)) => Reply::Failed(format!("failed ({why})")),

@@ -91,7 +91,7 @@ impl Leading {
                 return;
             }
         }
-        panic!("a step of the dashboard does not end");
+        panic!("a step of the dashboard does not terminate");
     }
 
     /// Has each part do what it can; false when none did anything that concerns another one.

@@ -250,7 +250,7 @@ impl Sentinels {
             tracing::error!(
                 group,
                 %error,
-                "cannot settle which master the group has: its two records differ"
+                "cannot determine the master of the group: its two records differ"
             );
         }
         self.opening.handle_settled(cx);

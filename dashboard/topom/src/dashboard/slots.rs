@@ -95,7 +95,7 @@ impl Slots {
         // Those that ended have made room.
         self.mover.handle_cluster(cx.now, &view.cluster);
         while let Some(effect) = self.mover.poll_effect() {
-            tracing::debug!(?effect, "slot action");
+            tracing::debug!(?effect, "migration step");
             self.start(cx, effect);
         }
         true
@@ -275,7 +275,7 @@ impl Slots {
 
     fn end(&mut self, slot: u16, outcome: Outcome) {
         if let Outcome::Failed(why) | Outcome::Lost(why) = &outcome {
-            tracing::warn!(slot, why, "slot action failed; retrying");
+            tracing::warn!(slot, why, "migration step failed; retrying");
         }
         self.done.push((slot, outcome));
     }

@@ -226,7 +226,7 @@ fn with_a_proxy_behind(world: &mut World, master_lives: bool) -> Result<(), Fail
         let input = if effect == Effect::Push {
             Input::Partly(vec!["t1".into()])
         } else if matches!(effect, Effect::Ask { .. }) && !master_lives {
-            Input::Failed("nobody listens".into())
+            Input::Failed("connection refused".into())
         } else {
             world.carry_out(&effect)
         };

@@ -127,7 +127,7 @@ fn memory_must_be_known_and_all_slots_online() {
     let one = BTreeMap::from([(1, 100)]);
     assert_eq!(
         refused(&online, &one),
-        "server-[10.0.0.2:6379] isn't polled yet: try again in a few seconds"
+        "server-[10.0.0.2:6379] hasn't been polled yet: try again in a few seconds"
     );
     let offline = cluster(&[1, 2], owned(0..1023, 1));
     assert_eq!(refused(&offline, &memory), "not all slots are online");

@@ -124,7 +124,7 @@ fn cancel_clears_or_records_the_wish_once() {
     put(&mut c, 4, 2, ActionState::Migrating, 1);
     assert!(!c.is_cancelled(c.slot(4).unwrap()));
     put(&mut c, 4, 0, ActionState::Migrating, 2);
-    assert!(refused(cancel(&c)).starts_with("slot-[4] came from no group"));
+    assert!(refused(cancel(&c)).starts_with("slot-[4] had no group before"));
     put(&mut c, 4, 7, ActionState::Migrating, 2);
     assert_eq!(refused(cancel(&c)), "group-[7] doesn't exist");
 }

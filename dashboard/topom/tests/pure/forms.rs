@@ -45,7 +45,7 @@ fn each_state_has_its_form() {
     assert_eq!(
         pending.replica_groups.len(),
         1,
-        "nobody in particular: one list"
+        "no specific proxy: one list"
     );
     assert_eq!(pending.replica_groups[0].len(), 3);
     assert_eq!(pending.backend_addr_epoch, Epoch(3));

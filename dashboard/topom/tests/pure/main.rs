@@ -1,6 +1,6 @@
 //! The rules of a dashboard, seen from outside.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+#![allow(clippy::unwrap_used, reason = "a test that cannot continue fails")]
 
 mod actions;
 mod adoption;

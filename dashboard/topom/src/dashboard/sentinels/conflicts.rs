@@ -169,7 +169,7 @@ impl Conflicts {
                     group,
                     epoch,
                     master,
-                    "adopted a master without a higher epoch: the one on record is no master"
+                    "adopted a master without a higher epoch: the one on record is not a master"
                 );
             }
             Ok(_) => {}

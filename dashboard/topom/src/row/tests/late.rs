@@ -69,7 +69,7 @@ fn a_slot_that_is_shown_in_another_group_is_never_held_and_filled_after_each_loo
         let mut odd = all("a:1", 0);
         odd[1].backend_addr_group_id = 2;
         row.handle_seen(now, id, odd);
-        assert!(row.expected().is_none(), "it is not in step");
+        assert!(row.expected().is_none(), "it is not in sync");
         let (id, sent) = fill(&mut row, now);
         assert_eq!(sent.len(), 1);
         row.handle_filled(now, id);

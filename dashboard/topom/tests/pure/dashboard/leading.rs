@@ -106,7 +106,7 @@ fn what_was_asked_for_before_the_end_is_stored_first() {
     let (id, _) = driver.call(is_commit).unwrap();
     driver.others.clear();
     driver.handle(Input::Close);
-    assert!(driver.others.is_empty(), "the commit is under way");
+    assert!(driver.others.is_empty(), "the commit is in flight");
     driver.answer(id, Answer::Stored(Ok(())));
     assert!(matches!(
         driver.others.last(),
