@@ -1,5 +1,5 @@
-//! Everything that the tool can do. Sub-commands parse into these types, and the flags of Codis 3.2
-//! are translated into them. The doc comments are the texts of `--help`.
+//! All commands of codis-admin. Sub-commands parse into these types, and the flags of Codis 3.2 are
+//! translated into them. The doc comments are the `--help` texts.
 
 mod objects;
 mod values;
@@ -12,7 +12,7 @@ pub use objects::{
 };
 pub use values::{ProxyName, Slots};
 
-/// A command line that has passed its checks.
+/// A validated command line.
 #[derive(Debug, clap::Parser)]
 #[command(
     name = "codis-admin",
@@ -22,7 +22,7 @@ pub use values::{ProxyName, Slots};
     max_term_width = 100
 )]
 pub struct Request {
-    /// What to do.
+    /// The command to run.
     #[command(subcommand)]
     pub command: Command,
     /// The options of all commands.
@@ -65,7 +65,7 @@ pub struct Common {
     pub verbose: bool,
 }
 
-/// The form of the output.
+/// The output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 #[allow(
     missing_docs,
@@ -77,7 +77,7 @@ pub enum Format {
     Json,
 }
 
-/// What to do.
+/// A command of codis-admin.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// A command for the dashboard.
@@ -175,10 +175,10 @@ pub enum DashboardCommand {
     /// Stops the dashboard.
     #[command(skip)]
     Shutdown,
-    /// Makes it read the store again.
+    /// Makes the dashboard reload its records.
     #[command(skip)]
     Reload,
-    /// Sets its log level.
+    /// Sets the dashboard's log level.
     #[command(skip)]
     LogLevel(String),
 }
@@ -222,11 +222,11 @@ pub struct ProxyCall {
     pub addr: String,
     /// `product_auth`.
     pub auth: Option<String>,
-    /// What to do.
+    /// The action to run.
     pub action: ProxyAction,
 }
 
-/// What one proxy is asked to do.
+/// An action on one proxy.
 #[derive(Debug)]
 pub enum ProxyAction {
     /// Print its overview, or this member of it.
@@ -239,9 +239,9 @@ pub enum ProxyAction {
     LogLevel(String),
     /// Set its counters to zero.
     ResetStats,
-    /// Nothing; Codis 3.2 collects garbage.
+    /// Has no effect; in Codis 3.2 it runs the garbage collector.
     ForceGc,
-    /// Take the slots in a file.
+    /// Load the slots from a file.
     FillSlots {
         /// The file.
         file: String,
@@ -265,21 +265,21 @@ pub enum StoreAction {
     Restore(Restore),
 }
 
-/// What to restore.
+/// The arguments of a restore.
 #[derive(Debug)]
 pub struct Restore {
     /// The product to write to.
     pub product: String,
     /// The dump; `-` is standard input.
     pub file: String,
-    /// Without it, nothing is written.
+    /// If false, nothing is written.
     pub confirm: bool,
     /// Skip the safety checks.
     pub force: bool,
 }
 
 impl Command {
-    /// Returns true if `--watch` may repeat it.
+    /// Returns true if `--watch` may repeat the command.
     pub const fn can_be_watched(&self) -> bool {
         use DashboardCommand as Asked;
         matches!(

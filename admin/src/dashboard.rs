@@ -1,4 +1,4 @@
-//! Actions on a dashboard.
+//! Runs the commands that call a dashboard.
 
 mod actions;
 mod addresses;
@@ -32,16 +32,16 @@ use crate::command::{Common, DashboardCommand, Format, ImportCommand, Listing};
 use crate::output::Answer;
 use crate::verbose_client::{VerboseClient, is_locked};
 
-/// How long one dashboard may take to say who it is before the next is asked.
+/// How long a dashboard may take to identify itself before the next one is tried.
 const MEET_MAX: Duration = Duration::from_secs(5);
-/// How long `--reload` waits for a leader after a restore has ended the term of the last one.
+/// How long `--reload` waits for a new leader after a restore has ended the previous term.
 const NEW_TERM_MAX: Duration = Duration::from_secs(15);
 const NEW_TERM_POLL: Duration = Duration::from_millis(100);
 
-/// Dashboards of one product, of which one answered and took our secret.
+/// The dashboards of one product, at least one of which has answered and accepted our `xauth`.
 ///
-/// Calls go to the one that answered last. Another is asked when a call surely was not carried
-/// out, and for a question also when its answer got lost.
+/// Calls go to the dashboard that answered last. A change is retried on another one only if it
+/// certainly had no effect; a read is also retried if its response was lost.
 pub struct Dashboard {
     client: VerboseClient,
     addrs: Vec<String>,
@@ -49,10 +49,10 @@ pub struct Dashboard {
     xauth: String,
 }
 
-/// Carries out one command on a dashboard.
+/// Runs one command on a dashboard.
 ///
 /// # Errors
-/// What the dashboard refused, or why it cannot be reached.
+/// The dashboard refused the command or cannot be reached.
 pub async fn run(
     client: VerboseClient,
     command: &DashboardCommand,
@@ -117,14 +117,14 @@ pub async fn run(
     }
 }
 
-/// Returns a boolean as a parameter of a call.
+/// Formats a boolean as a path parameter.
 const fn flag(value: bool) -> &'static str {
     if value { "1" } else { "0" }
 }
 
 impl Dashboard {
-    /// Finds the first of the dashboards that answers and takes our secret, which it learns from
-    /// the product that the dashboard says it serves.
+    /// Connects to the first dashboard that answers and accepts our `xauth`, which is derived from
+    /// the product name that the dashboard reports.
     async fn connect(client: VerboseClient, addrs: Vec<String>) -> anyhow::Result<Self> {
         let mut failures = Vec::new();
         for (index, addr) in addrs.iter().enumerate() {
@@ -138,7 +138,7 @@ impl Dashboard {
                         xauth,
                     });
                 }
-                // Each of them has the same password.
+                // All dashboards have the same password, so the others would refuse it too.
                 Err(error) if is_locked(&error) => {
                     return Err(anyhow!("dashboard {addr}: {error}"));
                 }
@@ -151,7 +151,8 @@ impl Dashboard {
         })
     }
 
-    /// Calls the current dashboard, and the others in turn as long as `goes_on` says so.
+    /// Calls the current dashboard, then the others in turn while `goes_on` returns true for the
+    /// error.
     async fn ask<T>(
         &self,
         call: impl AsyncFn(&str) -> Result<T, ClientError>,
@@ -165,7 +166,7 @@ impl Dashboard {
             }
             index = (index + 1) % self.addrs.len();
             let next = call(&self.addrs[index]).await;
-            // The first refusal tells more than "connection refused" of a dashboard long gone.
+            // The first error is more useful than "connection refused" from a dead dashboard.
             if !next.as_ref().is_err_and(ClientError::is_unsent) {
                 self.current.set(index);
                 outcome = next;
@@ -188,7 +189,7 @@ impl Dashboard {
         answer.with_context(|| format!("cannot read {what}"))
     }
 
-    /// The path of a call: its name, the secret, then the parameters.
+    /// Builds the path of a call: its name, the `xauth`, then the parameters.
     fn path(&self, call: &str, parameters: &[&str]) -> String {
         let mut path = format!("/api/topom/{call}/{}", self.xauth);
         for parameter in parameters {
@@ -198,18 +199,18 @@ impl Dashboard {
         path
     }
 
-    /// A call that changes something, by its path. Gives what the dashboard answers.
+    /// Sends a change to `path` and returns the dashboard's response.
     async fn put_path<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
         let put = async |addr: &str| self.client.put(addr, path).await;
         self.ask(put, is_refused_unseen).await
     }
 
-    /// A call that changes something.
+    /// Sends a change.
     async fn put(&self, call: &str, parameters: &[&str]) -> anyhow::Result<Answer> {
         self.put_noted(call, parameters, None).await
     }
 
-    /// The same with a note for other operators.
+    /// Sends a change, with an optional note for other operators.
     async fn put_noted(
         &self,
         call: &str,
@@ -247,8 +248,8 @@ impl Dashboard {
         self.get_json("stats").await
     }
 
-    /// What the one that leads knows. A standby without a leader tells what it read some seconds
-    /// ago, and what was ordered since is not in that.
+    /// Returns the leader's statistics. Without a leader, a standby would answer with records that
+    /// are some seconds old and miss the latest changes.
     async fn fresh_stats(&self) -> anyhow::Result<Stats> {
         let path = format!("/api/topom/stats/{}", self.xauth);
         let client = self.client.fresh_only();
@@ -256,7 +257,8 @@ impl Dashboard {
         self.ask(get, is_lost).await.context("cannot read stats")
     }
 
-    /// The overview or a part of it, as the dashboard wrote it: another version's members stay.
+    /// Returns the overview, or a part of it, as raw JSON, which preserves the fields of other
+    /// versions.
     async fn overview(&self, part: Option<&str>) -> anyhow::Result<Answer> {
         let overview: Value = self
             .get_path("/topom")
@@ -270,7 +272,7 @@ impl Dashboard {
     }
 }
 
-/// Learns the product from one dashboard and checks that it takes our secret.
+/// Reads the product name from a dashboard, and returns the `xauth` if the dashboard accepts it.
 async fn meet(client: &VerboseClient, addr: &str) -> Result<String, ClientError> {
     let client = client.within(MEET_MAX);
     let model: Topom = client.get(addr, "/api/topom/model").await?;
@@ -281,7 +283,8 @@ async fn meet(client: &VerboseClient, addr: &str) -> Result<String, ClientError>
     Ok(xauth)
 }
 
-/// Whether a call surely changed nothing: it was not sent, or met a dashboard that does not lead.
+/// Returns true if a call certainly changed nothing: it was not sent, or it reached a dashboard
+/// that is not the leader.
 fn is_refused_unseen(error: &ClientError) -> bool {
     let idle = |text: &str| {
         text.starts_with("topom is not online") || text.starts_with("use of closed topom")
@@ -289,7 +292,7 @@ fn is_refused_unseen(error: &ClientError) -> bool {
     error.is_unsent() || matches!(error, ClientError::Remote(text) if idle(text))
 }
 
-/// Whether a question has no answer that another dashboard would not know better.
+/// Returns true if a failed read may succeed on another dashboard.
 fn is_lost(error: &ClientError) -> bool {
     is_refused_unseen(error)
         || matches!(
@@ -298,7 +301,7 @@ fn is_lost(error: &ClientError) -> bool {
         )
 }
 
-/// Adds the next step to errors of changes that do not carry one.
+/// Adds advice to those errors of a change that have none.
 fn advised<T>(outcome: Result<T, ClientError>) -> anyhow::Result<T> {
     outcome.map_err(|error| {
         let advice = match &error {

@@ -1,4 +1,4 @@
-//! The HTTP API of Codis.
+//! The dashboard's HTTP API, compatible with Codis 3.2.
 
 mod actions;
 mod audit;
@@ -36,20 +36,20 @@ use crate::state::Audit;
 use call::{Call, Known};
 pub use guard::guard;
 
-/// What this dashboard is just now.
+/// The current role of this dashboard.
 #[derive(Clone, Debug)]
 pub enum Role {
-    /// It has not tried yet to lead.
+    /// It has not yet tried to become the leader.
     Starting,
-    /// Another one leads, or nobody.
+    /// Another dashboard is the leader, or there is none.
     Standby(Arc<Standby>),
-    /// It leads.
+    /// It is the leader.
     Leading(Arc<Context>),
-    /// It stops.
+    /// It is shutting down.
     Closed,
 }
 
-/// What the API serves: a dashboard that leads, or not. Clones are the same.
+/// The state behind the API, in any role. Clones share it.
 #[derive(Clone, Debug)]
 pub struct App {
     inner: Arc<Inner>,
@@ -67,7 +67,7 @@ struct Inner {
 }
 
 impl App {
-    /// A dashboard that is not online.
+    /// Creates the state of a dashboard that is not online yet.
     pub fn new(
         model: Topom,
         shutdown: Shutdown,
@@ -89,37 +89,37 @@ impl App {
         }
     }
 
-    /// Says what this dashboard is from now on.
+    /// Sets the current role.
     pub fn set_role(&self, role: Role) {
         self.inner.role.store(Arc::new(role));
     }
 
-    /// What it is.
+    /// Returns the current role.
     pub fn role(&self) -> Arc<Role> {
         self.inner.role.load_full()
     }
 
-    /// Who this dashboard is.
+    /// Returns the record that identifies this dashboard.
     pub fn model(&self) -> &Topom {
         &self.inner.model
     }
 
-    /// The counters.
+    /// Returns the counters.
     pub fn counters(&self) -> &Counters {
         &self.inner.counters
     }
 
-    /// The audit log.
+    /// Returns the audit log.
     pub fn audit(&self) -> &AuditLog {
         &self.inner.audit
     }
 
-    /// The cluster, if this dashboard leads it.
+    /// Returns the context of the current term, if this dashboard is the leader.
     pub fn leading(&self) -> Option<Arc<Context>> {
         self.context().ok()
     }
 
-    /// Why calls would be refused, if they would.
+    /// Returns the reason as an error if calls would be refused now.
     pub fn readiness(&self) -> Result<(), String> {
         match &*self.role() {
             Role::Standby(standby) => standby.readiness(),
@@ -135,7 +135,7 @@ impl App {
             Role::Leading(context) => Ok(context.clone()),
             Role::Closed => Err(Failure::new("use of closed topom")),
             Role::Starting => Err(Failure::new("topom is not online")),
-            // The call came in while it still led.
+            // The call arrived while this dashboard was still the leader.
             Role::Standby(_) => Err(Failure::new(
                 "topom is not online: this dashboard is no longer the leader; try again",
             )),
@@ -151,10 +151,10 @@ impl App {
     }
 }
 
-/// What a handler answers.
+/// The result of a handler.
 type Reply = Result<Response, ApiError>;
 
-/// All routes.
+/// Builds the router with all routes.
 pub fn router(app: App) -> Router {
     let api = Router::new()
         .merge(open::routes())
@@ -184,14 +184,14 @@ pub fn router(app: App) -> Router {
         .with_state(app)
 }
 
-/// Below `/debug`, where the original has the profiler of its language.
+/// Answers below `/debug`, where Codis 3.2 serves the Go profiler.
 async fn no_profiler() -> Response {
     const HINT: &str = "no profiler here: run `perf record -g -p PID` on the host, \
                         or read /metrics\n";
     (axum::http::StatusCode::NOT_IMPLEMENTED, HINT).into_response()
 }
 
-/// `302`, as the original; the library has helpers for the other redirects only.
+/// Redirects with `302`, like Codis 3.2. axum has helpers only for the other redirect codes.
 fn found(to: &str) -> Response {
     let mut response = Redirect::temporary(to).into_response();
     *response.status_mut() = axum::http::StatusCode::FOUND;
@@ -228,14 +228,14 @@ async fn loglevel(known: Known) -> Reply {
     Ok(ok())
 }
 
-/// An answer to a change that went well.
+/// Converts the outcome of a change into a response.
 fn done(outcome: Result<(), Failure>) -> Reply {
     outcome?;
     Ok(ok())
 }
 
 impl Call {
-    /// Makes a change that needs nothing but the records.
+    /// Applies a change that depends only on the records.
     async fn edit(
         self,
         decide: impl FnOnce(&codis_topom::Cluster) -> codis_topom::edit::Edit + Send + 'static,

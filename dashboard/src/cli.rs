@@ -55,15 +55,15 @@ impl Flags for Options {
     }
 }
 
-/// Runs the command line: 0 after an orderly stop, 1 on any error, as the original.
+/// Runs the dashboard. Exits with 0 after a clean shutdown and 1 on any error, like Codis 3.2.
 pub fn main() -> ExitCode {
     daemon::main(DEFAULT_CONFIG, start)
 }
 
-/// The settings: defaults, then the file, then the flags.
+/// Reads the settings: defaults, overridden by the file, overridden by the flags.
 ///
 /// # Errors
-/// Everything that is wrong with them.
+/// Returns all problems of the settings at once.
 pub fn settings(options: &Options) -> anyhow::Result<Settings> {
     let mut document = options.common.document()?;
     if let Some(store) = options.store.named()? {

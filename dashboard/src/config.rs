@@ -1,4 +1,4 @@
-//! The settings: `dashboard.toml`, with the flags of the command line on top.
+//! The dashboard's settings: `dashboard.toml`, overridden by command line flags.
 
 use codis_coordinator::BACKENDS;
 use codis_core::addr::lone_port;
@@ -16,33 +16,34 @@ pub use ha_lease::HaLease;
 pub use refused_after::RefusedAfter;
 pub use write_ack::UncleanAfter;
 
-/// A shorter lease ends with every slow answer of the store.
+/// A shorter leader lease would expire whenever the store is slow.
 const LEASE_MIN: TimeSpan = TimeSpan::from_secs(1);
-/// A longer one leaves the cluster without a dashboard for longer than a person needs to act.
+/// A longer one would leave the cluster without a leader for longer than a manual takeover needs.
 const LEASE_MAX: TimeSpan = TimeSpan::from_secs(300);
-/// A proxy fences itself after 2.5 s without running. Before that it may still serve what it holds.
+/// A proxy fences itself after a stall of 2.5 s. Before that, it may still serve its old slot
+/// table.
 const SILENT_MIN: TimeSpan = TimeSpan::from_secs(3);
 const SILENT_MAX: TimeSpan = TimeSpan::from_secs(60);
-/// There are so many slots, and no cluster has more groups that are worth a migration.
+/// The number of slots. No cluster has more groups that take part in migrations.
 const PARALLEL_MAX: u32 = 1024;
-/// A longer wait for a server or a migration is hardly meant: a number without a unit is in
-/// seconds.
+/// A longer timeout for a server or a migration is probably a mistake: a number without a unit is
+/// in seconds.
 const WAIT_USUAL_MAX: TimeSpan = TimeSpan::from_secs(3600);
 const AUDIT_BYTES_MIN: ByteSize = ByteSize::from_kib(64);
 const AUDIT_BYTES_MAX: ByteSize = ByteSize::from_mib(1024);
 
-/// How slots move between groups.
+/// How keys migrate between groups of codis-server 3.2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum MigrationMethod {
-    /// The key's slot waits while it moves.
+    /// Requests for the slot wait while a key migrates.
     Sync,
-    /// Reads and small writes go on while a key moves.
+    /// Reads and small writes continue while a key migrates.
     SemiAsync,
 }
 
 impl MigrationMethod {
-    /// The number that proxies know it by.
+    /// Returns the number that identifies this method to proxies.
     pub const fn forward_method(self) -> u8 {
         match self {
             Self::Sync => 0,
@@ -51,54 +52,55 @@ impl MigrationMethod {
     }
 }
 
-/// All settings. They are shown to operators under the names of the file, so passwords are left out
-/// of the serialized form or masked in it.
+/// All settings. Operators see them under their names in the file, so the serialized form omits or
+/// masks passwords.
 #[derive(Clone, Debug, Serialize)]
 pub struct Settings {
     /// Which store keeps the records: `filesystem` or `fs`, `etcd`, `zookeeper` or `zk`.
     pub coordinator_name: String,
-    /// Where the store is: the root directory, or a list of servers.
+    /// The store's address: a root directory, or a list of servers.
     pub coordinator_addr: String,
     /// `user:password` for the store.
     #[serde(serialize_with = "masked")]
     pub coordinator_auth: String,
-    /// Where to listen.
+    /// The listen address.
     pub admin_addr: String,
     /// The password for the HTTP ports of the product's programs; empty for none.
     #[serde(serialize_with = "masked")]
     pub admin_auth: String,
-    /// Further host names by which browsers may call this port, with commas between.
+    /// Additional host names that browsers may use for this port, separated by commas.
     pub admin_hosts: String,
     /// The name of the cluster.
     pub product_name: String,
-    /// The password of the Redis servers; an input of the proxies' secrets.
+    /// The password of the Redis servers; also an input to each proxy's `xauth`.
     #[serde(skip)]
     pub product_auth: String,
-    /// How slots move.
+    /// How keys migrate.
     pub migration_method: MigrationMethod,
-    /// Slots that move at the same time.
+    /// Maximum number of slots that migrate concurrently.
     pub migration_parallel_slots: u32,
     /// Messages in flight in a migration step.
     pub migration_async_maxbulks: u32,
     /// Bytes in flight in a migration step.
     pub migration_async_maxbytes: ByteSize,
-    /// Keys of a migration step.
+    /// Keys per migration step.
     pub migration_async_numkeys: u32,
-    /// The time of a migration step.
+    /// The timeout of a migration step.
     pub migration_timeout: TimeSpan,
-    /// The time of one round of orders to all sentinels.
+    /// The timeout of one round of commands to all sentinels.
     pub sentinel_client_timeout: TimeSpan,
     /// Sentinels that must agree that a master is down.
     pub sentinel_quorum: u32,
-    /// Replicas pointed at a new master at the same time.
+    /// Replicas that are reconfigured for a new master concurrently.
     pub sentinel_parallel_syncs: u32,
-    /// Silence that makes a server count as down.
+    /// How long a server may stay silent before it counts as down.
     pub sentinel_down_after: TimeSpan,
-    /// Refused connections that make a master count as dead before that.
+    /// How long a master may refuse connections before it counts as dead, without waiting for
+    /// `sentinel_down_after`.
     pub sentinel_refused_after: RefusedAfter,
     /// How long a master that is down has to return before a replica with less data is promoted.
     pub sentinel_master_wait: TimeSpan,
-    /// How long a proxy may write after it has asked the sentinels for leave.
+    /// How long a proxy may write after it has requested a lease from the sentinels.
     pub ha_lease: HaLease,
     /// Replicas that must have a write before a proxy confirms it. See [`Self::write_ack`].
     pub proxy_write_ack: u8,
@@ -111,28 +113,29 @@ pub struct Settings {
     pub ha_unclean_after: UncleanAfter,
     /// How long a failover may take.
     pub sentinel_failover_timeout: TimeSpan,
-    /// Run by the sentinels on events.
+    /// The script that sentinels run on events.
     pub sentinel_notification_script: String,
-    /// Run by the sentinels on a change of a master.
+    /// The script that sentinels run when a master changes.
     pub sentinel_client_reconfig_script: String,
-    /// The user that the dashboard and the proxies are at the sentinels; empty for `default`.
+    /// The user as which dashboard and proxies log in to the sentinels; empty for `default`.
     pub sentinel_auth_user: String,
     /// The password of the sentinels themselves; empty for none.
     #[serde(serialize_with = "masked")]
     pub sentinel_auth_pass: String,
-    /// How long a dashboard leads without a word from the store.
+    /// How long a dashboard remains the leader without renewing its lock at the store.
     pub leader_lease: TimeSpan,
-    /// The silence after which a proxy that announced its stall fence is not waited for.
+    /// How long a proxy with a stall fence may be silent before slot changes stop waiting for it.
     pub proxy_silent_max: TimeSpan,
-    /// Servers that are given a new master at the same time.
+    /// Maximum number of sync actions that run concurrently.
     pub sync_parallel: u32,
-    /// Slots that move at the same time from one group to one other.
+    /// Maximum number of slots that migrate concurrently between one pair of groups.
     pub migration_parallel_group: u32,
-    /// Keys that are copied in a second from one server when slots move whole; 0 for any number.
+    /// Keys copied per second from one server when slots are copied whole; 0 for no limit.
     pub migration_keys_per_second: u32,
-    /// Bytes of their values in a second; 0 for any number.
+    /// The same limit in bytes of values per second; 0 for no limit.
     pub migration_bytes_per_second: ByteSize,
-    /// A server with at most this much memory may fork for a snapshot of its slots; 0 for none.
+    /// A server that uses at most this much memory may fork for a snapshot of its slots; 0 disables
+    /// snapshots.
     pub migration_snapshot_max_memory: ByteSize,
     /// Whether the target of a slot may evict keys to make room for it.
     pub migration_allow_eviction: bool,
@@ -190,7 +193,7 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// The user and the password that the sentinels ask for.
+    /// Returns the credentials for the sentinels.
     pub fn sentinel_login(&self) -> Login {
         Login {
             user: self.sentinel_auth_user.clone(),
@@ -198,10 +201,10 @@ impl Settings {
         }
     }
 
-    /// Reads all settings; what the document does not set keeps its default.
+    /// Reads all settings. Those that the document does not set keep their defaults.
     ///
     /// # Errors
-    /// Everything that is wrong, together.
+    /// Returns all problems of the document at once.
     pub fn read(mut document: Document) -> Result<Self, Problems> {
         let mut s = Self::default();
         let positive = TimeSpan::from_nanos(1);
@@ -263,7 +266,7 @@ impl Settings {
         Ok(s)
     }
 
-    /// The settings that the sentinels are given.
+    /// Reads the settings that concern the sentinels.
     fn read_sentinels(&mut self, d: &mut Document) {
         d.span(
             "sentinel_client_timeout",
@@ -313,7 +316,7 @@ impl Settings {
         }
     }
 
-    /// The settings that the original does not have, but for the sentinels' ones.
+    /// Reads the settings that Codis 3.2 does not have, except those of the sentinels.
     fn read_additions(&mut self, d: &mut Document) {
         self.read_write_ack(d);
         let (lease, silent) = (&mut self.leader_lease, &mut self.proxy_silent_max);
@@ -351,7 +354,7 @@ impl Settings {
         );
     }
 
-    /// The settings by their name in the file, without passwords.
+    /// Returns the settings by their names in the file, without passwords.
     pub fn shown(&self) -> serde_json::Value {
         let mut shown = serde_json::to_value(self).unwrap_or_default();
         shown["proxy_write_ack"] = serde_json::json!(self.write_ack());
@@ -375,7 +378,7 @@ fn not_empty(text: &str) -> Result<(), String> {
     }
 }
 
-/// Redis splits a command line at blanks, and a user of its ACL has none.
+/// Redis splits a command line at whitespace, and ACL user names contain none.
 fn one_word(text: &str) -> Result<(), String> {
     if text.contains(char::is_whitespace) {
         Err("it must not contain whitespace".to_owned())
@@ -417,7 +420,7 @@ fn one_line(text: &str) -> Result<(), String> {
     }
 }
 
-/// Names as a browser sends them: without a port, and `.example.com` for all below one.
+/// Accepts host names without a port. `.example.com` stands for all subdomains.
 fn host_names(text: &str) -> Result<(), String> {
     let is_name = |name: &str| {
         !name.is_empty()

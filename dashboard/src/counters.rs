@@ -1,4 +1,4 @@
-//! What the dashboard counts; `docs/dashboard-metrics.md` explains each name.
+//! The dashboard's counters. `docs/dashboard-metrics.md` describes each one.
 
 mod leadership;
 
@@ -11,20 +11,21 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 
 pub use leadership::{Forwarded, Forwards, Refusals, RefusedBy};
 
-/// One of few texts, so that a caller cannot make labels at will.
+/// The labels of an HTTP request. Their values are a fixed set, so callers cannot create arbitrary
+/// series.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct Request {
     method: &'static str,
     status: u16,
 }
 
-/// What of the store failed.
+/// The label of a failed store operation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct Operation {
     operation: &'static str,
 }
 
-/// How long changes take: 1 ms to 32 s, each bucket twice the one before.
+/// A histogram of change durations, with buckets that double from 1 ms to 32 s.
 #[derive(Clone, Debug)]
 pub struct Durations(Histogram);
 
@@ -35,7 +36,7 @@ impl Default for Durations {
 }
 
 impl Durations {
-    /// Counts one.
+    /// Records one duration.
     pub fn observe(&self, seconds: f64) {
         self.0.observe(seconds);
     }
@@ -46,36 +47,36 @@ impl Durations {
 pub struct Counters {
     /// Changes stored.
     pub edits: Counter,
-    /// Changes that the store did not take.
+    /// Changes that the store refused.
     pub edits_failed: Counter,
     /// Masters adopted from sentinels.
     pub adoptions: Counter,
-    /// Bodies of slots that proxies took.
+    /// Slot updates that proxies accepted.
     pub fills: Counter,
-    /// Bodies of slots that proxies did not take.
+    /// Slot updates that proxies did not accept.
     pub fills_failed: Counter,
-    /// Promotions by hand that ended well.
+    /// Manual promotions that succeeded.
     pub promotions: Counter,
-    /// Promotions by hand that did not.
+    /// Manual promotions that failed.
     pub promotions_failed: Counter,
-    /// Slots that reached their group.
+    /// Slots whose migration finished.
     pub slots_moved: Counter,
-    /// Migrate commands given.
+    /// Migrate commands sent.
     pub migrate_commands: Counter,
     /// Migrate commands that failed.
     pub migrate_commands_failed: Counter,
-    /// How long changes took, from the decision to the answer of the store.
+    /// The duration of changes, from the decision to the store's response.
     pub edit_seconds: Durations,
-    /// Calls passed on to the leader.
+    /// Calls forwarded to the leader.
     pub forwards: Forwards,
-    /// What was refused because it does not lead any more.
+    /// Operations refused because this dashboard is no longer the leader.
     pub refusals: Refusals,
     requests: Family<Request, Counter>,
     store_errors: Family<Operation, Counter>,
 }
 
 impl Counters {
-    /// Counters that `metrics` shows.
+    /// Creates the counters and registers them with `metrics`.
     pub fn register(metrics: &Metrics) -> Self {
         let counters = Self::default();
         metrics.counters(counters.plain());
@@ -91,7 +92,7 @@ impl Counters {
             counters.refusals.register(registry);
         });
         for operation in ["load", "write"] {
-            // A family shows what was asked for once: zero is a figure too.
+            // A family exports only series that exist, so create them to export zeros.
             let _ = counters
                 .store_errors
                 .get_or_create(&Operation { operation });
@@ -99,7 +100,7 @@ impl Counters {
         counters
     }
 
-    /// The counters without labels: name, what is counted, counter.
+    /// Returns the counters without labels, each with its name and help text.
     fn plain(&self) -> [(&'static str, &'static str, &Counter); 10] {
         [
             ("edits", "Changes of records that were stored", &self.edits),
@@ -155,7 +156,7 @@ impl Counters {
             Method::PUT => "PUT",
             _ => "other",
         };
-        // On its way out a wrong method becomes an unknown route.
+        // An outer layer answers a wrong method like an unknown route.
         let status = match status {
             StatusCode::METHOD_NOT_ALLOWED => StatusCode::NOT_FOUND.as_u16(),
             status => status.as_u16(),
@@ -164,7 +165,7 @@ impl Counters {
         self.requests.get_or_create(&labels).inc();
     }
 
-    /// Counts records that could not be read.
+    /// Counts a failed read of the records.
     pub fn load_failed(&self) {
         let operation = "load";
         self.store_errors
@@ -172,7 +173,7 @@ impl Counters {
             .inc();
     }
 
-    /// Counts a commit that the store did not take.
+    /// Counts a failed commit.
     pub fn write_failed(&self) {
         let operation = "write";
         self.store_errors

@@ -1,6 +1,5 @@
-//! The state of the cluster as figures, read from the newest snapshot at each scrape. A dashboard
-//! that does not lead has none: it says so by `codis_dashboard_leader` 0 and leaves the rest out,
-//! so that a sum over all dashboards counts nothing twice.
+//! Exports the cluster's state as metrics, read from the newest snapshot at each scrape. A standby
+//! exports only `codis_dashboard_leader` 0, so that a sum over all dashboards counts nothing twice.
 
 mod members;
 
@@ -20,7 +19,7 @@ use crate::context::Context;
 use crate::polls::Silence;
 use crate::stats;
 
-/// The states of a slot, in the order that it goes through them.
+/// The states of a slot, in the order of a migration.
 const SLOT_STATES: [&str; 7] = [
     "offline",
     "open",
@@ -33,13 +32,13 @@ const SLOT_STATES: [&str; 7] = [
 /// The states of sync actions.
 const SYNC_STATES: [&str; 4] = ["pending", "syncing", "synced", "synced_failed"];
 
-/// Reads the cluster of a dashboard.
+/// Collects the metrics of a dashboard's cluster.
 #[derive(Debug)]
 struct ClusterMetrics {
     app: App,
 }
 
-/// Shows, at each scrape, the state of the cluster that `app` leads.
+/// Registers a collector that exports the state of the cluster that `app` leads.
 pub fn watch(metrics: &Metrics, app: App) {
     let collector = Box::new(ClusterMetrics { app });
     metrics.register(|registry| registry.register_collector(collector));
@@ -95,7 +94,7 @@ impl Collector for ClusterMetrics {
     }
 }
 
-/// Figures without labels.
+/// Encodes the gauges without labels.
 fn plain(
     out: &mut DescriptorEncoder<'_>,
     context: &Context,
@@ -183,7 +182,7 @@ const fn slot_state(state: ActionState) -> &'static str {
         ActionState::Prepared => "prepared",
         ActionState::Migrating => "migrating",
         ActionState::Finished => "finished",
-        // The last three are no states of slots.
+        // The last three states do not apply to slots.
         ActionState::Nothing
         | ActionState::Syncing
         | ActionState::Synced
@@ -199,7 +198,7 @@ fn syncs(cluster: &Cluster) -> BTreeMap<&'static str, u64> {
             ActionState::Syncing => "syncing",
             ActionState::Synced => "synced",
             ActionState::SyncedFailed => "synced_failed",
-            // The rest are no states of servers.
+            // The other states do not apply to servers.
             ActionState::Nothing
             | ActionState::Preparing
             | ActionState::Prepared
@@ -211,7 +210,7 @@ fn syncs(cluster: &Cluster) -> BTreeMap<&'static str, u64> {
     counts
 }
 
-/// Servers, proxies and sentinels, and how many of them do not answer.
+/// Encodes the numbers of servers, proxies and sentinels, and how many of them do not answer.
 fn peers(out: &mut DescriptorEncoder<'_>, context: &Context, cluster: &Cluster) -> Encoded {
     let servers: usize = cluster.groups().map(|group| group.servers.len()).sum();
     let kinds = [
@@ -242,7 +241,7 @@ fn peers(out: &mut DescriptorEncoder<'_>, context: &Context, cluster: &Cluster) 
     Ok(())
 }
 
-/// How often proxies stood still; only those that say so.
+/// Encodes the stall count of each proxy that reports one.
 fn stalls(out: &mut DescriptorEncoder<'_>, context: &Context, cluster: &Cluster) -> Encoded {
     let help = "Stalls of the workers of a proxy since it started";
     let mut family = out.encode_descriptor("proxy_stalls", help, None, MetricType::Gauge)?;

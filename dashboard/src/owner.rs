@@ -1,9 +1,9 @@
-//! The owner of the dashboard's machine.
+//! The task that owns the dashboard's state machine.
 //!
-//! One task feeds [`Dashboard`] with what happens, and carries out what it orders. It waits for no
-//! peer: each call is a task of its own, which ends with the term, and its answer comes back as an
-//! input. Inputs that have arrived together are handed over together, so that what they change
-//! becomes one commit.
+//! It feeds inputs to [`Dashboard`] and executes the resulting effects. It never waits for a peer:
+//! each call runs in its own task, which ends with the term, and the response comes back as an
+//! input. Inputs that arrive together are handled as a batch, so that their changes become one
+//! commit.
 
 mod leading;
 
@@ -36,31 +36,31 @@ use crate::store::{Fence, Store};
 use crate::timer::sleep_until;
 use leading::Work;
 
-/// How often it is looked to when the lock is held.
+/// How often the expiry time of the lock is checked.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// How long the end may take in all.
+/// The time limit of the whole shutdown.
 const END_MAX: Duration = Duration::from_secs(12);
-/// How old may be what is shown beside the records.
+/// The maximum age of the status that is published beside the records.
 const SHOWN_EVERY: Duration = Duration::from_millis(50);
-/// How often the date is set.
+/// How often the machine receives the wall-clock time.
 const DATE_EVERY: Duration = Duration::from_millis(500);
-/// What a migrate command may take longer than the migration itself.
+/// How much longer than `migration_timeout` a migrate command may take.
 const MIGRATE_GRACE: Duration = Duration::from_secs(5);
 
-/// What a dashboard is made of.
+/// The components of a dashboard.
 #[derive(Debug)]
 pub struct Parts {
     /// The settings.
     pub settings: Settings,
-    /// Who it is.
+    /// The record that identifies this dashboard.
     pub model: Topom,
-    /// Where the records are.
+    /// The store of the records.
     pub coordinator: Shared,
     /// The counters.
     pub counters: Counters,
     /// The audit log.
     pub audit: AuditLog,
-    /// What it is while it does not lead.
+    /// Serves calls while this dashboard is not the leader.
     pub standby: Arc<Standby>,
 }
 
@@ -72,27 +72,27 @@ pub struct Owner {
     origin: Instant,
     machine: Dashboard,
     dated: Option<Instant>,
-    /// Where messages come in.
+    /// The queue of incoming messages.
     messages: mpsc::Receiver<Message>,
     sender: mpsc::Sender<Message>,
-    /// Who waits for an answer.
+    /// The callers that wait for a reply.
     waiting: HashMap<Ticket, oneshot::Sender<Reply>>,
     last_ticket: Ticket,
-    /// Calls that are out.
+    /// The calls in flight.
     calls: HashMap<u64, AbortHandle>,
     lock: Option<Lock>,
-    /// The record of the last leader, as it was when the lock was taken.
+    /// The previous leader's record, as read when the lock was acquired.
     last: Option<Vec<u8>>,
     fence: Option<Fence>,
     store: Option<Store>,
     lease: Option<Lease>,
-    /// Makes the calls, while this dashboard leads.
+    /// Executes calls while this dashboard is the leader.
     caller: Option<Arc<Caller>>,
     tasks: JoinSet<()>,
     view: Option<watch::Sender<View>>,
     shown: watch::Sender<Arc<Shown>>,
     show_at: Option<tokio::time::Instant>,
-    /// What kept this one from the lock, as it was logged last.
+    /// The last logged reason why the lock could not be acquired.
     said: String,
     work: Option<Work>,
     closing: Option<tokio::time::Instant>,
@@ -100,7 +100,7 @@ pub struct Owner {
 }
 
 impl Owner {
-    /// A dashboard that does not lead yet; `leads` gets each change of that.
+    /// Creates a dashboard that is not the leader yet. `leads` receives each change of leadership.
     pub fn new(parts: Parts, app: App, leads: watch::Sender<bool>) -> Self {
         let (sender, messages) = mpsc::channel(QUEUE_MAX);
         Self {
@@ -132,11 +132,11 @@ impl Owner {
         }
     }
 
-    /// Leads and stands by until the stop is requested. That is a task beside the calls that it
-    /// makes: else each answer would wake another thread.
+    /// Runs as leader or standby until shutdown is requested. The loop is a spawned task, like the
+    /// calls that it makes; otherwise each response would have to wake another thread.
     ///
-    /// It fails when a part of the dashboard broke: one that looks alive and does nothing is worse
-    /// than none.
+    /// The task fails if a background task ends: a dashboard that looks alive but does nothing is
+    /// worse than none.
     pub fn start(self, shutdown: Shutdown) -> JoinHandle<anyhow::Result<()>> {
         tokio::spawn(async move { self.run(&shutdown).await })
     }
@@ -161,7 +161,7 @@ impl Owner {
                 }
                 () = shutdown.requested(), if self.closing.is_none() => self.close(),
                 why = leading::lost(self.lock.as_ref()) => {
-                    // It is dropped at once: it may not be renewed, and says the same again.
+                    // Drop the lock now: it must not be renewed, and would report the loss again.
                     self.lock = None;
                     self.handle(Input::LockLost(why));
                 }
@@ -193,8 +193,8 @@ impl Owner {
         Time::from_origin(self.origin.elapsed())
     }
 
-    /// Takes in what happened. How long the lock is held is looked up first: a process that was
-    /// stopped finds its term over.
+    /// Passes an input to the machine. The lock's expiry time is passed first, so a process that
+    /// was suspended sees that its term is over.
     fn handle(&mut self, input: Input) {
         let now = self.now();
         if let Some(lock) = &self.lock {
@@ -241,7 +241,7 @@ impl Owner {
         self.publish();
     }
 
-    /// Publishes the newest records: a request is answered after its change is published.
+    /// Publishes the newest records. A request is answered only after its change is published.
     fn publish(&self) {
         if let (Some(publisher), Some(view)) = (&self.view, self.machine.view()) {
             publisher.send_if_modified(|known| {
@@ -254,7 +254,7 @@ impl Owner {
         }
     }
 
-    /// Publishes what is shown beside them.
+    /// Publishes the status of proxies, slots and sentinels.
     fn show(&mut self) {
         self.show_at = None;
         self.shown.send_replace(Arc::new(Shown {
@@ -280,7 +280,7 @@ impl Owner {
             }
             Effect::Reply { ticket, reply } => {
                 if let Some(waiting) = self.waiting.remove(&ticket) {
-                    // A caller that went away needs no answer.
+                    // The caller may have disconnected.
                     let _ = waiting.send(reply);
                 }
             }
@@ -306,7 +306,7 @@ impl Owner {
         self.handle(Input::Close);
     }
 
-    /// A lease that is refused is over: nothing more is asked of it.
+    /// Expires the leader lease after a refusal, and clears the refusal so that it is handled once.
     fn lease_is_heard(&self) {
         if let Some(lease) = &self.lease {
             lease.renew(self.origin);

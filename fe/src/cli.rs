@@ -73,13 +73,13 @@ pub struct Options {
     pub base: Base,
 }
 
-/// Runs the command line: 0 after an orderly stop, 1 on any error, as the original.
+/// Runs codis-fe. Exits with 0 after a clean shutdown and 1 on any error, like Codis 3.2.
 pub fn main() -> ExitCode {
     daemon::main_of(|options: &Options| options.base.version, start)
 }
 
 impl Options {
-    /// Who is answered.
+    /// Returns the guard that decides which callers are served.
     ///
     /// # Errors
     /// The password cannot be read.
@@ -116,7 +116,7 @@ fn start(options: &Options) -> anyhow::Result<()> {
         println!("{}", users::hash(&line.unwrap_or_default())?);
         return Ok(());
     }
-    // The parser would not ask for an option that contradicts another one given.
+    // Checks what clap does not: it waives a required option that conflicts with a given one.
     options.store.named()?;
     let log = options.base.start_log()?;
     let run = run::run(options.clone(), log.clone());

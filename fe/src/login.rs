@@ -1,8 +1,8 @@
-//! Who calls, and whether their role allows the call.
+//! Authenticates callers and checks that their role allows the call.
 //!
-//! A caller is known by the header of a trusted reverse proxy, by the cookie of a session, or by
-//! basic credentials, in this order. Roles are looked up for each call, so an edit of the file
-//! applies at once. Sessions are kept in memory.
+//! A caller is identified by the header of a trusted reverse proxy, a session cookie, or basic
+//! credentials, in this order. Roles are looked up for each call, so an edit of the users file
+//! takes effect immediately. Sessions are kept in memory.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -27,9 +27,9 @@ use crate::users::{self, Role, Users};
 
 const COOKIE: &str = "codis_session";
 const SESSION_LASTS: Duration = Duration::from_secs(12 * 3600);
-/// Beyond this number, a login ends the oldest session.
+/// At this limit, a login evicts the oldest session.
 const SESSIONS_MAX: usize = 4096;
-/// Passwords that are checked at a time, and how long a wrong one delays the next check.
+/// The number of concurrent password checks, and how long a wrong password delays the next one.
 const CHECKS_MAX: usize = 2;
 const WRONG_PAUSE: Duration = Duration::from_millis(500);
 const BODY_BYTES_MAX: usize = 4096;
@@ -50,7 +50,7 @@ pub struct Login {
     proxy: Option<TrustedProxy>,
     /// The credentials for the dashboards, which users need not know.
     dashboard_auth: Option<HeaderValue>,
-    /// By token.
+    /// The sessions, by token.
     sessions: Mutex<BTreeMap<String, Session>>,
     checks: Semaphore,
 }
@@ -70,7 +70,7 @@ struct Credentials {
 }
 
 impl Login {
-    /// Checks the file, and returns a login without sessions.
+    /// Validates the users file, and returns a login without sessions.
     ///
     /// # Errors
     /// See [`users::load`].
@@ -101,7 +101,7 @@ impl Login {
         tokio::task::spawn_blocking(move || users::load(&file)).await?
     }
 
-    /// Returns the name of the caller, and whether it has a session that it can end.
+    /// Returns the caller's name, and whether the caller has a session to log out of.
     async fn identify(&self, users: &Users, parts: &Parts) -> Option<(String, bool)> {
         if let Some(name) = self.proxy.as_ref().and_then(|proxy| proxy.user(parts)) {
             return Some((name, false));
@@ -117,7 +117,7 @@ impl Login {
         Some((self.check(users, credentials, parts).await?, false))
     }
 
-    /// Returns the name if the password is right.
+    /// Returns the user's name if the password is correct.
     async fn check(&self, users: &Users, given: Credentials, parts: &Parts) -> Option<String> {
         let Credentials { name, password } = given;
         let hash = users.get(&name).and_then(|user| user.hash.clone());
@@ -175,7 +175,7 @@ impl TrustedProxy {
     fn user(&self, parts: &Parts) -> Option<String> {
         peer(parts).filter(|ip| self.addrs.contains(ip))?;
         let mut values = parts.headers.get_all(&self.header).iter();
-        // With two values, the proxy has appended its own to one of the client.
+        // Two values mean that the proxy appended its own to one that the client sent.
         let (Some(value), None) = (values.next(), values.next()) else {
             return None;
         };
@@ -184,7 +184,7 @@ impl TrustedProxy {
     }
 }
 
-/// Answers `/session`, and lets other calls pass if the caller's role allows them.
+/// Serves `/session`, and passes other calls on if the caller's role allows them.
 pub(crate) async fn pass(
     State(login): State<Arc<Login>>,
     request: Request,

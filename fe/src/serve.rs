@@ -1,4 +1,4 @@
-//! What the front end answers itself, and what goes on to dashboards.
+//! The routes of codis-fe: it serves some itself and forwards the others to dashboards.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,23 +29,23 @@ use super::status::{self, Reader, Summary};
 /// How long a dashboard may take to accept a connection.
 const DIAL_MAX: Duration = Duration::from_secs(10);
 
-/// What the front end counts. Clones share the counters.
+/// The counters of codis-fe. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct Counters {
     /// Requests that a dashboard answered.
     pub forwarded: Counter,
     /// Requests that no dashboard answered.
     pub forwards_failed: Counter,
-    /// Requests for products that are not there.
+    /// Requests for unknown products.
     pub forwards_refused: Counter,
     /// Reads of the list of products.
     pub list_reads: Counter,
-    /// Such reads that failed.
+    /// Failed reads of the list of products.
     pub list_reads_failed: Counter,
 }
 
 impl Counters {
-    /// Counters that `metrics` shows.
+    /// Creates the counters and registers them with `metrics`.
     pub fn register(metrics: &Metrics) -> Self {
         let counters = Self::default();
         metrics.counters([
@@ -79,7 +79,7 @@ impl Counters {
     }
 }
 
-/// What the handlers share.
+/// The state that all handlers share.
 #[derive(Clone, Debug)]
 pub struct Fe {
     directory: Arc<Directory>,
@@ -92,7 +92,7 @@ pub struct Fe {
 }
 
 impl Fe {
-    /// A front end for the products of `directory`.
+    /// Creates a front end for the products in `directory`.
     pub fn new(directory: Arc<Directory>, assets: Assets, counters: Counters) -> Self {
         Self {
             directory,
@@ -105,14 +105,14 @@ impl Fe {
         }
     }
 
-    /// The same, which answers whom `guard` lets pass. Dashboards are sent the password that the
-    /// caller gave.
+    /// Serves only the callers that `guard` admits. The caller's password is forwarded to the
+    /// dashboards.
     #[must_use]
     pub fn guarded(self, guard: Guard) -> Self {
         Self { guard, ..self }
     }
 
-    /// Requires a login for everything but the files of the page, `/live` and `/ready`.
+    /// Requires a login for everything except the static files, `/live` and `/ready`.
     #[must_use]
     pub fn with_login(self, login: Option<Login>) -> Self {
         let login = login.map(Arc::new);
@@ -120,8 +120,8 @@ impl Fe {
     }
 }
 
-/// All routes. `standard` are those that every daemon has; a call with `?forward=` goes before
-/// them, so that the metrics of a dashboard can be read through here too.
+/// Builds the router. `standard` has the routes common to all daemons. A call with `?forward=`
+/// takes precedence over them, so a dashboard's metrics can be read through codis-fe too.
 pub fn router(fe: Fe, standard: Router) -> Guarded {
     let directory = fe.directory.clone();
     let guard = fe.guard.clone().with_records(move |host| {
@@ -141,9 +141,9 @@ pub fn router(fe: Fe, standard: Router) -> Guarded {
     guard.over(routes)
 }
 
-/// Serves the files of the page to everybody, and passes all other calls to the login.
+/// Serves the static files without authentication, and passes all other calls to the login.
 async fn admit(State(fe): State<Fe>, mut request: Request, next: Next) -> Response {
-    // Only the login names users to the dashboards.
+    // Only the login may set the user name that dashboards see.
     request.headers_mut().remove(USER_HEADER);
     let path = request.uri().path();
     let reads = matches!(*request.method(), Method::GET | Method::HEAD);
@@ -160,7 +160,7 @@ async fn admit(State(fe): State<Fe>, mut request: Request, next: Next) -> Respon
     }
 }
 
-/// What is to be forwarded comes before every route but `/list`.
+/// Forwards a call with `?forward=` before any route except `/list` can match it.
 async fn forward_first(State(fe): State<Fe>, request: Request, next: Next) -> Response {
     if request.uri().path() != "/list" && product(request.uri()).is_some() {
         return forward(State(fe), request).await;
@@ -205,7 +205,7 @@ async fn list(State(fe): State<Fe>) -> Response {
     ([(header::CONTENT_TYPE, "text/plain; charset=utf-8")], names).into_response()
 }
 
-/// Sends a call to the dashboard of the product that it names.
+/// Forwards a call to the dashboard of the product that it names.
 async fn forward(State(fe): State<Fe>, request: Request) -> Response {
     let refused = || {
         fe.counters.forwards_refused.inc();
@@ -220,7 +220,8 @@ async fn forward(State(fe): State<Fe>, request: Request) -> Response {
     let again = again(&request);
     let mut answer = fe.send(&name, &addr, request).await;
     if answer.as_ref().is_err_and(ForwardError::is_unsent) {
-        // It may have moved. A call with a body is gone with its first try.
+        // The dashboard may have a new address. A call with a body cannot be retried, because the
+        // first attempt consumed the body.
         let moved = fe.directory.find_again(&name).await;
         if let (Some(to), Some(request)) = (moved.filter(|to| *to != addr), again) {
             answer = fe.send(&name, &to, request).await;
@@ -267,7 +268,7 @@ impl Fe {
     }
 }
 
-/// The product that a call is for: the first `forward` of its query.
+/// Returns the product of a call: the first `forward` parameter of its query.
 fn product(uri: &Uri) -> Option<String> {
     let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(uri).ok()?;
     let named = pairs.into_iter().find(|(name, _)| name == "forward");
@@ -276,7 +277,7 @@ fn product(uri: &Uri) -> Option<String> {
         .filter(|name| !name.is_empty())
 }
 
-/// The same call once more, when it has no body.
+/// Clones a request for a retry. Returns `None` if it has a body.
 fn again(request: &Request) -> Option<Request> {
     if !request.body().is_end_stream() {
         return None;

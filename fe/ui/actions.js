@@ -1,4 +1,4 @@
-// Every change that the page offers: its calls, its effect, and the same as a command.
+// Every change that the page offers: its calls, its effect, and the equivalent command.
 
 import { groupName } from "./format.js";
 import { t } from "./i18n.js";

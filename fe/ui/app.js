@@ -1,4 +1,4 @@
-// Reads what the address asks for, again and again, and draws it.
+// Polls the data of the current route, and renders it.
 
 import * as api from "./api.js";
 import { ask, message } from "./dialog.js";

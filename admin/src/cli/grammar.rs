@@ -1,4 +1,4 @@
-//! What may stand on the command line at all.
+//! The flags in the style of Codis 3.2, with their help texts.
 
 use clap::{Arg, ArgAction, Command, value_parser};
 
@@ -101,7 +101,7 @@ const NUMBERS: &[(&str, Option<char>, &str, &str)] = &[
     ("num-slots", None, "N", "number of slots"),
 ];
 
-/// Options that take a number, which may be below zero: the dashboard says what it makes of it.
+/// Options that take a number that may be negative; the dashboard validates it.
 const INTEGERS: &[(&str, Option<char>, &str, &str)] = &[
     (
         "interval",
@@ -117,7 +117,7 @@ const INTEGERS: &[(&str, Option<char>, &str, &str)] = &[
     ),
 ];
 
-/// Options that are there or not.
+/// Options without a value.
 const SWITCHES: &[(&str, &str)] = &[
     ("start", "bring the proxy online"),
     ("shutdown", "stop the proxy or dashboard"),
@@ -246,7 +246,7 @@ const SWITCHES: &[(&str, &str)] = &[
     ("force", "skip the safety checks"),
 ];
 
-/// The grammar.
+/// Builds the parser.
 pub fn command() -> Command {
     let value =
         |&(name, short, shown, help): &(&'static str, Option<char>, &'static str, &'static str)| {
@@ -317,7 +317,8 @@ pub fn command() -> Command {
         .mut_args(abbreviated)
 }
 
-/// Beginnings that were unique before --admin-auth, --verify, --import and --write-ack.
+/// Keeps the abbreviations of Codis 3.2 that --admin-auth, --verify, --import and --write-ack would
+/// make ambiguous.
 fn abbreviated(arg: Arg) -> Arg {
     match arg.get_id().as_str() {
         "addr" => arg.alias("ad"),

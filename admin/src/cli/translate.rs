@@ -11,7 +11,7 @@ use crate::command::{
 };
 
 impl Invocation {
-    /// Returns what the flags ask for.
+    /// Returns the request that the flags describe.
     ///
     /// # Errors
     /// The password of the coordinator cannot be read.

@@ -1,4 +1,4 @@
-//! Slot actions, and the plans that queue many of them.
+//! Routes that queue, cancel and throttle migrations, and the rebalance.
 
 use axum::Router;
 use axum::http::Uri;
@@ -10,7 +10,7 @@ use super::call::Call;
 use super::{App, Reply};
 use crate::rebalance::{self, By};
 
-/// All routes of slot actions.
+/// Returns the routes of migrations.
 pub fn routes() -> Router<App> {
     Router::new()
         .route("/slots/action/create/{xauth}/{sid}/{gid}", put(create))
@@ -59,7 +59,7 @@ async fn remove(call: Call) -> Reply {
         .await
 }
 
-/// Answers once the wish is on record; the mover brings the keys back.
+/// Responds once the cancellation is stored; the mover then migrates the keys back.
 async fn cancel(call: Call) -> Reply {
     let sid = call.integer("sid")?;
     call.edit(move |cluster| edit::cancel_action(cluster, sid))
@@ -84,7 +84,7 @@ async fn disabled(call: Call) -> Reply {
         .await
 }
 
-/// Answers with the plan, and carries it out when it is confirmed.
+/// Responds with the plan, and queues its migrations if it is confirmed.
 async fn rebalance(call: Call, uri: Uri) -> Reply {
     let confirmed = call.flag("confirm")?;
     let by = by(&uri)?;
@@ -96,7 +96,7 @@ async fn rebalance(call: Call, uri: Uri) -> Reply {
     Ok(json(&plan))
 }
 
-/// What `?by=` says; the number of slots without it, as in the original.
+/// Parses `?by=`. The default is the number of slots, as in Codis 3.2.
 fn by(uri: &Uri) -> Result<By, ApiError> {
     let mut pairs = uri.query().unwrap_or_default().split('&');
     let value = pairs.find_map(|pair| pair.strip_prefix("by="));

@@ -11,17 +11,17 @@ use super::call::Known;
 use super::{App, Reply};
 use crate::audit::{Entry, Of, RECENT_MAX};
 
-/// Entries that are shown without a number.
+/// The default number of entries returned.
 const SHOWN: usize = 100;
 
-/// All routes of the audit log.
+/// Returns the routes of the audit log.
 pub fn routes() -> Router<App> {
     Router::new()
         .route("/audit/{xauth}", get(newest))
         .route("/audit/{xauth}/{n}", get(newest))
 }
 
-/// A dashboard that does not lead has a log too: of the calls that it refused or passed on.
+/// A standby has an audit log too, with the calls that it refused or forwarded.
 async fn newest(known: Known, RawQuery(query): RawQuery) -> Reply {
     let n = match known.text("n") {
         Err(_) => SHOWN,
@@ -47,7 +47,7 @@ async fn newest(known: Known, RawQuery(query): RawQuery) -> Reply {
     Ok(json(&entries))
 }
 
-/// What a query asks for: `of=acts`, `of=steps`, or both without it.
+/// Parses the filter: `of=acts`, `of=steps`, or both by default.
 fn of(query: Option<&str>) -> Result<Option<Of>, ApiError> {
     let mut pairs = query.unwrap_or_default().split('&');
     match pairs.find_map(|pair| pair.strip_prefix("of=")) {

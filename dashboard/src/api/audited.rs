@@ -1,5 +1,4 @@
-//! What every request passes: it is counted, and one that may change something is followed to its
-//! end for the audit log.
+//! Middleware that counts every request, and records each change with its result in the audit log.
 
 use std::net::SocketAddr;
 
@@ -16,10 +15,10 @@ use super::call::is_forced;
 use crate::audit::Origin;
 use crate::state::Audit;
 
-/// Characters of a request's words, or of whom it is for, that are kept.
+/// Maximum number of characters recorded of a request's description or of its caller.
 const WORDS_MAX: usize = 256;
 
-/// Counts a request by the status of its answer.
+/// Counts a request by the status of its response.
 pub async fn counted(State(app): State<App>, request: Request, next: Next) -> Response {
     let method = request.method().clone();
     let response = next.run(request).await;
@@ -27,7 +26,7 @@ pub async fn counted(State(app): State<App>, request: Request, next: Next) -> Re
     response
 }
 
-/// Follows a request that may change something to its end.
+/// Records a request that may change something, with its result.
 pub async fn audited(State(app): State<App>, request: Request, next: Next) -> Response {
     let reads = matches!(*request.method(), Method::GET | Method::HEAD);
     if reads || request.extensions().get::<MatchedPath>().is_none() {
@@ -40,7 +39,7 @@ pub async fn audited(State(app): State<App>, request: Request, next: Next) -> Re
     let response = next.run(Request::from_parts(parts, body)).await;
     match response.status() {
         StatusCode::OK => call.end(None),
-        // The route exists, for another method: nobody was asked anything.
+        // The route exists only for another method, so no handler ran.
         StatusCode::METHOD_NOT_ALLOWED => call.forget(),
         status => {
             let cause = response.extensions().get::<Cause>();
@@ -53,7 +52,7 @@ pub async fn audited(State(app): State<App>, request: Request, next: Next) -> Re
     response
 }
 
-/// Who asks for what.
+/// Returns the caller and the description of a request.
 pub fn audit_of(parts: &Parts) -> Audit {
     Audit {
         who: who(parts),
@@ -61,7 +60,7 @@ pub fn audit_of(parts: &Parts) -> Audit {
     }
 }
 
-/// The peer, whom it says that it speaks for, and which program it says that it is.
+/// Returns the peer address, and the client, user and program that the headers name.
 fn who(parts: &Parts) -> Origin {
     let peer = parts.extensions.get::<ConnectInfo<SocketAddr>>();
     let peer = peer.map_or_else(
@@ -85,7 +84,7 @@ fn who(parts: &Parts) -> Origin {
     }
 }
 
-/// The path below the API, decoded, without the place of the secret; and whether it was forced.
+/// Returns the decoded path below the API without its `xauth` segment, and notes if it was forced.
 fn what(parts: &Parts) -> String {
     let whole = parts.extensions.get::<OriginalUri>();
     let path = whole.map_or(parts.uri.path(), |OriginalUri(uri)| uri.path());

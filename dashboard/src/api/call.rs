@@ -1,4 +1,4 @@
-//! What every call carries: who calls, the secret, the parameters in the path.
+//! Extractors for what every call carries: the caller, the `xauth`, and the path parameters.
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -12,7 +12,7 @@ use super::{App, audited};
 use crate::context::Context;
 use crate::state::Audit;
 
-/// A call by somebody who knows the secret, where the route asks for it.
+/// A call with a valid `xauth`, if its route requires one.
 #[derive(Debug)]
 pub struct Known {
     pub app: App,
@@ -20,7 +20,7 @@ pub struct Known {
     parameters: BTreeMap<String, String>,
 }
 
-/// The same, to a dashboard that is online.
+/// A valid call to a dashboard that is online.
 #[derive(Debug)]
 pub struct Call {
     pub context: Arc<Context>,
@@ -28,7 +28,7 @@ pub struct Call {
 }
 
 impl Known {
-    /// A parameter as text.
+    /// Returns a parameter as text.
     pub fn text(&self, name: &str) -> Result<&str, ApiError> {
         let value = self.parameters.get(name).map(String::as_str);
         value
@@ -36,26 +36,26 @@ impl Known {
             .ok_or_else(|| ApiError::new(format!("missing {name}")))
     }
 
-    /// A parameter as an integer.
+    /// Returns a parameter as an integer.
     pub fn integer(&self, name: &str) -> Result<i64, ApiError> {
         self.text(name)?
             .parse()
             .map_err(|_| ApiError::new(format!("invalid {name}")))
     }
 
-    /// A parameter as a choice: any integer but zero means yes.
+    /// Returns a parameter as a boolean: any non-zero integer is true.
     pub fn flag(&self, name: &str) -> Result<bool, ApiError> {
         Ok(self.integer(name)? != 0)
     }
 }
 
 impl Call {
-    /// The id of a group that should exist.
+    /// Returns the id of a group that should exist.
     pub fn group(&self) -> Result<u32, ApiError> {
         Ok(codis_topom::edit::group_id(self.integer("gid")?)?)
     }
 
-    /// Who calls, for the audit log.
+    /// Returns the caller, for the audit log.
     pub fn audit(&self) -> Audit {
         self.known.audit.clone()
     }
@@ -100,7 +100,7 @@ impl FromRequestParts<App> for Call {
     }
 }
 
-/// Whether a query says `force=1`, or any other integer but zero.
+/// Returns true if the query sets `force` to a non-zero integer.
 pub fn is_forced(query: Option<&str>) -> Result<bool, ApiError> {
     let pairs = query.unwrap_or_default().split('&');
     let mut pairs = pairs.filter_map(|pair| pair.split_once('='));

@@ -16,12 +16,12 @@ use crate::groups::{self, NewServer};
 use crate::{maintenance, promote};
 use codis_runtime::peer::Peer;
 
-/// The header of what an operator should know of a change that was made.
+/// The response header that carries warnings about a successful change.
 const WARNING: HeaderName = HeaderName::from_static(codis_runtime::http::WARNING);
-/// How long a server may take to tell its figures.
+/// How long a server may take to answer INFO.
 const INFO_MAX: Duration = Duration::from_secs(1);
 
-/// All routes of groups.
+/// Returns the routes of groups.
 pub fn routes() -> Router<App> {
     Router::new()
         .route("/group/create/{xauth}/{gid}", put(create))
@@ -65,8 +65,8 @@ async fn resync_all(call: Call) -> Reply {
     done(groups::resync_all(&call.context, call.audit()).await)
 }
 
-/// Adds a server; what the operator should know of it goes into a header, for the body is what the
-/// tools of Codis compare with `"OK"`.
+/// Adds a server. Warnings go into a header, because the tools of Codis 3.2 compare the body with
+/// `"OK"`.
 async fn add(call: Call, RawQuery(query): RawQuery) -> Reply {
     let to = NewServer {
         group: call.group()?,
@@ -90,7 +90,7 @@ async fn del(call: Call) -> Reply {
         .await
 }
 
-/// With `force` the caller answers for it that a master that does not answer is dead.
+/// With `force`, the caller asserts that a master that does not answer is dead.
 async fn promote(call: Call, RawQuery(query): RawQuery) -> Reply {
     let whom = (call.group()?, call.text("addr")?.to_owned());
     maintenance::check_promotion(&call.context, &call.audit(), whom.0)?;
@@ -129,8 +129,8 @@ async fn remove_sync(call: Call) -> Reply {
         .await
 }
 
-/// The figures of a server of the product. Any other address is refused: the password would go to
-/// whoever listens there.
+/// Returns the INFO of one of the product's servers. Any other address is refused, because the
+/// password would be sent to whatever listens there.
 async fn info(call: Call) -> Reply {
     let addr = call.text("addr")?;
     if call.context.state.cluster().find_server(addr).is_none() {

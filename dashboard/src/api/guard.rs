@@ -1,4 +1,4 @@
-//! Whom the dashboard answers.
+//! Decides which callers the dashboard serves.
 
 use codis_core::addr::Addr;
 use codis_runtime::http::Guard;
@@ -7,7 +7,8 @@ use codis_topom::Cluster;
 use super::{App, Role};
 use crate::config::Settings;
 
-/// The guard of the API. The hosts that the records name are the operator's: he calls by them.
+/// Returns the guard of the API. Host names in the records are allowed, because the operator chose
+/// them.
 pub fn guard(settings: &Settings, host_admin: Option<&str>, app: &App) -> Guard {
     let asked = app.clone();
     Guard::new(&settings.admin_auth, &settings.admin_hosts)
@@ -23,7 +24,7 @@ pub fn guard(settings: &Settings, host_admin: Option<&str>, app: &App) -> Guard 
         })
 }
 
-/// Whether a record has an address of this host.
+/// Returns true if any record has an address on this host.
 fn names(cluster: &Cluster, host: &str) -> bool {
     let servers = cluster.groups().flat_map(|group| &group.servers);
     let proxies = cluster

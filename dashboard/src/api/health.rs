@@ -1,4 +1,4 @@
-//! The status of the product, its traffic, and what operators set in response.
+//! The product's status and traffic, acknowledgements of findings, and failover pauses.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -18,9 +18,9 @@ use super::{App, Reply, done};
 use crate::maintenance::{self, PAUSE_MAX};
 use crate::stats;
 
-/// The most characters of a note.
+/// The maximum length of a note, in characters.
 const NOTE_MAX: usize = 200;
-/// How long a proxy may take to send its slow log, and how many entries of all are returned.
+/// How long a proxy may take to send its slow log, and how many entries are returned in total.
 const SLOW_LOG_WAIT: Duration = Duration::from_millis(800);
 const SLOW_LOG_MAX: usize = 256;
 

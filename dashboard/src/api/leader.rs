@@ -1,4 +1,4 @@
-//! Who answers a call: this dashboard, or the one that leads.
+//! Decides whether this dashboard serves a call or forwards it to the leader.
 
 use axum::Router;
 use axum::extract::{Request, State};
@@ -11,7 +11,7 @@ use codis_runtime::http::{ApiError, json};
 use super::{App, Reply, Role};
 use crate::standby::{LEADER_PATH, Who};
 
-/// All routes.
+/// Returns the routes of leadership.
 pub fn routes() -> Router<App> {
     Router::new().route(LEADER_PATH, get(who))
 }
@@ -31,8 +31,8 @@ async fn who(State(app): State<App>) -> Reply {
     Ok(json(&who))
 }
 
-/// Sends a call to the one that leads, unless it is about this process. A call that is under way
-/// when the lead ends is cut: what it would still order is not this one's to order.
+/// Routes a call to the leader, unless it concerns this process. A call in flight is cancelled when
+/// the term ends, because this dashboard may no longer act on it.
 pub async fn by_role(State(app): State<App>, request: Request, next: Next) -> Response {
     if is_own(request.uri().path()) {
         return next.run(request).await;
@@ -44,7 +44,7 @@ pub async fn by_role(State(app): State<App>, request: Request, next: Next) -> Re
                 response = next.run(request) => response,
                 () = lease.over() => return stopped_leading(),
             };
-            // What it was refused by then says nothing of the call.
+            // After the term has ended, an error does not prove that the call had no effect.
             let refused = response.status().as_u16() == STATUS_ERROR;
             if refused && lease.is_over() {
                 return stopped_leading();
@@ -62,7 +62,7 @@ fn stopped_leading() -> Response {
     ApiError::new(text).into_response()
 }
 
-/// Whether a call is about the process that it reaches.
+/// Returns true if a call concerns the process that receives it.
 fn is_own(path: &str) -> bool {
     if path == "/" || path.starts_with("/debug") || path == "/topom/model" || path == LEADER_PATH {
         return true;

@@ -1,8 +1,8 @@
-//! The body that gives slots to groups, read strictly.
+//! Strict parsing of the request body that assigns slots to groups.
 //!
-//! The original fills in what it cannot read: an entry without an id is slot 0, one with a wrong
-//! type is too, and of two entries for one slot the last wins. Each of them would move a slot that
-//! nobody meant.
+//! Codis 3.2 substitutes defaults for what it cannot parse: an entry with a missing or mistyped id
+//! becomes slot 0, and of two entries for one slot the last wins. Each of these would reassign a
+//! slot by accident.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use codis_core::model::{SlotAction, SlotMapping};
 use serde::Deserialize;
 use serde_json::Value;
 
-/// Entries with an id each, none of them twice.
+/// Entries that each have a unique slot id.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Vec<Value>")]
 pub struct Mappings(pub Vec<SlotMapping>);

@@ -1,4 +1,4 @@
-//! What anybody may read.
+//! Read-only routes for the overview, statistics and slots.
 
 use axum::Router;
 use axum::routing::get;
@@ -42,7 +42,7 @@ async fn statistics(call: Call) -> Reply {
     Ok(json(&stats::stats(&call.context)))
 }
 
-/// The slots as nobody in particular is sent them.
+/// Returns the slots as proxies receive them, without the parts that depend on the proxy.
 async fn slots(call: Call) -> Reply {
     let method = call.context.settings.migration_method.forward_method();
     Ok(json(&form::all(
@@ -52,7 +52,7 @@ async fn slots(call: Call) -> Reply {
     )))
 }
 
-/// Who owns what, in a few lines instead of a thousand.
+/// Returns the slot owners as ranges: a few lines instead of 1024.
 async fn ranges(call: Call) -> Reply {
     Ok(json(&stats::ranges(call.context.state.cluster().slots())))
 }

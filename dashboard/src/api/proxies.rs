@@ -6,7 +6,7 @@ use axum::routing::put;
 use super::call::Call;
 use super::{App, Reply, done};
 
-/// All routes of proxies.
+/// Returns the routes of proxies.
 pub fn routes() -> Router<App> {
     Router::new()
         .route("/proxy/create/{xauth}/{addr}", put(create))

@@ -16,7 +16,7 @@ use codis_runtime::peer::Peer;
 /// How long a sentinel may take to answer.
 const INFO_MAX: Duration = Duration::from_secs(1);
 
-/// All routes of sentinels.
+/// Returns the routes of sentinels.
 pub fn routes() -> Router<App> {
     Router::new()
         .route("/sentinels/add/{xauth}/{addr}", put(add))
@@ -57,7 +57,7 @@ async fn watched(call: Call) -> Reply {
     ))
 }
 
-/// A connection to a sentinel of the product, and to no other address.
+/// Connects to one of the product's sentinels. Any other address is refused.
 async fn connect(call: &Call) -> Result<Peer, ApiError> {
     let addr = call.text("addr")?;
     if !call

@@ -1,4 +1,4 @@
-//! Slots given to groups and taken from them.
+//! Routes that assign slots to groups and take them offline.
 
 use axum::Router;
 use axum::routing::put;
@@ -12,7 +12,7 @@ use super::mappings::Mappings;
 use super::{App, Reply};
 use crate::groups;
 
-/// All routes of slots.
+/// Returns the routes of slots.
 pub fn routes() -> Router<App> {
     Router::new()
         .route("/slots/assign/{xauth}", put(assign))
@@ -31,8 +31,8 @@ async fn offline(call: Call, JsonBody(Mappings(slots)): JsonBody<Mappings>) -> R
     change(call, slots, edit::offline_slots).await
 }
 
-/// Stores everything or nothing, then waits for the proxies that can answer. One that cannot is
-/// named; it is told as soon as it answers.
+/// Stores the change atomically, then waits for the reachable proxies. An unreachable proxy is
+/// reported, and is updated as soon as it answers.
 async fn change(
     call: Call,
     slots: Vec<SlotMapping>,

@@ -1,4 +1,4 @@
-//! Figures of each group, server and proxy, so that an alert names what it is about.
+//! Metrics per group, server and proxy, so that an alert can name its subject.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,12 +14,12 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use super::{Encoded, gauge};
 use crate::context::Context;
 
-/// A server, with what its last INFO says; `None` while it does not answer.
+/// A server and its last INFO reply. `info` is `None` while the server does not answer.
 struct Server<'a> {
     group: &'a Group,
     addr: &'a str,
     info: Option<&'a BTreeMap<String, String>>,
-    /// The replication offset of the master of its group.
+    /// The replication offset of its group's master.
     master_offset: Option<u64>,
 }
 
@@ -46,7 +46,7 @@ fn lag(server: &Server<'_>) -> Option<u64> {
     (!server.is_master()).then_some(server.master_offset?.saturating_sub(offset))
 }
 
-/// A figure of a server; one that it does not have is left out.
+/// A server metric: name, help text and value. It is omitted where the value is `None`.
 type Row = (&'static str, &'static str, fn(&Server<'_>) -> Option<u64>);
 
 const GAUGES: [Row; 7] = [
@@ -94,7 +94,7 @@ const COUNTERS: [Row; 2] = [
     ),
 ];
 
-/// The servers of all groups.
+/// Encodes the metrics of all servers.
 pub fn servers(
     out: &mut DescriptorEncoder<'_>,
     cluster: &Cluster,
@@ -142,7 +142,7 @@ pub fn servers(
     Ok(())
 }
 
-/// Why groups could not fail over.
+/// Encodes the reasons why groups could not fail over.
 pub fn blocked(
     out: &mut DescriptorEncoder<'_>,
     groups: &BTreeMap<String, Vec<Blocked>>,
@@ -161,7 +161,7 @@ pub fn blocked(
     Ok(())
 }
 
-/// Why writes fail, and where data is at risk or was lost.
+/// Encodes why writes fail, and where data is at risk or was lost.
 pub fn problems(out: &mut DescriptorEncoder<'_>, problems: &[Problem]) -> Encoded {
     let help = "1 for each reason why writes fail, or data is at risk or was lost";
     let mut family = out.encode_descriptor("problem", help, None, MetricType::Gauge)?;
@@ -179,7 +179,7 @@ pub fn problems(out: &mut DescriptorEncoder<'_>, problems: &[Problem]) -> Encode
     Ok(())
 }
 
-/// The findings, without their consequences.
+/// Encodes the findings, without their consequences.
 pub fn findings(out: &mut DescriptorEncoder<'_>, findings: &[Finding]) -> Encoded {
     let help = "1 for each finding";
     let mut family = out.encode_descriptor("finding", help, None, MetricType::Gauge)?;
@@ -195,7 +195,7 @@ pub fn findings(out: &mut DescriptorEncoder<'_>, findings: &[Finding]) -> Encode
     Ok(())
 }
 
-/// The acknowledgement mode and the in-sync sets.
+/// Encodes the acknowledgement mode and the in-sync sets.
 pub fn sets(out: &mut DescriptorEncoder<'_>, section: &WriteAckSection) -> Encoded {
     let help = "1 if this configured value of proxy_write_ack is in force";
     let mut family = out.encode_descriptor("write_ack", help, None, MetricType::Gauge)?;
@@ -221,7 +221,7 @@ pub fn sets(out: &mut DescriptorEncoder<'_>, section: &WriteAckSection) -> Encod
     Ok(())
 }
 
-/// The size of recent losses.
+/// Encodes the size of recent data losses.
 pub fn losses(out: &mut DescriptorEncoder<'_>, cluster: &Cluster, all: &[LostWrites]) -> Encoded {
     let help = "Lower bound of the bytes of writes lost in failovers of the last 15 minutes";
     let mut family = out.encode_descriptor("group_lost_bytes", help, None, MetricType::Gauge)?;
@@ -233,7 +233,7 @@ pub fn losses(out: &mut DescriptorEncoder<'_>, cluster: &Cluster, all: &[LostWri
     Ok(())
 }
 
-/// Which proxies answer, and which of them lack the newest slots.
+/// Encodes which proxies answer, and which do not have the newest slots.
 pub fn proxies(out: &mut DescriptorEncoder<'_>, context: &Context, cluster: &Cluster) -> Encoded {
     let revision = context.state.view().revision;
     let shown = context.state.shown();

@@ -1,9 +1,9 @@
-//! Whether a group could replace its master if that died now, and if not, why.
+//! Determines whether a group could fail over if its master died now, and if not, why.
 //!
-//! A failover that fails is noticed when nothing can be done about it any more, so each of its
-//! conditions is looked at while the master lives: a replica that has the data and may be promoted,
-//! and enough sentinels that watch the group under one address and reach each other's majority.
-//! What was not seen yet is no reason: a dashboard that has just started accuses nobody.
+//! A failed failover is noticed when it is too late, so its preconditions are checked while the
+//! master is alive: a replica that has the data and may be promoted, and enough sentinels that
+//! monitor the group under the same address and can form a majority. Missing observations are not
+//! reported, so a dashboard that has just started raises no false alarms.
 
 mod replicas;
 mod watchers;
@@ -17,29 +17,29 @@ use codis_core::paths;
 use crate::Cluster;
 use crate::aliases::Aliases;
 
-/// What is seen of a product.
+/// The records of a product and the results of the last polls.
 #[derive(Clone, Copy, Debug)]
 pub struct ObservedProduct<'a> {
-    /// Its name.
+    /// The product name.
     pub product: &'a str,
     /// The records.
     pub cluster: &'a Cluster,
-    /// The last figures of each server, by the address on record.
+    /// The last statistics of each server, by its address on record.
     pub servers: &'a BTreeMap<String, ServerStats>,
-    /// The last figures of each sentinel.
+    /// The last statistics of each sentinel.
     pub sentinels: &'a BTreeMap<String, SentinelStats>,
-    /// By which other addresses the servers are known.
+    /// The other addresses of the servers.
     pub aliases: &'a Aliases,
-    /// Commands that a promotion takes and a server does not have under their names, in small
-    /// letters. Of those that have all there is no entry.
+    /// By server, the commands that a promotion needs and that were renamed or disabled, in lower
+    /// case. A server that has all of them has no entry.
     pub lacks: &'a BTreeMap<String, Vec<String>>,
-    /// What most of our sentinels say themselves, by group.
+    /// The reasons that a majority of the codis-sentinels report, by group.
     pub told: &'a BTreeMap<u32, Vec<Blocked>>,
-    /// Whether a codis-ha watches the product.
+    /// Whether a codis-ha monitors the product.
     pub has_supervisor: bool,
 }
 
-/// The groups that could not, with the reasons.
+/// Returns the groups that could not fail over, with the reasons.
 pub fn judge(seen: &ObservedProduct<'_>) -> BTreeMap<String, Vec<Blocked>> {
     let groups = seen.cluster.groups();
     let judged = groups
@@ -68,12 +68,12 @@ pub fn judge(seen: &ObservedProduct<'_>) -> BTreeMap<String, Vec<Blocked>> {
 }
 
 impl ObservedProduct<'_> {
-    /// The address on record of a server, however it is written.
+    /// Resolves any address of a server to its address on record.
     fn on_record<'a>(&'a self, addr: &'a str) -> &'a str {
         self.aliases.server_at(addr).unwrap_or(addr)
     }
 
-    /// Whether a stock sentinel may be the one that promotes.
+    /// Returns true if a stock sentinel may lead the failover.
     fn has_stock_sentinel(&self) -> bool {
         let mut answering = self
             .sentinels
@@ -87,7 +87,7 @@ impl ObservedProduct<'_> {
     }
 }
 
-/// A field that the INFO of our sentinels has alone.
+/// An INFO field that only codis-sentinel has.
 const OURS: &str = "sentinel_disk_refuses";
 
 fn blocked(reason: &str, server: &str, text: impl Into<String>) -> Blocked {

@@ -1,5 +1,5 @@
-//! Who leads: takes the lock, raises the term, leads for as long as the lease is renewed, steps
-//! down, and begins anew.
+//! Leader election: acquires the lock, raises the term, leads while the lock's lease is renewed,
+//! steps down, and starts over.
 //!
 //! ```text
 //! waiting -> locking -> fencing -> loading -> leading
@@ -9,10 +9,11 @@
 //!    +------ releasing <---+----------+----------+
 //! ```
 //!
-//! The lock says who may try; the *term* says whose writes count. A leader never acts beyond the
-//! point to which its lease was last renewed by its own clock, and each of its writes requires that
-//! the term is still its own, so one that stops and goes on later does no harm: it finds its time
-//! over or its write refused, and ends everything that belongs to its term before it lets go.
+//! The lock decides which dashboard may try to lead; the *term* decides whose writes are accepted.
+//! A leader never acts after its lease has expired by its own clock, and each write requires that
+//! the stored term is still its own. So a leader that is suspended and resumes later does no harm:
+//! it finds its lease expired or its write refused, and ends all work of its term before it
+//! releases the lock.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -20,46 +21,46 @@ use std::time::Duration;
 use codis_core::records::Term;
 use codis_core::time::Time;
 
-/// Pause between tries to take a lock that another one holds.
+/// The interval between attempts to acquire a lock that another dashboard holds.
 pub const TRY_EVERY: Duration = Duration::from_millis(500);
-/// Pause after a store that failed, and between tries to read the records.
+/// The delay after a store error, and between attempts to read the records.
 pub const RETRY: Duration = Duration::from_secs(1);
 
-/// What the shell must do. Each but `Lead` has its result told with the method it names.
+/// An action for the shell. Except for `Lead`, the shell reports the result to the method named.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Try to take the lock, and read the term: [`Leader::handle_lock`].
+    /// Try to acquire the lock, and read the term: [`Leader::handle_lock`].
     TryLock,
     /// Change the term, if it is still `from`: [`Leader::handle_fenced`].
     Fence {
-        /// What it was when the lock was taken.
+        /// The term that was stored when the lock was acquired.
         from: Option<Term>,
-        /// The new one.
+        /// The new term.
         to: Term,
     },
     /// Read the records: [`Leader::handle_loaded`].
     Load(Term),
     /// Go online.
     Lead(Term),
-    /// End everything that belongs to the term: [`Leader::handle_stepped_down`].
+    /// End all work of the term: [`Leader::handle_stepped_down`].
     StepDown(String),
-    /// Let go of the lock: [`Leader::handle_released`].
+    /// Release the lock: [`Leader::handle_released`].
     Release,
 }
 
-/// What became of a try to take the lock.
+/// The result of an attempt to acquire the lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LockOutcome {
-    /// It was taken.
+    /// The lock was acquired.
     Taken {
-        /// To when it is held unless it is renewed.
+        /// When the lock expires unless it is renewed.
         until: Time,
-        /// The last term.
+        /// The previous term.
         term: Option<Term>,
     },
-    /// Another one has it.
+    /// Another dashboard holds the lock.
     Held,
-    /// The store failed; nothing is held.
+    /// The store failed; the lock is not held.
     Failed,
 }
 
@@ -76,19 +77,19 @@ enum State {
     Closed,
 }
 
-/// One dashboard's way to the lead and back.
+/// The leadership state machine of one dashboard.
 #[derive(Debug)]
 pub struct Leader {
     state: State,
     effects: VecDeque<Effect>,
     pause: Duration,
-    /// The highest term that anybody told of.
+    /// The highest term that any peer has reported.
     seen: Term,
     closing: bool,
 }
 
 impl Leader {
-    /// Begins to try at once.
+    /// Creates a machine that tries to acquire the lock immediately.
     pub fn new(now: Time) -> Self {
         Self {
             state: State::Waiting { until: now },
@@ -99,12 +100,12 @@ impl Leader {
         }
     }
 
-    /// The next thing to do.
+    /// Returns the next effect.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
 
-    /// When to call [`Leader::handle_timeout`].
+    /// Returns when [`Leader::handle_timeout`] must be called next.
     pub fn poll_timeout(&self) -> Option<Time> {
         match self.state {
             State::Waiting { until }
@@ -116,12 +117,12 @@ impl Leader {
         }
     }
 
-    /// Whether an order may leave now.
+    /// Returns true if this dashboard is the leader and its lease has not expired.
     pub fn may_act(&self, now: Time) -> bool {
         matches!(self.state, State::Leading { until, .. } if now < until)
     }
 
-    /// The term that this one leads under.
+    /// Returns the current term, if this dashboard is the leader.
     pub fn term(&self) -> Option<Term> {
         match self.state {
             State::Leading { term, .. } => Some(term),
@@ -136,12 +137,12 @@ impl Leader {
         }
     }
 
-    /// Whether it has ended and holds nothing.
+    /// Returns true once the machine has shut down and released the lock.
     pub fn is_closed(&self) -> bool {
         self.state == State::Closed
     }
 
-    /// Time has passed.
+    /// Handles an expired lease, and starts retries that are due.
     pub fn handle_timeout(&mut self, now: Time) {
         if self.until().is_some_and(|until| now >= until) {
             self.leave("the lease expired: the coordinator did not renew it in time");
@@ -168,7 +169,7 @@ impl Leader {
         }
     }
 
-    /// A try to take the lock has ended.
+    /// Handles the result of an attempt to acquire the lock.
     pub fn handle_lock(&mut self, now: Time, outcome: LockOutcome) {
         if self.state != State::Locking {
             return;
@@ -185,7 +186,8 @@ impl Leader {
         }
     }
 
-    /// The term was changed, or it is not known that it was.
+    /// Handles the result of storing the new term. `fenced` is false if that failed or the outcome
+    /// is unknown.
     pub fn handle_fenced(&mut self, fenced: bool) {
         let State::Fencing { to, until } = self.state else {
             return;
@@ -199,7 +201,7 @@ impl Leader {
         }
     }
 
-    /// The records were read, or could not be.
+    /// Handles the result of reading the records.
     pub fn handle_loaded(&mut self, now: Time, loaded: bool) {
         let State::Loading { term, until } = self.state else {
             return;
@@ -213,7 +215,7 @@ impl Leader {
         }
     }
 
-    /// The lock is held to `until` now.
+    /// Sets the lock's expiry time to `renewed`.
     pub fn handle_renewed(&mut self, renewed: Time) {
         match &mut self.state {
             State::Fencing { until, .. }
@@ -228,26 +230,27 @@ impl Leader {
         }
     }
 
-    /// The store gave the lock to somebody else, or took it away.
+    /// Handles the loss of the lock: the store revoked it or granted it to another dashboard.
     pub fn handle_lost(&mut self, why: &str) {
         self.leave(&format!("the lock is lost: {why}"));
     }
 
-    /// A write was refused, or a proxy was told of a higher term: somebody else leads, or led
-    /// before the records were replaced by older ones. The next term is above what was seen.
+    /// Handles a refused write, or a proxy that has seen a higher term. Another dashboard is the
+    /// leader, or was before the records were replaced by older ones. The next term will be above
+    /// `seen`.
     pub fn handle_refused(&mut self, why: &str, seen: Option<Term>) {
         self.seen = self.seen.max(seen.unwrap_or_default());
         self.leave(&format!("another dashboard is the leader: {why}"));
     }
 
-    /// Nothing of the term goes on any more.
+    /// Releases the lock, now that all work of the term has ended.
     pub fn handle_stepped_down(&mut self) {
         if self.state == State::Leaving {
             self.release();
         }
     }
 
-    /// The lock is let go, or will be by the end of its lease.
+    /// Handles the release of the lock. If the release failed, the lock expires with its lease.
     pub fn handle_released(&mut self, now: Time) {
         if self.state == State::Releasing {
             let pause = std::mem::replace(&mut self.pause, TRY_EVERY);
@@ -255,7 +258,7 @@ impl Leader {
         }
     }
 
-    /// Ends for good; [`Leader::is_closed`] says when nothing is held any more.
+    /// Shuts down. [`Leader::is_closed`] returns true once the lock is released.
     pub fn handle_close(&mut self) {
         self.closing = true;
         match self.state {
@@ -282,11 +285,11 @@ impl Leader {
         }
     }
 
-    /// Ends the term. Whoever has not gone online has nothing to end.
+    /// Ends the term. A dashboard that is not online yet only releases the lock.
     fn leave(&mut self, why: &str) {
         match self.state {
             State::Leading { .. } => {
-                // An order to go online that the shell has not seen yet would come too late.
+                // A `Lead` effect that the shell has not polled yet is obsolete.
                 self.effects.clear();
                 self.state = State::Leaving;
                 self.effects.push_back(Effect::StepDown(why.to_owned()));

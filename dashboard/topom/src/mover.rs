@@ -1,21 +1,22 @@
-//! Slots on their way from group to group: one small machine a slot.
+//! Slot migration: one small state machine per slot.
 //!
 //! ```text
 //! pending --> preparing --> prepared --> migrating --> finished --> none
-//!               hold, all     (locked)     keys          all
-//!               are locked                 move          know
+//!               proxies       (locked)     keys          proxies
+//!               lock it                    migrate       confirm
 //!                                |           |             |
-//!                                +-----------+-------------+--cancel--> prepared, turned round
+//!                                +-----------+-------------+--cancel--> prepared, reversed
 //! ```
 //!
-//! The records are the state. A machine adds what a restart may forget: how often the slot failed,
-//! in which database it is, whether the proxies confirmed the form that they were sent last. After
-//! each result it asks the records what comes next, so a restart between any two effects, a record
-//! moved on by another dashboard and a cancel are no cases of their own.
+//! The records hold the durable state. A machine adds only what may be lost in a restart: the
+//! slot's failure count, the current database, and whether the proxies have confirmed the last
+//! update. After each result it derives the next step from the records, so a restart between any
+//! two effects, a record advanced by another dashboard, and a cancellation need no special
+//! handling.
 //!
-//! A slot has one effect out at a time. Whatever a machine waits for, no other slot waits for it,
-//! but for three things: how many slots may be under way ([`Limits`]), the part that a group has in
-//! migrate commands ([`Command`]), and the steps that copied slots take together (`gates`).
+//! Each slot has at most one effect in flight. Slots do not wait for each other, with three
+//! exceptions: the limits on concurrent migrations ([`Limits`]), a group's role in migrate commands
+//! ([`Command`]), and the steps that copied slots take together (`gates`).
 
 mod copy;
 mod gates;
@@ -39,55 +40,56 @@ pub use progress::Progress;
 use slot::{Move, Next, State};
 pub use step::{Act, Step};
 
-/// How many slots may be under way. One that was under way at start counts, but is never refused.
+/// Limits on concurrent migrations. A migration that was already in progress at startup counts
+/// towards them, but is never refused.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// In all. A slot whose last try failed is not counted.
+    /// The total. A slot whose last attempt failed is not counted.
     pub slots: usize,
-    /// From one group to another.
+    /// Per pair of source and target group.
     pub slots_of_pair: usize,
 }
 
-/// What the shell must do; each ends in [`Mover::handle_done`] for its slot.
+/// An action for the shell, which reports the result to [`Mover::handle_done`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Store a step.
     Store(Step),
-    /// Wait until the proxies that can serve hold the newest form of a slot, for a bounded time.
+    /// Wait, for a bounded time, until all proxies that can serve have the slot's newest state.
     Push {
         /// The slot.
         slot: u16,
     },
-    /// Move some keys.
+    /// Migrate a batch of keys.
     Migrate(Command),
-    /// Delete all keys of a slot at a server from which nobody is served them.
+    /// Delete all keys of a slot on a server that does not serve it.
     Sweep {
         /// The slot.
         slot: u16,
         /// The server.
         server: String,
     },
-    /// Copy a slot, and follow what is written to it. Done when the copy is right but for the last
-    /// moment, at the replicas on record too. For a slot that is followed it only waits for them.
+    /// Copy a slot, and follow the writes to it. Done when the copy has nearly caught up, on the
+    /// replicas on record too. For a slot that is already followed, it only waits for the replicas.
     Copy(SlotCopy),
-    /// Nobody writes to the slot now: have its copy complete, at the replicas of the target too.
+    /// Writes to the slot have stopped: complete its copy, on the target's replicas too.
     Complete(SlotCopy),
-    /// Give up what a slot waits for. It has no result.
+    /// Cancel the slot's effect in flight. This has no result.
     Abandon {
         /// The slot.
         slot: u16,
     },
-    /// Make sure that no migrate command given before is alive at the source.
+    /// Ensure that no earlier migrate command is still running on the source.
     Quiesce {
         /// The slot.
         slot: u16,
-        /// The master of the source.
+        /// The source group's master.
         source: String,
     },
 }
 
 impl Effect {
-    /// The slot whose copy it makes or completes.
+    /// Returns the slot whose copy this effect starts or completes.
     const fn copied_slot(&self) -> Option<u16> {
         match self {
             Self::Copy(copy) | Self::Complete(copy) => Some(copy.slot),
@@ -106,14 +108,14 @@ impl Effect {
 pub struct SlotCopy {
     /// The slot.
     pub slot: u16,
-    /// The master that has it.
+    /// The source group's master.
     pub source: String,
-    /// The master that is to have it.
+    /// The target group's master.
     pub target: String,
 }
 
-/// One migrate command. A group that sends keys has one command out, and does not receive: codis
-/// servers refuse or block each other otherwise.
+/// One migrate command. A group that sends keys has only one command in flight and receives no keys
+/// meanwhile; otherwise instances of codis-server 3.2 refuse or block each other.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
     /// The slot.
@@ -126,44 +128,44 @@ pub struct Command {
     pub target: String,
 }
 
-/// What came of an effect.
+/// The result of an effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It is done.
+    /// The effect succeeded.
     Done,
     /// The copy is complete: the target and its replicas on record have reached this mark.
     Complete(Mark),
-    /// Keys were moved.
+    /// A batch of keys was migrated.
     Moved {
         /// Keys of the slot that are left in the database.
         left: u64,
-        /// When none are, the next database that has keys at all.
+        /// If none are left, the next database that has any keys.
         next_db: Option<u32>,
     },
-    /// The source has no commands to move keys, and all keys of the slot are at this group.
+    /// The source has no migrate commands, and all keys of the slot are in this group.
     Stranded {
         /// The group.
         group: u32,
     },
-    /// It is not done, for this reason.
+    /// The effect failed, for this reason.
     Failed(String),
-    /// The same, and what was copied of the slot is of no use any more.
+    /// The effect failed, and the slot's partial copy is no longer usable.
     Lost(String),
 }
 
-/// All slots that are under way.
+/// All migrations in progress.
 #[derive(Debug)]
 pub struct Mover {
     limits: Limits,
     moves: BTreeMap<u16, Move>,
-    /// Pairs of groups whose servers have no commands for slots.
+    /// Pairs of groups whose servers have no migrate commands, so their slots are copied whole.
     whole: BTreeSet<(u32, u32)>,
     effects: VecDeque<Effect>,
     status: String,
 }
 
 impl Mover {
-    /// Nothing is under way.
+    /// Creates a mover without migrations.
     pub const fn new(limits: Limits) -> Self {
         Self {
             limits,
@@ -174,13 +176,14 @@ impl Mover {
         }
     }
 
-    /// Looks at the records for what there is to do.
+    /// Starts the steps that the records call for.
     pub fn handle_cluster(&mut self, now: Time, cluster: &Cluster) {
         self.handle_timeout(now);
         self.sweep(cluster);
     }
 
-    /// Slots go between the groups of this one as whole copies, or by commands of their servers.
+    /// Sets how slots migrate between the two groups of `slot`: as whole copies, or by the servers'
+    /// migrate commands.
     pub fn handle_method(&mut self, slot: &SlotMapping, is_whole: bool) {
         let pair = plan::pair(slot);
         if is_whole {
@@ -190,7 +193,7 @@ impl Mover {
         }
     }
 
-    /// The target of a slot has no key of it.
+    /// Records that the target has no keys of the slot.
     pub fn handle_empty(&mut self, cluster: &Cluster, slot: &SlotMapping) {
         if let Some(one) = self.moves.get_mut(&slot.id) {
             one.look_at_masters(cluster, slot);
@@ -198,13 +201,13 @@ impl Mover {
         }
     }
 
-    /// What came of the effect of a slot; `cluster` has what it stored.
+    /// Handles the result of a slot's effect. `cluster` includes what the effect stored.
     pub fn handle_done(&mut self, now: Time, cluster: &Cluster, slot: u16, outcome: Outcome) {
         self.handle_all_done(now, cluster, [(slot, outcome)]);
     }
 
-    /// What came of the effects of several slots, which then go on together: what they store next
-    /// may become one commit, and what proxies are told next one call.
+    /// Handles the results of several slots as a batch, so that their next steps can share one
+    /// commit and one call per proxy.
     pub fn handle_all_done(
         &mut self,
         now: Time,
@@ -250,7 +253,7 @@ impl Mover {
         }
     }
 
-    /// Ends pauses that are over.
+    /// Resumes the slots whose delay has elapsed.
     pub fn handle_timeout(&mut self, now: Time) {
         for one in self.moves.values_mut() {
             if matches!(one.state, State::Waiting { until } if until <= now) {
@@ -259,7 +262,7 @@ impl Mover {
         }
     }
 
-    /// When to call [`Mover::handle_cluster`] again at the latest.
+    /// Returns when [`Mover::handle_cluster`] must be called next.
     pub fn poll_timeout(&self) -> Option<Time> {
         let until = |one: &Move| match one.state {
             State::Waiting { until } => Some(until),
@@ -275,23 +278,23 @@ impl Mover {
         self.moves.values().filter_map(until).min()
     }
 
-    /// The next thing to do.
+    /// Returns the next effect.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
 
-    /// The one line about all slots that the original shows.
+    /// Returns the one-line migration status in the format of Codis 3.2.
     pub fn status(&self) -> &str {
         &self.status
     }
 
-    /// Migrate commands that are out.
+    /// Returns the number of migrate commands in flight.
     pub fn commands(&self) -> usize {
         let moving = |one: &&Move| matches!(one.state, State::Moving { .. });
         self.moves.values().filter(moving).count()
     }
 
-    /// How far each slot is that is under way.
+    /// Returns the progress of each migration.
     pub fn progress(&self) -> Vec<Progress> {
         let progress = |(slot, one): (&u16, &Move)| Progress {
             slot: *slot,
@@ -303,8 +306,8 @@ impl Mover {
         self.moves.iter().map(progress).collect()
     }
 
-    /// Starts what may be started, in order: what is under way, then pending slots as far as there
-    /// is room, then migrate commands as far as the parts of their groups allow.
+    /// Starts all steps that can start, in this order: those of running migrations, pending slots
+    /// within the limits, then the migrate commands that the groups' roles allow.
     fn sweep(&mut self, cluster: &Cluster) {
         let under_way = cluster.slots().iter().filter(|slot| is_under_way(slot));
         let with_copies = cluster.slot_actions().copies.values().flatten();
@@ -325,7 +328,7 @@ impl Mover {
             one.follow_action(record);
             if one.is_astray(cluster, record) {
                 one.abandon();
-                // It may not have left yet.
+                // The shell may not have polled the effect yet.
                 let is_copy = |effect: &Effect| effect.copied_slot() == Some(*id);
                 match self.effects.iter().position(is_copy) {
                     Some(at) => drop(self.effects.remove(at)),

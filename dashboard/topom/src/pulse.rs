@@ -1,32 +1,31 @@
-//! What the calls to one proxy process have shown, and what follows for a step that it is behind
-//! with.
+//! Tracks the liveness of one proxy process, and decides whether a migration step must wait for it.
 //!
-//! A step of a slot action must not be taken while a proxy serves by the routes of the step before.
-//! It need not wait for one that cannot serve: a process that is gone, or one that is stopped and
-//! will, when it goes on, hold its clients' requests until it was told the routes of now (the stall
-//! fence, which a proxy announces in its statistics). Everything else counts as serving, above all
-//! a proxy that we cannot reach: its clients may.
+//! A migration step must not be taken while a proxy still serves the routes of the previous step.
+//! It need not wait for a proxy that cannot serve: a dead process, or a stalled one that will, when
+//! it resumes, hold its clients' requests until it has received the current routes (the stall
+//! fence, which a proxy announces in its statistics). Any other proxy counts as serving, in
+//! particular an unreachable one, because its clients may still reach it.
 //!
-//! A stopped process is told from a broken network by a probe: a call that its kernel took and
-//! that it has left without an answer for long enough; at the end its kernel must take connections
-//! still. A proxy that counts as silent was stopped for all of the time since, longer than its
-//! fence needs. Whatever answer comes, on whatever call, ends that.
+//! A probe distinguishes a stalled process from a broken network. It is a call that the proxy's
+//! kernel has accepted and that stays unanswered for long enough; afterwards the kernel must still
+//! accept connections. A proxy that counts as silent was stalled for that whole time, which is
+//! longer than its fence needs to trigger. A response to any call ends the silence.
 
 use std::time::Duration;
 
 use codis_core::time::Time;
 
-/// From when on an answer is late, and a probe is sought.
+/// A response that takes longer than this triggers a probe.
 pub const LATE: Duration = Duration::from_millis(300);
 /// How long a kernel may take to accept the connection of a probe.
 pub const ACCEPT_MAX: Duration = Duration::from_millis(300);
 
-/// What a proxy that is behind is to clients.
+/// Whether a proxy with outdated routes can serve clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Liveness {
-    /// It serves, or may: it answers, is slow, or cannot be reached from here.
+    /// It may be serving: it answers, is slow, or is unreachable from here.
     Serving,
-    /// It is stopped and fenced: it accepts connections and answers nothing.
+    /// It is stalled and fenced: it accepts connections but answers nothing.
     Silent {
         /// For how long it has left calls unanswered.
         since: Duration,
@@ -36,7 +35,7 @@ pub enum Liveness {
 }
 
 impl Liveness {
-    /// Whether what comes next must wait until the proxy is no longer behind.
+    /// Returns true if the next step must wait until the proxy has the current routes.
     pub const fn blocks(self) -> bool {
         match self {
             Self::Serving => true,
@@ -45,40 +44,41 @@ impl Liveness {
     }
 }
 
-/// What came of a call.
+/// The result of a call to the proxy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CallResult {
-    /// An answer, be it an error.
+    /// The proxy responded, possibly with an error.
     Answer,
-    /// Nobody listens.
+    /// The connection was refused.
     Refused,
-    /// No answer in time.
+    /// The call timed out.
     Timeout,
-    /// The call failed on the way.
+    /// The connection broke.
     Broken,
 }
 
-/// The signs.
+/// The evidence about one proxy's liveness.
 #[derive(Debug, Default)]
 pub struct Pulse {
-    /// A call has no answer, nor has any later one.
+    /// A call timed out, and no call has been answered since.
     unanswered: bool,
     refused: bool,
     probe: Option<Probe>,
-    /// The number of stalls for which the fence was lifted last; until then it is not armed.
+    /// The stall count at which the fence was last lifted. The fence is not armed before the first
+    /// lift.
     lifted: Option<u64>,
 }
 
-/// A call that the proxy's kernel took, and that has no answer.
+/// An unanswered call that the proxy's kernel has accepted.
 #[derive(Clone, Copy, Debug)]
 struct Probe {
     sent: Time,
-    /// It has waited for long enough, and the network still carries connections.
+    /// The probe has waited long enough, and the kernel still accepts connections.
     is_silence: bool,
 }
 
 impl Pulse {
-    /// A call has ended.
+    /// Handles the result of a call.
     pub const fn handle(&mut self, result: CallResult) {
         match result {
             CallResult::Answer => {
@@ -98,8 +98,8 @@ impl Pulse {
         }
     }
 
-    /// The proxy sent its figures. Gives the number of stalls for which its fence is to be lifted,
-    /// once it holds the newest routes.
+    /// Handles the proxy's statistics. Returns the stall count for which its fence must be lifted
+    /// once it has the newest routes.
     pub fn handle_stats(&mut self, stall_fence: bool, stalls: u64) -> Option<u64> {
         self.handle(CallResult::Answer);
         if !stall_fence {
@@ -109,12 +109,12 @@ impl Pulse {
         (self.lifted != Some(stalls)).then_some(stalls)
     }
 
-    /// The proxy lifted its fence, so from now on it is armed.
+    /// Records that the proxy has lifted its fence, which is armed from now on.
     pub const fn handle_lifted(&mut self, stalls: u64) {
         self.lifted = Some(stalls);
     }
 
-    /// The proxy's kernel took a call, which was sent at `sent`.
+    /// Records that the proxy's kernel has accepted a probe that was sent at `sent`.
     pub const fn handle_probe(&mut self, sent: Time) {
         self.probe = Some(Probe {
             sent,
@@ -122,30 +122,30 @@ impl Pulse {
         });
     }
 
-    /// That call has waited long enough, and the kernel has just taken a connection once more;
-    /// false when something else was heard meanwhile.
+    /// Records that the probe has waited long enough, and that the kernel has just accepted another
+    /// connection. Returns false if the probe was invalidated meanwhile.
     pub fn handle_silence(&mut self, sent: Time) -> bool {
         let probe = self.probe.as_mut();
         let counts = probe.filter(|probe| probe.sent == sent);
         counts.map(|probe| probe.is_silence = true).is_some()
     }
 
-    /// That call shows nothing any more.
+    /// Discards the probe that was sent at `sent`, which no longer proves anything.
     pub fn handle_probe_lost(&mut self, sent: Time) {
         self.probe.take_if(|probe| probe.sent == sent);
     }
 
-    /// Whether a call that counts is out.
+    /// Returns true if a valid probe is in flight.
     pub const fn has_probe(&self) -> bool {
         self.probe.is_some()
     }
 
-    /// Whether calls were left without an answer, or nobody listened, when last heard of.
+    /// Returns true if the latest calls timed out or their connections were refused.
     pub const fn is_quiet(&self) -> bool {
         self.unanswered || self.refused
     }
 
-    /// What the proxy is to clients now.
+    /// Returns the proxy's current liveness.
     pub fn liveness(&self, now: Time) -> Liveness {
         match self.probe {
             _ if self.refused => Liveness::Gone,
@@ -166,7 +166,7 @@ mod tests {
         Time::from_origin(Duration::from_millis(millis))
     }
 
-    /// One whose fence is armed, and which has left a probe of time 0 without an answer.
+    /// Returns a proxy whose fence is armed, and which has not answered a probe sent at time 0.
     fn silent() -> Pulse {
         let mut pulse = Pulse::default();
         pulse.handle_lifted(0);

@@ -1,7 +1,7 @@
 //! The acknowledgement mode of a product: which one applies, what prevents it, and the in-sync sets
 //! (`docs/design/0019-the-in-sync-set.md`).
 //!
-//! A change never leaves writes without both guards: the new one is in force before the old one
+//! A change of mode never leaves writes unprotected: the new mode is in force before the old one
 //! ends.
 
 use std::collections::BTreeMap;
@@ -26,13 +26,13 @@ pub struct Observed<'a> {
     pub product: &'a str,
     /// `proxy_write_ack` in `dashboard.toml`.
     pub file: WriteAck,
-    /// `ha_lease` is not off.
+    /// True unless `ha_lease` is off.
     pub has_leases: bool,
     /// The records.
     pub cluster: &'a Cluster,
-    /// By address.
+    /// The sentinels' statistics, by address.
     pub sentinels: &'a BTreeMap<String, SentinelStats>,
-    /// By token.
+    /// The proxies' statistics, by token.
     pub proxies: &'a BTreeMap<String, ProxyReport>,
     /// The other addresses of the servers.
     pub aliases: &'a Aliases,
@@ -52,7 +52,7 @@ pub fn unsupported(kind: &str, addr: &str) -> String {
     format!("{kind}-[{addr}] is {what}: upgrade or remove it")
 }
 
-/// Records whether the sentinels are to keep sets.
+/// Records whether the sentinels must maintain in-sync sets.
 pub fn set_sync(cluster: &Cluster, sync: bool) -> Edit {
     let fence = cluster.fence().clone();
     let sync = sync && fence.leases;
@@ -64,7 +64,7 @@ impl Observed<'_> {
         mode(self.cluster, self.file)
     }
 
-    /// Stores the mode of the product; `None` returns to `dashboard.toml`.
+    /// Stores the product's mode; `None` reverts to the mode in `dashboard.toml`.
     pub fn store(&self, write_ack: Option<WriteAck>) -> Edit {
         let mode = write_ack.unwrap_or(self.file);
         let obstacles = match mode {
@@ -78,7 +78,7 @@ impl Observed<'_> {
         Ok(vec![Change::PutFence(Fence { write_ack, ..fence })])
     }
 
-    /// Returns whether the sentinels should keep sets now.
+    /// Returns true if the sentinels should maintain in-sync sets now.
     pub fn wants_sets(&self) -> bool {
         let has_sets = self.cluster.fence().sync;
         match self.mode() {
@@ -87,7 +87,7 @@ impl Observed<'_> {
         }
     }
 
-    /// Returns the proxies that are to be sent the mode now.
+    /// Returns the proxies that must be sent the mode now.
     pub fn outdated_proxies(&self) -> Vec<&Proxy> {
         let mode = self.mode();
         if mode == WriteAck::Sync && !self.without_set(&self.sets()).is_empty() {
@@ -132,7 +132,8 @@ impl Observed<'_> {
         groups.chain(proxies).collect()
     }
 
-    /// Returns why sets cannot begin now. Only a monitor shows what a sentinel supports.
+    /// Returns why in-sync sets cannot be enabled yet. A sentinel shows that it supports them only
+    /// for a group that it monitors.
     fn not_ready(&self) -> Vec<String> {
         let obstacles = self.obstacles();
         let has_monitors = |addr: &String| {
@@ -186,7 +187,7 @@ impl Observed<'_> {
             .collect()
     }
 
-    /// Describes the sentinels without a monitor. The dashboard keeps older ones that way.
+    /// Describes the sentinels that monitor no group. The dashboard sends none to older versions.
     fn idle_sentinels(&self) -> Vec<String> {
         let has_servers = self.cluster.groups().any(|it| !it.servers.is_empty());
         let is_idle = |addr: &&String| {
@@ -235,7 +236,7 @@ impl Observed<'_> {
         Some(report.stats.as_ref()?.write_ack)
     }
 
-    /// Returns the proxies that report another number than `count`.
+    /// Returns the proxies that report a number other than `count`.
     fn other_than(&self, count: u8) -> impl Iterator<Item = &Proxy> {
         let differs = move |it: &&Proxy| {
             self.replicas_of(it)

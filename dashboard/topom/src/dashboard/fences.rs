@@ -1,4 +1,5 @@
-//! Raises the floors of groups at a majority of the sentinels.
+//! Raises the floor (the oldest slot table that may write) of groups at a majority of the
+//! sentinels.
 //!
 //! Once the fence of a held slot is complete, no covered proxy can write to the slot, and the
 //! masters on record were still the elected ones (`docs/design/0017-slot-fence.md`). Slots that are
@@ -30,7 +31,7 @@ const POLL_MAX: Duration = Duration::from_millis(20);
 /// The pause before the fence of a group whose slots were reassigned is retried.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// What is asked of the sentinels.
+/// The fence request that is sent to the sentinels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Order {
     group: u32,
@@ -51,7 +52,7 @@ struct Fence {
     order: Order,
     began: Time,
     replies: BTreeMap<String, Reply>,
-    /// The slots that wait for it; none if slots were reassigned without a migration.
+    /// The slots that wait for this fence; empty if slots were reassigned without a migration.
     slots: BTreeSet<u16>,
 }
 
@@ -104,7 +105,7 @@ impl Fences {
         has_begun
     }
 
-    /// Returns a fence for which no call was made yet: an earlier answer proves nothing about now.
+    /// Returns a fence for which no call was sent yet, because an earlier response may be outdated.
     fn fence(&mut self, cx: &Context, group: u32, floor: Revision) -> &mut Fence {
         let cluster = cx.records.cluster();
         let order = Order {
@@ -128,7 +129,7 @@ impl Fences {
         })
     }
 
-    /// Makes the calls that are due. Returns the slots whose fences have ended.
+    /// Sends the calls that are due. Returns the slots whose fences have finished.
     pub fn run(&mut self, cx: &mut Context) -> Vec<(u16, Result<(), String>)> {
         self.fence_reassigned(cx);
         let mut ended = Vec::new();
@@ -158,7 +159,7 @@ impl Fences {
         ended
     }
 
-    /// Drops the other fence of a slot that has failed.
+    /// Drops the second fence of a slot after its first one has failed.
     fn forget(&mut self, slot: u16) {
         self.open
             .retain(|_, fence| !(fence.slots.remove(&slot) && fence.slots.is_empty()));
@@ -185,7 +186,7 @@ impl Fences {
         }
     }
 
-    /// A sentinel has answered, or has not.
+    /// Handles a sentinel's response, or its timeout.
     pub fn handle(&mut self, now: Time, number: u64, sentinel: String, answer: Answer) {
         let Some(fence) = self.open.get_mut(&number) else {
             return;
@@ -214,7 +215,7 @@ impl Fences {
         fence.replies.insert(sentinel, reply);
     }
 
-    /// When to call [`Fences::run`] at the latest.
+    /// Returns when [`Fences::run`] must be called next.
     pub fn poll_timeout(&self) -> Option<Time> {
         let replies = self.open.values().flat_map(|fence| fence.replies.values());
         let polls = replies.filter_map(|reply| match reply {

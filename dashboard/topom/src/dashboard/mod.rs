@@ -1,13 +1,13 @@
-//! One dashboard as a value: who leads, the records, the proxies, slots on their way, promotions,
-//! orders to follow, and what the sentinels say.
+//! The dashboard as a pure state machine: leadership, records, proxies, migrations, promotions,
+//! sync actions, and the sentinels' reports.
 //!
-//! The problem: a dashboard talks to many peers, any of which may hang, and none may delay the
-//! rest. Were each of its jobs a task of its own, what they share would need locks, and no test
-//! could put them all through the same bad night twice. The idea: one value decides, and waits for
-//! nobody. The shell feeds it with what happened and carries out what it orders:
+//! A dashboard talks to many peers. Any of them may hang, and none may delay the others. With one
+//! task per job, shared state would need locks, and no test could replay a sequence of faults. So
+//! one value makes all decisions and never blocks. The shell feeds it inputs and executes its
+//! effects:
 //!
 //! 1. [`Dashboard::handle`] for each input that has arrived;
-//! 2. [`Dashboard::poll_effect`] until there is none: what several inputs change is one commit;
+//! 2. [`Dashboard::poll_effect`] until it returns `None`: a batch of inputs yields one commit;
 //! 3. wait for the next input, at most until [`Dashboard::poll_timeout`].
 //!
 //! ```text
@@ -16,11 +16,11 @@
 //!        +-------------------------------------------------------------------------------+
 //! ```
 //!
-//! What belongs to a term (`leading`) begins and ends with it. Each input first ends a term whose
-//! lease is over, so a process that was stopped orders nothing when it goes on.
+//! All state of a term (`leading`) is created and dropped with that term. Each input first ends a
+//! term whose lease has expired, so a process that was suspended sends nothing when it resumes.
 //!
-//! Invariants: nothing is acted on before it is stored; no order leaves without a lease; no part
-//! waits for what another part waits for.
+//! Invariants: no decision takes effect before it is stored; no call is sent without a valid leader
+//! lease; no part is blocked by what another part waits for.
 
 mod batch;
 mod calls;
@@ -63,33 +63,33 @@ pub use proxies::ProxyState;
 pub use sentinels::SentinelsState;
 pub use slots::SlotsState;
 
-/// How long what was asked for may take to be stored at the end.
+/// How long a shutdown waits for pending changes to be stored.
 const CLOSE_MAX: Duration = Duration::from_secs(5);
 
-/// How a dashboard is set.
+/// The settings of the state machine.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The name of the cluster.
     pub product: String,
-    /// How many slots there are; a simulation does with fewer.
+    /// The number of slots; simulations use fewer.
     pub slots: u16,
-    /// How proxies pass requests on for a slot that migrates.
+    /// How proxies forward requests for a migrating slot.
     pub forward_method: u8,
-    /// Slots that may be under way.
+    /// Limits on concurrent migrations.
     pub limits: Limits,
     /// How long a migrate command may take.
     pub migrate_max: Duration,
-    /// Orders to follow that are out at a time.
+    /// Maximum number of sync actions in flight.
     pub sync_parallel: usize,
-    /// A proxy that leaves a call without an answer for so long is stopped.
+    /// A proxy that leaves a call unanswered for this long counts as stalled.
     pub proxy_silent_max: Duration,
-    /// Changes that go into one commit.
+    /// Maximum number of changes per commit.
     pub commit_max: usize,
-    /// How long leases of proxies last; zero is off.
+    /// The duration of proxy leases; zero disables them.
     pub lease: Duration,
 }
 
-/// One dashboard.
+/// The state machine of one dashboard.
 #[derive(Debug)]
 pub struct Dashboard {
     settings: Settings,
@@ -99,16 +99,16 @@ pub struct Dashboard {
     /// The records of the term that is about to begin.
     loaded: Option<Box<Records>>,
     leading: Option<Leading>,
-    /// At the latest the last term ends then.
+    /// During shutdown, the deadline for ending the term.
     close_at: Option<Time>,
     last_call: u64,
     effects: VecDeque<Effect>,
-    /// Something happened since effects were polled.
+    /// True if an input was handled since effects were last polled.
     is_touched: bool,
 }
 
 impl Dashboard {
-    /// A dashboard that does not lead yet, and tries to at once.
+    /// Creates a dashboard that immediately tries to become the leader.
     pub fn new(now: Time, settings: Settings) -> Self {
         Self {
             settings,
@@ -124,7 +124,7 @@ impl Dashboard {
         }
     }
 
-    /// Takes in what happened.
+    /// Handles one input.
     pub fn handle(&mut self, now: Time, input: Input) {
         self.now = self.now.max(now);
         self.is_touched = true;
@@ -161,7 +161,7 @@ impl Dashboard {
                 status,
             } => self.in_term(|it| it.watchers.handle_sync_status(sentinel, revision, status)),
             Input::Leasing { floor, .. } if self.term().is_some_and(|it| it < floor.term) => {
-                // The store was emptied or restored, if no other dashboard leads.
+                // Another dashboard is the leader, or the store was emptied or restored.
                 let why = format!("a sentinel has the slot table {floor}");
                 self.leader.handle_refused(&why, Some(floor.term));
             }
@@ -175,7 +175,7 @@ impl Dashboard {
         }
     }
 
-    /// The next order to the shell.
+    /// Returns the next effect for the shell to execute.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         if self.effects.is_empty() && std::mem::take(&mut self.is_touched) {
             self.run();
@@ -183,60 +183,60 @@ impl Dashboard {
         self.effects.pop_front()
     }
 
-    /// When to call [`Dashboard::handle`] at the latest, with [`Input::Tick`].
+    /// Returns when [`Dashboard::handle`] must be called next, with [`Input::Tick`].
     pub fn poll_timeout(&self) -> Option<Time> {
         let leading = self.leading.as_ref().and_then(Leading::poll_timeout);
         let all = [self.leader.poll_timeout(), leading, self.close_at];
         all.into_iter().flatten().min()
     }
 
-    /// The term that it leads under.
+    /// Returns the current term, if this dashboard is the leader.
     pub fn term(&self) -> Option<Term> {
         self.leader.term()
     }
 
-    /// Whether it has ended and holds nothing.
+    /// Returns true once the dashboard has shut down and released the lock.
     pub fn is_closed(&self) -> bool {
         self.leader.is_closed()
     }
 
-    /// The newest records, if it leads.
+    /// Returns the newest records, if this dashboard is the leader.
     pub fn view(&self) -> Option<&View> {
         self.leading.as_ref().map(|it| it.cx.records.view())
     }
 
-    /// Whether all that was decided is stored.
+    /// Returns true if all decisions are stored.
     pub fn is_settled(&self) -> bool {
         let leading = self.leading.as_ref();
         leading.is_some_and(|it| it.cx.records.is_idle())
     }
 
-    /// How far each proxy is, by token.
+    /// Returns the state of each proxy, by token.
     pub fn proxies(&self) -> BTreeMap<String, ProxyState> {
         let leading = self.leading.as_ref();
         leading.map_or_else(BTreeMap::new, |it| it.cx.proxies.states(self.now))
     }
 
-    /// How far the slots on their way are.
+    /// Returns the progress of the migrations.
     pub fn slots(&self) -> SlotsState {
         let leading = self.leading.as_ref();
         leading.map_or_else(SlotsState::default, |it| it.slots.state())
     }
 
-    /// What the sentinels say.
+    /// Returns what the sentinels report.
     pub fn sentinels(&self) -> SentinelsState {
         let leading = self.leading.as_ref();
         leading.map_or_else(SentinelsState::default, |it| it.sentinels.state(self.now))
     }
 
-    /// For how long a promotion that was undone held its slots, at most, for proxies that did not
-    /// take the lock.
+    /// Returns the longest time for which a rolled-back promotion held its slots while it waited
+    /// for proxies to confirm the lock.
     pub fn waited_max(&self) -> Duration {
         let leading = self.leading.as_ref();
         leading.map_or(Duration::ZERO, |it| it.promotions.waited_max())
     }
 
-    /// Hands something to what belongs to the term, if there is one.
+    /// Calls `what` with the state of the current term, if there is one.
     fn in_term(&mut self, what: impl FnOnce(&mut Leading)) {
         let now = self.now;
         if let Some(leading) = self
@@ -249,7 +249,7 @@ impl Dashboard {
         }
     }
 
-    /// Ends for good: what was asked for before is stored first.
+    /// Begins the shutdown. Changes that were already requested are stored first.
     fn close(&mut self) {
         match &mut self.leading {
             Some(leading) => {
@@ -282,7 +282,8 @@ impl Dashboard {
         }
     }
 
-    /// Whether the last term can end: all is stored, or it takes too long.
+    /// Returns true if the shutdown can end the term: all changes are stored, or the deadline has
+    /// passed.
     fn is_over(&self) -> bool {
         let is_settled = self.is_settled();
         self.close_at.is_some_and(|at| is_settled || at <= self.now)
@@ -301,7 +302,7 @@ impl Dashboard {
                     self.last_call = leading.cx.calls.last();
                 }
                 self.close_at = None;
-                // Nothing leaves that belongs to the term.
+                // Discard the term's calls that were not sent yet.
                 let is_order = |effect: &Effect| matches!(effect, Effect::Call { .. });
                 self.effects.retain(|effect| !is_order(effect));
             }

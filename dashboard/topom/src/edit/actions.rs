@@ -1,4 +1,4 @@
-//! Slot actions: slots that go from group to group with their keys.
+//! Edits that queue and cancel migrations, which the records call slot actions.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -13,7 +13,7 @@ use crate::{Change, Cluster, Refusal};
 /// The longest pause between two migrate commands, in microseconds.
 const INTERVAL_MAX: i64 = 1_000_000;
 
-/// Queues a slot for a group.
+/// Queues a slot for migration to a group.
 pub fn create_action(cluster: &Cluster, sid: i64, gid: i64) -> Edit {
     let target = target(cluster, gid)?;
     let slot = slot(cluster, sid)?;
@@ -21,8 +21,8 @@ pub fn create_action(cluster: &Cluster, sid: i64, gid: i64) -> Edit {
     Ok(queue(cluster, [(slot, target)]))
 }
 
-/// Queues the first `num` slots of `from` that have no action; from group 0, those that are
-/// offline. To find fewer, or none, is fine.
+/// Queues the first `num` idle slots of group `from`; group 0 selects offline slots. It is not an
+/// error if there are fewer, or none.
 pub fn create_some(cluster: &Cluster, from: i64, gid: i64, num: i64) -> Edit {
     let target = target(cluster, gid)?;
     let num = usize::try_from(num).unwrap_or(0);
@@ -44,7 +44,7 @@ pub fn create_range(cluster: &Cluster, beg: i64, end: i64, gid: i64) -> Edit {
     Ok(queue(cluster, slots.into_iter().map(|slot| (slot, target))))
 }
 
-/// Queues the slots of a plan, which was made from the same cluster.
+/// Queues the slots of a plan, which must have been computed from the same cluster.
 pub fn queue_all(cluster: &Cluster, plan: &BTreeMap<u16, u32>) -> Edit {
     let slots = plan
         .iter()
@@ -53,7 +53,7 @@ pub fn queue_all(cluster: &Cluster, plan: &BTreeMap<u16, u32>) -> Edit {
     Ok(queue(cluster, slots))
 }
 
-/// Takes a slot out of the queue.
+/// Removes a slot from the queue.
 pub fn remove_action(cluster: &Cluster, sid: i64) -> Edit {
     let slot = slot(cluster, sid)?;
     match slot.action.state {
@@ -69,16 +69,16 @@ pub fn remove_action(cluster: &Cluster, sid: i64) -> Edit {
     }
 }
 
-/// Takes an action back, started or not. One that may have moved keys is turned round by the mover;
-/// until then the wish is on record. To cancel a slot on its way back sends it forth again.
+/// Cancels a migration, started or not. If keys may have migrated, the cancellation is stored and
+/// the mover reverses the migration. Cancelling a reversed migration reverses it again.
 pub fn cancel_action(cluster: &Cluster, sid: i64) -> Edit {
     let slot = slot(cluster, sid)?;
     match slot.action.state {
         ActionState::Nothing => Err(Refusal::ActionMissing(slot.id)),
         ActionState::Pending | ActionState::Preparing => Ok(vec![cleared(slot)]),
-        // No proxy has served it yet, and there are no keys to bring back.
+        // No proxy has served the slot yet, and there are no keys to migrate back.
         ActionState::Prepared if slot.group_id == 0 => Ok(vec![cleared(slot)]),
-        // A whole copy has taken its place, and what the source has is outdated.
+        // The target's copy is being served, and the source's keys are outdated.
         ActionState::Finished if has_copies(cluster, slot.group_id, slot.id) => {
             Err(Refusal::SlotMoved(slot.id))
         }
@@ -91,7 +91,7 @@ pub fn cancel_action(cluster: &Cluster, sid: i64) -> Edit {
     }
 }
 
-/// Cancels all actions of a range, or none. Slots that can only go forward keep theirs.
+/// Cancels all migrations in a range, or none. Migrations that cannot be reversed continue.
 pub fn cancel_range(cluster: &Cluster, beg: i64, end: i64) -> Edit {
     let (mut after, mut changes) = (cluster.clone(), Vec::new());
     for id in range(beg, end)? {
@@ -132,7 +132,7 @@ pub fn set_interval(cluster: &Cluster, micros: i64) -> Edit {
     put_actions(cluster, |actions| actions.interval = interval)
 }
 
-/// Stops or resumes the start of actions and the moving of keys.
+/// Pauses or resumes both pending and running migrations.
 pub fn set_disabled(cluster: &Cluster, disabled: bool) -> Edit {
     put_actions(cluster, |actions| actions.disabled = disabled)
 }
@@ -147,20 +147,20 @@ fn put_actions(cluster: &Cluster, set: impl FnOnce(&mut SlotActions)) -> Edit {
     }
 }
 
-/// Forgets the wish to cancel a slot's action, when there is one.
+/// Removes the stored cancellation of a slot's migration, if there is one.
 pub(crate) fn without_cancel(cluster: &Cluster, slot: u16) -> Option<Change> {
     let mut actions = cluster.slot_actions().clone();
     let wished = actions.cancelled.remove(&slot);
     wished.map(|_| Change::PutSlotActions(actions))
 }
 
-/// Whether a group may have keys of a slot that nobody is served from.
+/// Returns true if a group may have keys of a slot that it does not serve.
 pub(crate) fn has_copies(cluster: &Cluster, group: u32, slot: u16) -> bool {
     let copies = cluster.slot_actions().copies.get(&group);
     copies.is_some_and(|slots| slots.contains(&slot))
 }
 
-/// The group that slots are to go to: it exists and has a server.
+/// Validates the target group: it must exist and have a server.
 fn target(cluster: &Cluster, gid: i64) -> Result<u32, Refusal> {
     let group = cluster.group(group_id(gid)?)?;
     if group.servers.is_empty() {
@@ -198,7 +198,7 @@ fn movable(slot: &SlotMapping, target: u32) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// The slots as pending actions, behind all that there are.
+/// Appends the slots to the queue as pending migrations.
 fn queue<'a>(
     cluster: &Cluster,
     slots: impl IntoIterator<Item = (&'a SlotMapping, u32)>,

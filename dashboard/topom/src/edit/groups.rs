@@ -1,4 +1,4 @@
-//! Groups as a whole.
+//! Edits of whole groups.
 
 use codis_core::model::Group;
 
@@ -8,12 +8,12 @@ use crate::{Change, Cluster, Refusal};
 /// The highest group id.
 const GROUP_ID_MAX: i64 = 9999;
 
-/// A group id as an operator typed it, for a group that should exist.
+/// Validates an operator's id of a group that should exist.
 pub fn group_id(typed: i64) -> Result<u32, Refusal> {
     u32::try_from(typed).map_err(|_| Refusal::GroupMissing(typed))
 }
 
-/// A new, empty group.
+/// Creates an empty group.
 pub fn create_group(cluster: &Cluster, typed: i64) -> Edit {
     if !(1..=GROUP_ID_MAX).contains(&typed) {
         return Err(Refusal::GroupIdOutOfRange(typed));
@@ -34,7 +34,7 @@ pub fn remove_group(cluster: &Cluster, id: u32) -> Edit {
         return Err(Refusal::GroupNotEmpty(id));
     }
     let mut actions = cluster.slot_actions().clone();
-    // Its servers are somebody else's by now.
+    // Its former servers may be in use elsewhere, so no keys may be deleted there.
     let forgotten = actions.copies.get(&id).cloned();
     for slot in forgotten.iter().flatten() {
         actions.forget_copy(id, *slot);
@@ -46,12 +46,12 @@ pub fn remove_group(cluster: &Cluster, id: u32) -> Edit {
         .collect())
 }
 
-/// Records that the proxies hold the group's newest form.
+/// Records that all proxies have the group's newest state.
 pub fn mark_synced(cluster: &Cluster, id: u32) -> Edit {
     mark(cluster, id, false)
 }
 
-/// Records that some proxy may hold an older form of the group.
+/// Records that a proxy may have an older state of the group.
 pub fn mark_out_of_sync(cluster: &Cluster, id: u32) -> Edit {
     mark(cluster, id, true)
 }

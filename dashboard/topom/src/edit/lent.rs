@@ -1,5 +1,5 @@
-//! Settings of servers that are changed for a time, and what they were, so that they are given back
-//! even by a dashboard that starts in the middle.
+//! Records the original values of server settings that are changed temporarily, so that even a
+//! dashboard that takes over midway can restore them.
 
 use std::collections::BTreeMap;
 
@@ -8,13 +8,13 @@ use codis_core::records::GroupTopology;
 use super::Edit;
 use crate::{Change, Cluster};
 
-/// What was changed, and why.
+/// Which setting was changed, and why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lent {
-    /// The replica priority, by a promotion through stock sentinels: they prefer its candidate.
+    /// The replica priority, changed so that stock sentinels prefer the candidate of a promotion.
     Promotion,
-    /// The replica priority of an *unlisted replica*, a server that is not of the group and follows
-    /// its master. It is 0, by which no sentinel promotes it.
+    /// The replica priority of an *unlisted replica*: a server that replicates the group's master
+    /// but is not in the group. It is set to 0, so that no sentinel promotes it.
     Unlisted,
     /// `min-replicas-to-write`, for `proxy_write_ack`.
     MinReplicas,
@@ -30,13 +30,13 @@ impl Lent {
     }
 }
 
-/// What is to be given back in a group, by server.
+/// Returns the values to restore in a group, by server.
 pub fn lent(cluster: &Cluster, group: u32, what: Lent) -> BTreeMap<String, u32> {
     let mut held = all_lent(cluster, group);
     std::mem::take(what.of(&mut held))
 }
 
-/// All that is to be given back in a group, for its next topology.
+/// Returns all values to restore in a group, for its next topology.
 pub(crate) fn all_lent(cluster: &Cluster, group: u32) -> GroupTopology {
     let held = cluster.topology(group);
     held.map_or_else(GroupTopology::default, |held| GroupTopology {
@@ -47,7 +47,7 @@ pub(crate) fn all_lent(cluster: &Cluster, group: u32) -> GroupTopology {
     })
 }
 
-/// Remembers what servers had. What is remembered already is older, and stands.
+/// Stores the servers' original values. A value that is already stored is older, and is kept.
 pub fn lend(
     cluster: &Cluster,
     group: u32,
@@ -63,7 +63,7 @@ pub fn lend(
     })
 }
 
-/// Forgets servers that have theirs again.
+/// Removes the stored values of servers whose setting has been restored.
 pub fn give_back(cluster: &Cluster, group: u32, what: Lent, servers: &[String], at: &str) -> Edit {
     store(cluster, group, at, |held| {
         what.of(held).retain(|addr, _| !servers.contains(addr));

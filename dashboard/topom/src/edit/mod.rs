@@ -1,6 +1,8 @@
-//! Edits by an operator: each is checked against the cluster and comes back as record changes.
+//! An operator's edits. Each is validated against the cluster and returned as a list of record
+//! changes.
 //!
-//! The checks run in the order of the original, so that the same mistake gets the same words.
+//! The checks run in the same order as in Codis 3.2, so that the same mistake produces the same
+//! error.
 
 mod actions;
 mod groups;
@@ -36,10 +38,10 @@ use codis_core::model::{ActionState, Group};
 
 use crate::{Change, Cluster, Refusal};
 
-/// What an edit comes to.
+/// The result of an edit: the changes to store, or a refusal.
 pub type Edit = Result<Vec<Change>, Refusal>;
 
-/// The group, unless a promotion owns it.
+/// Returns the group, unless a promotion is in progress in it.
 fn quiet_group(cluster: &Cluster, id: u32) -> Result<&Group, Refusal> {
     let group = cluster.group(id)?;
     if group.promoting.state == ActionState::Nothing {
@@ -49,7 +51,8 @@ fn quiet_group(cluster: &Cluster, id: u32) -> Result<&Group, Refusal> {
     }
 }
 
-/// Flags the sentinels as out of step, when there are any: the set of servers to watch changed.
+/// Marks the sentinels, if there are any, as out of sync, because the set of servers to monitor has
+/// changed.
 fn sentinels_out_of_sync(cluster: &Cluster) -> Option<Change> {
     cluster.has_sentinels().then(|| {
         let mut sentinel = cluster.sentinel().clone();

@@ -13,8 +13,8 @@ pub fn create_proxy(cluster: &Cluster, proxy: Proxy) -> Edit {
     online_proxy(cluster, proxy)
 }
 
-/// Registers a proxy, or refreshes the record of a known one, which keeps its id. It stays, even if
-/// it was being removed.
+/// Registers a proxy, or refreshes the record of a known one, which keeps its id. This cancels a
+/// pending removal.
 pub fn online_proxy(cluster: &Cluster, proxy: Proxy) -> Edit {
     let known = cluster.proxy(&proxy.token).ok();
     let next = || cluster.proxies().map(|p| p.id).max().unwrap_or(0) + 1;
@@ -25,8 +25,8 @@ pub fn online_proxy(cluster: &Cluster, proxy: Proxy) -> Edit {
     Ok(put.into_iter().chain(stays).collect())
 }
 
-/// Puts on record that a proxy is about to be told to end, and is to go then; with `force`, even if
-/// it does not answer.
+/// Records that a proxy is about to be shut down and then removed; with `force`, even if it does
+/// not answer.
 pub fn leave_proxy(cluster: &Cluster, token: &str, force: bool) -> Edit {
     let proxy = cluster.proxy(token)?;
     let mut leaving = cluster.leaving_proxies().clone();
@@ -36,12 +36,12 @@ pub fn leave_proxy(cluster: &Cluster, token: &str, force: bool) -> Edit {
     Ok(vec![Change::PutLeavingProxies(leaving)])
 }
 
-/// The proxy is not removed after all.
+/// Cancels the removal of a proxy.
 pub fn keep_proxy(cluster: &Cluster, token: &str) -> Edit {
     Ok(without_leaving(cluster, token).into_iter().collect())
 }
 
-/// Forgets a proxy.
+/// Deletes a proxy's record.
 pub fn remove_proxy(cluster: &Cluster, token: &str) -> Edit {
     let proxy = cluster.proxy(token)?;
     let gone = Change::DeleteProxy(proxy.token.clone());

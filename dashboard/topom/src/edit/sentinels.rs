@@ -7,7 +7,7 @@ use codis_core::records::LeavingSentinels;
 use super::Edit;
 use crate::{Change, Cluster, Refusal};
 
-/// Adds a sentinel that answered. If it was to forget the product, it no longer is.
+/// Adds a sentinel that has answered. This cancels a pending removal.
 pub fn add_sentinel(cluster: &Cluster, addr: &str) -> Edit {
     if !addr.parse::<Addr>().is_ok_and(|addr| addr.port() > 0) {
         return Err(Refusal::BadSentinelAddress);
@@ -23,8 +23,8 @@ pub fn add_sentinel(cluster: &Cluster, addr: &str) -> Edit {
     Ok(changes)
 }
 
-/// Drops a sentinel from the list. Until [`sentinel_left`] it is on record that it is to forget the
-/// product: nobody else would tell it so if this dashboard did not get that far.
+/// Removes a sentinel from the list. Until [`sentinel_left`], the records note that it must stop
+/// monitoring the product, so that the next leader can finish the removal.
 pub fn remove_sentinel(cluster: &Cluster, addr: &str) -> Edit {
     let mut sentinel = cluster.sentinel().clone();
     let before = sentinel.servers.len();
@@ -42,7 +42,7 @@ pub fn remove_sentinel(cluster: &Cluster, addr: &str) -> Edit {
     ])
 }
 
-/// Records that a sentinel that was dropped has forgotten the product, or need not.
+/// Records that a removed sentinel has stopped monitoring the product, or does not need to.
 pub fn sentinel_left(cluster: &Cluster, addr: &str) -> Edit {
     Ok(without_leaving(cluster, addr).into_iter().collect())
 }
@@ -54,7 +54,7 @@ fn without_leaving(cluster: &Cluster, addr: &str) -> Option<Change> {
     (servers.len() < before).then_some(Change::PutLeaving(LeavingSentinels { servers }))
 }
 
-/// Records whether sentinels and proxies hold what the records say.
+/// Records whether sentinels and proxies are in sync with the records.
 pub fn mark_sentinels(cluster: &Cluster, out_of_sync: bool) -> Edit {
     let held = cluster.sentinel();
     if held.out_of_sync == out_of_sync {

@@ -8,7 +8,7 @@ use super::{Edit, quiet_group, sentinels_out_of_sync};
 use crate::cluster::place_of;
 use crate::{Change, Cluster, Refusal};
 
-/// Checks what can be checked before the server itself is asked.
+/// Runs the checks that do not need to contact the server.
 pub fn check_add_server(cluster: &Cluster, id: u32, addr: &str) -> Result<(), Refusal> {
     if !addr.parse::<Addr>().is_ok_and(|addr| addr.port() > 0) {
         return Err(Refusal::BadServerAddress);
@@ -21,8 +21,9 @@ pub fn check_add_server(cluster: &Cluster, id: u32, addr: &str) -> Result<(), Re
 
 /// Adds a server at the end of a group.
 ///
-/// The first server of a group whose id was used before is a change of master that no election
-/// made, so it gets the next epoch: a proxy never moves a master at an epoch that it holds already.
+/// Adding the first server to a group whose id was used before changes the master without an
+/// election, so it raises the epoch: a proxy never changes a master at an epoch that it already
+/// has.
 pub fn add_server(cluster: &Cluster, id: u32, addr: &str, datacenter: &str, at: &str) -> Edit {
     check_add_server(cluster, id, addr)?;
     let mut group = quiet_group(cluster, id)?.clone();
@@ -49,7 +50,7 @@ pub fn add_server(cluster: &Cluster, id: u32, addr: &str, datacenter: &str, at: 
     Ok(changes)
 }
 
-/// Takes a server out of a group; the Redis process is left alone.
+/// Removes a server from a group; the Redis process keeps running.
 pub fn remove_server(cluster: &Cluster, id: u32, addr: &str) -> Edit {
     let group = cluster.group(id)?;
     let at = place(group, addr)?;
@@ -65,7 +66,7 @@ pub fn remove_server(cluster: &Cluster, id: u32, addr: &str) -> Edit {
     Ok(changes)
 }
 
-/// Lets proxies read from a server, or stops them.
+/// Allows or forbids proxies to read from a server.
 pub fn replica_groups(cluster: &Cluster, id: u32, addr: &str, enabled: bool) -> Edit {
     let group = cluster.group(id)?;
     let at = place(group, addr)?;
@@ -75,7 +76,8 @@ pub fn replica_groups(cluster: &Cluster, id: u32, addr: &str, enabled: bool) -> 
     Ok(vec![Change::PutGroup(group)])
 }
 
-/// The same for every server of every group; a promoting group refuses it for all.
+/// Allows or forbids reads from all servers. It is refused if any group has a promotion in
+/// progress.
 pub fn replica_groups_all(cluster: &Cluster, enabled: bool) -> Edit {
     if let Some(busy) = cluster
         .groups()
@@ -102,7 +104,7 @@ pub fn replica_groups_all(cluster: &Cluster, enabled: bool) -> Edit {
         .collect())
 }
 
-/// The place of a server, or the refusal that says which group lacks it.
+/// Returns the index of a server in its group, or a refusal that names the group.
 pub(crate) fn place(group: &Group, addr: &str) -> Result<usize, Refusal> {
     place_of(group, addr).ok_or_else(|| Refusal::NotInGroup {
         group: group.id,

@@ -1,4 +1,4 @@
-//! Slots given to groups without a migration.
+//! Edits that assign slots to groups without a migration.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,14 +8,15 @@ use super::Edit;
 use super::actions::has_copies;
 use crate::{Change, Cluster, Refusal};
 
-/// Gives slots to groups, keys or not. A slot under migration is refused: its keys would be
-/// stranded on the source.
+/// Assigns slots to groups, regardless of their keys. A migrating slot is refused, because its keys
+/// would be stranded on the source.
 pub fn assign_slots(cluster: &Cluster, wanted: &[SlotMapping]) -> Edit {
     assign_doubted_slots(cluster, wanted, &BTreeSet::new())
 }
 
-/// The same, where the owners of the `doubted` slots may have lost their copies. Assigning such a
-/// slot to its owner permits the sweep of the old keys; assigning it back serves them again.
+/// Like [`assign_slots`], but the owners of the `doubted` slots may have lost their copies.
+/// Assigning such a slot to its owner permits the sweep of the old keys; assigning it back serves
+/// them again.
 pub fn assign_doubted_slots(
     cluster: &Cluster,
     wanted: &[SlotMapping],
@@ -55,12 +56,12 @@ pub fn assign_doubted_slots(
         );
     }
     let groups = touched.into_values().map(Change::PutGroup);
-    // The marks go last: without them, keys that no group serves yet would be deleted.
+    // The marks are removed last: without them, keys that no group serves yet would be deleted.
     let settled = (actions != *cluster.slot_actions()).then_some(Change::PutSlotActions(actions));
     Ok(groups.chain(slots).chain(settled).collect())
 }
 
-/// Takes slots from their groups, keys or not.
+/// Takes slots offline, regardless of their keys.
 pub fn offline_slots(cluster: &Cluster, wanted: &[SlotMapping]) -> Edit {
     for slot in wanted {
         let held = cluster.slot(slot.id)?;
@@ -81,7 +82,7 @@ fn assigned(id: u16, group_id: u32) -> Change {
     })
 }
 
-/// What is asked for carries no action of its own.
+/// Checks that a requested mapping has no `action`.
 fn without_action(slot: &SlotMapping) -> Result<(), Refusal> {
     let state = slot.action.state;
     if state == ActionState::Nothing {
@@ -94,7 +95,7 @@ fn without_action(slot: &SlotMapping) -> Result<(), Refusal> {
     }
 }
 
-/// What is held has no action queued or running.
+/// Checks that a stored slot has no queued or running migration.
 fn idle(held: &SlotMapping) -> Result<(), Refusal> {
     if held.action.state == ActionState::Nothing {
         Ok(())

@@ -1,11 +1,11 @@
-//! Orders that a server follow its group's master.
+//! Sync actions: queued commands that make a server replicate its group's master.
 
 use codis_core::model::{ActionState, Group, ServerAction};
 
 use super::{Edit, quiet_group};
 use crate::{Change, Cluster, Refusal};
 
-/// Queues an order behind all others.
+/// Appends a sync action to the queue.
 pub fn create_sync(cluster: &Cluster, addr: &str) -> Edit {
     let (group, at) = server(cluster, addr)?;
     quiet_group(cluster, group.id)?;
@@ -29,7 +29,7 @@ pub fn create_sync(cluster: &Cluster, addr: &str) -> Edit {
     )])
 }
 
-/// Forgets an order, or the mark that a finished one left.
+/// Removes a sync action, or the result of a finished one.
 pub fn remove_sync(cluster: &Cluster, addr: &str) -> Edit {
     let (group, at) = server(cluster, addr)?;
     quiet_group(cluster, group.id)?;

@@ -1,4 +1,4 @@
-//! Slots that move as whole copies, between any two servers.
+//! Migration by copying whole slots, which works between any two servers.
 //!
 //! ```text
 //! preparing: target emptied --> copied, followed --> held, complete --> finished --> none
@@ -20,12 +20,12 @@ use super::slot::{Move, Next, State};
 use super::{Act, Effect, SlotCopy, plan};
 use crate::Cluster;
 
-/// The state of a copy. It is lost with the process, and with a change of either master.
+/// The state of a copy. It is reset by a restart of the dashboard and by a change of either master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Copy {
     /// The target may have old keys.
     Stale,
-    /// The target has no outdated keys: none at all, or a copy that its replicas may lack.
+    /// The target has no outdated keys: none at all, or a copy that its replicas may not have yet.
     Empty,
     /// The target has all keys, and receives their changes.
     Followed,
@@ -49,7 +49,7 @@ pub fn wait_for_replicas(moves: &mut BTreeMap<u16, Move>, failed: u16) {
 }
 
 impl Move {
-    /// The next step of a slot that is copied.
+    /// Returns the next step of a slot that is copied.
     pub fn copy(&mut self, cluster: &Cluster, record: &SlotMapping, gates: &mut Gates) -> Next {
         let held = cluster.is_held(record.id);
         self.look_at_masters(cluster, record);
@@ -99,8 +99,8 @@ impl Move {
         }
     }
 
-    /// Whether the slot is held, or its last record is about to be stored: clients of slots that
-    /// were held now would wait for that commit too. A slot that has failed delays no other one.
+    /// Returns true if the slot is held, or its last record is about to be stored: clients of any
+    /// slot held now would have to wait for that commit too. A failed slot delays no other slot.
     pub fn is_flipping(&self, cluster: &Cluster, slot: u16) -> bool {
         let is_finished = |it: &SlotMapping| it.action.state == ActionState::Finished;
         self.copy != Copy::Stale
@@ -109,7 +109,7 @@ impl Move {
                 || (self.failures == 0 && cluster.slot(slot).is_ok_and(is_finished)))
     }
 
-    /// Makes the copy stale if one of the masters has changed.
+    /// Marks the copy as stale if either master has changed.
     pub fn look_at_masters(&mut self, cluster: &Cluster, record: &SlotMapping) {
         let groups = [record.group_id, record.action.target_id];
         let masters = groups.map(|group| cluster.master(group));
@@ -124,7 +124,7 @@ impl Move {
         Next::Do(Effect::Sweep { slot, server })
     }
 
-    /// Deletes the outdated keys of a slot without an action.
+    /// Deletes the outdated keys of a slot that is not migrating.
     pub fn clean(&mut self, cluster: &Cluster, record: &SlotMapping) -> Next {
         let mut groups = cluster.slot_actions().groups_with_copies(record.id);
         let Some(group) = groups.next() else {
@@ -142,7 +142,8 @@ impl Move {
         self.sweep(record.id, server.to_owned())
     }
 
-    /// Whether a copy runs for a record or masters that have changed.
+    /// Returns true if a copy is running although the slot's record or one of the masters has
+    /// changed.
     pub fn is_astray(&self, cluster: &Cluster, record: &SlotMapping) -> bool {
         let groups = [record.group_id, record.action.target_id];
         let masters = || groups.map(|group| cluster.master(group));
@@ -150,7 +151,7 @@ impl Move {
             && (record.action.state != ActionState::Preparing || self.masters != masters())
     }
 
-    /// Drops a copy that runs.
+    /// Abandons the running copy.
     pub fn abandon(&mut self) {
         self.copy = Copy::Stale;
         self.state = State::Open;
