@@ -281,18 +281,18 @@ pub struct Restore {
 impl Command {
     /// Returns true if `--watch` may repeat the command.
     pub const fn can_be_watched(&self) -> bool {
-        use DashboardCommand as Asked;
+        use DashboardCommand as Cmd;
         matches!(
             self,
             Self::Dashboard(
-                Asked::Status
-                    | Asked::Failovers { .. }
-                    | Asked::Audit(_)
-                    | Asked::Slowlog { .. }
-                    | Asked::Group(GroupCommand::List)
-                    | Asked::Slots(SlotsCommand::List)
-                    | Asked::Proxy(ProxyCommand::List)
-                    | Asked::Sentinel(SentinelCommand::List)
+                Cmd::Status
+                    | Cmd::Failovers { .. }
+                    | Cmd::Audit(_)
+                    | Cmd::Slowlog { .. }
+                    | Cmd::Group(GroupCommand::List)
+                    | Cmd::Slots(SlotsCommand::List)
+                    | Cmd::Proxy(ProxyCommand::List)
+                    | Cmd::Sentinel(SentinelCommand::List)
             )
         )
     }

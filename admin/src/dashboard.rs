@@ -33,7 +33,7 @@ use crate::output::Answer;
 use crate::verbose_client::{VerboseClient, is_locked};
 
 /// How long a dashboard may take to identify itself before the next one is tried.
-const MEET_MAX: Duration = Duration::from_secs(5);
+const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
 /// How long `--reload` waits for a new leader after a restore has ended the previous term.
 const NEW_TERM_MAX: Duration = Duration::from_secs(15);
 const NEW_TERM_POLL: Duration = Duration::from_millis(100);
@@ -58,13 +58,13 @@ pub async fn run(
     command: &DashboardCommand,
     common: &Common,
 ) -> anyhow::Result<Answer> {
-    use DashboardCommand as Asked;
+    use DashboardCommand as Cmd;
     let addrs = addresses::parse(common.dashboard.as_deref().unwrap_or_default())?;
     let as_json = common.output == Format::Json;
     let connected = Dashboard::connect(client, addrs).await;
     match command {
-        Asked::Status => status::run(connected, common.watch.is_none()).await,
-        Asked::Ack {
+        Cmd::Status => status::run(connected, common.watch.is_none()).await,
+        Cmd::Ack {
             finding,
             note,
             undo,
@@ -75,19 +75,19 @@ pub async fn run(
                 "findings/ack"
             };
             connected?
-                .put_noted(call, &[finding], note.as_deref())
+                .put_with_note(call, &[finding], note.as_deref())
                 .await
         }
-        Asked::Failovers { group, has_header } => {
+        Cmd::Failovers { group, has_header } => {
             failovers::run(&connected?, *group, *has_header).await
         }
-        Asked::Audit(filter) => logs::audit(&connected?, filter).await,
-        Asked::Slowlog { limit } => logs::slow(&connected?, *limit).await,
-        Asked::Group(command) => groups::run(&connected?, command).await,
-        Asked::Slots(command) => slots::run(&connected?, command, as_json).await,
-        Asked::Proxy(command) => proxies::run(&connected?, command, as_json).await,
-        Asked::Sentinel(command) => sentinels::run(&connected?, command).await,
-        Asked::Import(ImportCommand::Run {
+        Cmd::Audit(filter) => logs::audit(&connected?, filter).await,
+        Cmd::Slowlog { limit } => logs::slow(&connected?, *limit).await,
+        Cmd::Group(command) => groups::run(&connected?, command).await,
+        Cmd::Slots(command) => slots::run(&connected?, command, as_json).await,
+        Cmd::Proxy(command) => proxies::run(&connected?, command, as_json).await,
+        Cmd::Sentinel(command) => sentinels::run(&connected?, command).await,
+        Cmd::Import(ImportCommand::Run {
             source,
             cut_over,
             dry_run,
@@ -99,21 +99,21 @@ pub async fn run(
             };
             import::run(&connected?, source, options).await
         }
-        Asked::Import(ImportCommand::Verify(source)) => import::verify(&connected?, source).await,
-        Asked::WriteAck { mode } => write_ack::run(&connected?, mode).await,
-        Asked::Overview(part) => connected?.overview(part.as_deref()).await,
-        Asked::Listing(Listing::GroupRecords) => {
+        Cmd::Import(ImportCommand::Verify(source)) => import::verify(&connected?, source).await,
+        Cmd::WriteAck { mode } => write_ack::run(&connected?, mode).await,
+        Cmd::Overview(part) => connected?.overview(part.as_deref()).await,
+        Cmd::Listing(Listing::GroupRecords) => {
             Answer::json(&connected?.stats().await?.group.models)
         }
-        Asked::Listing(Listing::ProxyRecords) => {
+        Cmd::Listing(Listing::ProxyRecords) => {
             Answer::json(&connected?.stats().await?.proxy.models)
         }
-        Asked::Listing(Listing::Servers) => listings::groups(&connected?).await,
-        Asked::Listing(Listing::Proxies) => listings::proxies(&connected?).await,
-        Asked::Listing(Listing::Slots) => slots::status(&connected?).await,
-        Asked::Shutdown => connected?.put("shutdown", &[]).await,
-        Asked::Reload => connected?.reload().await,
-        Asked::LogLevel(level) => connected?.put("loglevel", &[level]).await,
+        Cmd::Listing(Listing::Servers) => listings::groups(&connected?).await,
+        Cmd::Listing(Listing::Proxies) => listings::proxies(&connected?).await,
+        Cmd::Listing(Listing::Slots) => slots::status(&connected?).await,
+        Cmd::Shutdown => connected?.put("shutdown", &[]).await,
+        Cmd::Reload => connected?.reload().await,
+        Cmd::LogLevel(level) => connected?.put("loglevel", &[level]).await,
     }
 }
 
@@ -128,7 +128,7 @@ impl Dashboard {
     async fn connect(client: VerboseClient, addrs: Vec<String>) -> anyhow::Result<Self> {
         let mut failures = Vec::new();
         for (index, addr) in addrs.iter().enumerate() {
-            match meet(&client, addr).await {
+            match handshake(&client, addr).await {
                 Ok(xauth) => {
                     let current = Cell::new(index);
                     return Ok(Self {
@@ -151,17 +151,16 @@ impl Dashboard {
         })
     }
 
-    /// Calls the current dashboard, then the others in turn while `goes_on` returns true for the
-    /// error.
-    async fn ask<T>(
+    /// Calls the current dashboard, then the others in turn while `should_retry` accepts the error.
+    async fn call_with_retry<T>(
         &self,
         call: impl AsyncFn(&str) -> Result<T, ClientError>,
-        goes_on: fn(&ClientError) -> bool,
+        should_retry: fn(&ClientError) -> bool,
     ) -> Result<T, ClientError> {
         let mut index = self.current.get();
         let mut outcome = call(&self.addrs[index]).await;
         for _ in 1..self.addrs.len() {
-            if !outcome.as_ref().is_err_and(goes_on) {
+            if !outcome.as_ref().is_err_and(should_retry) {
                 break;
             }
             index = (index + 1) % self.addrs.len();
@@ -176,9 +175,9 @@ impl Dashboard {
     }
 
     async fn get_path<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
-        self.ask(
+        self.call_with_retry(
             async |addr: &str| self.client.get(addr, path).await,
-            is_lost,
+            can_retry_read,
         )
         .await
     }
@@ -202,16 +201,16 @@ impl Dashboard {
     /// Sends a change to `path` and returns the dashboard's response.
     async fn put_path<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
         let put = async |addr: &str| self.client.put(addr, path).await;
-        self.ask(put, is_refused_unseen).await
+        self.call_with_retry(put, had_no_effect).await
     }
 
     /// Sends a change.
     async fn put(&self, call: &str, parameters: &[&str]) -> anyhow::Result<Answer> {
-        self.put_noted(call, parameters, None).await
+        self.put_with_note(call, parameters, None).await
     }
 
     /// Sends a change, with an optional note for other operators.
-    async fn put_noted(
+    async fn put_with_note(
         &self,
         call: &str,
         parameters: &[&str],
@@ -219,7 +218,7 @@ impl Dashboard {
     ) -> anyhow::Result<Answer> {
         let query = note.map(|note| format!("?note={}", percent_encoded(note)));
         let path = self.path(call, parameters) + &query.unwrap_or_default();
-        let _: Value = advised(self.put_path(&path).await).with_context(|| {
+        let _: Value = with_advice(self.put_path(&path).await).with_context(|| {
             let parameters = parameters.join(" ");
             format!("{call} {parameters}").trim_end().to_owned()
         })?;
@@ -254,7 +253,9 @@ impl Dashboard {
         let path = format!("/api/topom/stats/{}", self.xauth);
         let client = self.client.fresh_only();
         let get = async |addr: &str| client.get(addr, &path).await;
-        self.ask(get, is_lost).await.context("cannot read stats")
+        self.call_with_retry(get, can_retry_read)
+            .await
+            .context("cannot read stats")
     }
 
     /// Returns the overview, or a part of it, as raw JSON, which preserves the fields of other
@@ -273,8 +274,8 @@ impl Dashboard {
 }
 
 /// Reads the product name from a dashboard, and returns the `xauth` if the dashboard accepts it.
-async fn meet(client: &VerboseClient, addr: &str) -> Result<String, ClientError> {
-    let client = client.within(MEET_MAX);
+async fn handshake(client: &VerboseClient, addr: &str) -> Result<String, ClientError> {
+    let client = client.within(HANDSHAKE_MAX);
     let model: Topom = client.get(addr, "/api/topom/model").await?;
     let xauth = xauth::dashboard(&model.product_name);
     let _: String = client
@@ -285,7 +286,7 @@ async fn meet(client: &VerboseClient, addr: &str) -> Result<String, ClientError>
 
 /// Returns true if a call certainly changed nothing: it was not sent, or it reached a dashboard
 /// that is not the leader.
-fn is_refused_unseen(error: &ClientError) -> bool {
+fn had_no_effect(error: &ClientError) -> bool {
     let idle = |text: &str| {
         text.starts_with("topom is not online") || text.starts_with("use of closed topom")
     };
@@ -293,8 +294,8 @@ fn is_refused_unseen(error: &ClientError) -> bool {
 }
 
 /// Returns true if a failed read may succeed on another dashboard.
-fn is_lost(error: &ClientError) -> bool {
-    is_refused_unseen(error)
+fn can_retry_read(error: &ClientError) -> bool {
+    had_no_effect(error)
         || matches!(
             error,
             ClientError::Timeout { .. } | ClientError::Broken { .. }
@@ -302,7 +303,7 @@ fn is_lost(error: &ClientError) -> bool {
 }
 
 /// Adds advice to those errors of a change that have none.
-fn advised<T>(outcome: Result<T, ClientError>) -> anyhow::Result<T> {
+fn with_advice<T>(outcome: Result<T, ClientError>) -> anyhow::Result<T> {
     outcome.map_err(|error| {
         let advice = match &error {
             ClientError::Status { code: 404, .. } => {
@@ -335,14 +336,14 @@ mod tests {
     #[test]
     fn a_change_is_tried_elsewhere_only_when_it_was_not_done() {
         let remote = |text: &str| ClientError::Remote(text.to_owned());
-        assert!(is_refused_unseen(&remote("topom is not online, no leader")));
-        assert!(!is_refused_unseen(&remote("group-[1] already exists")));
+        assert!(had_no_effect(&remote("topom is not online, no leader")));
+        assert!(!had_no_effect(&remote("group-[1] already exists")));
         let lost = ClientError::Broken {
             reason: "reset".to_owned(),
             url: String::new(),
         };
-        assert!(!is_refused_unseen(&lost) && is_lost(&lost));
-        let told = format!("{:#}", advised::<()>(Err(lost)).unwrap_err());
-        assert!(told.contains("check before you try again"), "{told}");
+        assert!(!had_no_effect(&lost) && can_retry_read(&lost));
+        let text = format!("{:#}", with_advice::<()>(Err(lost)).unwrap_err());
+        assert!(text.contains("check before you try again"), "{text}");
     }
 }

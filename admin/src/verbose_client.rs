@@ -47,7 +47,7 @@ impl VerboseClient {
     /// # Errors
     /// See [`ClientError`].
     pub async fn get<T: DeserializeOwned>(&self, addr: &str, path: &str) -> Result<T, ClientError> {
-        self.tell("GET", addr, path, self.client.get(addr, path).await)
+        self.log("GET", addr, path, self.client.get(addr, path).await)
     }
 
     /// Calls PUT without a body.
@@ -55,7 +55,7 @@ impl VerboseClient {
     /// # Errors
     /// See [`ClientError`].
     pub async fn put<T: DeserializeOwned>(&self, addr: &str, path: &str) -> Result<T, ClientError> {
-        self.tell("PUT", addr, path, self.client.put(addr, path).await)
+        self.log("PUT", addr, path, self.client.put(addr, path).await)
     }
 
     /// Calls PUT with a JSON body.
@@ -68,7 +68,7 @@ impl VerboseClient {
         path: &str,
         body: &B,
     ) -> Result<T, ClientError> {
-        self.tell(
+        self.log(
             "PUT",
             addr,
             path,
@@ -76,7 +76,7 @@ impl VerboseClient {
         )
     }
 
-    fn tell<T>(
+    fn log<T>(
         &self,
         method: &str,
         addr: &str,

@@ -33,7 +33,7 @@ use crate::counters::Counters;
 use crate::failure::Failure;
 use crate::standby::Standby;
 use crate::state::Audit;
-use call::{Call, Known};
+use call::{Authorized, Call};
 pub use guard::guard;
 
 /// The current role of this dashboard.
@@ -158,7 +158,7 @@ type Reply = Result<Response, ApiError>;
 pub fn router(app: App) -> Router {
     let api = Router::new()
         .merge(open::routes())
-        .route("/xping/{xauth}", get(async |_: Known| ok()))
+        .route("/xping/{xauth}", get(async |_: Authorized| ok()))
         .route("/reload/{xauth}", put(reload))
         .route("/shutdown/{xauth}", put(shutdown))
         .route("/loglevel/{xauth}/{value}", put(loglevel))
@@ -203,12 +203,12 @@ async fn reload(call: Call) -> Reply {
     Ok(ok())
 }
 
-async fn shutdown(known: Known) -> Reply {
-    known
+async fn shutdown(authorized: Authorized) -> Reply {
+    authorized
         .app
         .inner
         .shutdown
-        .request(format!("PUT shutdown from {}", known.audit.who));
+        .request(format!("PUT shutdown from {}", authorized.audit.who));
     Ok(ok())
 }
 
@@ -223,8 +223,12 @@ async fn write_ack(call: Call) -> Reply {
     done(crate::write_ack::store(call.context.clone(), call.audit(), mode).await)
 }
 
-async fn loglevel(known: Known) -> Reply {
-    known.app.inner.log.set_level(known.text("value")?.parse()?);
+async fn loglevel(authorized: Authorized) -> Reply {
+    authorized
+        .app
+        .inner
+        .log
+        .set_level(authorized.text("value")?.parse()?);
     Ok(ok())
 }
 
@@ -240,7 +244,7 @@ impl Call {
         self,
         decide: impl FnOnce(&codis_topom::Cluster) -> codis_topom::edit::Edit + Send + 'static,
     ) -> Reply {
-        let Audit { who, what } = self.known.audit;
+        let Audit { who, what } = self.authorized.audit;
         self.context.state.edit(Audit { who, what }, decide).await?;
         Ok(ok())
     }

@@ -36,7 +36,7 @@ use crate::counters::Counters;
 use crate::state::Audit;
 pub use codis_core::audit::Origin;
 pub use entry::{Changed, Entry, Kind, Ordered, Outcome};
-pub use keep::Keeper;
+pub use keep::Persister;
 pub use order::Fault;
 pub use recent::{Of, RECENT_MAX};
 

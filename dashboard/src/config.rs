@@ -28,7 +28,7 @@ const SILENT_MAX: TimeSpan = TimeSpan::from_secs(60);
 const PARALLEL_MAX: u32 = 1024;
 /// A longer timeout for a server or a migration is probably a mistake: a number without a unit is
 /// in seconds.
-const WAIT_USUAL_MAX: TimeSpan = TimeSpan::from_secs(3600);
+const USUAL_TIMEOUT_MAX: TimeSpan = TimeSpan::from_secs(3600);
 const AUDIT_BYTES_MIN: ByteSize = ByteSize::from_kib(64);
 const AUDIT_BYTES_MAX: ByteSize = ByteSize::from_mib(1024);
 
@@ -249,14 +249,14 @@ impl Settings {
         );
         d.span("migration_timeout", &mut s.migration_timeout, positive..);
         s.read_sentinels(d);
-        s.read_additions(d);
+        s.read_extensions(d);
         for (key, span) in [
             ("migration_timeout", s.migration_timeout),
             ("sentinel_client_timeout", s.sentinel_client_timeout),
             ("sentinel_down_after", s.sentinel_down_after),
             ("sentinel_failover_timeout", s.sentinel_failover_timeout),
         ] {
-            if span > WAIT_USUAL_MAX {
+            if span > USUAL_TIMEOUT_MAX {
                 let text = "is longer than an hour: a number without a unit is in seconds; write \
                             \"5000ms\" for milliseconds";
                 d.doubt(key, format_args!("{span} {text}"));
@@ -293,7 +293,7 @@ impl Settings {
         d.span(
             "sentinel_master_wait",
             &mut self.sentinel_master_wait,
-            TimeSpan::from_millis(100)..=WAIT_USUAL_MAX,
+            TimeSpan::from_millis(100)..=USUAL_TIMEOUT_MAX,
         );
         d.span("ha_lease", &mut self.ha_lease, HaLease::Off..);
         d.span(
@@ -317,7 +317,7 @@ impl Settings {
     }
 
     /// Reads the settings that Codis 3.2 does not have, except those of the sentinels.
-    fn read_additions(&mut self, d: &mut Document) {
+    fn read_extensions(&mut self, d: &mut Document) {
         self.read_write_ack(d);
         let (lease, silent) = (&mut self.leader_lease, &mut self.proxy_silent_max);
         d.span("leader_lease", lease, LEASE_MIN..=LEASE_MAX);

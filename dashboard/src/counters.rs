@@ -79,7 +79,7 @@ impl Counters {
     /// Creates the counters and registers them with `metrics`.
     pub fn register(metrics: &Metrics) -> Self {
         let counters = Self::default();
-        metrics.counters(counters.plain());
+        metrics.counters(counters.unlabeled());
         metrics.register(|registry| {
             let durations = counters.edit_seconds.0.clone();
             let help = "Time to store a change of the records";
@@ -101,7 +101,7 @@ impl Counters {
     }
 
     /// Returns the counters without labels, each with its name and help text.
-    fn plain(&self) -> [(&'static str, &'static str, &Counter); 10] {
+    fn unlabeled(&self) -> [(&'static str, &'static str, &Counter); 10] {
         [
             ("edits", "Changes of records that were stored", &self.edits),
             (

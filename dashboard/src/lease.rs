@@ -141,16 +141,16 @@ impl Lease {
         self.inner.refused.send_replace(Some(refused));
     }
 
-    /// Takes a refusal as known: [`Lease::refused`] waits for the next one.
-    pub fn hear(&self) {
+    /// Clears the last refusal: [`Lease::refused`] waits for the next one.
+    pub fn clear_refusal(&self) {
         self.inner.refused.send_replace(None);
     }
 
     /// Waits for [`Lease::refuse`].
     pub async fn refused(&self) -> Refused {
         let mut refused = self.inner.refused.subscribe();
-        let told = refused.wait_for(Option::is_some).await;
-        match told.map(|told| told.clone()) {
+        let refusal = refused.wait_for(Option::is_some).await;
+        match refusal.map(|refusal| refusal.clone()) {
             Ok(Some(refused)) => refused,
             // The sender lives as long as this value.
             Ok(None) | Err(_) => std::future::pending().await,
@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn nothing_is_ordered_and_nothing_goes_on_after_the_end() {
+    async fn no_call_or_task_outlives_the_lease() {
         let until = Instant::now() + Duration::from_secs(60);
         let refusals = Refusals::default();
         let lease = Lease::new(Term(3), until, refusals.clone());
@@ -183,7 +183,7 @@ mod tests {
 
     /// The leader steps down a moment later, and the lock may be renewed in between.
     #[tokio::test]
-    async fn a_lock_that_is_renewed_after_a_refusal_gives_no_order() {
+    async fn a_renewal_after_a_refusal_permits_no_call() {
         let until = Instant::now() + Duration::from_secs(60);
         let lease = Lease::new(Term(3), until, Refusals::default());
         assert!(lease.order().is_ok());
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_leader_hears_of_a_refusal_that_came_before_it_listened() {
+    async fn a_refusal_is_kept_until_the_leader_waits_for_it() {
         let refusals = Refusals::default();
         let lease = Lease::new(Term(3), Instant::now(), refusals.clone());
         lease.refuse(RefusedBy::Proxy, "proxy", Some(Term(9)));

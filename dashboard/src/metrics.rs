@@ -80,7 +80,7 @@ impl Collector for ClusterMetrics {
         members::problems(out, &stats.problems)?;
         members::sets(out, &stats.write_ack)?;
         members::losses(out, &cluster, &context.polls.losses())?;
-        plain(out, &context, &cluster, blocked.len())?;
+        unlabeled(out, &context, &cluster, blocked.len())?;
         let help = "Slots by state of their migration";
         by_state(out, "slots", help, &SLOT_STATES, slots(&cluster))?;
         let help = "Sync actions by state";
@@ -95,7 +95,7 @@ impl Collector for ClusterMetrics {
 }
 
 /// Encodes the gauges without labels.
-fn plain(
+fn unlabeled(
     out: &mut DescriptorEncoder<'_>,
     context: &Context,
     cluster: &Cluster,

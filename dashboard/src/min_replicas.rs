@@ -24,7 +24,7 @@ use crate::state::Audit;
 /// The setting, by the name that all versions know.
 const NAME: &str = "min-slaves-to-write";
 /// Pause between two looks for new and restarted servers.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long one is left alone that did not answer or refused.
 const RETRY: Duration = Duration::from_secs(10);
 
@@ -69,7 +69,7 @@ pub async fn manage(context: Arc<Context>) {
             tracing::warn!(group, server, %error, "cannot set {NAME} for proxy_write_ack");
             pauses.insert(duty.addr, now + RETRY);
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

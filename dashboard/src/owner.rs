@@ -37,13 +37,13 @@ use crate::timer::sleep_until;
 use leading::Work;
 
 /// How often the expiry time of the lock is checked.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The time limit of the whole shutdown.
-const END_MAX: Duration = Duration::from_secs(12);
+const SHUTDOWN_MAX: Duration = Duration::from_secs(12);
 /// The maximum age of the status that is published beside the records.
-const SHOWN_EVERY: Duration = Duration::from_millis(50);
+const STATUS_INTERVAL: Duration = Duration::from_millis(50);
 /// How often the machine receives the wall-clock time.
-const DATE_EVERY: Duration = Duration::from_millis(500);
+const DATE_INTERVAL: Duration = Duration::from_millis(500);
 /// How much longer than `migration_timeout` a migrate command may take.
 const MIGRATE_GRACE: Duration = Duration::from_secs(5);
 
@@ -71,7 +71,7 @@ pub struct Owner {
     leads: watch::Sender<bool>,
     origin: Instant,
     machine: Dashboard,
-    dated: Option<Instant>,
+    date_sent_at: Option<Instant>,
     /// The queue of incoming messages.
     messages: mpsc::Receiver<Message>,
     sender: mpsc::Sender<Message>,
@@ -91,9 +91,9 @@ pub struct Owner {
     tasks: JoinSet<()>,
     view: Option<watch::Sender<View>>,
     shown: watch::Sender<Arc<Shown>>,
-    show_at: Option<tokio::time::Instant>,
+    publish_status_at: Option<tokio::time::Instant>,
     /// The last logged reason why the lock could not be acquired.
-    said: String,
+    logged_lock_error: String,
     work: Option<Work>,
     closing: Option<tokio::time::Instant>,
     outcome: anyhow::Result<()>,
@@ -109,7 +109,7 @@ impl Owner {
             app,
             leads,
             origin: Instant::now(),
-            dated: None,
+            date_sent_at: None,
             messages,
             sender,
             waiting: HashMap::new(),
@@ -124,8 +124,8 @@ impl Owner {
             tasks: JoinSet::new(),
             view: None,
             shown: watch::Sender::new(Arc::default()),
-            show_at: None,
-            said: String::new(),
+            publish_status_at: None,
+            logged_lock_error: String::new(),
             work: None,
             closing: None,
             outcome: Ok(()),
@@ -144,13 +144,13 @@ impl Owner {
     async fn run(mut self, shutdown: &Shutdown) -> anyhow::Result<()> {
         let mut arrived = Vec::new();
         loop {
-            self.carry_out_all();
+            self.execute_all();
             if self.machine.is_closed() {
                 break;
             }
             let timeout = self.machine.poll_timeout();
             let timeout = timeout.map(|at| (self.origin + at.since_origin()).into());
-            let end = self.closing.map(|since| since + END_MAX);
+            let end = self.closing.map(|since| since + SHUTDOWN_MAX);
             tokio::select! {
                 1.. = self.messages.recv_many(&mut arrived, QUEUE_MAX) => {
                     arrived.drain(..).for_each(|message| self.take(message));
@@ -168,17 +168,17 @@ impl Owner {
                 refused = leading::refused(self.lease.as_ref()) => {
                     let (why, seen) = (refused.why, refused.seen);
                     self.handle(Input::Refused { why, seen });
-                    self.lease_is_heard();
+                    self.acknowledge_refusal();
                 }
-                why = leading::broken(&mut self.tasks),
+                why = leading::task_ended(&mut self.tasks),
                     if self.closing.is_none() =>
                 {
                     self.outcome = Err(anyhow!("{why}"));
                     self.close();
                 }
                 () = sleep_until(timeout) => self.handle(Input::Tick),
-                () = leading::look_again(self.lock.as_ref()) => self.handle(Input::Tick),
-                () = sleep_until(self.show_at) => self.show(),
+                () = leading::next_lock_poll(self.lock.as_ref()) => self.handle(Input::Tick),
+                () = sleep_until(self.publish_status_at) => self.publish_status(),
                 () = sleep_until(end) => {
                     tracing::warn!("shutdown timed out; the lock expires with its lease");
                     break;
@@ -205,14 +205,17 @@ impl Owner {
             let until = Time::from_origin(until.saturating_duration_since(self.origin));
             self.machine.handle(now, Input::Renewed(until));
         }
-        if self.dated.is_none_or(|at| at.elapsed() >= DATE_EVERY) {
-            self.dated = Some(Instant::now());
+        if self
+            .date_sent_at
+            .is_none_or(|at| at.elapsed() >= DATE_INTERVAL)
+        {
+            self.date_sent_at = Some(Instant::now());
             self.machine.handle(now, Input::Date(host::now_rfc3339()));
         }
         self.machine.handle(now, input);
         if self.caller.is_some() {
-            let soon = tokio::time::Instant::now() + SHOWN_EVERY;
-            self.show_at.get_or_insert(soon);
+            let soon = tokio::time::Instant::now() + STATUS_INTERVAL;
+            self.publish_status_at.get_or_insert(soon);
         }
     }
 
@@ -233,10 +236,10 @@ impl Owner {
         }
     }
 
-    fn carry_out_all(&mut self) {
+    fn execute_all(&mut self) {
         while let Some(effect) = self.machine.poll_effect() {
             self.publish();
-            self.carry_out(effect);
+            self.execute(effect);
         }
         self.publish();
     }
@@ -255,8 +258,8 @@ impl Owner {
     }
 
     /// Publishes the status of proxies, slots and sentinels.
-    fn show(&mut self) {
-        self.show_at = None;
+    fn publish_status(&mut self) {
+        self.publish_status_at = None;
         self.shown.send_replace(Arc::new(Shown {
             proxies: self.machine.proxies(),
             slots: self.machine.slots(),
@@ -264,7 +267,7 @@ impl Owner {
         }));
     }
 
-    fn carry_out(&mut self, effect: Effect) {
+    fn execute(&mut self, effect: Effect) {
         match effect {
             Effect::Leader(step) => self.lead(step),
             Effect::Call { id, limit, call } => {
@@ -307,10 +310,10 @@ impl Owner {
     }
 
     /// Expires the leader lease after a refusal, and clears the refusal so that it is handled once.
-    fn lease_is_heard(&self) {
+    fn acknowledge_refusal(&self) {
         if let Some(lease) = &self.lease {
             lease.renew(self.origin);
-            lease.hear();
+            lease.clear_refusal();
         }
     }
 }

@@ -16,7 +16,7 @@ use codis_runtime::{build, host, telemetry};
 use tokio::sync::watch;
 
 use crate::api::{self, App};
-use crate::audit::{AuditLog, Keeper};
+use crate::audit::{AuditLog, Persister};
 use crate::cli::Options;
 use crate::config::Settings;
 use crate::counters::Counters;
@@ -77,7 +77,7 @@ pub async fn run(
         counters.forwards.clone(),
     ));
     let (leads, led) = watch::channel(false);
-    let keeper = Keeper::start(&audit, &coordinator, &model, led.clone());
+    let persister = Persister::start(&audit, &coordinator, &model, led.clone());
     let (reader, asker, asks) = (standby.clone(), standby.clone(), led.clone());
     let reading = tokio::spawn(async move { reader.keep_reading(led).await });
     let asking = tokio::spawn(async move { asker.keep_asking(asks).await });
@@ -99,7 +99,7 @@ pub async fn run(
     shutdown.request("the dashboard has stopped");
     // Requests in flight have their own deadline in there.
     let served = server.await.context("http server")?;
-    keeper.end().await;
+    persister.end().await;
     audit.flush();
     outcome.and(served.context("http server"))
 }

@@ -114,9 +114,9 @@ impl Standby {
         }
     }
 
-    /// Says who leads, or that nobody does. A record with this one's own address was left behind
-    /// by an earlier process.
-    pub fn hear(&self, leader: Option<String>) {
+    /// Sets the leader's address, if there is a leader. A record with this dashboard's own address
+    /// was left behind by an earlier process.
+    pub fn set_leader(&self, leader: Option<String>) {
         let leader = leader.filter(|addr| *addr != self.model.admin_addr);
         self.known.send_if_modified(|known| {
             let changed = known.leader != leader;

@@ -26,12 +26,12 @@ use tokio::sync::Semaphore;
 use crate::users::{self, Role, Users};
 
 const COOKIE: &str = "codis_session";
-const SESSION_LASTS: Duration = Duration::from_secs(12 * 3600);
+const SESSION_TTL: Duration = Duration::from_secs(12 * 3600);
 /// At this limit, a login evicts the oldest session.
 const SESSIONS_MAX: usize = 4096;
 /// The number of concurrent password checks, and how long a wrong password delays the next one.
 const CHECKS_MAX: usize = 2;
-const WRONG_PAUSE: Duration = Duration::from_millis(500);
+const WRONG_PASSWORD_DELAY: Duration = Duration::from_millis(500);
 const BODY_BYTES_MAX: usize = 4096;
 
 /// The header in which a reverse proxy names the user, and the addresses of that proxy.
@@ -130,7 +130,7 @@ impl Login {
         // An unknown name may be a password that was typed into the wrong field.
         let user = users.contains_key(&name).then_some(name);
         tracing::warn!(user, peer = ?peer(parts), "login refused");
-        tokio::time::sleep(WRONG_PAUSE).await;
+        tokio::time::sleep(WRONG_PASSWORD_DELAY).await;
         None
     }
 
@@ -148,7 +148,7 @@ impl Login {
         }
         tracing::info!(user = name, peer = ?peer(parts), "logged in");
         let token = URL_SAFE_NO_PAD.encode(random);
-        let response = with_cookie(&parts.headers, &token, SESSION_LASTS);
+        let response = with_cookie(&parts.headers, &token, SESSION_TTL);
         let mut sessions = self.sessions();
         let oldest = sessions.iter().min_by_key(|(_, session)| session.ends);
         if let Some(oldest) = oldest
@@ -158,7 +158,7 @@ impl Login {
             sessions.remove(&oldest);
         }
         let hash = users.get(&name).and_then(|user| user.hash.clone());
-        let ends = Instant::now() + SESSION_LASTS;
+        let ends = Instant::now() + SESSION_TTL;
         sessions.insert(token, Session { name, hash, ends });
         response
     }
@@ -185,7 +185,7 @@ impl TrustedProxy {
 }
 
 /// Serves `/session`, and passes other calls on if the caller's role allows them.
-pub(crate) async fn pass(
+pub(crate) async fn authorize(
     State(login): State<Arc<Login>>,
     request: Request,
     next: Next,
@@ -267,11 +267,11 @@ fn basic(headers: &HeaderMap) -> Option<Credentials> {
     })
 }
 
-fn with_cookie(request: &HeaderMap, token: &str, lasts: Duration) -> Response {
+fn with_cookie(request: &HeaderMap, token: &str, ttl: Duration) -> Response {
     let is_tls = request
         .get("x-forwarded-proto")
         .is_some_and(|it| it == "https");
-    let (secure, seconds) = (if is_tls { "; Secure" } else { "" }, lasts.as_secs());
+    let (secure, seconds) = (if is_tls { "; Secure" } else { "" }, ttl.as_secs());
     let cookie =
         format!("{COOKIE}={token}; Max-Age={seconds}; Path=/; HttpOnly; SameSite=Strict{secure}");
     ([(header::SET_COOKIE, cookie)], json("OK")).into_response()

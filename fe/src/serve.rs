@@ -155,7 +155,7 @@ async fn admit(State(fe): State<Fe>, mut request: Request, next: Next) -> Respon
     }
     let is_probe = reads && ["/live", "/ready"].contains(&path) && request.uri().query().is_none();
     match fe.login.filter(|_| !is_probe) {
-        Some(login) => login::pass(State(login), request, next).await,
+        Some(login) => login::authorize(State(login), request, next).await,
         None => next.run(request).await,
     }
 }
@@ -169,16 +169,20 @@ async fn forward_first(State(fe): State<Fe>, request: Request, next: Next) -> Re
 }
 
 #[derive(Deserialize)]
-struct Which {
+struct StatusQuery {
     product: Option<String>,
 }
 
 /// Returns the status of one product, or a summary of each.
-async fn status(State(fe): State<Fe>, Query(which): Query<Which>, headers: HeaderMap) -> Response {
+async fn status(
+    State(fe): State<Fe>,
+    Query(query): Query<StatusQuery>,
+    headers: HeaderMap,
+) -> Response {
     let auth = headers
         .get(header::AUTHORIZATION)
         .and_then(|it| it.to_str().ok());
-    let Some(name) = which.product else {
+    let Some(name) = query.product else {
         let names = fe.directory.names().await;
         let summaries = names.iter().map(async |name| {
             let status = fe.status(name, auth).await?;
@@ -217,13 +221,13 @@ async fn forward(State(fe): State<Fe>, request: Request) -> Response {
     let Some(addr) = fe.directory.find(&name).await else {
         return refused();
     };
-    let again = again(&request);
+    let retry = clone_for_retry(&request);
     let mut answer = fe.send(&name, &addr, request).await;
     if answer.as_ref().is_err_and(ForwardError::is_unsent) {
         // The dashboard may have a new address. A call with a body cannot be retried, because the
         // first attempt consumed the body.
         let moved = fe.directory.find_again(&name).await;
-        if let (Some(to), Some(request)) = (moved.filter(|to| *to != addr), again) {
+        if let (Some(to), Some(request)) = (moved.filter(|to| *to != addr), retry) {
             answer = fe.send(&name, &to, request).await;
         }
     }
@@ -278,16 +282,16 @@ fn product(uri: &Uri) -> Option<String> {
 }
 
 /// Clones a request for a retry. Returns `None` if it has a body.
-fn again(request: &Request) -> Option<Request> {
+fn clone_for_retry(request: &Request) -> Option<Request> {
     if !request.body().is_end_stream() {
         return None;
     }
-    let mut again = Request::default();
-    *again.method_mut() = request.method().clone();
-    *again.uri_mut() = request.uri().clone();
-    *again.headers_mut() = request.headers().clone();
-    *again.extensions_mut() = request.extensions().clone();
-    Some(again)
+    let mut retry = Request::default();
+    *retry.method_mut() = request.method().clone();
+    *retry.uri_mut() = request.uri().clone();
+    *retry.headers_mut() = request.headers().clone();
+    *retry.extensions_mut() = request.extensions().clone();
+    Some(retry)
 }
 
 #[cfg(test)]

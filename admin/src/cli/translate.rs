@@ -63,7 +63,7 @@ impl Options {
 }
 
 fn dashboard(verb: &str, form: &str, options: &Options) -> anyhow::Result<DashboardCommand> {
-    use DashboardCommand as Asked;
+    use DashboardCommand as Cmd;
     let (addr, force) = (|| options.required("addr"), options.has("force"));
     let proxy = || {
         let addr = options.optional("addr").map(ProxyName::Addr);
@@ -78,47 +78,47 @@ fn dashboard(verb: &str, form: &str, options: &Options) -> anyhow::Result<Dashbo
         })
     };
     Ok(match verb {
-        "" => Asked::Overview(options.optional("part")),
-        "shutdown" => Asked::Shutdown,
-        "reload" => Asked::Reload,
-        "log-level" => Asked::LogLevel(options.required(verb)?),
-        "write-ack" => Asked::WriteAck {
+        "" => Cmd::Overview(options.optional("part")),
+        "shutdown" => Cmd::Shutdown,
+        "reload" => Cmd::Reload,
+        "log-level" => Cmd::LogLevel(options.required(verb)?),
+        "write-ack" => Cmd::WriteAck {
             mode: options.required(verb)?,
         },
-        "failovers" => Asked::Failovers {
+        "failovers" => Cmd::Failovers {
             group: options.number("gid"),
             has_header: false,
         },
-        "list-group" => Asked::Listing(Listing::GroupRecords),
-        "list-proxy" => Asked::Listing(Listing::ProxyRecords),
-        "group-status" => Asked::Listing(Listing::Servers),
-        "proxy-status" => Asked::Listing(Listing::Proxies),
-        "slots-status" => Asked::Listing(Listing::Slots),
-        "slots-assign" | "rebalance" => Asked::Slots(slots(verb, options)?),
-        "slot-action" => Asked::Slots(slots(form, options)?),
-        "create-proxy" => Asked::Proxy(ProxyCommand::Add { addr: addr()? }),
-        "online-proxy" => Asked::Proxy(ProxyCommand::Online { addr: addr()? }),
+        "list-group" => Cmd::Listing(Listing::GroupRecords),
+        "list-proxy" => Cmd::Listing(Listing::ProxyRecords),
+        "group-status" => Cmd::Listing(Listing::Servers),
+        "proxy-status" => Cmd::Listing(Listing::Proxies),
+        "slots-status" => Cmd::Listing(Listing::Slots),
+        "slots-assign" | "rebalance" => Cmd::Slots(slots(verb, options)?),
+        "slot-action" => Cmd::Slots(slots(form, options)?),
+        "create-proxy" => Cmd::Proxy(ProxyCommand::Add { addr: addr()? }),
+        "online-proxy" => Cmd::Proxy(ProxyCommand::Online { addr: addr()? }),
         "remove-proxy" => {
             let proxy = proxy().context("no proxy given")?;
-            Asked::Proxy(ProxyCommand::Remove { proxy, force })
+            Cmd::Proxy(ProxyCommand::Remove { proxy, force })
         }
-        "reinit-proxy" => Asked::Proxy(ProxyCommand::Resync {
+        "reinit-proxy" => Cmd::Proxy(ProxyCommand::Resync {
             proxy: proxy(),
             force,
         }),
-        "sentinel-add" => Asked::Sentinel(SentinelCommand::Add { addr: addr()? }),
-        "sentinel-del" => Asked::Sentinel(SentinelCommand::Remove {
+        "sentinel-add" => Cmd::Sentinel(SentinelCommand::Add { addr: addr()? }),
+        "sentinel-del" => Cmd::Sentinel(SentinelCommand::Remove {
             addr: addr()?,
             force,
         }),
-        "sentinel-resync" => Asked::Sentinel(SentinelCommand::Resync),
-        "import" => Asked::Import(ImportCommand::Run {
+        "sentinel-resync" => Cmd::Sentinel(SentinelCommand::Resync),
+        "import" => Cmd::Import(ImportCommand::Run {
             source: source()?,
             cut_over: options.has("cut-over"),
             dry_run: options.has("dry-run"),
         }),
-        "verify" => Asked::Import(ImportCommand::Verify(source()?)),
-        _ => Asked::Group(group(verb, options)?),
+        "verify" => Cmd::Import(ImportCommand::Verify(source()?)),
+        _ => Cmd::Group(group(verb, options)?),
     })
 }
 

@@ -2,7 +2,7 @@
 
 use anyhow::Context;
 
-use super::{Dashboard, advised, flag, listings, views};
+use super::{Dashboard, flag, listings, views, with_advice};
 use crate::command::GroupCommand;
 use crate::output::Answer;
 
@@ -70,7 +70,7 @@ pub async fn run(dashboard: &Dashboard, command: &GroupCommand) -> anyhow::Resul
         } => {
             let parameters = [&*group.to_string(), &seconds.to_string()];
             dashboard
-                .put_noted("group/pause", &parameters, note.as_deref())
+                .put_with_note("group/pause", &parameters, note.as_deref())
                 .await
         }
         GroupCommand::Resume { group } => put("group/resume", group, &[]).await,
@@ -119,7 +119,7 @@ async fn put_forced(
         return dashboard.put(call, parameters).await;
     }
     let path = format!("{}?force=1", dashboard.path(call, parameters));
-    let _: serde_json::Value = advised(dashboard.put_path(&path).await)
+    let _: serde_json::Value = with_advice(dashboard.put_path(&path).await)
         .with_context(|| format!("{call} {} with force", parameters.join(" ")))?;
     Ok(Answer::Done)
 }

@@ -6,7 +6,7 @@ use codis_core::audit::Origin;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::{Dashboard, advised};
+use super::{Dashboard, with_advice};
 use crate::command::AuditFilter;
 use crate::output::{Answer, local_time, table};
 
@@ -137,7 +137,7 @@ async fn read<T: serde::de::DeserializeOwned>(
 ) -> anyhow::Result<T> {
     match dashboard.get_path(path).await {
         missing @ Err(codis_runtime::http::ClientError::Status { code: 404, .. }) => {
-            advised(missing)
+            with_advice(missing)
         }
         other => Ok(other?),
     }

@@ -6,7 +6,7 @@ use anyhow::{Context, bail};
 use codis_runtime::http::ClientError;
 use serde_json::Value;
 
-use super::{Dashboard, advised, flag, wait};
+use super::{Dashboard, flag, wait, with_advice};
 use crate::output::Answer;
 
 /// How far a rebalance goes, and how its plan is printed.
@@ -34,7 +34,7 @@ pub async fn run(
         path.push_str(by);
     }
     let plan: BTreeMap<u16, u32> =
-        advised(dashboard.put_path(&path).await).context("cannot rebalance the slots")?;
+        with_advice(dashboard.put_path(&path).await).context("cannot rebalance the slots")?;
     if !confirm && !plan.is_empty() {
         eprintln!(
             "codis-admin: nothing was changed; add --confirm to migrate these {} slots",

@@ -7,7 +7,7 @@ use codis_core::api::Slot;
 use codis_core::model::SlotMapping;
 
 use super::actions::{put, queue};
-use super::{Dashboard, advised, is_refused_unseen, rebalance, views};
+use super::{Dashboard, had_no_effect, rebalance, views, with_advice};
 use crate::command::{Slots, SlotsCommand};
 use crate::output::Answer;
 use crate::progress::Bar;
@@ -111,7 +111,7 @@ async fn assign(
 /// terminal sees how far it is: the dashboard tells meanwhile who owns which slot.
 async fn send(dashboard: &Dashboard, path: &str, slots: &[SlotMapping]) -> anyhow::Result<()> {
     let put = async |addr: &str| dashboard.client.put_json(addr, path, slots).await;
-    let call = dashboard.ask(put, is_refused_unseen);
+    let call = dashboard.call_with_retry(put, had_no_effect);
     let bar = Bar::new("slots assigned", slots.len());
     let watch = async {
         loop {
@@ -127,7 +127,7 @@ async fn send(dashboard: &Dashboard, path: &str, slots: &[SlotMapping]) -> anyho
     };
     tokio::select! {
         outcome = call => {
-            let _: serde_json::Value = advised(outcome)?;
+            let _: serde_json::Value = with_advice(outcome)?;
             Ok(())
         }
         () = watch, if bar.is_seen() => Ok(()),

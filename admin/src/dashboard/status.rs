@@ -42,7 +42,7 @@ impl Dashboard {
     pub(super) async fn status(&self) -> anyhow::Result<Status> {
         let client = self.client.within(READ_MAX);
         let get = async |addr: &str| client.get(addr, "/topom/status").await;
-        match self.ask(get, super::is_lost).await {
+        match self.call_with_retry(get, super::can_retry_read).await {
             Err(ClientError::Status { code: 404, .. }) => {}
             status => return status.context("cannot read the status"),
         }

@@ -12,7 +12,7 @@ use super::Dashboard;
 use crate::progress::Bar;
 
 /// Between two looks at the slots.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long no dashboard may answer: the migration goes on meanwhile, and so does a takeover.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// Slots that an error lists.
@@ -34,7 +34,7 @@ pub async fn until_moved(dashboard: &Dashboard, wanted: &BTreeMap<u16, u32>) -> 
         match dashboard.fresh_stats().await {
             Ok(stats) => {
                 answered = Instant::now();
-                let seen = look(&stats, wanted);
+                let seen = inspect(&stats, wanted);
                 bar.at(seen.moved);
                 // Copied slots all move at the end, so their number says nothing of the time left.
                 if !stats.slot_action.copies.is_empty() {
@@ -73,11 +73,11 @@ pub async fn until_moved(dashboard: &Dashboard, wanted: &BTreeMap<u16, u32>) -> 
                 );
             }
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-fn look(stats: &Stats, wanted: &BTreeMap<u16, u32>) -> Seen {
+fn inspect(stats: &Stats, wanted: &BTreeMap<u16, u32>) -> Seen {
     let (mut moved, mut left) = (0, Vec::new());
     for slot in &stats.slots {
         let Some(group) = wanted.get(&slot.id) else {
@@ -142,7 +142,7 @@ mod tests {
             ..Stats::default()
         };
         let wanted = BTreeMap::from([(0, 2), (1, 2), (2, 2)]);
-        let seen = look(&stats, &wanted);
+        let seen = inspect(&stats, &wanted);
         let expected = Seen {
             moved: 1,
             left: vec![2],

@@ -29,13 +29,13 @@ impl Records {
 
     /// The full paths of the children of a directory, sorted.
     pub async fn list(&self, path: &str) -> anyhow::Result<Vec<String>> {
-        self.tell("list", path);
+        self.log("list", path);
         Ok(self.store.list(path).await?)
     }
 
     /// The full paths of the children of a node that may be a record, which has none.
     pub async fn children(&self, path: &str) -> anyhow::Result<Vec<String>> {
-        self.tell("list", path);
+        self.log("list", path);
         match self.store.list(path).await {
             Err(codis_coordinator::Error::Kind { .. }) => Ok(Vec::new()),
             listed => Ok(listed?),
@@ -44,7 +44,7 @@ impl Records {
 
     /// The bytes of a record.
     pub async fn bytes(&self, path: &str) -> anyhow::Result<Option<Vec<u8>>> {
-        self.tell("read", path);
+        self.log("read", path);
         Ok(self.store.read(path).await?)
     }
 
@@ -59,7 +59,7 @@ impl Records {
         &self,
         dir: &str,
     ) -> anyhow::Result<Vec<(String, T)>> {
-        self.tell("read all of", dir);
+        self.log("read all of", dir);
         let found = self.store.read_dir(dir).await?;
         let decoded = found.into_iter().map(|(path, text)| {
             let record = decode(&path, &text)?;
@@ -70,7 +70,7 @@ impl Records {
 
     /// Removes a record; one that is missing is no error.
     pub async fn delete(&self, path: &str) -> anyhow::Result<()> {
-        self.tell("delete", path);
+        self.log("delete", path);
         Ok(self.store.delete(path).await?)
     }
 
@@ -81,14 +81,14 @@ impl Records {
         expected: Expected<'_>,
         value: Option<&[u8]>,
     ) -> anyhow::Result<()> {
-        self.tell("write", path);
+        self.log("write", path);
         Ok(self.store.write_if(path, expected, value, &[]).await?)
     }
 
     /// Makes all changes of a piece, or none, if the guarding record holds its value.
     pub async fn commit(&self, changes: &[Change], guard: (&str, &[u8])) -> anyhow::Result<()> {
         for change in changes {
-            self.tell("write", &change.path);
+            self.log("write", &change.path);
         }
         let writes: Vec<Write<'_>> = changes
             .iter()
@@ -106,7 +106,7 @@ impl Records {
         Ok(self.store.commit(&writes, &[Guard { path, value }]).await?)
     }
 
-    fn tell(&self, what: &str, path: &str) {
+    fn log(&self, what: &str, path: &str) {
         if self.verbose {
             eprintln!("{what} {path}");
         }

@@ -7,7 +7,7 @@ use axum::extract::RawQuery;
 use axum::routing::get;
 use codis_runtime::http::{ApiError, json};
 
-use super::call::Known;
+use super::call::Authorized;
 use super::{App, Reply};
 use crate::audit::{Entry, Of, RECENT_MAX};
 
@@ -22,11 +22,11 @@ pub fn routes() -> Router<App> {
 }
 
 /// A standby has an audit log too, with the calls that it refused or forwarded.
-async fn newest(known: Known, RawQuery(query): RawQuery) -> Reply {
-    let n = match known.text("n") {
+async fn newest(authorized: Authorized, RawQuery(query): RawQuery) -> Reply {
+    let n = match authorized.text("n") {
         Err(_) => SHOWN,
         Ok(_) => {
-            let n = known.integer("n")?;
+            let n = authorized.integer("n")?;
             let most = RECENT_MAX as i64;
             if !(1..=most).contains(&n) {
                 let text = format!("invalid n = {n}, expected 1 to {most}");
@@ -35,8 +35,8 @@ async fn newest(known: Known, RawQuery(query): RawQuery) -> Reply {
             usize::try_from(n).unwrap_or(SHOWN)
         }
     };
-    let (log, of) = (known.app.audit(), of(query.as_deref())?);
-    if known.app.leading().is_some() {
+    let (log, of) = (authorized.app.audit(), of(query.as_deref())?);
+    if authorized.app.leading().is_some() {
         log.has_read().await;
     }
     let entries = match of {

@@ -14,7 +14,7 @@ use crate::state::Audit;
 
 /// A call with a valid `xauth`, if its route requires one.
 #[derive(Debug)]
-pub struct Known {
+pub struct Authorized {
     pub app: App,
     pub audit: Audit,
     parameters: BTreeMap<String, String>,
@@ -24,10 +24,10 @@ pub struct Known {
 #[derive(Debug)]
 pub struct Call {
     pub context: Arc<Context>,
-    pub known: Known,
+    pub authorized: Authorized,
 }
 
-impl Known {
+impl Authorized {
     /// Returns a parameter as text.
     pub fn text(&self, name: &str) -> Result<&str, ApiError> {
         let value = self.parameters.get(name).map(String::as_str);
@@ -57,19 +57,19 @@ impl Call {
 
     /// Returns the caller, for the audit log.
     pub fn audit(&self) -> Audit {
-        self.known.audit.clone()
+        self.authorized.audit.clone()
     }
 }
 
 impl Deref for Call {
-    type Target = Known;
+    type Target = Authorized;
 
-    fn deref(&self) -> &Known {
-        &self.known
+    fn deref(&self) -> &Authorized {
+        &self.authorized
     }
 }
 
-impl FromRequestParts<App> for Known {
+impl FromRequestParts<App> for Authorized {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, ApiError> {
@@ -92,10 +92,10 @@ impl FromRequestParts<App> for Call {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, ApiError> {
-        let known = Known::from_request_parts(parts, app).await?;
+        let authorized = Authorized::from_request_parts(parts, app).await?;
         Ok(Self {
             context: app.context()?,
-            known,
+            authorized,
         })
     }
 }

@@ -5,7 +5,7 @@ use axum::routing::get;
 use codis_runtime::http::json;
 use codis_topom::form;
 
-use super::call::{Call, Known};
+use super::call::{Authorized, Call};
 use super::{App, Reply};
 use crate::{sentinels, stats};
 
@@ -32,8 +32,8 @@ async fn overview(call: Call) -> Reply {
     Ok(json(&stats::overview(&call.context)))
 }
 
-async fn model(known: Known) -> Reply {
-    Ok(json(known.app.model()))
+async fn model(authorized: Authorized) -> Reply {
+    Ok(json(authorized.app.model()))
 }
 
 async fn statistics(call: Call) -> Reply {

@@ -64,12 +64,12 @@ impl Waiting {
 
 /// The task that stores acts.
 #[derive(Debug)]
-pub struct Keeper {
+pub struct Persister {
     task: JoinHandle<()>,
     end: CancellationToken,
 }
 
-impl Keeper {
+impl Persister {
     /// Stores the acts of `log` from now on. Whenever `led` says that this dashboard leads, what
     /// the leaders before it have stored joins the log.
     pub fn start(
@@ -314,13 +314,13 @@ impl Shelf {
             let is_last = sheets.last().is_some_and(|(last, _)| last == path);
             let is_free = self.sheet.path.is_empty() && self.sheet.replaces.is_none();
             if is_last && is_free && text.len() < SHEET_BYTES / 2 {
-                self.go_on(path, &lines);
+                self.resume(path, &lines);
             }
         }
         Ok(entries)
     }
 
-    fn go_on(&mut self, path: &str, lines: &[Value]) {
+    fn resume(&mut self, path: &str, lines: &[Value]) {
         let own = std::mem::take(&mut self.sheet);
         for line in lines {
             self.sheet.push(line.to_string());

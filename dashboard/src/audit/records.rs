@@ -29,7 +29,7 @@ impl Changed {
             };
             let next = Run::one(before, slot);
             run = Some(match run.take() {
-                Some(held) if held.goes_on_with(&next) => Run {
+                Some(held) if held.is_continued_by(&next) => Run {
                     last: next.last,
                     ..held
                 },
@@ -74,7 +74,7 @@ impl Run {
         }
     }
 
-    fn goes_on_with(&self, next: &Self) -> bool {
+    fn is_continued_by(&self, next: &Self) -> bool {
         let like_first = |slot: &SlotMapping| SlotMapping {
             id: self.first,
             ..slot.clone()

@@ -18,7 +18,7 @@ use codis_topom::leader::{Effect, LockOutcome};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::{LOOK_EVERY, Owner};
+use super::{LOCK_POLL_INTERVAL, Owner};
 use crate::api::Role;
 use crate::calls::Caller;
 use crate::claims::Claims;
@@ -226,7 +226,7 @@ impl Owner {
                     Ok(read) => {
                         let (term, token) = (read.map(|last| last.term), &self.parts.model.token);
                         tracing::info!(path, token, "lock taken");
-                        self.said.clear();
+                        self.logged_lock_error.clear();
                         self.last = last;
                         let until = until.saturating_duration_since(self.origin);
                         let until = Time::from_origin(until);
@@ -237,34 +237,34 @@ impl Owner {
                         self.lock = None;
                         let path = paths::ha_leader(&self.parts.model.product_name);
                         let why = format!("leader record {path} is malformed, repair it: {error}");
-                        self.say(&why);
+                        self.log_lock_error(&why);
                         return LockOutcome::Failed;
                     }
                 }
             }
             Attempt::Held { by, why } => {
                 self.stand_by(by);
-                self.say(&why);
+                self.log_lock_error(&why);
                 return LockOutcome::Held;
             }
             Attempt::Failed { why } => why,
         };
-        self.say(&why);
+        self.log_lock_error(&why);
         LockOutcome::Failed
     }
 
     fn stand_by(&self, leader: Option<String>) {
-        self.parts.standby.hear(leader);
+        self.parts.standby.set_leader(leader);
         if self.closing.is_none() {
             self.app.set_role(Role::Standby(self.parts.standby.clone()));
         }
     }
 
     /// Logs why the lock is not taken, once for each reason.
-    fn say(&mut self, why: &str) {
-        if self.said != why {
+    fn log_lock_error(&mut self, why: &str) {
+        if self.logged_lock_error != why {
             tracing::warn!("lock not taken, standing by: {why}");
-            why.clone_into(&mut self.said);
+            why.clone_into(&mut self.logged_lock_error);
         }
     }
 }
@@ -290,9 +290,9 @@ pub(super) async fn refused(lease: Option<&Lease>) -> Refused {
     }
 }
 
-pub(super) async fn look_again(lock: Option<&Lock>) {
+pub(super) async fn next_lock_poll(lock: Option<&Lock>) {
     match lock {
-        Some(_) => tokio::time::sleep(LOOK_EVERY).await,
+        Some(_) => tokio::time::sleep(LOCK_POLL_INTERVAL).await,
         None => std::future::pending().await,
     }
 }
@@ -315,7 +315,7 @@ fn tasks_of(context: &Arc<Context>) -> JoinSet<()> {
 }
 
 /// Waits for the end of a task that should not end.
-pub(super) async fn broken(tasks: &mut JoinSet<()>) -> &'static str {
+pub(super) async fn task_ended(tasks: &mut JoinSet<()>) -> &'static str {
     if tasks.join_next().await.is_none() {
         std::future::pending::<()>().await;
     }

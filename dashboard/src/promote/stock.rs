@@ -31,7 +31,7 @@ use crate::state::Audit;
 /// How long a sentinel may take to see the priorities: it asks a replica every ten seconds.
 const SEEN_MAX: Duration = Duration::from_secs(13);
 /// How often it is looked whether it does.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a sentinel may take to take the order.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
@@ -57,7 +57,7 @@ impl Choice<'_> {
         let deadline = Instant::now() + SEEN_MAX;
         let mut refusals = BTreeMap::new();
         while !self.is_replica_for_all(sentinels).await && Instant::now() < deadline {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         let deadline = Instant::now() + SEEN_MAX;
         loop {
@@ -84,7 +84,7 @@ impl Choice<'_> {
                     SEEN_MAX.as_secs()
                 ));
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 

@@ -184,9 +184,9 @@ pub async fn resync_all(context: &Arc<Context>, audit: Audit) -> Result<(), Fail
     let cluster = flagged.await?.cluster;
     let servers = cluster.sentinel().servers.clone();
     let sentinels = servers.iter();
-    let told = first_error(sentinels.map(|addr| tell_sentinel(context, &audit, addr, &cluster)));
+    let told = first_error(sentinels.map(|addr| resync_sentinel(context, &audit, addr, &cluster)));
     let proxies = cluster.proxies();
-    let pushed = first_error(proxies.map(|proxy| tell_proxy(context, &audit, proxy, &cluster)));
+    let pushed = first_error(proxies.map(|proxy| resync_proxy(context, &audit, proxy, &cluster)));
     let (told, pushed) = tokio::join!(told, pushed);
     told.and(pushed)?;
     let synced = move |cluster: &Cluster| {
@@ -200,7 +200,7 @@ pub async fn resync_all(context: &Arc<Context>, audit: Audit) -> Result<(), Fail
     Ok(())
 }
 
-async fn tell_sentinel(
+async fn resync_sentinel(
     context: &Context,
     audit: &Audit,
     addr: &str,
@@ -213,7 +213,7 @@ async fn tell_sentinel(
     }
 }
 
-async fn tell_proxy(
+async fn resync_proxy(
     context: &Context,
     audit: &Audit,
     proxy: &Proxy,

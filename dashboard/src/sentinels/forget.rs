@@ -21,7 +21,7 @@ use crate::orders;
 use crate::state::Audit;
 
 /// How often is looked.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a replica must have been gone, and how long the sentinel that was reset may take to
 /// learn the others before the next is looked at.
 const SETTLE: Duration = Duration::from_secs(10);
@@ -41,7 +41,7 @@ pub async fn forget_who_left(context: Arc<Context>) {
     let mut unlisted = UnlistedReplicas::default();
     let views = context.state.subscribe();
     while views.has_changed().is_ok() {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let cluster = context.state.cluster();
         if !cluster.has_sentinels() {
             since.clear();
@@ -52,13 +52,13 @@ pub async fn forget_who_left(context: Arc<Context>) {
         for group in cluster.groups().filter(quiet) {
             if !cluster.has_sentinels() || group.servers.is_empty() {
                 // There is nothing that anybody could be promoted to.
-                unlisted.look(&context, group.id, &Seen::default()).await;
+                unlisted.inspect(&context, group.id, &Seen::default()).await;
                 continue;
             }
-            let Some((found, seen)) = look(&context, &cluster, group).await else {
+            let Some((found, seen)) = inspect(&context, &cluster, group).await else {
                 continue;
             };
-            unlisted.look(&context, group.id, &seen).await;
+            unlisted.inspect(&context, group.id, &seen).await;
             if is_due(&mut since, group.id, found.reset.is_some(), SETTLE)
                 && let Some(sentinel) = &found.reset
             {
@@ -104,7 +104,7 @@ fn is_settled(cluster: &Cluster) -> bool {
 }
 
 /// What is to be forgotten, and what is seen of the group; nothing while that is not known.
-async fn look(context: &Context, cluster: &Cluster, group: &Group) -> Option<(Finding, Seen)> {
+async fn inspect(context: &Context, cluster: &Cluster, group: &Group) -> Option<(Finding, Seen)> {
     let master = context.polls.server(&group.servers.first()?.addr)?;
     let name = paths::monitor_name(&context.settings.product_name, group.id);
     let mut servers = BTreeSet::new();

@@ -30,7 +30,7 @@ const RETRY_MIN: Duration = Duration::from_secs(1);
 /// The longest of them.
 const RETRY_MAX: Duration = Duration::from_secs(15);
 /// How often one in step is looked at when its poller says nothing.
-const LOOK_EVERY: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// How often names are resolved again.
 const RESOLVE_EVERY: Duration = Duration::from_secs(30);
 
@@ -78,7 +78,7 @@ async fn keep(context: Arc<Context>, addr: String) {
         let pause = match &outcome {
             Ok(()) => {
                 backoff.reset();
-                LOOK_EVERY
+                POLL_INTERVAL
             }
             Err(_) => backoff.next_delay(),
         };

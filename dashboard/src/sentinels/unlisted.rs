@@ -38,7 +38,7 @@ pub struct UnlistedReplicas {
 
 impl UnlistedReplicas {
     /// Looks at one group.
-    pub async fn look(&mut self, context: &Context, group: u32, seen: &Seen) {
+    pub async fn inspect(&mut self, context: &Context, group: u32, seen: &Seen) {
         let cluster = context.state.cluster();
         let known = edit::lent(&cluster, group, Lent::Unlisted);
         let followers = seen.unlisted.iter().map(ToString::to_string);

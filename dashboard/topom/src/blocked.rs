@@ -79,7 +79,7 @@ impl ObservedProduct<'_> {
             .sentinels
             .values()
             .filter(|stats| !stats.stats.is_empty());
-        answering.any(|stats| !stats.stats.contains_key(OURS))
+        answering.any(|stats| !stats.stats.contains_key(CODIS_SENTINEL_FIELD))
     }
 
     fn monitor(&self, group: &Group) -> String {
@@ -88,7 +88,7 @@ impl ObservedProduct<'_> {
 }
 
 /// An INFO field that only codis-sentinel has.
-const OURS: &str = "sentinel_disk_refuses";
+const CODIS_SENTINEL_FIELD: &str = "sentinel_disk_refuses";
 
 fn blocked(reason: &str, server: &str, text: impl Into<String>) -> Blocked {
     Blocked {

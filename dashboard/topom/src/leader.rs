@@ -5,7 +5,7 @@
 //! waiting -> locking -> fencing -> loading -> leading
 //!    ^          |          |          |          | lost, expired or refused
 //!    |          | held     | failed   | lost     v
-//!    +----------+          |          |       leaving
+//!    +----------+          |          |  stepping down
 //!    +------ releasing <---+----------+----------+
 //! ```
 //!
@@ -72,7 +72,7 @@ enum State {
     Loading { term: Term, until: Time },
     Pausing { term: Term, until: Time, at: Time },
     Leading { term: Term, until: Time },
-    Leaving,
+    SteppingDown,
     Releasing,
     Closed,
 }
@@ -113,7 +113,7 @@ impl Leader {
             | State::Loading { until, .. }
             | State::Leading { until, .. } => Some(until),
             State::Pausing { until, at, .. } => Some(until.min(at)),
-            State::Locking | State::Leaving | State::Releasing | State::Closed => None,
+            State::Locking | State::SteppingDown | State::Releasing | State::Closed => None,
         }
     }
 
@@ -131,7 +131,7 @@ impl Leader {
             | State::Fencing { .. }
             | State::Loading { .. }
             | State::Pausing { .. }
-            | State::Leaving
+            | State::SteppingDown
             | State::Releasing
             | State::Closed => None,
         }
@@ -145,7 +145,7 @@ impl Leader {
     /// Handles an expired lease, and starts retries that are due.
     pub fn handle_timeout(&mut self, now: Time) {
         if self.until().is_some_and(|until| now >= until) {
-            self.leave("the lease expired: the coordinator did not renew it in time");
+            self.step_down("the lease expired: the coordinator did not renew it in time");
             return;
         }
         match self.state {
@@ -163,7 +163,7 @@ impl Leader {
             | State::Fencing { .. }
             | State::Loading { .. }
             | State::Leading { .. }
-            | State::Leaving
+            | State::SteppingDown
             | State::Releasing
             | State::Closed => {}
         }
@@ -224,7 +224,7 @@ impl Leader {
             | State::Leading { until, .. } => *until = renewed,
             State::Waiting { .. }
             | State::Locking
-            | State::Leaving
+            | State::SteppingDown
             | State::Releasing
             | State::Closed => {}
         }
@@ -232,7 +232,7 @@ impl Leader {
 
     /// Handles the loss of the lock: the store revoked it or granted it to another dashboard.
     pub fn handle_lost(&mut self, why: &str) {
-        self.leave(&format!("the lock is lost: {why}"));
+        self.step_down(&format!("the lock is lost: {why}"));
     }
 
     /// Handles a refused write, or a proxy that has seen a higher term. Another dashboard is the
@@ -240,12 +240,12 @@ impl Leader {
     /// `seen`.
     pub fn handle_refused(&mut self, why: &str, seen: Option<Term>) {
         self.seen = self.seen.max(seen.unwrap_or_default());
-        self.leave(&format!("another dashboard is the leader: {why}"));
+        self.step_down(&format!("another dashboard is the leader: {why}"));
     }
 
     /// Releases the lock, now that all work of the term has ended.
     pub fn handle_stepped_down(&mut self) {
-        if self.state == State::Leaving {
+        if self.state == State::SteppingDown {
             self.release();
         }
     }
@@ -266,8 +266,8 @@ impl Leader {
             State::Fencing { .. }
             | State::Loading { .. }
             | State::Pausing { .. }
-            | State::Leading { .. } => self.leave("the dashboard is shutting down"),
-            State::Locking | State::Leaving | State::Releasing | State::Closed => {}
+            | State::Leading { .. } => self.step_down("the dashboard is shutting down"),
+            State::Locking | State::SteppingDown | State::Releasing | State::Closed => {}
         }
     }
 
@@ -279,19 +279,19 @@ impl Leader {
             | State::Leading { until, .. } => Some(until),
             State::Waiting { .. }
             | State::Locking
-            | State::Leaving
+            | State::SteppingDown
             | State::Releasing
             | State::Closed => None,
         }
     }
 
     /// Ends the term. A dashboard that is not online yet only releases the lock.
-    fn leave(&mut self, why: &str) {
+    fn step_down(&mut self, why: &str) {
         match self.state {
             State::Leading { .. } => {
                 // A `Lead` effect that the shell has not polled yet is obsolete.
                 self.effects.clear();
-                self.state = State::Leaving;
+                self.state = State::SteppingDown;
                 self.effects.push_back(Effect::StepDown(why.to_owned()));
             }
             State::Fencing { .. } | State::Loading { .. } | State::Pausing { .. } => {
@@ -300,7 +300,7 @@ impl Leader {
             }
             State::Waiting { .. }
             | State::Locking
-            | State::Leaving
+            | State::SteppingDown
             | State::Releasing
             | State::Closed => {}
         }

@@ -179,7 +179,7 @@ impl Mover {
     /// Starts the steps that the records call for.
     pub fn handle_cluster(&mut self, now: Time, cluster: &Cluster) {
         self.handle_timeout(now);
-        self.sweep(cluster);
+        self.advance(cluster);
     }
 
     /// Sets how slots migrate between the two groups of `slot`: as whole copies, or by the servers'
@@ -195,9 +195,9 @@ impl Mover {
 
     /// Records that the target has no keys of the slot.
     pub fn handle_empty(&mut self, cluster: &Cluster, slot: &SlotMapping) {
-        if let Some(one) = self.moves.get_mut(&slot.id) {
-            one.look_at_masters(cluster, slot);
-            one.copy = Copy::Empty;
+        if let Some(migration) = self.moves.get_mut(&slot.id) {
+            migration.check_masters(cluster, slot);
+            migration.copy = Copy::Empty;
         }
     }
 
@@ -215,56 +215,56 @@ impl Mover {
         done: impl IntoIterator<Item = (u16, Outcome)>,
     ) {
         for (slot, outcome) in done {
-            self.take(now, cluster, slot, outcome);
+            self.apply_outcome(now, cluster, slot, outcome);
         }
-        self.sweep(cluster);
+        self.advance(cluster);
     }
 
-    fn take(&mut self, now: Time, cluster: &Cluster, slot: u16, outcome: Outcome) {
+    fn apply_outcome(&mut self, now: Time, cluster: &Cluster, slot: u16, outcome: Outcome) {
         let interval = Duration::from_micros(u64::from(cluster.slot_actions().interval));
         if matches!(outcome, Outcome::Failed(_)) {
             copy::wait_for_replicas(&mut self.moves, slot);
         }
-        if let Some(one) = self.moves.get_mut(&slot) {
+        if let Some(migration) = self.moves.get_mut(&slot) {
             match outcome {
                 Outcome::Complete(mark) => {
-                    one.mark = Some(mark);
-                    one.done(now);
+                    migration.mark = Some(mark);
+                    migration.done(now);
                 }
                 Outcome::Failed(why) => {
                     self.status = format!("[ERROR] Slot[{slot:04}]: {why}");
-                    one.failed(now, why, cluster.is_held(slot));
+                    migration.failed(now, why, cluster.is_held(slot));
                 }
                 Outcome::Moved { left, next_db } => {
-                    self.status = format!("[OK] Slot[{slot:04}]@DB[{}]={left}", one.db);
-                    one.moved(now, left, next_db, interval);
+                    self.status = format!("[OK] Slot[{slot:04}]@DB[{}]={left}", migration.db);
+                    migration.moved(now, left, next_db, interval);
                 }
                 Outcome::Stranded { group } => {
-                    one.stranded = Some(group);
-                    one.done(now);
+                    migration.stranded = Some(group);
+                    migration.done(now);
                 }
                 Outcome::Lost(why) => {
                     self.status = format!("[ERROR] Slot[{slot:04}]: {why}");
-                    one.failed(now, why, cluster.is_held(slot));
-                    one.copy = Copy::Stale;
+                    migration.failed(now, why, cluster.is_held(slot));
+                    migration.copy = Copy::Stale;
                 }
-                Outcome::Done => one.done(now),
+                Outcome::Done => migration.done(now),
             }
         }
     }
 
     /// Resumes the slots whose delay has elapsed.
     pub fn handle_timeout(&mut self, now: Time) {
-        for one in self.moves.values_mut() {
-            if matches!(one.state, State::Waiting { until } if until <= now) {
-                one.state = State::Open;
+        for migration in self.moves.values_mut() {
+            if matches!(migration.state, State::Waiting { until } if until <= now) {
+                migration.state = State::Open;
             }
         }
     }
 
     /// Returns when [`Mover::handle_cluster`] must be called next.
     pub fn poll_timeout(&self) -> Option<Time> {
-        let until = |one: &Move| match one.state {
+        let until = |migration: &Move| match migration.state {
             State::Waiting { until } => Some(until),
             State::Open
             | State::Storing(_)
@@ -290,30 +290,30 @@ impl Mover {
 
     /// Returns the number of migrate commands in flight.
     pub fn commands(&self) -> usize {
-        let moving = |one: &&Move| matches!(one.state, State::Moving { .. });
+        let moving = |migration: &&Move| matches!(migration.state, State::Moving { .. });
         self.moves.values().filter(moving).count()
     }
 
     /// Returns the progress of each migration.
     pub fn progress(&self) -> Vec<Progress> {
-        let progress = |(slot, one): (&u16, &Move)| Progress {
+        let progress = |(slot, migration): (&u16, &Move)| Progress {
             slot: *slot,
-            db: one.db,
-            left: one.left,
-            failures: one.failures,
-            error: one.error.clone(),
+            db: migration.db,
+            left: migration.left,
+            failures: migration.failures,
+            error: migration.error.clone(),
         };
         self.moves.iter().map(progress).collect()
     }
 
     /// Starts all steps that can start, in this order: those of running migrations, pending slots
     /// within the limits, then the migrate commands that the groups' roles allow.
-    fn sweep(&mut self, cluster: &Cluster) {
-        let under_way = cluster.slots().iter().filter(|slot| is_under_way(slot));
+    fn advance(&mut self, cluster: &Cluster) {
+        let in_progress = cluster.slots().iter().filter(|slot| is_in_progress(slot));
         let with_copies = cluster.slot_actions().copies.values().flatten();
         let with_copies = with_copies.filter_map(|id| cluster.slot(*id).ok());
-        let at_rest = with_copies.filter(|slot| !is_under_way(slot));
-        for slot in under_way.chain(at_rest) {
+        let idle = with_copies.filter(|slot| !is_in_progress(slot));
+        for slot in in_progress.chain(idle) {
             self.moves.entry(slot.id).or_default();
         }
         for slot in plan::startable(&self.moves, &self.whole, self.limits, cluster) {
@@ -321,13 +321,13 @@ impl Mover {
         }
         let mut ended = Vec::new();
         let mut gates = Gates::of(&self.moves, cluster);
-        for (id, one) in &mut self.moves {
+        for (id, migration) in &mut self.moves {
             let Ok(record) = cluster.slot(*id) else {
                 continue;
             };
-            one.follow_action(record);
-            if one.is_astray(cluster, record) {
-                one.abandon();
+            migration.follow_action(record);
+            if migration.is_copy_obsolete(cluster, record) {
+                migration.abandon();
                 // The shell may not have polled the effect yet.
                 let is_copy = |effect: &Effect| effect.copied_slot() == Some(*id);
                 match self.effects.iter().position(is_copy) {
@@ -335,10 +335,10 @@ impl Mover {
                     None => self.effects.push_back(Effect::Abandon { slot: *id }),
                 }
             }
-            if one.state != State::Open {
+            if migration.state != State::Open {
                 continue;
             }
-            match one.next(cluster, record, &mut gates) {
+            match migration.next(cluster, record, &mut gates) {
                 Next::Do(effect) => self.effects.push_back(effect),
                 Next::Command | Next::Wait => {}
                 Next::End => ended.push(*id),
@@ -351,12 +351,12 @@ impl Mover {
             }
         }
         for command in plan::commands(&self.moves, cluster) {
-            if let (Some(one), Ok(record)) = (
+            if let (Some(migration), Ok(record)) = (
                 self.moves.get_mut(&command.slot),
                 cluster.slot(command.slot),
             ) {
-                one.quiet = false;
-                one.state = State::Moving {
+                migration.quiet = false;
+                migration.state = State::Moving {
                     source: record.group_id,
                     target: record.action.target_id,
                 };
@@ -366,7 +366,7 @@ impl Mover {
     }
 }
 
-fn is_under_way(slot: &SlotMapping) -> bool {
+fn is_in_progress(slot: &SlotMapping) -> bool {
     matches!(
         slot.action.state,
         ActionState::Preparing

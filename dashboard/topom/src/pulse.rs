@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn only_silence_behind_an_armed_fence_or_no_process_lets_a_step_go_on() {
+    fn only_a_fenced_silent_or_dead_proxy_does_not_block_a_step() {
         let since = Duration::from_secs(4);
         assert_eq!(silent().liveness(at(4_000)), Liveness::Silent { since });
         assert!(!silent().liveness(at(4_000)).blocks());
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_broken_call_shows_leaves_a_silence_as_it_is() {
+    fn a_broken_call_does_not_end_a_silence() {
         let mut pulse = silent();
         pulse.handle(CallResult::Timeout);
         pulse.handle(CallResult::Broken);

@@ -76,7 +76,7 @@ impl Scene {
         };
         let sentinel = |addr: &str| {
             let stats = SentinelStats {
-                stats: fields(&[(OURS, "0")]),
+                stats: fields(&[(CODIS_SENTINEL_FIELD, "0")]),
                 sentinel: BTreeMap::from([("demo-1".to_owned(), watches())]),
                 unixtime: 102,
                 ..SentinelStats::default()

@@ -33,7 +33,7 @@ const RETRY: Duration = Duration::from_secs(1);
 
 /// The fence request that is sent to the sentinels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Order {
+struct FenceRequest {
     group: u32,
     epoch: Epoch,
     floor: Revision,
@@ -49,7 +49,7 @@ enum Reply {
 
 #[derive(Debug)]
 struct Fence {
-    order: Order,
+    request: FenceRequest,
     began: Time,
     replies: BTreeMap<String, Reply>,
     /// The slots that wait for this fence; empty if slots were reassigned without a migration.
@@ -108,20 +108,20 @@ impl Fences {
     /// Returns a fence for which no call was sent yet, because an earlier response may be outdated.
     fn fence(&mut self, cx: &Context, group: u32, floor: Revision) -> &mut Fence {
         let cluster = cx.records.cluster();
-        let order = Order {
+        let request = FenceRequest {
             group,
             epoch: vouched_epoch(cluster, group),
             floor,
         };
         let is_new = |fence: &Fence| fence.replies.values().all(|it| *it == Reply::Due(cx.now));
         let mut open = self.open.iter();
-        let same = open.find(|(_, it)| it.order == order && it.began == cx.now && is_new(it));
+        let same = open.find(|(_, it)| it.request == request && it.began == cx.now && is_new(it));
         let number = same.map_or(self.last + 1, |(number, _)| *number);
         self.last = self.last.max(number);
         self.open.entry(number).or_insert_with(|| {
             let sentinels = cluster.sentinel().servers.iter().cloned();
             Fence {
-                order,
+                request,
                 began: cx.now,
                 replies: sentinels.map(|it| (it, Reply::Due(cx.now))).collect(),
                 slots: BTreeSet::new(),
@@ -137,12 +137,12 @@ impl Fences {
             Some((*number, fence.result(cx.now >= fence.began + self.limit)?))
         });
         for (number, result) in results.collect::<Vec<_>>() {
-            let Some(Fence { order, slots, .. }) = self.open.remove(&number) else {
+            let Some(Fence { request, slots, .. }) = self.open.remove(&number) else {
                 continue;
             };
-            if result.is_err() && order.floor > Revision::ZERO && slots.is_empty() {
-                let retry = (order.floor, cx.now + RETRY);
-                self.reassigned.entry(order.group).or_insert(retry);
+            if result.is_err() && request.floor > Revision::ZERO && slots.is_empty() {
+                let retry = (request.floor, cx.now + RETRY);
+                self.reassigned.entry(request.group).or_insert(retry);
             }
             for slot in slots {
                 if result.is_err() {
@@ -235,9 +235,9 @@ impl Fence {
                 *reply = Reply::InFlight;
                 let call = Call::Fence {
                     sentinel: sentinel.clone(),
-                    group: self.order.group,
-                    epoch: self.order.epoch,
-                    floor: self.order.floor,
+                    group: self.request.group,
+                    epoch: self.request.epoch,
+                    floor: self.request.floor,
                 };
                 let sentinel = sentinel.clone();
                 cx.calls
@@ -267,7 +267,7 @@ impl Fence {
         Some(Err(format!(
             "no majority of the sentinels confirms the slot fence of group-[{}]: {}; the \
              migration continues by itself when they do",
-            self.order.group,
+            self.request.group,
             reasons.join(", ")
         )))
     }

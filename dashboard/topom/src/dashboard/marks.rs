@@ -10,7 +10,7 @@ use super::sentinels::Sentinels;
 use crate::{Cluster, edit};
 
 /// Marked groups are looked at this often even when nothing changes.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Changes come in bursts, and each mark is a write to the store: how long a burst may go on.
 const SETTLE: Duration = Duration::from_millis(100);
 
@@ -28,14 +28,14 @@ impl Marks {
         let view = cx.records.view().clone();
         if view.revision != self.revision {
             self.revision = view.revision;
-            self.look_soon(cx.now);
+            self.schedule_check(cx.now);
         }
         if self.look_at.is_none_or(|at| at > cx.now) {
             return;
         }
         let marked = view.cluster.groups().filter(|group| group.out_of_sync);
         let marked: Vec<u32> = marked.map(|group| group.id).collect();
-        self.look_at = (!marked.is_empty()).then(|| cx.now + LOOK_EVERY);
+        self.look_at = (!marked.is_empty()).then(|| cx.now + POLL_INTERVAL);
         for group in marked {
             let slots = view.cluster.slot_ids(group);
             let is_settled = !sentinels.contradict(group) && !view.cluster.drifted(group);
@@ -50,11 +50,11 @@ impl Marks {
     /// Proxies hold more than before.
     pub fn handle_progress(&mut self, now: Time) {
         if self.look_at.is_some() {
-            self.look_soon(now);
+            self.schedule_check(now);
         }
     }
 
-    fn look_soon(&mut self, now: Time) {
+    fn schedule_check(&mut self, now: Time) {
         let soon = now + SETTLE;
         self.look_at = Some(self.look_at.map_or(soon, |at| at.min(soon)));
     }

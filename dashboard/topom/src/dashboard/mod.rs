@@ -104,7 +104,7 @@ pub struct Dashboard {
     last_call: u64,
     effects: VecDeque<Effect>,
     /// True if an input was handled since effects were last polled.
-    is_touched: bool,
+    is_dirty: bool,
 }
 
 impl Dashboard {
@@ -120,14 +120,14 @@ impl Dashboard {
             close_at: None,
             last_call: 0,
             effects: VecDeque::new(),
-            is_touched: true,
+            is_dirty: true,
         }
     }
 
     /// Handles one input.
     pub fn handle(&mut self, now: Time, input: Input) {
         self.now = self.now.max(now);
-        self.is_touched = true;
+        self.is_dirty = true;
         if let Input::Renewed(until) = input {
             return self.leader.handle_renewed(until);
         }
@@ -177,7 +177,7 @@ impl Dashboard {
 
     /// Returns the next effect for the shell to execute.
     pub fn poll_effect(&mut self) -> Option<Effect> {
-        if self.effects.is_empty() && std::mem::take(&mut self.is_touched) {
+        if self.effects.is_empty() && std::mem::take(&mut self.is_dirty) {
             self.run();
         }
         self.effects.pop_front()
@@ -273,7 +273,7 @@ impl Dashboard {
             self.effects.extend(leading.cx.calls.take());
             if let Some(why) = leading.cx.records.take_fenced() {
                 self.leader.handle_refused(&why, None);
-            } else if self.is_over() {
+            } else if self.can_close() {
                 self.close_at = None;
                 self.leader.handle_close();
             } else {
@@ -284,7 +284,7 @@ impl Dashboard {
 
     /// Returns true if the shutdown can end the term: all changes are stored, or the deadline has
     /// passed.
-    fn is_over(&self) -> bool {
+    fn can_close(&self) -> bool {
         let is_settled = self.is_settled();
         self.close_at.is_some_and(|at| is_settled || at <= self.now)
     }
@@ -303,8 +303,8 @@ impl Dashboard {
                 }
                 self.close_at = None;
                 // Discard the term's calls that were not sent yet.
-                let is_order = |effect: &Effect| matches!(effect, Effect::Call { .. });
-                self.effects.retain(|effect| !is_order(effect));
+                let is_call = |effect: &Effect| matches!(effect, Effect::Call { .. });
+                self.effects.retain(|effect| !is_call(effect));
             }
             leader::Effect::TryLock
             | leader::Effect::Fence { .. }

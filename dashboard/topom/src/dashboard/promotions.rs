@@ -109,7 +109,7 @@ impl Promotions {
         let mut has_begun = false;
         let groups: Vec<u32> = self.of.keys().copied().collect();
         for group in groups {
-            has_begun |= self.go_on(group, cx);
+            has_begun |= self.advance(group, cx);
         }
         has_begun
     }
@@ -141,7 +141,7 @@ impl Promotions {
         }
     }
 
-    fn go_on(&mut self, group: u32, cx: &mut Context) -> bool {
+    fn advance(&mut self, group: u32, cx: &mut Context) -> bool {
         let mut has_begun = false;
         while let Some(job) = self.of.get_mut(&group) {
             if let Wait::Inquiry(inquiry) = &mut job.wait {

@@ -270,7 +270,7 @@ impl Proxies {
                 if expected.is_some_and(|it| digest_of(&mut self.forms, it) == digest) {
                     known.row.handle_unchanged(now, of.id);
                 } else {
-                    return look_closely(known, of, calls);
+                    return fetch_slots(known, of, calls);
                 }
             }
             Ok(ProxyAnswer::Slots(slots)) => {
@@ -286,7 +286,7 @@ impl Proxies {
             Err(failure) if of.expected.is_some() && failure.result == CallResult::Answer => {
                 known.digests = false;
                 known.pulse.handle(CallResult::Answer);
-                return look_closely(known, of, calls);
+                return fetch_slots(known, of, calls);
             }
             Err(failure) => {
                 known.pulse.handle(failure.result);
@@ -327,7 +327,7 @@ impl Known {
 }
 
 /// Asks for the slots themselves.
-fn look_closely(known: &Known, of: RowCall, calls: &mut Calls) {
+fn fetch_slots(known: &Known, of: RowCall, calls: &mut Calls) {
     let (proxy, call) = (known.proxy.clone(), ProxyCall::Slots);
     let purpose = Purpose::Row(RowCall {
         expected: None,

@@ -82,17 +82,17 @@ impl Syncs {
         let cluster = cx.records.cluster().clone();
         self.queue
             .handle_stored(cx.now, &cluster, server, outcome.is_ok());
-        self.look_again();
+        self.schedule_check();
     }
 
     /// A server took the order, or did not.
     pub fn handle(&mut self, server: &str, answer: Answer) {
         self.queue.handle_ordered(server, answer.of_order().is_ok());
-        self.look_again();
+        self.schedule_check();
     }
 
     /// There may be room for another order.
-    const fn look_again(&mut self) {
+    const fn schedule_check(&mut self) {
         self.revision = 0;
     }
 }

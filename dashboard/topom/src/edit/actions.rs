@@ -83,7 +83,7 @@ pub fn cancel_action(cluster: &Cluster, sid: i64) -> Edit {
             Err(Refusal::SlotMoved(slot.id))
         }
         ActionState::Prepared | ActionState::Migrating | ActionState::Finished => {
-            turn_round(cluster, slot)
+            reverse(cluster, slot)
         }
         ActionState::Syncing | ActionState::Synced | ActionState::SyncedFailed => {
             Err(Refusal::ActionState(slot.id))
@@ -113,7 +113,7 @@ pub fn cancel_range(cluster: &Cluster, beg: i64, end: i64) -> Edit {
     Ok(changes)
 }
 
-fn turn_round(cluster: &Cluster, slot: &SlotMapping) -> Edit {
+fn reverse(cluster: &Cluster, slot: &SlotMapping) -> Edit {
     if slot.group_id == 0 {
         return Err(Refusal::NoWayBack(slot.id));
     }

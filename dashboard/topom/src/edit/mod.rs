@@ -42,7 +42,7 @@ use crate::{Change, Cluster, Refusal};
 pub type Edit = Result<Vec<Change>, Refusal>;
 
 /// Returns the group, unless a promotion is in progress in it.
-fn quiet_group(cluster: &Cluster, id: u32) -> Result<&Group, Refusal> {
+fn group_unless_promoting(cluster: &Cluster, id: u32) -> Result<&Group, Refusal> {
     let group = cluster.group(id)?;
     if group.promoting.state == ActionState::Nothing {
         Ok(group)

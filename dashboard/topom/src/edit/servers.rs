@@ -4,7 +4,7 @@ use codis_core::addr::Addr;
 use codis_core::model::{ActionState, Group, GroupServer};
 use codis_core::records::GroupTopology;
 
-use super::{Edit, quiet_group, sentinels_out_of_sync};
+use super::{Edit, group_unless_promoting, sentinels_out_of_sync};
 use crate::cluster::place_of;
 use crate::{Change, Cluster, Refusal};
 
@@ -16,7 +16,7 @@ pub fn check_add_server(cluster: &Cluster, id: u32, addr: &str) -> Result<(), Re
     if cluster.find_server(addr).is_some() {
         return Err(Refusal::ServerExists(addr.to_owned()));
     }
-    quiet_group(cluster, id).map(drop)
+    group_unless_promoting(cluster, id).map(drop)
 }
 
 /// Adds a server at the end of a group.
@@ -26,7 +26,7 @@ pub fn check_add_server(cluster: &Cluster, id: u32, addr: &str) -> Result<(), Re
 /// has.
 pub fn add_server(cluster: &Cluster, id: u32, addr: &str, datacenter: &str, at: &str) -> Edit {
     check_add_server(cluster, id, addr)?;
-    let mut group = quiet_group(cluster, id)?.clone();
+    let mut group = group_unless_promoting(cluster, id)?.clone();
     let mut changes = Vec::new();
     let replaced = cluster.topology(id).filter(|held| held.master != addr);
     if let Some(held) = replaced.filter(|_| group.servers.is_empty()) {
@@ -54,7 +54,7 @@ pub fn add_server(cluster: &Cluster, id: u32, addr: &str, datacenter: &str, at: 
 pub fn remove_server(cluster: &Cluster, id: u32, addr: &str) -> Edit {
     let group = cluster.group(id)?;
     let at = place(group, addr)?;
-    let mut group = quiet_group(cluster, id)?.clone();
+    let mut group = group_unless_promoting(cluster, id)?.clone();
     if at == 0 && (group.servers.len() != 1 || cluster.is_in_use(id)) {
         return Err(Refusal::MasterInUse(id));
     }
@@ -70,7 +70,7 @@ pub fn remove_server(cluster: &Cluster, id: u32, addr: &str) -> Edit {
 pub fn replica_groups(cluster: &Cluster, id: u32, addr: &str, enabled: bool) -> Edit {
     let group = cluster.group(id)?;
     let at = place(group, addr)?;
-    let mut group = quiet_group(cluster, id)?.clone();
+    let mut group = group_unless_promoting(cluster, id)?.clone();
     group.servers[at].replica_group = enabled;
     flag_if_read(cluster, &mut group);
     Ok(vec![Change::PutGroup(group)])

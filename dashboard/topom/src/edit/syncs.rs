@@ -2,13 +2,13 @@
 
 use codis_core::model::{ActionState, Group, ServerAction};
 
-use super::{Edit, quiet_group};
+use super::{Edit, group_unless_promoting};
 use crate::{Change, Cluster, Refusal};
 
 /// Appends a sync action to the queue.
 pub fn create_sync(cluster: &Cluster, addr: &str) -> Edit {
     let (group, at) = server(cluster, addr)?;
-    quiet_group(cluster, group.id)?;
+    group_unless_promoting(cluster, group.id)?;
     if group.servers[at].action.state == ActionState::Pending {
         return Err(Refusal::SyncExists(addr.to_owned()));
     }
@@ -32,7 +32,7 @@ pub fn create_sync(cluster: &Cluster, addr: &str) -> Edit {
 /// Removes a sync action, or the result of a finished one.
 pub fn remove_sync(cluster: &Cluster, addr: &str) -> Edit {
     let (group, at) = server(cluster, addr)?;
-    quiet_group(cluster, group.id)?;
+    group_unless_promoting(cluster, group.id)?;
     if group.servers[at].action.state == ActionState::Nothing {
         return Err(Refusal::SyncMissing(addr.to_owned()));
     }

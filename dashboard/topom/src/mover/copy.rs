@@ -41,9 +41,9 @@ pub fn wait_for_replicas(moves: &mut BTreeMap<u16, Move>, failed: u16) {
     let Some(target) = failed.map(|it| it.masters[1].clone()) else {
         return;
     };
-    for one in moves.values_mut() {
-        if one.copy == Copy::Followed && one.masters[1] == target {
-            one.copy = Copy::Empty;
+    for migration in moves.values_mut() {
+        if migration.copy == Copy::Followed && migration.masters[1] == target {
+            migration.copy = Copy::Empty;
         }
     }
 }
@@ -52,32 +52,32 @@ impl Move {
     /// Returns the next step of a slot that is copied.
     pub fn copy(&mut self, cluster: &Cluster, record: &SlotMapping, gates: &mut Gates) -> Next {
         let held = cluster.is_held(record.id);
-        self.look_at_masters(cluster, record);
+        self.check_masters(cluster, record);
         if self.copy == Copy::Complete && !held {
             self.copy = Copy::Stale;
         }
         // Without an owner there are no keys to copy.
-        let is_lone = self.copy == Copy::Empty && self.masters[0].is_empty();
-        let is_ready = is_lone || matches!(self.copy, Copy::Followed | Copy::Complete);
+        let has_no_source = self.copy == Copy::Empty && self.masters[0].is_empty();
+        let is_ready = has_no_source || matches!(self.copy, Copy::Followed | Copy::Complete);
         let may_start = plan::may_start(cluster, record);
         if held && !(may_start && is_ready) {
             return self.store(record, Act::Release);
         }
-        let may_go_on = may_start
+        let may_continue = may_start
             && match self.copy {
                 _ if is_ready && !held => gates.take_hold(),
-                Copy::Empty if !is_lone => gates.may_copy(record),
+                Copy::Empty if !has_no_source => gates.may_copy(record),
                 Copy::Complete => gates.may_flip(record),
                 Copy::Stale | Copy::Empty | Copy::Followed => true,
             };
-        if !may_go_on {
+        if !may_continue {
             return Next::Wait;
         }
         let [source, target] = self.masters.clone();
         let slot = record.id;
         match self.copy {
             Copy::Stale => self.sweep(slot, target),
-            Copy::Empty if !is_lone => {
+            Copy::Empty if !has_no_source => {
                 self.state = State::Copying;
                 Next::Do(Effect::Copy(SlotCopy {
                     slot,
@@ -110,7 +110,7 @@ impl Move {
     }
 
     /// Marks the copy as stale if either master has changed.
-    pub fn look_at_masters(&mut self, cluster: &Cluster, record: &SlotMapping) {
+    pub fn check_masters(&mut self, cluster: &Cluster, record: &SlotMapping) {
         let groups = [record.group_id, record.action.target_id];
         let masters = groups.map(|group| cluster.master(group));
         if self.masters != masters {
@@ -144,7 +144,7 @@ impl Move {
 
     /// Returns true if a copy is running although the slot's record or one of the masters has
     /// changed.
-    pub fn is_astray(&self, cluster: &Cluster, record: &SlotMapping) -> bool {
+    pub fn is_copy_obsolete(&self, cluster: &Cluster, record: &SlotMapping) -> bool {
         let groups = [record.group_id, record.action.target_id];
         let masters = || groups.map(|group| cluster.master(group));
         matches!(self.state, State::Copying | State::Completing)

@@ -42,7 +42,7 @@ impl Gates {
                 gates.holds = 0;
             }
             match (&one.state, record.action.state) {
-                (State::Completing, _) if !one.is_astray(cluster, record) => {
+                (State::Completing, _) if !one.is_copy_obsolete(cluster, record) => {
                     gates.completing.insert(record.group_id);
                 }
                 _ if one.failures > 0 => {}

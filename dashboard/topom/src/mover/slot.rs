@@ -146,7 +146,7 @@ impl Move {
             }
             ActionState::Migrating if held => self.store(record, Act::Release),
             ActionState::Migrating => {
-                self.look_at_source(cluster.master(record.group_id));
+                self.check_source(cluster.master(record.group_id));
                 if self.drained {
                     self.store(record, Act::Finish)
                 } else {
@@ -191,7 +191,7 @@ impl Move {
 
     /// Starts again at the first database if the source is a new master: after a failover it may
     /// still have keys that the old one had moved.
-    fn look_at_source(&mut self, master: &str) {
+    fn check_source(&mut self, master: &str) {
         if master.is_empty() {
             self.drained = true;
         } else if self.source != master {
