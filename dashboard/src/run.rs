@@ -90,10 +90,7 @@ pub async fn run(
         standby,
     };
     let owner = Owner::new(parts, app, leads).start(shutdown.clone());
-    let outcome = owner
-        .await
-        .context("the dashboard's state machine failed")
-        .flatten();
+    let outcome = owner.await.context("state machine failed").flatten();
     reading.abort();
     asking.abort();
     shutdown.request("the dashboard has stopped");
