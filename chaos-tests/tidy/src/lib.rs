@@ -1,13 +1,15 @@
-//! Tests of what compilers do not check in this repository: sizes, leftovers, links, manifests.
+//! Tests of what compilers do not check in this repository: sizes, words, links, manifests.
 
 #![cfg(test)]
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+#![allow(clippy::unwrap_used, reason = "a test that cannot continue fails")]
 
 mod files;
 mod manifests;
+mod prose;
 mod routes;
 mod rust;
 mod texts;
+mod words;
 
 use files::{Tree, fail_if_any};
 
