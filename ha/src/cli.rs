@@ -12,7 +12,7 @@ use crate::{watch, watchdog};
 #[derive(Parser, Clone, Debug, Default)]
 #[command(name = "codis-ha", infer_long_args = true, disable_version_flag = true)]
 pub struct Options {
-    /// Admin address of the dashboard; several with commas, tried in turn
+    /// Admin address of the dashboard; separate several with commas to try them in order
     #[arg(
         long,
         value_name = "ADDR",
@@ -24,28 +24,28 @@ pub struct Options {
     #[arg(long, value_name = "SECONDS", default_value_t = 5,
           value_parser = clap::value_parser!(u32).range(1..=3600))]
     pub interval: u32,
-    /// Only log what is found, change nothing
+    /// Only log problems, change nothing
     #[arg(long)]
     pub no_maintains: bool,
     /// Address to serve /live, /ready and /metrics on (default: none)
     #[arg(long, value_name = "ADDR")]
     pub listen: Option<String>,
-    /// What every daemon has
+    /// Flags common to all daemons
     #[command(flatten)]
     pub base: Base,
-    /// Another duty, for one server
+    /// Flags of the watchdog mode, which supervises one server
     #[command(flatten)]
     pub watchdog: watchdog::Flags,
 }
 
 impl Options {
-    /// The time between health checks.
+    /// Returns the time between health checks.
     pub fn interval(&self) -> Duration {
         Duration::from_secs(u64::from(self.interval))
     }
 }
 
-/// Runs the command line: 0 after an orderly stop, 1 on any error, as the original.
+/// Runs the program. Exits with 0 after a clean shutdown and 1 on any error, like Codis 3.2.
 pub fn main() -> ExitCode {
     daemon::main_of(|options: &Options| options.base.version, start)
 }

@@ -1,12 +1,14 @@
-//! What to do about what the dashboard sees. Pure: figures, answers and time come in, an act or
-//! the reasons against one come out.
+//! Decides how to react to the dashboard's statistics. Pure: statistics, probe results and time go
+//! in; an action, or the reasons against one, come out.
 //!
-//! A master is given up only when independent checks agree: the dashboard could not poll it in
-//! [`SAMPLES_MIN`] polls in a row, it does not answer us, and no replica says that its link lives.
-//! A poll counts once, however often it is read, so figures that stand still prove nothing. When
-//! most groups look dead at once the network of the observer is ill, and nothing is done.
+//! A master is declared dead only when independent checks agree: the dashboard failed to poll it
+//! [`SAMPLES_MIN`] times in a row, it does not answer codis-ha, and no replica reports a live link
+//! to it. Each poll counts once however often it is read, so stale statistics prove nothing. When
+//! most groups appear dead at once, the observer's network is the likely cause, and nothing is
+//! done.
 //!
-//! The candidate is the replica with the most data among those that the dashboard and we reach.
+//! The candidate is the replica with the most data among those that both the dashboard and codis-ha
+//! reach.
 
 mod candidate;
 mod history;
@@ -27,10 +29,10 @@ use codis_core::time::Time;
 use crate::probe::ProbeResults;
 use history::History;
 
-/// Polls in a row that a master must have missed.
+/// Consecutive polls that a master must miss to be considered dead.
 pub const SAMPLES_MIN: u32 = 3;
 
-/// An order to the dashboard.
+/// A request to the dashboard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Act {
     /// Makes a replica the master of its group.
@@ -40,23 +42,23 @@ pub enum Act {
         /// The replica.
         candidate: String,
     },
-    /// Makes a server follow the master of its group.
+    /// Makes a server replicate its group's master.
     Reattach {
         /// The server.
         server: String,
     },
 }
 
-/// What came out of one look.
+/// The result of one health check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Judgement {
-    /// What to do, at most one thing.
+    /// The action to take, if any.
     pub act: Option<Act>,
-    /// Why something that looks wrong is left alone, with the next step.
+    /// Why apparent problems are left alone, each with advice.
     pub why_not: Vec<String>,
 }
 
-/// Keeps what earlier looks said.
+/// Decides on actions, using the history of earlier checks.
 #[derive(Clone, Debug)]
 pub struct Judge {
     interval: Duration,
@@ -64,7 +66,7 @@ pub struct Judge {
 }
 
 impl Judge {
-    /// A judge of figures that are read once in each `interval`.
+    /// Creates a judge for statistics that are read once per `interval`.
     pub fn new(interval: Duration) -> Self {
         Self {
             interval,
@@ -72,24 +74,24 @@ impl Judge {
         }
     }
 
-    /// Takes a new reading; gives a line for each proxy and each server.
+    /// Records new statistics. Returns a status line for each proxy and server.
     pub fn handle_stats(&mut self, now: Time, stats: &Stats) -> Vec<Line> {
         self.history.handle_stats(now, stats);
         line::lines(stats)
     }
 
-    /// The dashboard did not answer: what it said before is not in a row with what comes after.
+    /// Records that the dashboard did not answer, which resets the counts of consecutive polls.
     pub fn handle_silence(&mut self) {
         self.history.forget_samples();
     }
 
-    /// An order was given. The same one again has to wait, longer each time.
+    /// Records that an action was requested. Repeats of the same action back off.
     pub fn handle_acted(&mut self, now: Time, act: &Act) {
         self.history.handle_acted(now, act);
     }
 
-    /// An order was not carried out. When it was the candidate that did not take it, another one is
-    /// tried next; whatever else failed says nothing against the one with the most data.
+    /// Records that an action failed. If the candidate refused it, another candidate is tried next;
+    /// any other failure is no reason to skip the one with the most data.
     pub fn handle_failed(&mut self, act: &Act, why: &str) {
         match act {
             Act::Promote { candidate, .. } if why.contains(&did_not_lead(candidate)) => {
@@ -99,14 +101,14 @@ impl Judge {
         }
     }
 
-    /// Servers whose answer to ourselves matters for the decision.
+    /// Returns the servers that codis-ha must probe itself before it decides.
     pub fn suspects(&self, stats: &Stats) -> BTreeSet<String> {
         let dead = stats.group.models.iter().filter(|g| self.is_dead(g));
         dead.flat_map(|group| group.servers.iter().map(|server| server.addr.clone()))
             .collect()
     }
 
-    /// Decides on the last reading. `probed` has the answers of the [`Self::suspects`].
+    /// Decides on the latest statistics. `probed` has the probe results of the [`Self::suspects`].
     pub fn decide(&self, now: Time, stats: &Stats, probed: &ProbeResults) -> Judgement {
         let mut why_not = Vec::new();
         let groups = &stats.group.models;
@@ -125,7 +127,7 @@ impl Judge {
         Judgement { act, why_not }
     }
 
-    /// Whether the dashboard has not reached the master for long enough.
+    /// Returns true if the dashboard has failed to reach the master for long enough.
     fn is_dead(&self, group: &Group) -> bool {
         let missed = |addr: &str| self.history.missed(addr) >= SAMPLES_MIN;
         group
@@ -164,7 +166,7 @@ impl Judge {
         None
     }
 
-    /// Who shall take over the group of a master that the dashboard does not reach, or why nobody.
+    /// Returns the replica to promote in place of an unreachable master, or why there is none.
     fn successor(
         &self,
         now: Time,
@@ -211,7 +213,7 @@ impl Judge {
         }
     }
 
-    /// Servers that live and do not follow the master of their group.
+    /// Returns the live servers that do not replicate their group's master.
     fn strays(&self, stats: &Stats) -> Vec<(u32, String)> {
         let mut strays = Vec::new();
         for group in &stats.group.models {
@@ -254,7 +256,7 @@ impl Judge {
         None
     }
 
-    /// What speaks against overwriting the data of a server with that of its master.
+    /// Returns a reason not to overwrite a server's data with its master's, if there is one.
     fn doubt(&self, stats: &Stats, group: &Group, addr: &str) -> Option<String> {
         let server = group.servers.iter().find(|server| server.addr == addr)?;
         if group.promoting.state != ActionState::Nothing {

@@ -1,4 +1,4 @@
-//! The loop: read, log, judge, act.
+//! The main loop: read statistics, log them, decide, act.
 
 use std::time::Duration;
 
@@ -20,16 +20,16 @@ use crate::cli::Options;
 use crate::judge::{Act, Judge, Judgement};
 use crate::probe;
 
-/// The `admin_auth` of the dashboards, which protects our own port as well.
+/// The `admin_auth` of the dashboards, which also protects the port of codis-ha.
 pub(crate) const PASSWORD: Secret = Secret::of("CODIS_ADMIN_AUTH");
-/// How long a connection to the dashboard may take.
+/// Timeout for connecting to the dashboard.
 const CONNECT_MAX: Duration = Duration::from_secs(1);
-/// How long reading the figures may take.
+/// Timeout for reading the statistics.
 const READ_MAX: Duration = Duration::from_secs(5);
-/// How long an order may take: a promotion waits for its candidate.
+/// Timeout for an action; a promotion waits for its candidate.
 const ACT_MAX: Duration = Duration::from_secs(60);
 
-/// What is counted.
+/// The counters of `/metrics`.
 #[derive(Clone, Debug, Default)]
 struct Counters {
     looks: Counter,
@@ -59,10 +59,10 @@ impl Counters {
     }
 }
 
-/// Watches until it is told to stop. A dashboard that does not answer is waited for.
+/// Runs until shutdown is requested. Keeps retrying while no dashboard answers.
 ///
 /// # Errors
-/// The address to serve figures on cannot be used.
+/// The `--listen` address cannot be bound.
 pub async fn run(options: Options, log: telemetry::Handle) -> anyhow::Result<()> {
     let shutdown = Shutdown::on_signals().context("install signal handlers")?;
     let metrics = Metrics::new("ha");
@@ -85,7 +85,7 @@ pub async fn run(options: Options, log: telemetry::Handle) -> anyhow::Result<()>
         maintains,
         "starting"
     );
-    // A dashboard relies on one that acts.
+    // A dashboard relies on codis-ha for failover only if it is not a mere observer.
     let program = if maintains {
         "codis-ha"
     } else {
@@ -132,11 +132,11 @@ struct Watch {
     judge: Judge,
     began: Instant,
     endpoint: Option<Endpoint>,
-    /// Which address is tried next.
+    /// The index of the next address to try.
     next: usize,
-    /// Why the last reading failed.
+    /// Why the last read failed.
     trouble: Option<String>,
-    /// The reasons against acting that were logged last.
+    /// The reasons for not acting that were logged last.
     told: Vec<String>,
     counters: Counters,
 }
@@ -146,7 +146,7 @@ impl Watch {
         Time::from_origin(self.began.elapsed())
     }
 
-    /// One look, and what follows from it.
+    /// Runs one health check and acts on its result.
     async fn look(&mut self) {
         let (endpoint, stats) = match self.read().await {
             Ok(read) => read,
@@ -172,7 +172,8 @@ impl Watch {
         }
     }
 
-    /// The figures, from the dashboard that answered last or from the next one of the list.
+    /// Reads the statistics from the dashboard that answered last, or from the next one in the
+    /// list.
     async fn read(&mut self) -> Result<(Endpoint, Stats), ClientError> {
         let endpoint = match self.endpoint.take() {
             Some(endpoint) => endpoint,
@@ -203,7 +204,7 @@ impl Watch {
         self.trouble = Some(trouble);
     }
 
-    /// Logs reasons against acting when they are new.
+    /// Logs the reasons for not acting that are new.
     fn tell(&mut self, why_not: Vec<String>) {
         for reason in why_not.iter().filter(|reason| !self.told.contains(reason)) {
             tracing::warn!("not acting: {reason}");

@@ -1,7 +1,7 @@
-//! The settings of a proxy: the keys of Codis 3.2, and those of this proxy alone.
+//! The settings of a proxy: the keys of Codis 3.2, and those added by Codis HA.
 //!
-//! Keys that tune what this proxy does not have (garbage collection, off-heap buffers) are read
-//! and have no effect.
+//! Keys that tune features this proxy does not have (garbage collection, off-heap buffers) are
+//! accepted and have no effect.
 
 mod hold;
 mod read;
@@ -22,13 +22,13 @@ pub struct Settings {
     /// The password of backends, and part of the secret of the admin API.
     #[serde(skip)]
     pub product_auth: String,
-    /// The password of clients; empty lets everybody in.
+    /// The password of clients; empty disables authentication.
     #[serde(skip)]
     pub session_auth: String,
     /// A second password of clients, accepted while `session_auth` is rotated; empty for none.
     #[serde(skip)]
     pub session_auth_previous: String,
-    /// The user that this proxy is at the sentinels; empty for `default`.
+    /// The ACL user for the sentinels; empty for `default`.
     pub sentinel_auth_user: String,
     /// The password of the sentinels themselves; empty for none.
     #[serde(skip)]
@@ -38,7 +38,7 @@ pub struct Settings {
     /// The password of all HTTP ports of the product; empty for none.
     #[serde(skip)]
     pub admin_auth: String,
-    /// Further names by which browsers may call the admin API, with commas between.
+    /// Additional host names under which browsers may call the admin API, comma-separated.
     pub admin_hosts: String,
     /// `tcp`, `tcp4`, `tcp6`, `unix` or `unixpacket`.
     pub proto_type: String,
@@ -46,138 +46,137 @@ pub struct Settings {
     pub proxy_addr: String,
     /// The permissions of that path, in octal; empty leaves them to the umask of the process.
     pub proxy_unix_mode: String,
-    /// The path over which a successor, started with `--takeover`, takes the listening sockets;
-    /// empty is off.
+    /// The socket path through which a successor, started with `--takeover`, receives the listening
+    /// sockets; empty disables handover.
     pub proxy_handover: String,
-    /// Between the order to stop, which turns `/ready` off, and the end of accepting clients.
+    /// The delay between a shutdown request, which makes `/ready` fail, and closing the listener.
     pub drain_delay: TimeSpan,
-    /// How long clients in the middle of something are served after that.
+    /// How long clients with requests in progress are served after that.
     pub drain_timeout: TimeSpan,
-    /// Registration for clients: the kind of coordinator.
+    /// Service discovery: the kind of coordinator.
     pub jodis_name: String,
-    /// Registration for clients: its address.
+    /// Service discovery: the coordinator's address.
     pub jodis_addr: String,
     #[serde(skip)]
-    /// Registration for clients: its password.
+    /// Service discovery: the coordinator's credentials.
     pub jodis_auth: String,
-    /// Registration for clients: how long it outlives the proxy.
+    /// Service discovery: how long the registration outlives the proxy.
     pub jodis_timeout: TimeSpan,
-    /// Registration for clients: the older path.
+    /// Service discovery: register under the legacy path.
     pub jodis_compatible: bool,
-    /// The twemproxy cluster whose clients find this proxy too; empty is none.
+    /// The twemproxy cluster whose clients also discover this proxy; empty for none.
     pub jodis_twemproxy: String,
-    /// The data centre of this proxy, for the dashboard to order replicas by.
+    /// The data centre of this proxy, by which the dashboard orders replicas.
     pub proxy_datacenter: String,
-    /// Sessions at a time.
+    /// The maximum number of concurrent sessions.
     pub proxy_max_clients: usize,
     /// No effect: there is no garbage collector to hide buffers from.
     pub proxy_max_offheap_size: ByteSize,
     /// No effect: there is no garbage collector to tune.
     pub proxy_heap_placeholder: ByteSize,
-    /// How long a link may be idle before it is probed; 0 is never.
+    /// How long a backend connection may be idle before it is pinged; 0 disables pings.
     pub backend_ping_period: TimeSpan,
-    /// How far the read buffer of a link may grow.
+    /// The maximum size of a backend connection's read buffer.
     pub backend_recv_bufsize: ByteSize,
-    /// How long a reply may take, 0 is for ever. A read that takes longer is not asked again.
+    /// The reply timeout; 0 disables it. A read that times out is not retried.
     pub backend_recv_timeout: TimeSpan,
-    /// How much is gathered for one write to a link; at least 4 kb.
+    /// How many bytes are batched into one write to a backend; at least 4 kb.
     pub backend_send_bufsize: ByteSize,
-    /// How long a server may take nothing of what is to be sent; 0 is for ever.
+    /// How long a write to a backend may make no progress; 0 disables the timeout.
     pub backend_send_timeout: TimeSpan,
-    /// Requests in flight on one link.
+    /// The maximum number of requests in flight on one backend connection.
     pub backend_max_pipeline: usize,
     /// Never read from replicas.
     pub backend_primary_only: bool,
-    /// Links for each worker, master and database; opened when they are used. 0 is 1.
+    /// Connections per worker, master and database, opened on demand. 0 means 1.
     pub backend_primary_parallel: u16,
-    /// As `backend_primary_parallel`, for servers that are master of no slot.
+    /// Like `backend_primary_parallel`, for servers that are not the master of any slot.
     pub backend_replica_parallel: u16,
-    /// TCP keepalive of links; 0 is off.
+    /// TCP keepalive of backend connections; 0 disables it.
     pub backend_keepalive_period: TimeSpan,
-    /// Databases that clients may select.
+    /// The number of databases that clients may select.
     pub backend_number_databases: u16,
-    /// How far the read buffer of a session may grow.
+    /// The maximum size of a session's read buffer.
     pub session_recv_bufsize: ByteSize,
-    /// How long a session may be idle; 0 is for ever.
+    /// How long a session may be idle; 0 disables the timeout.
     pub session_recv_timeout: TimeSpan,
-    /// No effect: replies are written as soon as they are there.
+    /// No effect: replies are written as soon as they arrive.
     pub session_send_bufsize: ByteSize,
-    /// How long a client may leave replies unread; 0 is for ever.
+    /// How long a client may leave replies unread; 0 disables the timeout.
     pub session_send_timeout: TimeSpan,
-    /// Requests of one session without a reply, or with a reply that the client has not read,
-    /// before it reads no further.
+    /// How many unanswered requests and unread replies a session may have before the proxy stops
+    /// reading from it.
     pub session_max_pipeline: usize,
-    /// Bytes of unfinished requests and unread replies of all sessions together, not counting
-    /// sessions with less than 64 kb; 0 is without limit. At the limit a session with a large
-    /// unfinished request is refused, one with many requests under way waits, and one that keeps
-    /// more unread replies than its part (the limit by the number of sessions) is ended: after 1 s,
-    /// from 9/8 of the limit on after 20 ms, from 10/8 on at once.
+    /// The limit on incomplete requests and unread replies of all sessions together, in bytes, not
+    /// counting sessions with less than 64 kb; 0 means no limit. At the limit, a session with a
+    /// large incomplete request is refused, and one with many requests in flight waits. One with
+    /// more unread replies than its share (the limit divided by the number of sessions) is closed:
+    /// after 1 s, after 20 ms from 9/8 of the limit, and immediately from 10/8.
     pub session_max_buffered: ByteSize,
-    /// TCP keepalive of sessions; 0 is off.
+    /// TCP keepalive of sessions; 0 disables it.
     pub session_keepalive_period: TimeSpan,
-    /// Close a session after an error that the proxy made.
+    /// Close a session after an error generated by the proxy.
     pub session_break_on_failure: bool,
-    /// Serve RESP3 to clients that say `HELLO 3`; if not, they are told that it is not known.
+    /// Serve RESP3 to clients that send `HELLO 3`; otherwise reject it as an unknown protocol.
     pub session_resp3: bool,
-    /// What happens to a request whose keys are in several slots on several servers, and that is
-    /// not split.
+    /// How to handle a request that is not split and has keys in several slots on several servers.
     pub proxy_cross_slot: CrossSlots,
-    /// How many replicas must have a write before its client gets the reply; 0 is off.
+    /// How many replicas must have a write before its client gets the reply; 0 disables waiting.
     pub proxy_write_ack: u16,
-    /// How long a write waits for them.
+    /// How long a write waits for those replicas.
     pub proxy_write_ack_timeout: TimeSpan,
     /// How long requests wait for a new master.
     pub ha_hold: HaHold,
-    /// What they may take in memory, all together; 0 is without limit.
+    /// The total memory limit of these waiting requests; 0 means no limit.
     pub ha_hold_bytes: ByteSize,
-    /// Requests that take as long or longer are kept in the slow log; 0 keeps all, less than 0
-    /// none.
+    /// Requests that take at least this long are added to the slow log; 0 logs all, a negative
+    /// value none.
     pub slowlog_log_slower_than: TimeSpan,
-    /// Entries of the slow log, 0..=65536.
+    /// The capacity of the slow log, 0..=65536.
     pub slowlog_max_len: usize,
-    /// How long a request may wait for a locked slot, or for its key to be moved.
+    /// How long a request may wait for a locked slot, or for its key to migrate.
     pub slot_wait_timeout: TimeSpan,
-    /// What the requests that wait for locked and migrating slots may take in memory, all together.
+    /// The total memory limit of requests that wait for locked and migrating slots.
     pub slot_wait_max_bytes: ByteSize,
-    /// The file that keeps the routes and their epochs, so that the proxy can start while no
-    /// dashboard can be asked; empty is none.
+    /// The file that stores the routes and their epochs, so that the proxy can start while no
+    /// dashboard is reachable; empty for none.
     pub ha_cache: String,
-    /// Serve by that file although no sentinels confirm its masters.
+    /// Serve from that file even if no sentinels confirm its masters.
     pub ha_cache_alone: bool,
     /// Reads need a lease too.
     pub ha_read_lease: bool,
-    /// Reports: where the overview is posted to.
+    /// JSON reports: the URL that the overview is posted to.
     #[serde(serialize_with = "without_login")]
     pub metrics_report_server: String,
-    /// Reports: how often.
+    /// JSON reports: the interval.
     pub metrics_report_period: TimeSpan,
-    /// Reports to InfluxDB: its address.
+    /// InfluxDB reports: the address.
     #[serde(serialize_with = "without_login")]
     pub metrics_report_influxdb_server: String,
-    /// Reports to InfluxDB: how often.
+    /// InfluxDB reports: the interval.
     pub metrics_report_influxdb_period: TimeSpan,
-    /// Reports to InfluxDB: the user.
+    /// InfluxDB reports: the user.
     pub metrics_report_influxdb_username: String,
-    /// Reports to InfluxDB: the password.
+    /// InfluxDB reports: the password.
     #[serde(skip)]
     pub metrics_report_influxdb_password: String,
-    /// Reports to InfluxDB: the database.
+    /// InfluxDB reports: the database.
     pub metrics_report_influxdb_database: String,
-    /// Reports to statsd: its address.
+    /// statsd reports: the address.
     pub metrics_report_statsd_server: String,
-    /// Reports to statsd: how often.
+    /// statsd reports: the interval.
     pub metrics_report_statsd_period: TimeSpan,
-    /// Reports to statsd: the prefix of names.
+    /// statsd reports: the prefix of metric names.
     pub metrics_report_statsd_prefix: String,
 }
 
-/// What happens to a request whose keys are in several slots, and that is not split.
+/// How to handle a request that is not split and has keys in several slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum CrossSlots {
-    /// It gets an error, since any one server would give a wrong answer.
+    /// Reply with an error, since any single server would return a wrong result.
     Refuse,
-    /// It goes to the server of its first key, as with the original proxy.
+    /// Send it to the server of its first key, as Codis 3.2 does.
     First,
 }
 
@@ -185,7 +184,7 @@ const fn seconds(count: i64) -> TimeSpan {
     TimeSpan::from_secs(count)
 }
 
-/// The value of each key that a file omits.
+/// The defaults for keys that a file omits.
 static DEFAULTS: LazyLock<Settings> = LazyLock::new(|| Settings {
     product_name: "codis-demo".to_owned(),
     product_auth: String::new(),
@@ -263,30 +262,30 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// The permissions of the path that clients connect to, if they are set.
+    /// Returns the permissions of the client socket, if they are set.
     pub fn unix_mode(&self) -> Option<u32> {
         u32::from_str_radix(&self.proxy_unix_mode, 8).ok()
     }
 
-    /// Whether replicas can confirm a write before its connection counts as hung.
+    /// Returns true if replicas can confirm a write before its connection times out.
     pub fn has_time_for_acks(&self) -> bool {
         let reply = self.backend_recv_timeout;
         reply <= TimeSpan::from_nanos(0) || self.proxy_write_ack_timeout < reply
     }
 
-    /// Links for each worker, backend and database at most.
+    /// Returns the maximum number of connections per worker, backend and database.
     pub fn lanes(&self) -> u16 {
         self.backend_primary_parallel
             .max(self.backend_replica_parallel)
             .max(1)
     }
 
-    /// Microseconds from which a request is a slow one; the largest number when none is.
+    /// Returns the slow log threshold in microseconds; `u64::MAX` if the slow log is disabled.
     pub fn slow_after(&self) -> u64 {
         u64::try_from(self.slowlog_log_slower_than.nanos()).map_or(u64::MAX, |nanos| nanos / 1000)
     }
 
-    /// The settings as a file that can be loaded again, with passwords left empty.
+    /// Returns the settings as a loadable file, without passwords.
     pub fn to_toml(&self) -> String {
         let mut out = String::new();
         if let Ok(serde_json::Value::Object(members)) = serde_json::to_value(self) {
@@ -298,7 +297,7 @@ impl Settings {
     }
 }
 
-/// A URL without the user and password that it may hold.
+/// Serializes a URL without its user and password.
 fn without_login<S: serde::Serializer>(url: &str, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(&codis_runtime::http::without_login(url))
 }
@@ -341,7 +340,7 @@ mod tests {
         }
     }
 
-    /// Whatever a key may be, this is not: the file, the key and what is expected are named.
+    /// The value is invalid for every key. The error names the file, the key and what is expected.
     #[test]
     fn a_wrong_value_of_any_key_is_told() {
         let known = serde_json::to_value(Settings::default()).unwrap();

@@ -1,8 +1,8 @@
-//! Whether a server may open now in the role that [`decide`] finds for it. Pure.
+//! Decides whether a server may start now in the role that [`decide`] chose. Pure.
 //!
-//! Replicas replace their data with that of their master. So a server without data opens as master
-//! only when every other server of its group is known to be empty; no timeout changes that. While
-//! it waits, the sentinels see a dead master and promote a replica.
+//! Replicas replace their data with their master's. So a server without data starts as master only
+//! when every other server of its group is known to be empty; no timeout overrides that. While it
+//! waits, the sentinels see a dead master and promote a replica.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,36 +12,36 @@ use codis_core::epoch::Epoch;
 
 use crate::decide::{Before, Decision, Group, Role, decide};
 
-/// How long a master waits for its replicas after a power cut.
+/// How long a master waits for its replicas after a power failure.
 const REPLICAS_MAX: Duration = Duration::from_secs(10);
 
 /// What another server reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Probed {
-    /// The keys of all its databases.
+    /// The number of keys in all its databases.
     pub keys: u64,
     /// It is loading its data, so `keys` is not final.
     pub loading: bool,
-    /// How long its process has run.
+    /// The uptime of its process.
     pub uptime: Duration,
 }
 
-/// All that a start depends on.
+/// All inputs of the decision to start.
 #[derive(Clone, Copy, Debug)]
 pub struct Facts<'a> {
     /// How many sentinels are configured.
     pub sentinels: usize,
-    /// The lists of those that answered.
+    /// The groups listed by each sentinel that answered.
     pub answers: &'a [Vec<Group>],
     /// The addresses of this server.
     pub own: &'a BTreeSet<Addr>,
-    /// What it was before.
+    /// The state of this server before this start.
     pub before: &'a Before,
-    /// It will load data from its disk, or an operator has allowed it to open without.
+    /// The server will load data from disk, or an operator has allowed it to start empty.
     pub has_data: bool,
     /// The other servers that answered; see [`to_probe`].
     pub servers: &'a BTreeMap<Addr, Probed>,
-    /// The time since the first question.
+    /// The time since the first query.
     pub waited: Duration,
     /// How long a server with data waits for the sentinels.
     pub wait: Duration,
@@ -76,8 +76,9 @@ pub fn admit(facts: &Facts<'_>) -> Decision {
     }
 }
 
-/// Returns the group whose master this server is, if a member must replace it. No timeout ends that
-/// wait: the member would copy this server. One sentinel that has seen all members restart does.
+/// Returns the group whose master this server is, if a member of the in-sync set must replace it.
+/// The wait has no timeout, because the member would overwrite its data with this server's. It ends
+/// when one sentinel has seen all members restart.
 pub(crate) fn awaits_member<'a>(facts: &Facts<'a>) -> Option<&'a str> {
     let mut groups = facts.answers.iter().flatten();
     let awaits = |group: &&Group| {
@@ -92,7 +93,7 @@ pub(crate) fn awaits_member<'a>(facts: &Facts<'a>) -> Option<&'a str> {
     groups.find(awaits).map(|group| group.name.as_str())
 }
 
-/// The servers whose reports [`admit`] needs. Empty for an ordinary restart with data.
+/// Returns the servers whose reports [`admit`] needs. Empty for an ordinary restart with data.
 pub fn to_probe<'a>(facts: &Facts<'a>) -> BTreeSet<&'a Addr> {
     match decide(facts.sentinels, facts.answers, facts.own, facts.before) {
         Decision::Start {
@@ -104,14 +105,15 @@ pub fn to_probe<'a>(facts: &Facts<'a>) -> BTreeSet<&'a Addr> {
     }
 }
 
-/// Whether a server without data is about to open as master although the sentinels monitor
-/// nothing. The product may be new, or they have lost their state: only its replicas can tell.
+/// Returns true if a server without data is about to start as master although the sentinels monitor
+/// nothing. Either the product is new or the sentinels lost their state; only the server's replicas
+/// can distinguish the two.
 pub fn is_unwatched(facts: &Facts<'_>, decision: &Decision) -> bool {
     let opens = matches!(decision, Decision::Start { role, .. } if *role == Role::Master);
     opens && !facts.has_data && facts.answers.iter().all(Vec::is_empty)
 }
 
-/// Why an empty master may not open while these servers would copy it.
+/// Returns why an empty master must not start while these servers would sync from it.
 pub fn emptied<'a>(
     replicas: impl IntoIterator<Item = &'a Addr>,
     servers: &BTreeMap<Addr, Probed>,
@@ -126,12 +128,13 @@ pub fn emptied<'a>(
     })
 }
 
-/// Why the master of the group `name` may not open yet.
+/// Returns why the master of the group `name` must not start yet.
 fn obstacle(facts: &Facts<'_>, name: &str) -> Option<String> {
     let others = others(facts, name);
     let loaded = |addr: &Addr| facts.servers.get(addr).filter(|server| !server.loading);
     if facts.has_data {
-        // The sentinels can compare it only with replicas that have not copied it yet.
+        // The sentinels can only compare this server with replicas that have not synced from it
+        // yet.
         let waits = is_cold(facts, name) && facts.waited < REPLICAS_MAX.min(facts.wait);
         let late = others.iter().find(|addr| waits && loaded(addr).is_none())?;
         return Some(format!("{late} is not ready, and may have more data"));
@@ -148,19 +151,19 @@ fn listed<'a>(facts: &Facts<'a>, name: &str) -> impl Iterator<Item = &'a Group> 
     groups.filter(move |group| group.name == name)
 }
 
-/// The other servers of a group, by all answers.
+/// Returns the other servers of a group, from all replies.
 fn others<'a>(facts: &Facts<'a>, name: &str) -> BTreeSet<&'a Addr> {
     let all = listed(facts, name).flat_map(|group| group.replicas.iter().chain([&group.master]));
     all.filter(|addr| !facts.own.contains(addr)).collect()
 }
 
-/// Whether all sentinels started after the master had ended, as after a power cut.
+/// Returns true if all sentinels started after the master stopped, as after a power failure.
 fn is_cold(facts: &Facts<'_>, name: &str) -> bool {
     !listed(facts, name).any(|group| group.has_seen_master)
 }
 
-/// Whether the files of a server with data are set aside, because its master may lack some of it.
-/// `data_age` is the time since they were last written.
+/// Returns true if a server's data files must be preserved because its master may be missing some
+/// of the data. `data_age` is the time since the files were last written.
 pub fn sets_aside(
     before: &Before,
     role: &Role,

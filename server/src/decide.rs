@@ -1,9 +1,9 @@
-//! The role in which a server starts, from what the sentinels list. Pure.
+//! Chooses the role in which a server starts, from what the sentinels list. Pure.
 //!
-//! Each change of a master has a config epoch, which a majority of sentinels elected. A majority of
-//! answers has therefore a witness of the last change, and the highest epoch is that change. Two
-//! cases need care: a sentinel that leads a failover may list the new epoch beside the old master,
-//! and a group at epoch 0 had no election yet, so that its master is only what somebody configured.
+//! Each change of master has a config epoch and was elected by a majority of sentinels. Any
+//! majority of replies therefore includes the last change, which is the one with the highest epoch.
+//! Two cases need care: a sentinel that leads a failover may list the new epoch with the old
+//! master, and a group at epoch 0 has had no election, so its master is only the configured one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -15,16 +15,16 @@ use codis_core::topology::Topology;
 /// The flag of a group whose master is being replaced.
 pub(crate) const FAILING_OVER: &str = "failover_in_progress";
 
-/// The flag of a group whose replica has all acknowledged writes. A master that starts cannot show
+/// The flag of a group whose replica has all acknowledged writes. A restarted master cannot prove
 /// that it has them too, so it waits to be replaced.
 const REPLICA_HAS_ACKS: &str = "replica_has_acks";
 
-/// What a server is in its group.
+/// The role of a server in its group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// It accepts writes.
+    /// Accepts writes.
     Master,
-    /// It follows this server.
+    /// Replicates the server at this address.
     ReplicaOf(Addr),
 }
 
@@ -37,25 +37,25 @@ impl fmt::Display for Role {
     }
 }
 
-/// A group in the list of one sentinel.
+/// A group as listed by one sentinel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
     /// The monitored name.
     pub name: String,
-    /// The master, and the epoch at which it was elected. The epoch is none when the two may not
-    /// belong together.
+    /// The master's address.
     pub master: Addr,
-    /// See `master`.
+    /// The epoch at which the master was elected; `None` when the listed epoch and master may not
+    /// match.
     pub epoch: Option<Epoch>,
     /// The other servers.
     pub replicas: Vec<Addr>,
     /// A failover is in progress, or will be once the master is found to be down.
     pub failing_over: bool,
-    /// How many sentinels monitor the group, if this one knows.
+    /// How many sentinels monitor the group, if this sentinel knows.
     pub voters: Option<usize>,
-    /// The sentinel has reached the master since its own start.
+    /// The sentinel has reached the master since the sentinel started.
     pub has_seen_master: bool,
-    /// A member of the in-sync set may have acknowledged writes that the master's disk lacks.
+    /// A member of the in-sync set may have acknowledged writes that are not on the master's disk.
     /// `None` if the sentinel knows no set.
     pub member_has_acks: Option<bool>,
 }
@@ -77,41 +77,41 @@ impl From<Topology> for Group {
     }
 }
 
-/// What the server was before this start.
+/// The state of the server before this start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Before {
     /// Its role.
     pub role: Role,
-    /// The server itself saved that role; else it is what the operator's file says.
+    /// The server saved that role itself; otherwise it comes from the operator's file.
     pub is_saved: bool,
-    /// The group whose master it was when it was started last.
+    /// The group whose master the server was at its last start.
     pub master_of: Option<String>,
 }
 
-/// What to do.
+/// Whether to start the server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// Start.
+    /// Start the server.
     Start {
-        /// In this role.
+        /// The role to start in.
         role: Role,
         /// The group that the role was found in, if any.
         group: Option<String>,
-        /// For the log.
+        /// The reason, for the log.
         reason: String,
     },
-    /// Ask again; the text says what is missing.
+    /// Query again; the text says what is missing.
     AskAgain(String),
 }
 
-/// The last change of a group, as far as the answers have it.
+/// The latest change of a group's master among the replies.
 struct Newest<'a> {
     master: &'a Addr,
     epoch: Epoch,
 }
 
-/// Whether the answers are those of a majority. The list of `sentinels` may still name some that
-/// were removed, so a smaller number counts if the sentinels that answer all report it.
+/// Returns true if the replies come from a majority. The configured `sentinels` may include some
+/// that were removed, so a smaller total counts if all sentinels that answer report it.
 pub fn is_majority(sentinels: usize, answers: &[Vec<Group>]) -> bool {
     let counted = |groups: &Vec<Group>| groups.iter().filter_map(|group| group.voters).max();
     let counts: Vec<usize> = answers.iter().filter_map(counted).collect();
@@ -119,7 +119,8 @@ pub fn is_majority(sentinels: usize, answers: &[Vec<Group>]) -> bool {
     answers.len() > sentinels / 2 || voters.is_some_and(|voters| counts.len() > voters / 2)
 }
 
-/// Decides from the `answers` of so many `sentinels`; `own` are the addresses of this server.
+/// Chooses the role from the `answers` of a total of `sentinels`; `own` are this server's
+/// addresses.
 pub fn decide(
     sentinels: usize,
     answers: &[Vec<Group>],
@@ -177,21 +178,22 @@ fn by_name(answers: &[Vec<Group>]) -> Groups<'_> {
     groups
 }
 
-/// The master with the highest epoch.
+/// Returns the master with the highest epoch.
 fn newest<'a>(listed: &[&'a Group]) -> Option<Newest<'a>> {
     let known = listed.iter().filter_map(|group| {
         let master = &group.master;
         group.epoch.map(|epoch| Newest { master, epoch })
     });
-    // Of equal epochs the lower address: the order of the answers must not matter.
+    // The lower address breaks ties, so that the order of the replies does not matter.
     known.max_by(|a, b| a.epoch.cmp(&b.epoch).then_with(|| b.master.cmp(a.master)))
 }
 
-/// The group that has this server. A server that moved to another group may still be listed in the
-/// first one, so the one whose master it is goes first, then the one that it followed.
+/// Returns the group of this server. A server that moved to another group may still be listed in
+/// the old one, so the group whose master it is takes precedence, then the group of its last
+/// master.
 ///
-/// A server that was away may be listed nowhere, after a `SENTINEL RESET`. Then it belongs where it
-/// was master, or to the group of the server that it followed.
+/// After a `SENTINEL RESET`, a server that was down may not be listed anywhere. It then belongs to
+/// the group whose master it was, or to the group of its last master.
 fn group_of<'a, 'b>(
     groups: &'b Groups<'a>,
     own: &BTreeSet<Addr>,

@@ -1,6 +1,6 @@
-//! A process beside the server that sets its files aside when it is demoted while it runs.
+//! A helper process that preserves the server's data files when the running server is demoted.
 //!
-//! A master that was frozen or cut off is reconfigured without a restart. Its full sync then
+//! A master that was frozen or partitioned is reconfigured without a restart. Its full sync then
 //! replaces files that may be the only copy of acknowledged writes.
 
 use std::convert::Infallible;
@@ -18,12 +18,12 @@ use crate::decide::Role;
 use crate::operator::Operator;
 use crate::state::State;
 
-/// The first argument of the keeper. The process id of the server and its state directory follow.
+/// The first argument of the helper. The server's process id and state directory follow.
 pub(crate) const FLAG: &str = "--keep-files-of";
 /// How often the files are checked.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// Starts the keeper of the server that this process becomes.
+/// Starts the helper for the server that this process is about to execute.
 pub(crate) fn spawn(state_dir: &Path) -> anyhow::Result<()> {
     let start = || {
         let mut command = Command::new(env::current_exe()?);
@@ -32,12 +32,12 @@ pub(crate) fn spawn(state_dir: &Path) -> anyhow::Result<()> {
         command.stdin(Stdio::null()).stdout(Stdio::null()).spawn()
     };
     let keeper = start().context("start the process that keeps the data files")?;
-    // It ends with this process.
+    // The helper exits with this process.
     drop(keeper);
     Ok(())
 }
 
-/// Runs until the server ends.
+/// Runs until the server exits.
 pub(crate) fn run(server: &str, state_dir: &Path) -> anyhow::Result<Infallible> {
     let _log = telemetry::init(telemetry::Options::default())?;
     set_parent_process_death_signal(Some(Signal::KILL))?;
@@ -51,7 +51,7 @@ pub(crate) fn run(server: &str, state_dir: &Path) -> anyhow::Result<Infallible> 
             Ok(()) => failures = 0,
             Err(error) => {
                 failures = failures.saturating_add(1);
-                // One check can fail because the server replaces a file at that moment.
+                // A single check can fail because the server is replacing a file at that moment.
                 if failures == 2 {
                     tracing::warn!(
                         "the data files cannot be set aside after a failover: {error:#}"

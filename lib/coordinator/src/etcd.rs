@@ -1,8 +1,8 @@
 //! etcd as the store, through its v3 API.
 //!
-//! A path is a key and a value is its value, so records are where the original keeps them in the v2
-//! API, in the other of etcd's two stores: the two do not see each other's. Locks and ephemeral
-//! records have a lease each. Every change is one transaction.
+//! Paths map to keys and values to values, so records have the same keys as Codis 3.2 uses in the
+//! v2 API. etcd keeps v2 and v3 data in separate stores, so neither sees the other's records. Each
+//! lock and ephemeral record has its own lease. Every change is one transaction.
 
 mod address;
 mod connection;
@@ -33,7 +33,7 @@ use pages::Pages;
 use record::{Lease, Leased};
 use steps::{Step, below, first_below};
 
-/// What settings call it.
+/// The names, flags and help of this backend.
 pub(super) const BACKEND: Backend = Backend {
     names: &["etcd"],
     value: "ADDR",
@@ -54,9 +54,9 @@ pub(super) const BACKEND: Backend = Backend {
     },
 };
 
-/// The pause before a broken watch is made again.
+/// The delay before a broken watch is recreated.
 const WATCH_RETRY: Duration = Duration::from_secs(1);
-/// How often a lock is tried when its record changes at the same time.
+/// How many times locking is attempted when the record changes concurrently.
 const LOCK_TRIES: u32 = 5;
 
 /// A store in etcd. Clones share the connection.
@@ -67,8 +67,9 @@ pub struct Etcd {
 }
 
 impl Etcd {
-    /// A store at `addr`, a comma separated list of servers; nothing is sent yet. `session` is how
-    /// long locks and ephemeral records outlive a dead process, in whole seconds from 2.
+    /// Creates a store at `addr`, a comma-separated list of servers, without connecting. `session`
+    /// is how long locks and ephemeral records outlive a dead process, in whole seconds, at least
+    /// 2.
     ///
     /// # Errors
     /// The address is not valid, or a file that it names cannot be read.
@@ -108,7 +109,7 @@ impl Etcd {
         .await
     }
 
-    /// Writes a record with a lease of its own.
+    /// Writes a record with its own lease.
     async fn put_leased(
         &self,
         operation: &'static str,
@@ -137,7 +138,7 @@ impl Etcd {
         }
     }
 
-    /// The record with its lease, 0 for none.
+    /// Returns a record and its lease id, 0 if it has none.
     async fn leased(&self, path: &str) -> Result<Option<(Vec<u8>, i64)>, Error> {
         let key = path.to_owned();
         let got = self.connection.call("lock", path, |mut client| async move {
@@ -323,7 +324,7 @@ impl Coordinator for Etcd {
 }
 
 impl Etcd {
-    /// A stream of what happens at and below `path` after now.
+    /// Returns a stream of future changes at and below `path`.
     async fn events(&self, path: &str) -> Result<WatchStream, Error> {
         let key = path.to_owned();
         let made = |mut client: Client| async move {
@@ -355,13 +356,13 @@ impl Etcd {
                     break stream;
                 }
             };
-            // Whatever happened in between was not told.
+            // Changes may have been missed while the watch was down.
             teller.tell();
         }
     }
 }
 
-/// The answers to the two questions of a transaction.
+/// Returns the results of the two reads of a transaction.
 fn two(answers: Vec<TxnOpResponse>) -> [Option<GetResponse>; 2] {
     let mut answers = answers.into_iter().map(|answer| match answer {
         TxnOpResponse::Get(got) => Some(got),

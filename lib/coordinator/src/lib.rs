@@ -1,17 +1,16 @@
 //! The coordinator: where the records of a product are kept.
 //!
-//! Codis keeps a small tree of records in a store of the operator's choice. Every store answers
-//! the same few questions through [`Coordinator`], and one contract test suite says what the
-//! answers mean, so that a daemon never asks which store it talks to.
+//! Codis keeps a small tree of records in a store of the operator's choice. Every store implements
+//! [`Coordinator`], and one contract test suite defines its semantics, so a daemon never needs to
+//! know which store it uses.
 //!
 //! Paths are absolute (`/codis3/demo/topom`); a value is any sequence of bytes up to
-//! [`VALUE_BYTES_MAX`]. Parents come into being on demand and are not records. `update` and
-//! `delete` are unconditional, because the original's are; [`Coordinator::commit`] is for those
-//! who do not trust that they are alone, and for changes of several records that belong together.
+//! [`VALUE_BYTES_MAX`]. Parents are created on demand and are not records. `update` and `delete`
+//! are unconditional, as in Codis 3.2. Use [`Coordinator::commit`] if there may be concurrent
+//! writers, or to change several records atomically.
 //!
-//! A store across the network is opened without being asked anything: the first call connects, and
-//! so does each call after a failure. No exchange with a server takes longer than [`CALL_MAX`]; an
-//! operation is one of them or a few.
+//! Network stores connect lazily: on the first call, and on each call after a failure. No round
+//! trip to a server takes longer than [`CALL_MAX`]; an operation needs one or a few.
 
 mod backend;
 mod credentials;
@@ -47,100 +46,101 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-/// The largest value that a store accepts, and the most that the values of a commit have together.
-/// ZooKeeper takes requests of 1 MiB by default, in which paths and rights count too.
+/// The maximum size of a value, and of all values of a commit together. ZooKeeper limits requests
+/// to 1 MiB by default, including paths and ACLs.
 pub const VALUE_BYTES_MAX: usize = (1024 - 64) * 1024;
-/// How long an exchange with a store across the network may take, connecting included. A directory
-/// has limits of its own.
+/// The timeout of a round trip to a network store, including connecting. The filesystem store has
+/// its own limits.
 pub const CALL_MAX: Duration = Duration::from_secs(5);
-/// How long locks and ephemeral records outlive a process that dies, when nothing else is asked
-/// for.
+/// The default for how long locks and ephemeral records outlive a dead process.
 pub const SESSION: Duration = Duration::from_secs(10);
 
-/// The most records that one [`Coordinator::commit`] changes. etcd counts what a transaction checks
-/// and does, 128 of each with its default settings.
+/// The maximum number of records that one [`Coordinator::commit`] changes. By default etcd limits a
+/// transaction to 128 comparisons and 128 operations.
 pub const COMMIT_WRITES_MAX: usize = 32;
-/// The most records that one [`Coordinator::commit`] checks beside those that it changes.
+/// The maximum number of records that one [`Coordinator::commit`] checks without changing them.
 pub const COMMIT_GUARDS_MAX: usize = 8;
 
-/// A coordinator that many tasks use.
+/// A coordinator shared between tasks.
 pub type Shared = Arc<dyn Coordinator>;
 
-/// What a record must hold for [`Coordinator::commit`] to change it.
+/// The precondition on a record that [`Coordinator::commit`] changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expected<'a> {
-    /// Whatever it holds, or nothing.
+    /// Any value, or no record.
     Anything,
-    /// It must not be there.
+    /// The record must not exist.
     Missing,
-    /// It must hold these bytes.
+    /// The record must have this value.
     Value(&'a [u8]),
 }
 
 /// One change of a [`Coordinator::commit`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Write<'a> {
-    /// The record.
+    /// The path of the record.
     pub path: &'a str,
-    /// What it must hold before.
+    /// The precondition.
     pub expected: Expected<'a>,
-    /// What it holds afterwards; `None` deletes it.
+    /// The new value; `None` deletes the record.
     pub value: Option<&'a [u8]>,
 }
 
-/// Another record that must hold certain bytes for [`Coordinator::commit`] to change any.
+/// Another record that must have a certain value for [`Coordinator::commit`] to succeed.
 ///
-/// A fence must be a record that is never deleted. ZooKeeper counts the versions of a record from
-/// its creation, so one that is deleted and made again in the middle of a commit can look the same.
+/// A record used as a fence must never be deleted. ZooKeeper counts a record's versions from its
+/// creation, so one that is deleted and recreated during a commit can appear unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Guard<'a> {
-    /// The other record, such as the one that names the leader.
+    /// The path of the record, such as the one that names the leader.
     pub path: &'a str,
-    /// What it must hold.
+    /// The required value.
     pub value: &'a [u8],
 }
 
 /// A store of records.
 #[async_trait]
 pub trait Coordinator: fmt::Debug + Send + Sync {
-    /// Stores a record that does not exist yet; its parents are made on demand.
+    /// Stores a record that does not exist yet; its parents are created on demand.
     async fn create(&self, path: &str, value: &[u8]) -> Result<(), Error>;
 
     /// Stores a record, whether it exists or not.
     async fn update(&self, path: &str, value: &[u8]) -> Result<(), Error>;
 
-    /// Removes a record; one that is missing is no error. A directory goes only when empty.
+    /// Removes a record; a missing one is not an error. A directory is removed only if empty.
     async fn delete(&self, path: &str) -> Result<(), Error>;
 
-    /// The value of a record, or `None` when there is none.
+    /// Returns the value of a record, or `None` if it does not exist.
     async fn read(&self, path: &str) -> Result<Option<Vec<u8>>, Error>;
 
-    /// The full paths of the children of a directory, sorted; none when it is missing.
+    /// Returns the sorted full paths of a directory's children; empty if the directory is missing.
     async fn list(&self, path: &str) -> Result<Vec<String>, Error>;
 
-    /// Takes the lock named by `path` and stores `value` there, or says at once who has it.
+    /// Acquires the lock at `path` and stores `value` there, or fails immediately and reports the
+    /// holder.
     ///
-    /// The lock ends with the process, with [`Lock::release`], or when the [`Lock`] is dropped.
+    /// The lock is released when the process exits, by [`Lock::release`], or when the [`Lock`] is
+    /// dropped.
     async fn lock(&self, path: &str, value: &[u8], takeover: Takeover) -> Result<Lock, LockError>;
 
-    /// The children of a directory that hold a record, with their values, sorted by their full
-    /// paths; none when the directory is missing.
+    /// Returns the records directly below a directory with their values, sorted by full path; empty
+    /// if the directory is missing.
     ///
-    /// etcd, a directory and memory show one moment. ZooKeeper is read record by record: each value
-    /// is whole, and a record that goes meanwhile is left out.
+    /// The etcd, filesystem and memory stores return a consistent snapshot. ZooKeeper is read
+    /// record by record: each value is complete, and a record that is deleted meanwhile is omitted.
     async fn read_dir(&self, path: &str) -> Result<Vec<(String, Vec<u8>)>, Error>;
 
-    /// Makes all `writes` in one step, or none, if every record holds what is expected and all
-    /// `guards` hold too; that is so even when this process or the store is killed on the way.
+    /// Applies all `writes` atomically if every precondition and all `guards` hold, and otherwise
+    /// none. This holds even if this process or the store is killed midway.
     ///
-    /// [`Error::Changed`] names a record that holds something else; one that must be missing and is
-    /// there gives [`Error::Exists`]. After [`Error::Unanswered`] all or none were made, and the
-    /// records must be read to know. At most [`COMMIT_WRITES_MAX`] writes, each of its own record
-    /// and none below another, with values of [`VALUE_BYTES_MAX`] together. Guards without writes
-    /// are a question: do they hold?
+    /// [`Error::Changed`] names a record with an unexpected value; a record that exists but must
+    /// not causes [`Error::Exists`]. After [`Error::Unanswered`] either all writes or none were
+    /// applied; read the records to find out. A commit has at most [`COMMIT_WRITES_MAX`] writes,
+    /// each to a different record and none below another, with at most [`VALUE_BYTES_MAX`] of
+    /// values in total. A commit without writes only checks its guards.
     async fn commit(&self, writes: &[Write<'_>], guards: &[Guard<'_>]) -> Result<(), Error>;
 
-    /// A commit of one write.
+    /// Commits a single write.
     async fn write_if(
         &self,
         path: &str,
@@ -156,11 +156,12 @@ pub trait Coordinator: fmt::Debug + Send + Sync {
         self.commit(&[write], guards).await
     }
 
-    /// Stores a record that goes away with this process: at once when the [`Ephemeral`] is removed
-    /// or dropped, within the session time of the store when the process dies.
+    /// Stores a record that is tied to this process. It is deleted immediately when the
+    /// [`Ephemeral`] is removed or dropped, and within the store's session timeout when the process
+    /// dies.
     ///
-    /// The record must be missing, or hold `replacing` when that is given: then it is replaced,
-    /// whoever made it.
+    /// The record must not exist or, if `replacing` is given, must have that value. In that case it
+    /// is replaced, regardless of which process created it.
     async fn create_ephemeral(
         &self,
         path: &str,
@@ -168,27 +169,27 @@ pub trait Coordinator: fmt::Debug + Send + Sync {
         replacing: Option<&[u8]>,
     ) -> Result<Ephemeral, Error>;
 
-    /// Tells of changes of a record, and of children that come and go when `path` is a directory.
+    /// Watches a record for changes, or a directory for added and removed children.
     async fn watch(&self, path: &str) -> Result<Watch, Error>;
 }
 
 /// Opens the store that the settings `coordinator_name`, `_addr` and `_auth` name, with sessions
 /// of [`SESSION`].
 ///
-/// The credentials are for stores with users; a directory has none and ignores them.
+/// The credentials are for stores with users; the filesystem store ignores them.
 ///
 /// # Errors
-/// As [`open_with`].
+/// See [`open_with`].
 pub async fn open(name: &str, addr: &str, auth: &str) -> Result<Shared, OpenError> {
     open_with(name, addr, auth, SESSION).await
 }
 
-/// Opens a store whose locks and ephemeral records outlive a dead process by `session`. What the
-/// server accepts limits that: ZooKeeper to 2 to 20 of its ticks, etcd to whole seconds from 2.
+/// Opens a store whose locks and ephemeral records outlive a dead process by `session`. The server
+/// limits that value: ZooKeeper to between 2 and 20 ticks, etcd to whole seconds, at least 2.
 ///
 /// # Errors
-/// The name is unknown, the address or the credentials are not valid, or a directory cannot be
-/// opened. A server that cannot be reached is no error here.
+/// The name is unknown, the address or the credentials are invalid, or a directory cannot be
+/// opened. An unreachable server is not an error here.
 pub async fn open_with(
     name: &str,
     addr: &str,
@@ -204,7 +205,7 @@ pub async fn open_with(
     Ok(store)
 }
 
-/// Refuses a value that some store could not keep.
+/// Rejects a value that is too large for some store.
 fn check_value(path: &str, value: &[u8]) -> Result<(), Error> {
     if value.len() > VALUE_BYTES_MAX {
         let (path, len) = (path.to_owned(), value.len());
@@ -213,7 +214,7 @@ fn check_value(path: &str, value: &[u8]) -> Result<(), Error> {
     Ok(())
 }
 
-/// Refuses what [`Coordinator::commit`] must not be asked.
+/// Validates the arguments of [`Coordinator::commit`].
 fn check_commit(writes: &[Write<'_>], guards: &[Guard<'_>]) -> Result<(), Error> {
     if writes.len() > COMMIT_WRITES_MAX || guards.len() > COMMIT_GUARDS_MAX {
         let (writes, guards) = (writes.len(), guards.len());
@@ -236,7 +237,8 @@ fn check_commit(writes: &[Write<'_>], guards: &[Guard<'_>]) -> Result<(), Error>
     check_apart(writes)
 }
 
-/// Refuses two writes of one record, and a write below another: stores differ in what comes first.
+/// Rejects two writes to one record, and a write below another: stores would order them
+/// differently.
 fn check_apart(writes: &[Write<'_>]) -> Result<(), Error> {
     let refuse = |path: &str, reason| {
         let path = path.to_owned();

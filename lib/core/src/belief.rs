@@ -1,10 +1,10 @@
-//! What to believe of what sentinels say about the masters of a product.
+//! Decides which sentinel reports about a product's masters to trust.
 //!
-//! A record of one of our sentinels was elected by a majority and carries its epoch, so one witness
-//! is enough: whoever follows applies it if the epoch is higher than the one held. A stock sentinel
-//! has no such record, and while it leads a failover it lists the new epoch beside the old address.
-//! So its list counts only outside of a failover, and only when a majority of the product's
-//! sentinels answered for the group; then the highest epoch wins.
+//! A record from codis-sentinel is the result of a majority election and carries its epoch, so one
+//! report is enough: a dashboard or proxy applies it if the epoch is higher than its own. A stock
+//! sentinel has no such record, and while it leads a failover it lists the new epoch with the old
+//! address. Its list therefore counts only outside a failover, and only when a majority of the
+//! product's sentinels answered for the group; then the highest epoch wins.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,15 +13,15 @@ use crate::epoch::Epoch;
 use crate::mastership::{Mastership, is_usable};
 use crate::paths::monitored_group;
 
-/// The source of what a majority says.
+/// The `source` of a mastership that was derived from a majority of replies.
 const MAJORITY: &str = "majority";
 
-/// A group in the list of one sentinel.
+/// A group as listed by one sentinel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
-    /// Its master.
+    /// The group's master.
     pub mastership: Mastership,
-    /// A stock sentinel leads a failover of the group, so epoch and master may not belong together.
+    /// A stock sentinel is leading a failover of the group, so epoch and master may not match.
     pub failing_over: bool,
 }
 
@@ -36,7 +36,8 @@ impl From<Mastership> for Listed {
 }
 
 impl Listed {
-    /// An entry of `SENTINEL MASTERS`, when it is about `product` and names a master.
+    /// Parses an entry of `SENTINEL MASTERS`. Returns `None` unless it belongs to `product` and has
+    /// a master address.
     pub fn of_fields(product: &str, fields: &BTreeMap<String, String>) -> Option<Self> {
         let field = |name: &str| fields.get(name).map(String::as_str);
         let group = monitored_group(product, field("name")?)?;
@@ -56,39 +57,39 @@ impl Listed {
     }
 }
 
-/// The last full answer of each sentinel that can be reached.
+/// The last complete reply of each reachable sentinel.
 #[derive(Clone, Debug, Default)]
 pub struct Answers(BTreeMap<String, Vec<Listed>>);
 
 impl Answers {
-    /// Takes a full answer.
+    /// Records a complete reply.
     pub fn set(&mut self, sentinel: &str, groups: Vec<Listed>) {
         self.0.insert(sentinel.to_owned(), groups);
     }
 
-    /// Forgets a sentinel that cannot be reached.
+    /// Removes an unreachable sentinel.
     pub fn remove(&mut self, sentinel: &str) {
         self.0.remove(sentinel);
     }
 
-    /// Forgets all sentinels but these.
+    /// Removes all sentinels except these.
     pub fn retain(&mut self, sentinels: &[String]) {
         self.0.retain(|sentinel, _| sentinels.contains(sentinel));
     }
 
-    /// Whether more than half of `sentinels` answered.
+    /// Returns true if more than half of `sentinels` answered.
     pub fn is_majority(&self, sentinels: usize) -> bool {
         self.0.len() > sentinels / 2
     }
 
-    /// The groups that any sentinel monitors.
+    /// Returns the groups that any sentinel monitors.
     pub fn monitored(&self) -> BTreeSet<u32> {
         let listed = self.0.values().flatten();
         listed.map(|listed| listed.mastership.group).collect()
     }
 
-    /// For each group that more than half of `sentinels` answered for: the master with the highest
-    /// epoch, the first on ties.
+    /// Returns the master with the highest epoch (the first on a tie) of each group for which more
+    /// than half of `sentinels` answered.
     pub fn by_majority(&self, sentinels: usize) -> BTreeMap<u32, Mastership> {
         let mut answered: BTreeMap<u32, usize> = BTreeMap::new();
         let mut best: BTreeMap<u32, &Mastership> = BTreeMap::new();

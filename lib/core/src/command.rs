@@ -1,13 +1,12 @@
 //! The command table: what a proxy does with each command, and which arguments are keys.
 //!
-//! A name is looked up without regard to case. One that is not in the table is no error: it is
-//! taken for a write to the key in argument 1 and forwarded, and the server judges it. Refused is
-//! what would break a connection that many sessions share (commands that block, subscribe, or
-//! change the state of a connection), what concerns a whole server, and what belongs to the
-//! migration of slots.
+//! Lookups are case-insensitive. An unknown command is not an error: it is treated as a write to
+//! the key in argument 1 and forwarded, and the server validates it. The proxy refuses commands
+//! that would break a connection shared by many sessions (those that block, subscribe or change
+//! connection state), commands that affect a whole server, and slot migration commands.
 //!
-//! A request costs one lookup and, for most commands, nothing else: only a command that may have
-//! several keys, or that its sub-command or options decide, is looked at further.
+//! Most requests cost one lookup and nothing else. Arguments are inspected only if the command may
+//! have several keys, or if its handling depends on a sub-command or options.
 
 mod about;
 mod index;
@@ -25,7 +24,7 @@ pub use row::Parts;
 use row::Row;
 use table::TABLE;
 
-/// How many names the table has. [`Command::index`] is below this.
+/// The number of commands in the table. [`Command::index`] is below this.
 pub const COUNT: usize = table::LEN;
 
 /// Which server of a group may run a command.
@@ -42,19 +41,19 @@ pub enum Access {
 /// What a proxy does with a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Handling {
-    /// Sends it as it is to the server that owns the key.
+    /// Sends it unchanged to the server that owns the key.
     Forward,
-    /// Answers it.
+    /// Answers it without a server.
     Local(Local),
     /// Sends it to a server that is not chosen by a key.
     Special(Special),
-    /// Sends one part for each server and joins the replies.
+    /// Sends one part to each server and merges the replies.
     Split(Split),
-    /// What its sub-command says: see [`Command::resolve`].
+    /// Depends on the sub-command: see [`Command::resolve`].
     Parts(Parts),
-    /// Sends it unless it waits for data: see [`Command::resolve`].
+    /// Forwards it unless it would block: see [`Command::resolve`].
     Unblocked,
-    /// Refuses it, before authentication.
+    /// Refuses it, even before authentication.
     Refuse,
 }
 
@@ -90,15 +89,15 @@ pub enum Local {
 /// Sub-commands of `CLIENT` that a proxy answers; the others are refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Client {
-    /// `CAPA capability ...`: what the client could do if it were told to.
+    /// `CAPA capability ...`: declares the client's capabilities.
     Capa,
     /// `GETNAME`.
     GetName,
     /// `ID`.
     Id,
-    /// `INFO`: the line of this connection.
+    /// `INFO`: describes this connection.
     Info,
-    /// `LIST`: the line of this connection, since others are none of its business.
+    /// `LIST`: describes only this connection; other clients are not exposed.
     List,
     /// `NO-EVICT ON|OFF`.
     NoEvict,
@@ -112,7 +111,7 @@ pub enum Client {
     SetName,
 }
 
-/// Commands with a route of their own.
+/// Commands with special routing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Special {
     /// `PING [address [message]]`.
@@ -127,10 +126,10 @@ pub enum Special {
     Script(Script),
 }
 
-/// Sub-commands of `SCRIPT` that concern every server alike; the others are refused.
+/// Sub-commands of `SCRIPT` that apply to all servers; the others are refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Script {
-    /// `EXISTS sha1 ...`: whether all of them have it.
+    /// `EXISTS sha1 ...`: whether every server has the script.
     Exists,
     /// `FLUSH [ASYNC|SYNC]`.
     Flush,
@@ -138,66 +137,66 @@ pub enum Script {
     Load,
 }
 
-/// Commands of many keys that may live in different groups.
+/// Multi-key commands whose keys may be in different groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Split {
-    /// Values in the order of the keys.
+    /// Replies with the values in key order.
     Mget,
-    /// Key and value in turn; answers `OK`.
+    /// Alternating keys and values; replies `OK`.
     Mset,
-    /// The integer replies are added up.
+    /// The integer replies are summed.
     Del,
-    /// As [`Self::Del`].
+    /// Like [`Self::Del`].
     Unlink,
-    /// As [`Self::Del`]; a key that is named twice counts twice.
+    /// Like [`Self::Del`]; a key that is listed twice counts twice.
     Exists,
-    /// As [`Self::Del`].
+    /// Like [`Self::Del`].
     Touch,
 }
 
-/// A command that no client may run. The text goes to the client behind a `-`.
+/// A command that no client may run. The text is sent as an error reply.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("ERR handle request, command '{0}' is not allowed")]
 pub struct NotAllowed(pub String);
 
-/// Keys of one request are in several slots, which are on several servers or may be soon. The text
-/// is that of Redis Cluster and goes to the client behind a `-`.
+/// A request has keys in several slots that are, or may soon be, on different servers. The text is
+/// Redis Cluster's, and is sent as an error reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("CROSSSLOT Keys in request don't hash to the same slot")]
 pub struct CrossSlot;
 
-/// What the table says of a name.
+/// An entry of the command table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Command {
     row: &'static Row,
     index: u16,
 }
 
-/// The index of a command that the table does not have.
+/// The index of a command that is not in the table.
 const UNLISTED: u16 = u16::MAX;
 
 impl Command {
-    /// Which servers may run it.
+    /// Returns which servers may run the command.
     pub const fn access(&self) -> Access {
         self.row.access
     }
 
-    /// What to do with it.
+    /// Returns how the proxy handles the command.
     pub const fn handling(&self) -> Handling {
         self.row.handling
     }
 
-    /// Where its keys are.
+    /// Returns which arguments are keys.
     pub const fn keys(&self) -> Keys {
         self.row.keys
     }
 
-    /// Its place in the table, for counters; `None` when the table does not have it.
+    /// Returns the position in the table, for counters; `None` for an unknown command.
     pub fn index(&self) -> Option<usize> {
         (self.index != UNLISTED).then_some(usize::from(self.index))
     }
 
-    /// Whether so many arguments, the name included, are what the command takes.
+    /// Returns true if the command accepts `args` arguments, including its name.
     pub fn takes(&self, args: usize) -> bool {
         let arity = usize::from(self.row.arity.unsigned_abs());
         if self.row.arity < 0 {
@@ -207,13 +206,13 @@ impl Command {
         }
     }
 
-    /// Whether the name is a line of HTTP: a web page had a browser send a request here, with
-    /// whatever commands in its body.
+    /// Returns true if the name is part of an HTTP request. That indicates a cross-protocol attack:
+    /// a web page made a browser send a request with arbitrary commands in its body.
     pub fn is_http(&self) -> bool {
         matches!(self.row.name, "POST" | "HOST:")
     }
 
-    /// The sub-commands that clients may send, for a command that has any.
+    /// Returns the sub-commands that clients may send, if the command has any.
     pub fn parts(&self) -> impl Iterator<Item = Self> {
         let parts: &[Row] = match self.row.handling {
             Handling::Parts(Parts(parts)) => parts,
@@ -228,8 +227,8 @@ impl Command {
         parts.iter().map(move |row| Self { row, index })
     }
 
-    /// What this very request is, if clients may send it. Looks at the arguments only where the
-    /// name alone does not tell.
+    /// Returns the entry for this particular request, if clients may send it. Inspects the
+    /// arguments only if the name is not enough.
     ///
     /// # Errors
     /// The command, its sub-command or its blocking form is refused.
@@ -262,8 +261,8 @@ impl Command {
         }
     }
 
-    /// The slot that a request is routed by: that of its first key, or of argument 1 for a command
-    /// without keys. A request that is too short is routed as if that argument were empty.
+    /// Returns the slot that a request is routed by: that of its first key, or of argument 1 for a
+    /// command without keys. A request that is too short is routed as if that argument were empty.
     #[inline]
     pub fn slot<A: Args + ?Sized>(&self, args: &A) -> SlotId {
         let index = match self.row.route {
@@ -273,10 +272,10 @@ impl Command {
         SlotId::of_key(args.get(index))
     }
 
-    /// As [`Self::slot`], when all keys of the request are in one slot.
+    /// Like [`Self::slot`], but requires all keys of the request to be in one slot.
     ///
     /// # Errors
-    /// They are not.
+    /// The keys are in different slots.
     #[inline]
     pub fn only_slot<A: Args + ?Sized>(&self, args: &A) -> Result<SlotId, CrossSlot> {
         if self.row.keys.may_be_several() {
@@ -285,8 +284,8 @@ impl Command {
         Ok(self.slot(args))
     }
 
-    /// Every slot that a request may touch, in order; all that there are when its keys are named by
-    /// a pattern.
+    /// Returns every slot that a request may touch, sorted; all slots if a pattern selects its
+    /// keys.
     pub fn slots<A: Args + ?Sized>(&self, args: &A) -> Vec<SlotId> {
         let positions = self.row.keys.positions(args).into_iter().flatten();
         let mut slots: Vec<SlotId> = positions.map(|key| SlotId::of_key(args.get(key))).collect();
@@ -337,15 +336,16 @@ fn unlisted(name: &[u8]) -> Command {
     Command { row, index }
 }
 
-/// The names of the table in order; [`Command::index`] is the place in here.
+/// Returns the command names in the order of [`Command::index`].
 pub fn names() -> impl ExactSizeIterator<Item = &'static str> {
     TABLE.iter().map(|row| row.name)
 }
 
-/// Any name that the table does not have.
+/// The row for unknown commands.
 static UNKNOWN: Row = row::write("", -1, row::KEY);
 
-/// A name that starts as those of slot migration do, from a newer server than the table knows.
+/// The row for unknown commands with the prefix of slot migration commands, which a newer server
+/// may support.
 static INTERNAL: Row = row::refuse("");
 const INTERNAL_PREFIX: &[u8] = b"SLOTS";
 

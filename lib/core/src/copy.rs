@@ -1,8 +1,9 @@
-//! Decides whether a group has the copy of a slot: the rule that ends a copy and permits a sweep.
+//! Decides whether a whole group has the copied keys of a slot. Only then does the copy end, and
+//! only then may the source delete its keys.
 //!
-//! `WAIT` counts replicas and does not name them. So each server on record is asked for its own
-//! position, which is compared with a [`Mark`]: the position of the master after the last copied
-//! write. A server that does not answer does not have the copy.
+//! `WAIT` counts replicas but does not identify them. So each registered server is asked for its
+//! own position, which is compared with a [`Mark`]: the master's position after the last copied
+//! write. A server that does not answer is assumed not to have the copy.
 
 use std::fmt;
 
@@ -23,13 +24,13 @@ pub struct Mark {
 /// What a server reports in `INFO`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// Its current position. A replica has the replication id of its master.
+    /// The current position. A replica has its master's replication id.
     pub at: Mark,
-    /// The stream that it had before a promotion or a restart, and the last offset in it.
+    /// The replication id from before a promotion or restart, and the last offset under it.
     pub previous: Option<(String, u64)>,
-    /// It is a master.
+    /// The server is a master.
     pub is_master: bool,
-    /// It is a replica that has finished its sync and is connected.
+    /// The server is a connected replica that has finished its sync.
     pub is_linked: bool,
 }
 
@@ -40,16 +41,16 @@ pub enum Lack {
     Master,
     /// The master's stream does not continue the mark: it restarted, or a stale replica took over.
     History,
-    /// The replica with this address lacks the copy.
+    /// The replica with this address does not have the copy.
     Replica(String, Lag),
 }
 
-/// Why a replica lacks a copy.
+/// Why a replica does not have a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lag {
     /// It does not answer.
     Silent,
-    /// It does not follow the master, or its sync is in progress.
+    /// It does not replicate the master, or its sync is in progress.
     Detached,
     /// It has not reached the mark.
     Behind,
@@ -65,11 +66,11 @@ impl fmt::Display for Lag {
     }
 }
 
-/// Checks that a master and all its replicas on record have the writes up to `mark`. `None` stands
-/// for a server that did not answer.
+/// Checks that a master and all its registered replicas have the writes up to `mark`. `None` means
+/// that a server did not answer.
 ///
 /// # Errors
-/// The first server that may lack them.
+/// Returns the first server that may be missing writes.
 pub fn confirm(
     mark: &Mark,
     master: Option<&Report>,

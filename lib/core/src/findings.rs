@@ -1,9 +1,9 @@
-//! Judges the health of a product. No other code does: the API, the metrics, the web page, the
-//! command line, the playbooks and the drills all show this result.
+//! Evaluates the health of a product. This is the only code that does: the API, the metrics, the
+//! web page, the command line, the playbooks and the drills all show its result.
 //!
-//! Each file below checks one kind of object and reports every symptom that it sees.
-//! [`Judge`] then withholds the symptoms that an outdated poll may explain, and `causes` folds the
-//! rest into one finding per cause.
+//! Each submodule checks one kind of object and reports every symptom that it sees. [`Judge`] then
+//! suppresses the symptoms that an outdated poll may explain, and `causes` merges the rest into one
+//! finding per cause.
 //!
 //! `fe/ui/zh.js` translates the sentences by their format strings, so these use named arguments.
 
@@ -37,9 +37,9 @@ use observed::Observed;
 use requests::Requests;
 use symptom::Symptom;
 
-/// How long a loss of data stays a finding.
+/// How long a data loss is reported.
 pub const LOSS_SHOWN_FOR: Duration = Duration::from_secs(15 * 60);
-/// How many seconds servers, sentinels and proxies have to follow a change of the records.
+/// Seconds that servers, sentinels and proxies get to apply a change of the records.
 const SETTLE_SECONDS: i64 = 6;
 
 /// A recent failover that lost writes.
@@ -51,9 +51,9 @@ pub struct LostWrites {
     pub from: String,
     /// The size of the loss as text.
     pub size: String,
-    /// Bytes of the replication stream that were lost at least; 0 if unknown.
+    /// A lower bound for the lost bytes of the replication stream; 0 if unknown.
     pub bytes: u64,
-    /// When, in seconds since 1970.
+    /// The time of the loss, in Unix seconds.
     pub at: i64,
 }
 
@@ -62,13 +62,13 @@ pub struct LostWrites {
 pub struct Facts<'a> {
     /// `product_name`.
     pub product: &'a str,
-    /// Seconds since 1970, on the clock that has dated the polls.
+    /// Unix seconds, on the clock that timestamped the polls.
     pub now: i64,
-    /// The number of moved slots whose new owner may lack the copy.
+    /// The number of migrated slots whose new owner may not have the copy.
     pub doubted_slots: usize,
     /// Recent losses.
     pub losses: &'a [LostWrites],
-    /// By the id of the finding.
+    /// Acknowledgements by finding id.
     pub acknowledged: Option<&'a BTreeMap<String, Acknowledgement>>,
 }
 
@@ -77,25 +77,26 @@ pub struct Facts<'a> {
 pub struct Verdict {
     /// One for each cause, worst first.
     pub findings: Vec<Finding>,
-    /// The same symptoms by group and proxy, as far as they affect writes or data.
+    /// The same symptoms by group and proxy, limited to those that affect writes or data.
     pub problems: Vec<Problem>,
 }
 
-/// A part of the records, and when it was first seen in this form.
+/// A part of the records, and when its current value was first seen.
 #[derive(Debug)]
 struct Dated<T> {
     value: T,
     since: i64,
 }
 
-/// The records that all groups depend on: sentinels, proxy tokens, offline slots and the mode.
+/// The records that all groups depend on: sentinels, proxy tokens, offline slots and the write
+/// acknowledgement mode.
 type Shared = (Vec<String>, Vec<String>, usize, WriteAck);
 
-/// Computes findings, and remembers what one set of statistics cannot show: when records changed,
-/// when findings began, and how many requests failed recently.
+/// Computes findings, and tracks what a single snapshot of statistics cannot show: when records
+/// changed, when findings began, and how many requests failed recently.
 #[derive(Debug, Default)]
 pub struct Judge {
-    /// The time of change that the first records get.
+    /// The modification time assumed for the first records.
     started: i64,
     shared: Option<Dated<Shared>>,
     groups: BTreeMap<u32, Dated<(Vec<GroupServer>, Promoting)>>,
@@ -112,12 +113,12 @@ impl Judge {
         }
     }
 
-    /// Records the counters of a proxy between two judgements.
+    /// Records a proxy's counters between two evaluations.
     pub fn note_traffic(&mut self, token: &str, traffic: &Traffic) {
         self.requests.note(token, traffic);
     }
 
-    /// Judges the statistics of a dashboard that computes no findings itself.
+    /// Evaluates the statistics of a dashboard that does not compute findings itself.
     pub fn judge_older(&mut self, product: &str, stats: &Stats, now: i64) -> Vec<Finding> {
         let now = observed::newest_poll(stats).unwrap_or(now);
         let facts = Facts {
@@ -128,7 +129,7 @@ impl Judge {
         self.judge(stats, &facts).findings
     }
 
-    /// Judges the product.
+    /// Evaluates the product.
     pub fn judge(&mut self, stats: &Stats, facts: &Facts<'_>) -> Verdict {
         let seen = Observed::new(stats, *facts);
         self.note_records(&seen);
@@ -140,7 +141,7 @@ impl Judge {
         symptoms.extend(self.requests.check(&seen));
         symptoms.extend(causes::dead_hosts(&seen));
 
-        // A poll that fails is never too old, and it confirms the symptoms that it explains.
+        // A failed poll is never outdated, and it confirms the symptoms that it explains.
         let certain = symptoms.iter().filter(|it| !it.needs_new_poll);
         let certain: BTreeSet<String> = certain.map(|it| it.finding.id.clone()).collect();
         let is_early = |symptom: &Symptom| {
@@ -149,7 +150,8 @@ impl Judge {
                 && self.is_early(&seen, symptom)
         };
         let (early, mut symptoms): (Vec<_>, Vec<_>) = symptoms.into_iter().partition(is_early);
-        // Writes and copies must not look fine too early, but a proxy's old error must end at once.
+        // Writes and copies must not be reported healthy too early, but a proxy's old error must
+        // clear immediately.
         let unconfirmed = early.iter().filter(|it| it.code != Code::ProxyFails);
         let problems = symptom::problems(symptoms.iter().chain(unconfirmed));
         symptoms.extend(settling(&seen, &early));
@@ -214,7 +216,7 @@ impl<T: PartialEq> Dated<T> {
     }
 }
 
-/// Reports that there is no verdict yet on the `early` symptoms, or on peers without a poll.
+/// Reports that the `early` symptoms, or peers that have not been polled yet, are unconfirmed.
 fn settling(seen: &Observed<'_>, early: &[Symptom]) -> Option<Symptom> {
     (!early.is_empty() || seen.lacks_polls()).then(|| {
         let mut symptom = Symptom::new(Severity::Info, Code::Settling, "")
@@ -239,7 +241,7 @@ pub fn no_leader(since: i64) -> Finding {
     }
 }
 
-/// Returns the finding of a reader that gets no answer from any dashboard.
+/// Returns the finding for a client that reaches no dashboard.
 pub fn no_dashboard(since: i64, error: &str) -> Finding {
     let symptom = Symptom::new(Severity::Critical, Code::NoDashboard, "")
         .summary("No dashboard answers.")

@@ -1,14 +1,14 @@
 //! Leases: whether a proxy may write to the master of a group now.
 //!
-//! A sentinel grants a lease for a group at the epoch of its master, and none while it has an open
-//! vote for another one. A proxy writes while more than half of the product's sentinels have
-//! granted it one that lasts; so it stops before a new master opens, whatever the network does
-//! (`docs/design/0015-leases.md`). If the slot table says that the product uses leases, a request
-//! also names the table's revision, and no answer of a sentinel makes a lease unnecessary
-//! (`docs/design/0017-slot-fence.md`).
+//! A sentinel grants a lease for a group at its master's epoch, and grants none while it has an
+//! open vote for another master. A proxy writes only while it holds unexpired leases from a
+//! majority of the product's sentinels, so it stops writing before a new master accepts writes,
+//! whatever the network does (`docs/design/0015-leases.md`). If the slot table says that the
+//! product uses leases, each lease request also carries the table's revision, and no sentinel reply
+//! can make a lease unnecessary (`docs/design/0017-slot-fence.md`).
 //!
-//! [`Leases`] is the side of the proxy. It has no clock and no connection: the shell passes on what
-//! sentinels answer, and asks what to claim and until when it may write.
+//! [`Leases`] is the proxy's side. It has no clock and no connection: the caller feeds it the
+//! sentinels' replies, and asks which claims to send and until when it may write.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,53 +18,54 @@ use crate::in_sync::{InSyncSet, MEMBERS_MAX};
 use crate::table::{Revision, Revisions};
 use crate::time::Time;
 
-/// For so long after a lease was given back none is asked for at the same epoch: the election that
-/// it was given back for is most often over by then.
+/// After releasing a lease, the proxy waits this long before requesting one at the same epoch. The
+/// election that caused the release is usually over by then.
 const QUIET_AFTER_STOP: Duration = Duration::from_millis(50);
-/// How long a proxy that wrote without leases may continue after the product has switched them on.
-/// Without this time its writes in flight would fail.
+/// Grace period for a proxy that was writing without leases when the product enabled them. Without
+/// it, writes in flight would fail.
 const FIRST_LEASE_MAX: Duration = Duration::from_secs(1);
 
-/// What a proxy claims for a group.
+/// A lease request, release or report that a proxy sends to a sentinel for one group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Claim {
-    /// It writes at this epoch, and asks for a lease.
+    /// Requests a lease to write at this epoch.
     Applied(Epoch),
-    /// The same, with the revision of its slot table and the number of sentinels that it knows.
+    /// Like `Applied`, with the revision of the proxy's slot table and the number of sentinels that
+    /// it knows.
     Table(Epoch, Revision, usize),
-    /// It has stopped to write below this epoch, and gives its leases back.
+    /// The proxy has stopped writing below this epoch and releases its leases.
     Fenced(Epoch),
-    /// A client has written for the first time at this epoch. For the records only.
+    /// A client has written for the first time at this epoch. Informational only.
     Wrote(Epoch),
-    /// It has lost a connection to the master of this epoch. A reason to look at that master, and
-    /// never a vote against it.
+    /// The proxy lost a connection to the master of this epoch. This triggers a check of the
+    /// master, and never counts as a vote against it.
     Lost(Epoch),
-    /// Its writes wait for the member at this index of the epoch's in-sync set.
+    /// The proxy's writes are waiting for the member at this index of the epoch's in-sync set.
     Late(Epoch, u8),
 }
 
 impl Claim {
-    /// Whether it asks for nothing and gives nothing back.
+    /// Returns true if the claim neither requests nor releases a lease.
     pub const fn is_report(self) -> bool {
         matches!(self, Self::Wrote(_) | Self::Lost(_) | Self::Late(..))
     }
 }
 
-/// What a sentinel makes of a claim.
+/// A sentinel's decision on a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It grants no leases for this group to anybody.
+    /// Leases are disabled for this group.
     Off,
-    /// It grants the lease.
+    /// The lease is granted.
     Granted,
-    /// It does not.
+    /// The lease is refused.
     Refused,
-    /// It does not, because the proxy's slot table or list of sentinels is too old.
+    /// The lease is refused because the proxy's slot table or list of sentinels is too old.
     Stale,
 }
 
 impl Verdict {
-    /// The word on the wire.
+    /// Returns the wire representation.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Off => "off",
@@ -74,30 +75,30 @@ impl Verdict {
         }
     }
 
-    /// The verdict of a word.
+    /// Parses the wire representation.
     pub fn parse(word: &str) -> Option<Self> {
         let all = [Self::Off, Self::Granted, Self::Refused, Self::Stale];
         all.into_iter().find(|verdict| verdict.as_str() == word)
     }
 }
 
-/// The answer of a sentinel to `SENTINEL FENCE`.
+/// A sentinel's reply to `SENTINEL FENCE`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FenceVerdict {
-    /// The floor is on disk, and no lease for a lower revision lasts.
+    /// The floor is on disk, and all leases for lower revisions have expired.
     Done,
-    /// It waits for its disk or for a lease; the caller retries.
+    /// The sentinel is waiting for a disk write or for a lease to expire; the caller retries.
     Pending,
-    /// The master has another epoch, or an election is in progress.
+    /// The master has a different epoch, or an election is in progress.
     Epoch,
-    /// It cannot write its state.
+    /// The sentinel cannot persist its state.
     Disk,
-    /// It grants no leases for this group, or is rejoining.
+    /// Leases are disabled for this group, or the sentinel is rejoining.
     Off,
 }
 
 impl FenceVerdict {
-    /// The word on the wire.
+    /// Returns the wire representation.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Done => "done",
@@ -108,7 +109,7 @@ impl FenceVerdict {
         }
     }
 
-    /// The verdict of a word.
+    /// Parses the wire representation.
     pub fn parse(word: &str) -> Option<Self> {
         let all = [
             Self::Done,
@@ -121,21 +122,21 @@ impl FenceVerdict {
     }
 }
 
-/// The answer of a sentinel to a claim.
+/// A sentinel's reply to a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// Its verdict.
+    /// The decision.
     pub verdict: Verdict,
-    /// How long a lease lasts.
+    /// The duration of a lease.
     pub lasts: Duration,
-    /// The epoch of the master that it knows.
+    /// The epoch of the master that the sentinel knows.
     pub config_epoch: Epoch,
-    /// The epoch of its last vote.
+    /// The epoch of the sentinel's last vote.
     pub fence_epoch: Epoch,
 }
 
 impl Answer {
-    /// The answer of a sentinel that does not know the group, or leases.
+    /// The reply of a sentinel that does not know the group or does not support leases.
     pub const OFF: Self = Self {
         verdict: Verdict::Off,
         lasts: Duration::ZERO,
@@ -147,46 +148,46 @@ impl Answer {
 /// Whether a proxy may write to the master of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Leave {
-    /// It needs no lease.
+    /// No lease is required.
     Free,
-    /// It may until then. That may have passed.
+    /// Writes are permitted until this time, which may be in the past.
     Until(Time),
 }
 
-/// What one sentinel has said of one group.
+/// The lease state of one group at one sentinel.
 #[derive(Clone, Copy, Debug, Default)]
 struct Heard {
-    /// Whether it grants leases; unknown before its first answer.
+    /// Whether the sentinel grants leases; `None` before its first reply.
     is_on: Option<bool>,
-    /// The last lease: its epoch and its end.
+    /// The epoch and expiry of the last lease.
     lease: Option<(Epoch, Time)>,
-    /// The revision that it has refused as too old.
+    /// The revision that the sentinel refused as too old.
     stale: Option<Revision>,
-    /// Below this epoch it has its leases back.
+    /// The sentinel has acknowledged the release of all leases below this epoch.
     returned: Epoch,
-    /// It has heard of the first write at this epoch.
+    /// The sentinel has acknowledged the report of the first write at this epoch.
     wrote: Epoch,
-    /// It has heard of all connections to the master that were lost until then.
+    /// The sentinel has acknowledged the reports of all master connections lost up to this time.
     lost: Time,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Group {
-    /// The epoch of the master that requests go to.
+    /// The epoch of the master that requests are routed to.
     epoch: Epoch,
     /// The highest epoch at which a sentinel has voted.
     fence: Epoch,
-    /// Below this epoch nothing is written since the moment beside it.
+    /// Writes below this epoch have been stopped since this time.
     stopped: (Epoch, Time),
-    /// The last epoch that replaced another one and at which a client has written.
+    /// The last epoch that replaced an earlier one and at which a client has written.
     wrote: Epoch,
-    /// `epoch` has replaced another one.
+    /// Whether `epoch` replaced an earlier one.
     is_next: bool,
     /// When a connection to the master of `epoch` was last lost.
     lost: Time,
-    /// A lease that was obtained under an earlier rule or list of sentinels: its epoch and end.
+    /// The epoch and expiry of a lease obtained under an earlier rule or list of sentinels.
     carried: Option<(Epoch, Time)>,
-    /// A bit for each member of the epoch's set that delays writes.
+    /// One bit for each member of the epoch's in-sync set that delays writes.
     late: u16,
 }
 
@@ -199,12 +200,12 @@ pub struct Leases {
     table: Option<Revisions>,
     /// The newest in-sync set of each group, and its epoch.
     sets: BTreeMap<u32, (Epoch, InSyncSet)>,
-    /// When the last lease ends that names no revision.
+    /// When the last lease without a revision expires.
     unfenced_until: Time,
 }
 
 impl Leases {
-    /// Needs the leases of these sentinels from now on, and of no others.
+    /// Replaces the set of sentinels whose leases count.
     pub fn follow(&mut self, sentinels: &[String]) {
         if self.table.is_some() {
             self.carry_over(Time::ZERO);
@@ -216,8 +217,8 @@ impl Leases {
         }
     }
 
-    /// Takes the revisions of the slot table; `None` if the table does not say that the product
-    /// uses leases. Returns true if the claims have changed.
+    /// Sets the revisions of the slot table; `None` if the table does not say that the product uses
+    /// leases. Returns true if the claims changed.
     pub fn set_table(&mut self, now: Time, table: Option<&Revisions>) -> bool {
         if self.table.as_ref() == table {
             return false;
@@ -231,8 +232,8 @@ impl Leases {
         true
     }
 
-    /// Keeps the present leases until they end, and lets groups without leases write until
-    /// `free_until`. Returns the latest end.
+    /// Keeps the current leases until they expire, and lets groups that need no lease write until
+    /// `free_until`. Returns the latest expiry.
     fn carry_over(&mut self, free_until: Time) -> Time {
         let end = |group: &u32| match self.leave(*group) {
             Leave::Free => free_until,
@@ -245,13 +246,13 @@ impl Leases {
         ends.into_iter().max().unwrap_or_default()
     }
 
-    /// Returns true if every write needs a lease that names the revision of the slot table.
+    /// Returns true if every write needs a lease that carries the revision of the slot table.
     pub fn is_fenced(&self, now: Time) -> bool {
         self.table.is_some() && self.unfenced_until <= now
     }
 
-    /// Returns true if a sentinel has refused the present revision for a group. Once the lease has
-    /// ended as well, the group may have lost slots, so reads must stop too.
+    /// Returns true if a sentinel has refused the current revision for a group. Once the lease has
+    /// also expired, the group may have lost slots, so reads must stop too.
     pub fn is_outdated(&self, group: u32) -> bool {
         let Some(table) = &self.table else {
             return false;
@@ -260,7 +261,8 @@ impl Leases {
         answers.any(|heard| heard.stale == Some(table.of(group)))
     }
 
-    /// Requests of a group go to the master of this epoch from now on. Gives whether that is news.
+    /// Records that a group's requests now go to the master of `epoch`. Returns true if the group
+    /// is new or its epoch changed.
     pub fn apply(&mut self, group: u32, epoch: Epoch) -> bool {
         let is_new = !self.groups.contains_key(&group);
         let held = self.groups.entry(group).or_default();
@@ -273,63 +275,63 @@ impl Leases {
         is_news
     }
 
-    /// The epoch of the master that requests of a group go to.
+    /// Returns the epoch of the master that a group's requests are routed to.
     pub fn epoch(&self, group: u32) -> Epoch {
         let held = self.groups.get(&group);
         held.map_or(Epoch::ZERO, |held| held.epoch)
     }
 
-    /// A client has written to the present master of a group.
+    /// Records that a client has written to a group's current master.
     pub fn wrote(&mut self, group: u32) {
         if let Some(held) = self.groups.get_mut(&group).filter(|held| held.is_next) {
             held.wrote = held.epoch;
         }
     }
 
-    /// A connection to the present master of a group was lost at `at`.
+    /// Records that a connection to a group's current master was lost at `at`.
     pub fn lost(&mut self, group: u32, at: Time) {
         if let Some(held) = self.groups.get_mut(&group) {
             held.lost = held.lost.max(at);
         }
     }
 
-    /// Takes the in-sync set in an answer. Call it before [`Self::answered`], so that no lease
-    /// lasts without its set.
+    /// Records the in-sync set from a reply. Call this before [`Self::answered`], so that a lease
+    /// is never held without its set.
     pub fn hear_set(&mut self, group: u32, answer: &Answer, set: InSyncSet) {
         if answer.config_epoch == self.epoch(group) {
             self.sets.insert(group, (answer.config_epoch, set));
         }
     }
 
-    /// Returns the in-sync set of the present epoch of a group, if it has one.
+    /// Returns the in-sync set of a group's current epoch, if it has one.
     pub fn set(&self, group: u32) -> Option<&InSyncSet> {
         let (epoch, set) = self.sets.get(&group)?;
         (*epoch == self.epoch(group)).then_some(set)
     }
 
-    /// The members of the present set whose bits are set in `members` delay writes. They are
-    /// reported with each renewal until the epoch changes.
+    /// Records which members of the current set delay writes, as a bit mask. They are reported with
+    /// each renewal until the epoch changes.
     pub fn late(&mut self, group: u32, members: u16) {
         if let Some(held) = self.groups.get_mut(&group) {
             held.late |= members;
         }
     }
 
-    /// A sentinel has voted for another master at this epoch.
+    /// Records that a sentinel has voted for another master at this epoch.
     pub fn hear_vote(&mut self, group: u32, epoch: Epoch) {
         if let Some(held) = self.groups.get_mut(&group) {
             held.fence = held.fence.max(epoch);
         }
     }
 
-    /// The groups whose writes have to stop because of a vote, with its epoch.
+    /// Returns the groups whose writes must stop because of a vote, with the epoch of the vote.
     pub fn to_stop(&self) -> impl Iterator<Item = (u32, Epoch)> {
         let open = |held: &Group| held.fence > held.epoch && held.fence > held.stopped.0;
         let all = self.groups.iter().filter(move |(_, held)| open(held));
         all.map(|(group, held)| (*group, held.fence))
     }
 
-    /// Nothing below `epoch` is under way any more, or will be by the leases of before.
+    /// Records that writes below `epoch` have drained, and drops their leases.
     pub fn stop(&mut self, now: Time, group: u32, epoch: Epoch) {
         if let Some(held) = self.groups.get_mut(&group) {
             held.stopped = (held.stopped.0.max(epoch), now);
@@ -340,7 +342,7 @@ impl Leases {
         }
     }
 
-    /// What to claim at a sentinel now.
+    /// Returns the claims to send to a sentinel now.
     pub fn claims(&self, now: Time, sentinel: &str) -> Vec<(u32, Claim)> {
         let all = self.sentinels.get(sentinel);
         let of_group = |(group, held): (&u32, &Group)| {
@@ -367,7 +369,7 @@ impl Leases {
         self.groups.iter().flat_map(of_group).collect()
     }
 
-    /// Takes the answer to a claim that was sent at `sent`.
+    /// Records the reply to a claim that was sent at `sent`.
     pub fn answered(
         &mut self,
         sentinel: &str,
@@ -386,7 +388,7 @@ impl Leases {
             Claim::Wrote(epoch) => return heard.wrote = epoch,
             Claim::Lost(_) => return heard.lost = heard.lost.max(sent),
             Claim::Late(..) => return,
-            // It was sent before the table required a revision.
+            // The claim was sent before the table required a revision.
             Claim::Applied(_) if self.table.is_some() => return,
             Claim::Table(_, revision, _) if answer.verdict == Verdict::Stale => {
                 heard.stale = Some(revision);
@@ -400,7 +402,7 @@ impl Leases {
         held.fence = held.fence.max(answer.fence_epoch);
         match claim {
             Claim::Fenced(epoch) => heard.returned = heard.returned.max(epoch),
-            // One that was asked for before the stop is given back, and counts no more.
+            // A lease requested before the stop has been released, and no longer counts.
             Claim::Applied(epoch) | Claim::Table(epoch, ..)
                 if answer.verdict == Verdict::Granted =>
             {
@@ -416,7 +418,7 @@ impl Leases {
         }
     }
 
-    /// Whether the proxy may write to the master of a group.
+    /// Returns whether, and until when, the proxy may write to the master of a group.
     pub fn leave(&self, group: u32) -> Leave {
         let heard = |is_on: bool| {
             let all = self.sentinels.values().filter_map(move |it| it.get(&group));
@@ -437,7 +439,8 @@ impl Leases {
         Leave::Until(until.max(held.carried.and_then(end)).unwrap_or_default())
     }
 
-    /// Whether a sentinel has refused or not yet answered what is wanted of it for some group.
+    /// Returns true if some group still needs a lease from this sentinel: the request was refused
+    /// or is unanswered, or the lease expired.
     pub fn lacks(&self, now: Time, sentinel: &str) -> bool {
         let Some(all) = self.sentinels.get(sentinel) else {
             return false;

@@ -1,7 +1,7 @@
-//! The stored records of Codis 3.2, member for member.
+//! The stored records of Codis 3.2, field for field.
 //!
-//! The original drops members that it does not know when it rewrites a record, so nothing of ours
-//! is added here; what Codis HA stores beside them is in [`crate::records`].
+//! Codis 3.2 drops unknown fields when it rewrites a record, so no fields are added here. The
+//! additional records of Codis HA are in [`crate::records`].
 
 use serde::{Deserialize, Serialize};
 
@@ -9,7 +9,7 @@ fn is_zero<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// `topom`: who serves a product. Also the body of `GET /topom/model`.
+/// `topom`: the dashboard that serves a product. Also the body of `GET /topom/model`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Topom {
@@ -17,7 +17,7 @@ pub struct Topom {
     pub token: String,
     /// Free text, never parsed.
     pub start_time: String,
-    /// Where the other components dial the dashboard.
+    /// The address at which other components reach the dashboard.
     pub admin_addr: String,
     /// The product it serves.
     pub product_name: String,
@@ -29,7 +29,7 @@ pub struct Topom {
     pub sys: String,
 }
 
-/// `slots/slot-%04d`: which group owns a slot, and the migration under way.
+/// `slots/slot-%04d`: which group owns a slot, and the migration in progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SlotMapping {
@@ -37,7 +37,7 @@ pub struct SlotMapping {
     pub id: u16,
     /// 0 means offline.
     pub group_id: u32,
-    /// Empty when nothing is being done.
+    /// Empty when the slot is not migrating.
     pub action: SlotAction,
 }
 
@@ -48,37 +48,37 @@ pub struct SlotAction {
     /// Order in the queue; 0 when there is none.
     #[serde(skip_serializing_if = "is_zero")]
     pub index: u64,
-    /// Where the slot is between its two groups.
+    /// The phase of the migration.
     #[serde(skip_serializing_if = "is_zero")]
     pub state: ActionState,
-    /// The group that takes the slot over.
+    /// The group that the slot migrates to.
     #[serde(skip_serializing_if = "is_zero")]
     pub target_id: u32,
 }
 
-/// States of slot actions, promotions and server sync actions, as stored.
+/// Stored states of slot migrations, promotions and server sync actions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ActionState {
-    /// Nothing is being done.
+    /// Idle.
     #[default]
     #[serde(rename = "")]
     Nothing,
     /// Queued.
     Pending,
-    /// Proxies are about to be told.
+    /// Proxies are about to be notified.
     Preparing,
     /// Proxies hold requests.
     Prepared,
-    /// Keys are moving.
+    /// Keys are migrating.
     Migrating,
     /// Done, to be cleared.
     Finished,
-    /// A server is being told whom to follow.
+    /// The replication command is being sent to a server.
     Syncing,
-    /// A server took the order.
+    /// The server accepted the command.
     Synced,
-    /// A server refused the order.
+    /// The server refused the command.
     SyncedFailed,
 }
 
@@ -90,9 +90,9 @@ pub struct Group {
     pub id: u32,
     /// Element 0 is the master.
     pub servers: Vec<GroupServer>,
-    /// A promotion under way.
+    /// The promotion in progress, if any.
     pub promoting: Promoting,
-    /// The proxies may hold an older form of this group.
+    /// The proxies may have an older version of this group.
     pub out_of_sync: bool,
 }
 
@@ -105,13 +105,13 @@ pub struct GroupServer {
     pub addr: String,
     /// Free text; replicas of a proxy's own data centre are read first.
     pub datacenter: String,
-    /// The order to follow a master.
+    /// The request to replicate the master.
     pub action: ServerAction,
     /// Whether proxies may read from it.
     pub replica_group: bool,
 }
 
-/// The order that a server follow its group's master.
+/// A request that a server replicate its group's master.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ServerAction {
@@ -123,7 +123,7 @@ pub struct ServerAction {
     pub state: ActionState,
 }
 
-/// A promotion under way in a group.
+/// A promotion in progress in a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Promoting {
@@ -139,7 +139,7 @@ pub struct Promoting {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Proxy {
-    /// Given by the dashboard; absent while 0.
+    /// Assigned by the dashboard; omitted when 0.
     #[serde(skip_serializing_if = "is_zero")]
     pub id: u32,
     /// 32 hex characters; the key of the record.
@@ -197,6 +197,6 @@ pub struct Sentinel {
     /// `host:port` each; absent when empty.
     #[serde(skip_serializing_if = "is_zero")]
     pub servers: Vec<String>,
-    /// Sentinels or proxies may hold an older list.
+    /// Sentinels or proxies may have an older list.
     pub out_of_sync: bool,
 }

@@ -1,11 +1,11 @@
-//! The revision of the slot table, and the revision that a proxy may name in a lease request.
+//! The revision of the slot table, and the revision that a proxy may claim in a lease request.
 //!
-//! A proxy receives slots in parts and in any order, so a fill cannot simply number its table. Each
-//! fill carries a [`Layout`] instead: which group serves each slot at one revision. The proxy
-//! compares its own slots with the newest layout, group by group.
+//! A proxy receives slots in batches (fills) and in any order, so a fill cannot simply set the
+//! table's revision. Each fill carries a [`Layout`] instead: which group serves each slot at one
+//! revision. The proxy compares its own slots with the newest layout, group by group.
 //!
-//! Invariant: every slot that the proxy routes to a group was served by that group at a revision
-//! that is at least the one it names for the group (`docs/design/0017-slot-fence.md`).
+//! Invariant: every slot that the proxy routes to a group was served by that group at a revision at
+//! least as high as the one that the proxy claims for the group (`docs/design/0017-slot-fence.md`).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,10 +17,10 @@ use crate::api::Slot;
 use crate::records::Term;
 use crate::slot::SLOTS;
 
-/// The header of a fill that carries its [`Layout`].
+/// The HTTP header that carries the [`Layout`] of a fill.
 pub const LAYOUT_HEADER: &str = "x-codis-layout";
 
-/// Text that is not a revision or a layout.
+/// The error from parsing a revision or a layout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid revision or layout of the slot table")]
 pub struct Invalid;
@@ -29,7 +29,7 @@ pub struct Invalid;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Revision {
-    /// The term of the dashboard that made the table.
+    /// The term of the dashboard that created the table.
     pub term: Term,
     /// Increases within the term.
     pub count: u64,
@@ -46,9 +46,9 @@ impl Revision {
 /// The lowest revision for which a sentinel grants leases of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Floor {
-    /// The sentinel lost it with its state, and grants no lease for any revision.
+    /// The sentinel lost the floor along with its state, and grants no lease for any revision.
     Unknown,
-    /// This revision.
+    /// The floor is at this revision.
     At(Revision),
 }
 
@@ -72,12 +72,12 @@ impl Floor {
     }
 }
 
-/// The groups that receive the requests of a slot; zero stands for none.
+/// The groups that receive the requests of a slot; zero means none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Route {
-    /// The owner, or the target of a migration by keys.
+    /// The owner, or the target of a key-by-key migration.
     pub group: u32,
-    /// The source of a migration by keys.
+    /// The source of a key-by-key migration.
     pub source: u32,
 }
 
@@ -99,7 +99,7 @@ impl Route {
         }
     }
 
-    /// Returns its groups.
+    /// Returns the groups of this route.
     pub fn groups(self) -> impl Iterator<Item = u32> {
         [self.group, self.source].into_iter().filter(|id| *id != 0)
     }
@@ -116,7 +116,7 @@ pub struct Layout {
     pub revision: Revision,
     /// The product uses leases: a proxy never writes without one.
     pub leases: bool,
-    /// By slot.
+    /// Indexed by slot.
     pub routes: Vec<Route>,
 }
 
@@ -128,11 +128,12 @@ impl Layout {
     }
 }
 
-/// The revision that a proxy names for each group.
+/// The revision that a proxy claims for each group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Revisions {
     newest: Revision,
-    /// Groups that still receive a slot which the newest layout does not give them.
+    /// Groups that still receive requests for a slot that the newest layout does not assign to
+    /// them.
     behind: BTreeMap<u32, Revision>,
 }
 
@@ -161,8 +162,8 @@ impl TableState {
         state
     }
 
-    /// Takes the layout of a fill. A fill without one comes from a dashboard that has no slot
-    /// fence, and ends the fence at this proxy.
+    /// Records the layout of a fill. A fill without one comes from a dashboard that has no slot
+    /// fence, and disables the fence at this proxy.
     pub fn announce(&mut self, layout: Option<&Layout>) {
         match layout {
             Some(layout) if layout.revision > self.layout.revision => {
@@ -182,7 +183,7 @@ impl TableState {
             || self.layout.allows(new)
     }
 
-    /// Compares all slots with the newest layout. No request by an earlier route may be in flight.
+    /// Compares all slots with the newest layout. No request on an earlier route may be in flight.
     pub fn settle(&mut self, slots: &[Slot]) {
         let outdated = slots.iter().filter(|slot| !self.layout.allows(slot));
         let groups = outdated.flat_map(|slot| Route::of(slot).groups());
@@ -293,7 +294,7 @@ fn number<T: FromStr>(text: &str) -> Result<T, Invalid> {
     text.parse().map_err(|_| Invalid)
 }
 
-/// Stores a type as its text.
+/// Serializes a type as its text form.
 macro_rules! as_text {
     ($($name:ty),*) => {$(
         impl From<$name> for String {

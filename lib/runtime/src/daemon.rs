@@ -1,6 +1,6 @@
-//! The frame of a daemon's `main`: the flags that all have, and what happens around the run.
+//! The skeleton of a daemon's `main`: common flags, startup and shutdown.
 //!
-//! Exit codes are those of the original: 0 after an orderly stop, 1 on any error.
+//! Exit codes match Codis 3.2: 0 after a clean shutdown, 1 on any error.
 
 use std::io::{self, Write as _};
 use std::path::PathBuf;
@@ -15,13 +15,13 @@ use crate::config::{Document, Problems, Warnings};
 use crate::pidfile::PidFile;
 use crate::{build, host, telemetry, watchdog};
 
-/// The most worker threads: more only cost memory.
+/// The maximum number of worker threads; more would only cost memory.
 const THREADS_MAX: usize = 1024;
 
 /// The flags that every daemon has.
 #[derive(clap::Args, Clone, Debug, Default)]
 pub struct Base {
-    /// Log file, rolled daily; stderr when not given
+    /// Log file, rotated daily (default: stderr)
     #[arg(short, long, value_name = "FILE")]
     pub log: Option<PathBuf>,
     /// ERROR, WARN, INFO, DEBUG or NONE
@@ -33,10 +33,10 @@ pub struct Base {
     /// Print version and build
     #[arg(long)]
     pub version: bool,
-    /// What is written into the log once there is one
+    /// Warnings to log once logging has started
     #[arg(skip)]
     pub warnings: Warnings,
-    /// The file of `pidfile`, once it is written
+    /// The pid file, once it is written
     #[arg(skip)]
     held: Arc<Mutex<Option<PidFile>>>,
 }
@@ -45,42 +45,42 @@ pub struct Base {
 #[derive(clap::Args, Clone, Debug, Default)]
 pub struct Common {
     /// Settings file
-    // `--c` was unique before there was --check-config.
+    // `--c` is an abbreviation in Codis 3.2, which --check-config would make ambiguous.
     #[arg(short, long, value_name = "CONF", alias = "c")]
     pub config: Option<PathBuf>,
-    /// What every daemon has
+    /// Flags common to all daemons
     #[command(flatten)]
     pub base: Base,
     /// Print a commented settings file
     #[arg(long)]
     pub default_config: bool,
-    /// Print what is wrong with the settings, unknown keys included, and exit
+    /// Check the settings, report errors and unknown keys, and exit
     #[arg(long)]
     pub check_config: bool,
 }
 
-/// On how many threads a daemon works.
+/// How many threads a daemon runs on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Threads {
-    /// On that of `main`.
+    /// Only the main thread.
     One,
-    /// On so many, or on one for each CPU: without a number, and below 1, as for the original.
+    /// This many, or one per CPU if the number is absent or below 1, as in Codis 3.2.
     Many(Option<i64>),
 }
 
 /// The command line of a daemon with a settings file.
 pub trait Flags: Parser {
-    /// The flags of every such daemon.
+    /// Returns the common flags.
     fn common(&self) -> &Common;
 
-    /// Reads the settings, file and flags, and does nothing else.
+    /// Validates the settings from the file and the flags, without side effects.
     ///
     /// # Errors
-    /// Everything that is wrong with them.
+    /// Returns all problems that were found.
     fn check(&self) -> anyhow::Result<()>;
 }
 
-/// Reads the command line and runs `start`, or prints what was asked for.
+/// Parses the command line and runs `start`, or prints the requested information.
 pub fn main<F: Flags>(
     default_config: &str,
     start: impl FnOnce(&F) -> anyhow::Result<()>,
@@ -100,7 +100,8 @@ pub fn main<F: Flags>(
     )
 }
 
-/// The same for a daemon without a settings file, whose flags say whether the version is wanted.
+/// Like [`main`], for a daemon without a settings file. `version` returns true if the flags request
+/// the version.
 pub fn main_of<F: Parser>(
     version: impl FnOnce(&F) -> bool,
     start: impl FnOnce(&F) -> anyhow::Result<()>,
@@ -109,7 +110,7 @@ pub fn main_of<F: Parser>(
     let flags = match F::try_parse() {
         Ok(flags) => flags,
         Err(error) => {
-            // Help goes to stdout and is no error; anything else is. Nobody reads a failed print.
+            // Help goes to stdout and is not an error. A failed print cannot be reported.
             let _ = error.print();
             return exit_code(!error.use_stderr());
         }
@@ -135,10 +136,10 @@ fn exit_code(fine: bool) -> ExitCode {
 }
 
 impl Common {
-    /// The settings file, or an empty one.
+    /// Loads the settings file, or returns an empty document if there is none.
     ///
     /// # Errors
-    /// It cannot be read, or is no TOML.
+    /// The file cannot be read, or is not valid TOML.
     pub fn document(&self) -> Result<Document, Problems> {
         let document = match &self.config {
             Some(file) => Document::load(file)?,
@@ -153,11 +154,11 @@ impl Common {
 }
 
 impl Base {
-    /// Starts the log, and writes the warnings of the settings into it. They are on the terminal
-    /// too, whatever the log's file and level.
+    /// Starts logging, and logs the warnings about the settings. These also appear on the terminal,
+    /// regardless of the log file and level.
     ///
     /// # Errors
-    /// The level is none, or the file cannot be written.
+    /// The level is invalid, or the file cannot be written.
     pub fn start_log(&self) -> anyhow::Result<telemetry::Handle> {
         let level = self.log_level.parse().context("--log-level")?;
         let file = self.log.clone();
@@ -169,8 +170,8 @@ impl Base {
         Ok(log)
     }
 
-    /// Writes `text` to the terminal when the log's warnings go elsewhere, or nowhere: for what an
-    /// operator must see who starts a daemon by hand.
+    /// Writes `text` to the terminal if warnings are logged elsewhere or not at all. For messages
+    /// that an operator must see when starting a daemon manually.
     pub fn show(&self, text: &str) {
         let level: telemetry::Level = self.log_level.parse().unwrap_or_default();
         if self.log.is_some() || level < telemetry::Level::Warn {
@@ -178,8 +179,8 @@ impl Base {
         }
     }
 
-    /// Writes the pid file. A daemon calls this when it has its ports, so that a start that fails
-    /// leaves no file, and takes none from the process that has them.
+    /// Writes the pid file. A daemon calls this after binding its ports, so that a failed start
+    /// neither leaves a file behind nor overwrites that of the running process.
     pub fn started(&self) {
         let Some(path) = &self.pidfile else {
             return;
@@ -194,10 +195,10 @@ impl Base {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Runs a daemon to its end, with its last words.
+    /// Runs a daemon to completion and logs the outcome.
     ///
     /// # Errors
-    /// Those of `run`, and of the system that gives no threads.
+    /// `run` fails, or the runtime's threads cannot be started.
     pub fn run(
         &self,
         threads: Threads,
@@ -207,7 +208,7 @@ impl Base {
         let runtime = threads.runtime().context("start the async runtime")?;
         runtime.spawn(watchdog::notify(async || true));
         let outcome = runtime.block_on(run);
-        // A task that waits in the system (a name lookup) is not waited for.
+        // Do not wait for tasks that are blocked in the system, such as a name lookup.
         runtime.shutdown_background();
         let pidfile = self.held().take();
         match &outcome {
@@ -215,7 +216,7 @@ impl Base {
                 tracing::info!("stopped");
                 drop(pidfile);
             }
-            // The original leaves the pid file behind after a fatal exit; scripts rely on it.
+            // Codis 3.2 leaves the pid file behind after a fatal exit; scripts rely on it.
             Err(error) => {
                 tracing::error!("{error:#}");
                 std::mem::forget(pidfile);

@@ -1,4 +1,4 @@
-//! The admin API of Codis, and what operators expect of a daemon today.
+//! The admin API of Codis 3.2, plus health checks, metrics and the slow log.
 
 use std::sync::Arc;
 
@@ -28,13 +28,13 @@ use crate::settings::ACKS_TOO_LATE;
 type Api = State<Arc<Control>>;
 type Answer = Result<Response, ApiError>;
 
-/// The answer below `/debug`, where the original has the profiler of its language.
+/// The response below `/debug`, where Codis 3.2 serves the Go profiler.
 const NO_PROFILER: &str = "no profiler here: run `perf record -g -p PID` on the host, \
                            see /metrics for figures\n";
-/// Entries of the slow log that are shown without a number.
+/// The default number of slow log entries to return.
 const SLOW_SHOWN: usize = 128;
 
-/// All routes, for those who may call.
+/// Returns all routes, behind the access guard.
 pub fn router(control: Arc<Control>) -> Guarded {
     let (settings, model) = (control.settings(), &control.model);
     let guard = Guard::new(&settings.admin_auth, &settings.admin_hosts)
@@ -89,8 +89,8 @@ fn routes(control: Arc<Control>) -> Router {
         .merge(standard.routes())
 }
 
-/// Lets a call pass unless it comes from a dashboard that does not lead any more. One without a
-/// term is an original, or a tool.
+/// Refuses requests from a dashboard that is no longer the leader. A request without a term comes
+/// from Codis 3.2 or a tool, and is allowed.
 async fn of_term(State(control): Api, request: Request, next: Next) -> Response {
     let told = request.headers().get(TERM_HEADER);
     let told = told.and_then(|told| told.to_str().ok()?.parse().ok());
@@ -103,7 +103,7 @@ async fn of_term(State(control): Api, request: Request, next: Next) -> Response 
     next.run(request).await
 }
 
-/// A redirect with the status of the original.
+/// Redirects with the same status as Codis 3.2.
 async fn to_overview() -> Response {
     (StatusCode::FOUND, [(header::LOCATION, "/proxy")]).into_response()
 }
@@ -220,7 +220,7 @@ async fn fill_slots(
     let filled = async {
         control.check_xauth(&xauth)?;
         let JsonBody(slots) = body?;
-        // An original dashboard sends no number.
+        // A Codis 3.2 dashboard sends no number.
         let number = number.ok().map(|Query(number)| number);
         let layout = headers.get(LAYOUT_HEADER);
         let layout = layout.map(|text| text.to_str().unwrap_or_default().parse());
@@ -230,7 +230,7 @@ async fn fill_slots(
     filled.await.into_response()
 }
 
-/// The dashboard says that the routes are current, and of how many stalls it knew then.
+/// The dashboard confirms that the routes are current, as of the given number of stalls.
 async fn lift_fence(State(control): Api, Path((xauth, stalls)): Path<(String, String)>) -> Answer {
     control.check_xauth(&xauth)?;
     control.check_open()?;
@@ -238,7 +238,7 @@ async fn lift_fence(State(control): Api, Path((xauth, stalls)): Path<(String, St
     Ok(ok())
 }
 
-/// The dashboard says how many replicas must have a write in this product.
+/// The dashboard sets how many replicas must have a write in this product.
 async fn write_ack(State(control): Api, Path((xauth, replicas)): Path<(String, String)>) -> Answer {
     control.check_xauth(&xauth)?;
     control.check_open()?;

@@ -1,4 +1,4 @@
-//! Everything that the proxy counts, in the form of Prometheus. Nothing here is ever reset.
+//! The proxy's Prometheus metrics. Counters are never reset.
 
 mod failovers;
 mod slots;
@@ -241,7 +241,7 @@ fn slots_by_state(out: &mut DescriptorEncoder<'_>, control: &Control) -> Encoded
     family(out, "slots", help, MetricType::Gauge, rows)
 }
 
-/// How many slots are in each state.
+/// Returns the number of slots in each state.
 pub fn slot_states(table: &Table) -> BTreeMap<&'static str, u64> {
     let states = ["offline", "locked", "held", "migrating", "open"];
     let mut counts = BTreeMap::from(states.map(|state| (state, 0)));
@@ -251,7 +251,7 @@ pub fn slot_states(table: &Table) -> BTreeMap<&'static str, u64> {
     counts
 }
 
-/// What happens to new requests of a slot.
+/// Returns the state of a slot, which determines how new requests are handled.
 fn slot_state(route: &Route) -> &'static str {
     if route.master.is_none() {
         "offline"
@@ -343,7 +343,7 @@ fn gauge(value: u64) -> ConstGauge<i64> {
     ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX))
 }
 
-/// One metric for each value of a label.
+/// Encodes one metric for each value of a label.
 fn family<'a, M: EncodeMetric>(
     out: &mut DescriptorEncoder<'_>,
     name: &str,

@@ -1,4 +1,4 @@
-//! Reading the settings: the rule of each key, and every problem told at once.
+//! Reads and validates the settings, reporting all problems at once.
 
 use codis_core::paths::check_product_name;
 use codis_core::units::{ByteSize, TimeSpan};
@@ -8,22 +8,22 @@ use super::hold::HOLD_MAX;
 use super::{CrossSlots, HaHold, Settings};
 use crate::control::report;
 
-/// A span that is not below zero.
+/// The lower bound of durations.
 const ZERO: TimeSpan = TimeSpan::from_nanos(0);
-/// A size that is not below zero.
+/// The lower bound of sizes.
 const NOTHING: ByteSize = ByteSize::from_bytes(0);
-/// The longest wait for a slot.
+/// The maximum wait for a slot.
 const SLOT_WAIT_MAX: TimeSpan = TimeSpan::from_secs(600);
-/// How long a write may wait for replicas.
+/// The bounds of `proxy_write_ack_timeout`.
 const ACK_MIN: TimeSpan = TimeSpan::from_millis(10);
 const ACK_MAX: TimeSpan = TimeSpan::from_secs(60);
-/// Why writes cannot wait for replicas.
+/// The error for a `proxy_write_ack_timeout` that is too long.
 pub const ACKS_TOO_LATE: &str =
     "expected less than backend_recv_timeout, which closes the connection";
-/// The longest stage of a drain: nothing waits for ever.
+/// The maximum duration of a drain stage, so that shutdown is always bounded.
 const DRAIN_MAX: TimeSpan = TimeSpan::from_secs(3600);
 
-/// Keys of Codis 3.0 that were renamed, and what they are called now.
+/// Keys of Codis 3.0 that were renamed, with their current names.
 const RENAMED: [(&str, &str); 2] = [
     ("session_max_timeout", "session_recv_timeout"),
     ("session_max_bufsize", "session_recv_bufsize"),
@@ -37,7 +37,7 @@ impl Settings {
     /// Reads all keys of a document.
     ///
     /// # Errors
-    /// Everything that is wrong with it.
+    /// Returns all problems that were found.
     pub fn read(mut doc: Document) -> Result<Self, Problems> {
         let mut s = Self::default();
         let d = &mut doc;
@@ -240,7 +240,7 @@ impl Settings {
     }
 }
 
-/// The name of one node in a path of ZooKeeper; empty is none.
+/// Validates the name of one node of a ZooKeeper path; empty means none.
 fn node_name(text: &str) -> Result<(), String> {
     let is_odd = |c: char| c == '/' || c.is_whitespace() || c.is_control();
     if matches!(text, "." | "..") || text.contains(is_odd) {

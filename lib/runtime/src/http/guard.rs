@@ -1,7 +1,8 @@
-//! Who may call an HTTP port.
+//! Access control for HTTP ports.
 //!
-//! With a password, whoever sends it. Without one, every program, and a browser unless a page of
-//! somebody else's sent it here: see [`names`]. `docs/design/0010-who-may-call.md` has the reasons.
+//! If a password is set, any client that sends it is allowed. Otherwise every program is allowed,
+//! and so is a browser unless a page of another site made the request: see [`names`].
+//! `docs/design/0010-who-may-call.md` has the reasons.
 
 mod names;
 
@@ -21,14 +22,14 @@ use subtle::ConstantTimeEq as _;
 
 use names::Names;
 
-/// Marks a call of a program of ours. A page cannot set a header whose name starts so.
+/// Marks a request from a Codis HA program. A web page cannot set a header that starts with `sec-`.
 pub(super) const PROGRAM: HeaderName = HeaderName::from_static("sec-codis");
-/// What [`PROGRAM`] says.
+/// The value of [`PROGRAM`].
 pub(super) const PROGRAM_VALUE: HeaderValue = HeaderValue::from_static("1");
 
-/// What anybody may ask: balancers have no password and call by any name.
+/// Paths open to all clients: load balancers have no password and use arbitrary host names.
 const OPEN: [&str; 3] = ["/live", "/ready", "/ready/reads"];
-/// The user that programs of ours say they are; any will do.
+/// The user name that Codis HA programs send; any name is accepted.
 const USER: &str = "codis";
 const CHALLENGE: HeaderValue = HeaderValue::from_static("Basic realm=\"codis\", charset=\"UTF-8\"");
 const PASSWORD_MISSING: &str = "this port asks for the password of the product (admin_auth), with \
@@ -36,16 +37,16 @@ const PASSWORD_MISSING: &str = "this port asks for the password of the product (
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
-/// Decides who is answered.
+/// Decides which requests are allowed.
 #[derive(Clone)]
 pub struct Guard {
     password: String,
     names: Names,
-    /// Whether what is behind it can change a product.
+    /// Whether the guarded routes can change a product.
     guards_changes: bool,
 }
 
-/// A router behind its guard: what [`serve`](super::serve()) takes.
+/// A router with its guard, as required by [`serve`](super::serve()).
 #[derive(Clone, Debug)]
 pub struct Guarded {
     pub(super) router: Router,
@@ -53,8 +54,9 @@ pub struct Guarded {
 }
 
 impl Guard {
-    /// A guard that asks for `password`, if there is one, and else answers browsers by the names of
-    /// this host and those in `hosts`: names with commas between, `.domain` for all below it.
+    /// Creates a guard that requires `password`, if it is not empty. Otherwise browsers must use a
+    /// name of this host or one in `hosts`: a comma-separated list, where `.domain` matches all
+    /// subdomains.
     pub fn new(password: &str, hosts: &str) -> Self {
         let mut names = Names::of_host();
         hosts.split(',').for_each(|name| names.add(name));
@@ -65,7 +67,7 @@ impl Guard {
         }
     }
 
-    /// The guard of a port that shows figures and changes nothing.
+    /// Creates the guard of a read-only port, such as one for metrics.
     pub fn of_figures(password: &str) -> Self {
         Self {
             guards_changes: false,
@@ -73,14 +75,15 @@ impl Guard {
         }
     }
 
-    /// Notes that the routes ask for a login themselves, so that no password is missing.
+    /// Declares that the routes have their own login, which suppresses the warning about a missing
+    /// password.
     #[must_use]
     pub const fn before_login(mut self) -> Self {
         self.guards_changes = false;
         self
     }
 
-    /// Answers by the host of this address too, which the operator gave.
+    /// Also allows the host of this configured address.
     #[must_use]
     pub fn with_address(mut self, addr: &str) -> Self {
         if let Ok(authority) = addr.parse::<Authority>() {
@@ -89,19 +92,19 @@ impl Guard {
         self
     }
 
-    /// Asks `is_known` whether a host is in a record of the product: then it is answered too.
+    /// Also allows hosts for which `is_known` returns true: those in the product's records.
     #[must_use]
     pub fn with_records(mut self, is_known: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
         self.names.record(is_known);
         self
     }
 
-    /// Returns the answer that makes a browser ask for the password.
+    /// Returns the response that makes a browser ask for the password.
     pub fn challenge() -> Response {
         Refusal::Password.into_response()
     }
 
-    /// Puts it before all routes.
+    /// Applies the guard to all routes of `router`.
     pub fn over(self, router: Router) -> Guarded {
         Guarded {
             router,
@@ -133,7 +136,8 @@ impl Guard {
         given.is_some_and(|given| given.ct_eq(self.password.as_bytes()).into())
     }
 
-    /// A browser names the site that it believes to call. Without a name there is no browser.
+    /// Checks the `Host` header. A browser always sends the name of the site that it addresses, so
+    /// a request without one is not from a browser.
     fn judge_host(&self, headers: &HeaderMap) -> Result<(), Refusal> {
         for value in headers.get_all(header::HOST) {
             let authority = value.to_str().ok().filter(|text| !text.is_empty());
@@ -150,12 +154,12 @@ impl Guard {
         Ok(())
     }
 
-    /// A change comes from a page of the same site, or from none.
+    /// Checks that a modifying request comes from a page of the same site, or from no page.
     fn judge_origin(&self, headers: &HeaderMap) -> Result<(), Refusal> {
         let Some(origin) = headers.get(header::ORIGIN) else {
             return Ok(());
         };
-        // What browsers say themselves holds behind a proxy that changes `Host`.
+        // The browser's own `Sec-Fetch-Site` stays valid behind a proxy that rewrites `Host`.
         let site = headers.get(FETCH_SITE).map(HeaderValue::as_bytes);
         if matches!(site, Some(b"same-origin" | b"none")) {
             return Ok(());
@@ -194,7 +198,7 @@ impl From<Router> for Guarded {
 }
 
 impl Guarded {
-    /// Says once, at the start, that strangers are not kept out.
+    /// Warns once, at startup, if the port is unprotected.
     pub(super) fn warn_if_open(&self, addr: SocketAddr) {
         if self.guard.guards_changes && self.guard.password.is_empty() {
             tracing::warn!(
@@ -205,7 +209,7 @@ impl Guarded {
     }
 }
 
-/// Why a call is not answered.
+/// Why a request is refused.
 #[derive(Debug, PartialEq, Eq)]
 enum Refusal {
     Password,
@@ -238,7 +242,7 @@ impl IntoResponse for Refusal {
     }
 }
 
-/// Lets a call through, or refuses it.
+/// Middleware that passes a request on or refuses it.
 pub(super) async fn pass(
     State(guard): State<Arc<Guard>>,
     request: Request,
@@ -255,15 +259,15 @@ pub(super) async fn pass(
     refusal.into_response()
 }
 
-/// Whether a program calls, and no browser.
+/// Returns true if the client is a program and not a browser.
 fn is_program(headers: &HeaderMap) -> bool {
     let mut encodings = headers.get_all(header::ACCEPT_ENCODING).iter();
-    // Go's client says just that; browsers take more, and no page can change what they say.
+    // Go's client accepts exactly `gzip`; browsers accept more, and a page cannot change that.
     let is_go = encodings.next().is_some_and(|taken| taken == "gzip") && encodings.next().is_none();
     is_go || headers.contains_key(PROGRAM)
 }
 
-/// The password in basic credentials, as its bytes.
+/// Returns the password from basic authentication credentials.
 fn password_of(credentials: &HeaderValue) -> Option<Vec<u8>> {
     let (scheme, encoded) = credentials.to_str().ok()?.split_once(' ')?;
     let decoded = STANDARD.decode(encoded.trim()).ok()?;
@@ -272,12 +276,12 @@ fn password_of(credentials: &HeaderValue) -> Option<Vec<u8>> {
     scheme.eq_ignore_ascii_case("basic").then_some(password)
 }
 
-/// The credentials that carry `password`.
+/// Returns basic authentication credentials for `password`.
 pub(super) fn credentials(password: &str) -> String {
     format!("Basic {}", STANDARD.encode(format!("{USER}:{password}")))
 }
 
-/// A header's value in the answer and the log, where it may be anything.
+/// Truncates an untrusted header value for the response and the log.
 fn shown(value: &HeaderValue) -> String {
     const SHOWN_MAX: usize = 100;
     let text = String::from_utf8_lossy(value.as_bytes());

@@ -1,7 +1,7 @@
-//! The routes that every daemon serves beside its own.
+//! The routes that every daemon serves in addition to its own.
 //!
-//! `/live`: the process runs. `/ready`: it would take traffic now. `/metrics`: figures. `PUT
-//! /loglevel/{level}`, from this host alone: the log level.
+//! `/live`: the process is running. `/ready`: it can accept traffic. `/metrics`: Prometheus
+//! metrics. `PUT /loglevel/{level}`, from this host only: sets the log level.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -30,7 +30,7 @@ pub struct Standard {
 }
 
 impl Standard {
-    /// Routes that serve `metrics` and are always ready.
+    /// Creates routes that serve `metrics` and always report ready.
     pub fn new(metrics: Metrics) -> Self {
         Self {
             metrics,
@@ -40,28 +40,28 @@ impl Standard {
         }
     }
 
-    /// Makes `/ready` ask `ready`, which says why not.
+    /// Sets the check behind `/ready`; its error is the reason for not being ready.
     #[must_use]
     pub fn ready(mut self, ready: impl Fn() -> Result<(), String> + Send + Sync + 'static) -> Self {
         self.ready = Arc::new(ready);
         self
     }
 
-    /// Adds to a `/ready` that says yes what a person should look after all the same.
+    /// Adds a warning to a successful `/ready` response, for problems that still need attention.
     #[must_use]
     pub fn remark(mut self, remark: impl Fn() -> Option<String> + Send + Sync + 'static) -> Self {
         self.remark = Arc::new(remark);
         self
     }
 
-    /// Lets this host change the log level.
+    /// Allows clients on this host to change the log level.
     #[must_use]
     pub fn log(mut self, log: telemetry::Handle) -> Self {
         self.log = Some(log);
         self
     }
 
-    /// The routes, to be merged with the daemon's own.
+    /// Returns the routes, to be merged with the daemon's own.
     pub fn routes(self) -> Router {
         let Self {
             metrics,

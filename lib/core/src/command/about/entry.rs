@@ -1,4 +1,4 @@
-//! What `COMMAND` says of one command.
+//! The reply of `COMMAND` for one command.
 
 use bytes::Bytes;
 
@@ -6,18 +6,18 @@ use crate::command::row::{Parts, Row};
 use crate::command::{Access, Handling, Keys, Special};
 use crate::resp::Value;
 
-/// The name as Redis lists it.
+/// Returns the name as Redis lists it.
 pub(super) fn name(row: &Row) -> Value {
     bulk(&row.name.to_ascii_lowercase())
 }
 
-/// Name, number of arguments, flags, first and last key and step, categories, tips, key
-/// specifications, sub-commands.
+/// Returns name, arity, flags, first key, last key, step, categories, tips, key specifications and
+/// sub-commands.
 pub(super) fn info(row: &'static Row) -> Value {
     named(row, row.name.to_ascii_lowercase())
 }
 
-/// As [`info`], by that name.
+/// Like [`info`], under the given name.
 pub(super) fn named(row: &'static Row, name: String) -> Value {
     let (first, last, step) = plain_keys(row.keys);
     let parts = match row.handling {
@@ -48,12 +48,12 @@ pub(super) fn named(row: &'static Row, name: String) -> Value {
     ])
 }
 
-/// The name, and a map of what people may want to know.
+/// Returns the name and the documentation map of `COMMAND DOCS`.
 pub(super) fn docs(row: &'static Row) -> (Value, Value) {
     docs_named(row, row.name.to_ascii_lowercase())
 }
 
-/// As [`docs`], by that name.
+/// Like [`docs`], under the given name.
 pub(super) fn docs_named(row: &'static Row, name: String) -> (Value, Value) {
     let summary = summary(row);
     let pairs = vec![
@@ -71,7 +71,7 @@ fn summary(row: &Row) -> &'static str {
         }
         (Handling::Forward, Access::ReadMaster) => "Reads on the master of the slot of its key",
         (Handling::Forward, Access::Write) => "Runs on the master of the slot of its key",
-        // Its sub-commands are of one kind.
+        // All sub-commands of a command are handled alike.
         (Handling::Parts(Parts(parts)), _) => parts.first().map_or("Refused", summary),
         (Handling::Unblocked, _) => "Runs on the server of its keys, and never waits for data",
         (Handling::Split(_), _) => "Runs on all servers that its keys are on",
@@ -82,7 +82,7 @@ fn summary(row: &Row) -> &'static str {
     }
 }
 
-/// First key, last key and step, as far as three numbers can say.
+/// Returns first key, last key and step, as far as these can describe the keys.
 fn plain_keys(keys: Keys) -> (i64, i64, i64) {
     match keys {
         Keys::One(key) => (key.into(), key.into(), 1),
@@ -130,7 +130,7 @@ fn specifications(row: &Row) -> Vec<Value> {
         Keys::None => Vec::new(),
         Keys::One(key) => vec![at(key, range(0, 1, 0))],
         Keys::Range { first, last, step } => {
-            // From the end as it is; else counted from the first one.
+            // A negative index counts from the end; otherwise it is relative to the first key.
             let last = if last < 0 { last } else { last - first as i8 };
             vec![at(first, range(last, step, 0))]
         }
