@@ -1,6 +1,6 @@
 //! The watchdog of one Redis server, for sets that clients of twemproxy find in ZooKeeper.
 //!
-//! It keeps the server registered while it answers, and carries out what `duty` decides.
+//! It keeps the server registered while the server answers, and executes what `duty` decides.
 
 mod background;
 mod duty;
@@ -22,11 +22,11 @@ use queue::Place;
 /// `user:password` for ZooKeeper.
 const ZOOKEEPER_AUTH: Secret = Secret::of("CODIS_ZOOKEEPER_AUTH");
 
-/// The command line of the watchdog that this one replaces.
+/// The flags of the twemproxy watchdog that this one replaces.
 #[derive(clap::Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Watchdog of a server behind twemproxy")]
 pub struct Flags {
-    /// The Redis server to watch, as clients reach it
+    /// Redis server to watch, by the address that clients use
     #[arg(short = 'c', value_name = "HOST:PORT", requires = "node",
           conflicts_with_all = ["dashboard", "interval", "no_maintains", "log", "log_level"])]
     pub server: Option<Addr>,
@@ -41,15 +41,15 @@ pub struct Flags {
     /// Run in the background
     #[arg(short = 'd', requires = "server")]
     pub background: bool,
-    /// The set of the server in ZooKeeper, such as /redis/cluster/NAME/redis-0000
+    /// ZooKeeper node of the server's set, such as /redis/cluster/NAME/redis-0000
     #[arg(value_name = "ZNODE", requires = "server")]
     pub node: Option<String>,
 }
 
-/// Runs the watchdog of `server`, here or in the background.
+/// Runs the watchdog of `server`, in the foreground or the background.
 ///
 /// # Errors
-/// Something is wrong with the command line or the file.
+/// The command line or the settings file is invalid.
 pub fn start(
     flags: &Flags,
     server: &Addr,
@@ -92,7 +92,7 @@ pub fn start(
     base.run(Threads::One, &log, run)
 }
 
-/// The path of a set, without a slash at its end.
+/// Returns the path of a set, without a trailing slash.
 fn node_path(text: &str) -> anyhow::Result<String> {
     let path = text.trim_end_matches('/');
     let is_name = |name: &str| {

@@ -1,10 +1,10 @@
-//! The control side: what dashboards and sentinels tell, turned into route tables.
+//! The control plane: turns updates from dashboards and sentinels into route tables.
 //!
-//! A fill changes slots by plan: new requests of the slots that move are parked, those in flight
-//! end or are cut off after a bound, and only then the new table is published. An adoption changes
-//! masters because an election did: it is published at once and waits for nobody. Neither ever
-//! waits for a backend while it locks the route state, and a fill waits for another one only if
-//! they have a slot in common ([`fill_queue`]).
+//! A fill is a planned change of slots: new requests for the affected slots are parked, those in
+//! flight finish or are aborted after a timeout, and only then is the new table published. An
+//! adoption changes a master after an election: it is published immediately and waits for nothing.
+//! Neither waits for a backend while holding the route state lock, and a fill waits for another
+//! only if they share a slot ([`fill_queue`]).
 
 pub mod admin;
 pub mod cache;
@@ -45,8 +45,8 @@ use crate::route::{Problem, RouteState};
 use crate::settings::Settings;
 use metrics::{FLAG_ALL, Metrics};
 
-/// How long workers may take to change over to a table. They never wait for anything, so this
-/// passes only when the machine stands still.
+/// How long workers may take to switch to a table. They never block, so this expires only if the
+/// machine stalls.
 const APPLY_MAX: Duration = Duration::from_secs(5);
 
 /// Why a request of the admin API fails.
@@ -55,12 +55,12 @@ pub enum Error {
     /// The wrong secret in the URL.
     #[error("invalid xauth, please check product name & auth")]
     Xauth,
-    /// Another dashboard leads by now.
+    /// Another dashboard has become the leader.
     #[error("stale dashboard, term {told} < {held}")]
     Stale {
         /// The term of the caller.
         told: Term,
-        /// The highest that this proxy was told of.
+        /// The highest term that this proxy has seen.
         held: Term,
     },
     /// The proxy has been shut down.
@@ -69,26 +69,26 @@ pub enum Error {
     /// A slot that cannot be applied.
     #[error(transparent)]
     Slot(#[from] Problem),
-    /// The workers did not change over.
+    /// The workers did not switch to the table.
     #[error("worker threads did not apply the route table within {0:?}")]
     Workers(Duration),
-    /// A newer fill of the same dashboard was quicker.
+    /// A newer fill from the same dashboard arrived first.
     #[error("outdated: a newer fill has set one of these slots")]
     Overtaken,
-    /// More fills wait than are allowed.
+    /// Too many fills are waiting.
     #[error("too many fills are waiting: try again later")]
     Crowded,
-    /// The request was not carried out to its end.
+    /// The request did not run to completion.
     #[error("the fill was interrupted: {0}")]
     Interrupted(String),
 }
 
-/// The control side of a proxy.
+/// The control plane of a proxy.
 #[derive(Debug)]
 pub struct Control {
-    /// What it shares with the workers.
+    /// State shared with the workers.
     pub shared: Arc<Shared>,
-    /// Who it is.
+    /// The identity of this proxy.
     pub model: model::Proxy,
     /// Ends the process.
     pub shutdown: Shutdown,
@@ -106,7 +106,7 @@ pub struct Control {
     /// `ha_cache` says that the product uses leases.
     is_fence_cached: AtomicBool,
     since: std::time::Instant,
-    /// Wakes whoever keeps the routes in a file.
+    /// Wakes the task that saves the routes to a file.
     pub(crate) changed: Notify,
     /// The groups whose master a majority of the watched sentinels has named.
     pub(crate) confirmed: watch::Sender<BTreeSet<u32>>,
@@ -119,7 +119,7 @@ pub struct Control {
 }
 
 impl Control {
-    /// A control side without a single route.
+    /// Creates a control plane without routes.
     pub fn new(
         shared: Arc<Shared>,
         model: model::Proxy,
@@ -163,7 +163,7 @@ impl Control {
         &self.shared.settings
     }
 
-    /// The route state; locked for a moment, never across a wait.
+    /// Locks the route state. Hold the lock briefly, and never across an await.
     fn route_state(&self) -> MutexGuard<'_, RouteState> {
         self.route_state
             .lock()
@@ -177,7 +177,7 @@ impl Control {
     /// Checks the secret of a URL.
     ///
     /// # Errors
-    /// It is wrong.
+    /// The secret is wrong.
     pub fn check_xauth(&self, given: &str) -> Result<(), Error> {
         if given == self.xauth {
             Ok(())
@@ -186,13 +186,13 @@ impl Control {
         }
     }
 
-    /// How many calls of dashboards that do not lead any more were refused.
+    /// Returns how many calls from former leaders were refused.
     pub fn stale_calls(&self) -> u64 {
         self.stale_calls.load(Ordering::Relaxed)
     }
 
-    /// Hears of the term of a dashboard that calls `path`. One that does not know the secret is not
-    /// believed: it could shut the others out.
+    /// Checks and records the term of a dashboard that calls `path`. The term of a caller without
+    /// the secret is ignored, because it could lock the others out.
     ///
     /// # Errors
     /// A dashboard with a higher term has called before.
@@ -211,10 +211,10 @@ impl Control {
         Ok(())
     }
 
-    /// Whether the proxy has been shut down.
+    /// Checks that the proxy has not been shut down.
     ///
     /// # Errors
-    /// It has.
+    /// The proxy has been shut down.
     pub fn check_open(&self) -> Result<(), Error> {
         if self.closed.load(Ordering::Relaxed) {
             Err(Error::Closed)
@@ -223,7 +223,7 @@ impl Control {
         }
     }
 
-    /// Serves clients from now on.
+    /// Starts serving clients.
     pub fn start(&self) {
         if !self.shared.online.swap(true, Ordering::Relaxed) {
             tracing::info!("online");
@@ -244,17 +244,17 @@ impl Control {
         self.shared.online.load(Ordering::Relaxed)
     }
 
-    /// Takes no more orders, and ends the process.
+    /// Stops accepting admin changes, and shuts the process down.
     pub fn close(&self, reason: &str) {
         self.closed.store(true, Ordering::Relaxed);
         self.shutdown.request(reason);
     }
 
-    /// Puts the routes in force. Never waits.
+    /// Publishes the routes to the workers. Never waits.
     fn publish(&self, routes: &mut RouteState) -> u64 {
         let table = routes.table(self.shared.origin.elapsed().as_micros() as u64);
         let version = table.version;
-        // First the leases: no worker may find a new group without its lease.
+        // Leases first: no worker may see a new group without its lease.
         self.leases.set_table(routes.fence().revisions());
         self.leases.apply(routes.leases());
         self.shared.table.store(Arc::new(table));
@@ -263,13 +263,13 @@ impl Control {
         version
     }
 
-    /// Takes a dashboard's word that the routes were current after so many stalls.
+    /// Records a dashboard's confirmation that the routes were current after this many stalls.
     pub fn lift_fence(&self, stalls: u64) {
         self.shared.fence.lift(stalls);
         self.shared.wake_workers();
     }
 
-    /// Takes the product's number of replicas that must have a write before it is confirmed.
+    /// Sets the product's number of replicas that must have a write before it is acknowledged.
     pub fn set_write_ack(&self, replicas: u16) {
         let before = self
             .shared
@@ -298,7 +298,7 @@ impl Control {
         }
     }
 
-    /// Follows a master that was elected, if its epoch is higher than the one held.
+    /// Switches to an elected master, if its epoch is higher than the current one.
     pub fn adopt(&self, elected: Mastership) {
         let mut routes = self.route_state();
         let before = routes.groups().get(&elected.group).cloned();
@@ -319,7 +319,7 @@ impl Control {
         );
     }
 
-    /// Says which groups sentinels monitor now.
+    /// Sets the groups that sentinels currently monitor.
     pub fn set_monitored(&self, groups: std::collections::BTreeSet<u32>) {
         self.route_state().set_monitored(groups);
     }
@@ -349,7 +349,7 @@ impl Control {
         out
     }
 
-    /// Everything about this proxy.
+    /// Returns the full overview of this proxy.
     pub fn overview(&self) -> ProxyOverview {
         ProxyOverview {
             version: build::version(),
@@ -382,10 +382,10 @@ impl Control {
         stats
     }
 
-    /// Whether this proxy would serve a client now, or why not.
+    /// Checks that this proxy would serve a client now.
     ///
     /// # Errors
-    /// What is missing.
+    /// Returns what is missing.
     fn check_serving(&self) -> Result<(), String> {
         if self.shutdown.is_requested() {
             return Err("shutting down".to_owned());

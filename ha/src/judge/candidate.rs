@@ -1,4 +1,4 @@
-//! Which replica may take over, by what it said in the dashboard's last poll.
+//! Chooses the replica to promote, from what each reported in the dashboard's last poll.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -10,23 +10,23 @@ use codis_core::model::Group;
 
 use crate::probe::ProbeResults;
 
-/// A link that is up has heard nothing for longer than this when its master hangs: a master says
-/// something every 10 s when nothing is written.
+/// A link that is up but silent for longer than this indicates a hung master: an idle master sends
+/// a ping every 10 s.
 const IO_SILENT_S: i64 = 15;
 
-/// What rules a replica out.
+/// The conditions that disqualify a replica.
 #[derive(Clone, Debug)]
 pub struct Limits<'a> {
     /// The longest that its link may be down.
     pub link_down_max: Duration,
-    /// The history of writes that the master had, when it is known.
+    /// The master's replication id, if known.
     pub lineage: Option<&'a str>,
-    /// How often each server did not take the order to lead, since its master died: a command that
-    /// was renamed, for instance.
+    /// How often each server has refused promotion since its master died, for instance because the
+    /// command was renamed.
     pub refusals: BTreeMap<&'a str, u32>,
 }
 
-/// Whether a replica says that it hears `master`.
+/// Returns true if a replica reports a live link to `master`.
 pub fn hears(stats: &Stats, replica: &str, master: &str) -> bool {
     let Some(polled) = answered(stats, replica) else {
         return false;
@@ -37,10 +37,10 @@ pub fn hears(stats: &Stats, replica: &str, master: &str) -> bool {
         && (0..IO_SILENT_S).contains(&silent)
 }
 
-/// The best replica: the one with the most data, of those that refused the least.
+/// Returns the replica with the most data among those with the fewest refusals.
 ///
 /// # Errors
-/// Why there is none, replica by replica.
+/// Returns why each replica is unsuitable.
 pub fn best(
     stats: &Stats,
     group: &Group,
@@ -66,7 +66,7 @@ pub fn best(
         let priority = Reverse(of("slave_priority").unwrap_or(100));
         (Reverse(refusals), offset, priority)
     };
-    // Of equal ones the first in the group's order.
+    // Ties go to the first in the group's order.
     let best = fit
         .into_iter()
         .rev()
@@ -127,7 +127,7 @@ fn unfit(
     }
 }
 
-/// Keys of all databases of a server.
+/// Returns the number of keys in all databases of a server.
 pub fn keys(stats: &Stats, addr: &str) -> u64 {
     let of = |text: &str| -> Option<u64> {
         let keys = text
@@ -145,7 +145,7 @@ pub fn keys(stats: &Stats, addr: &str) -> u64 {
     databases.filter_map(|(_, text)| of(text)).sum()
 }
 
-/// The last poll of a server, when it answered.
+/// Returns the last poll of a server, if it answered.
 fn answered<'a>(stats: &'a Stats, addr: &str) -> Option<&'a ServerStats> {
     let polled = stats.group.stats.get(addr)?;
     (polled.error.is_none() && !polled.timeout && !polled.stats.is_empty()).then_some(polled)

@@ -1,4 +1,4 @@
-//! A life in the background: this program starts itself again, without a terminal.
+//! Daemonizing: the program starts itself again, without a terminal.
 
 use std::env;
 use std::process::{Command, Stdio};
@@ -6,19 +6,20 @@ use std::process::{Command, Stdio};
 use anyhow::Context as _;
 use rustix::process::setsid;
 
-/// Says that this process is the one in the background.
+/// Marks the background process.
 const DETACHED: &str = "CODIS_HA_DETACHED";
-/// Where systemd waits for the word that a service is ready.
+/// The socket on which systemd expects the readiness notification.
 const SYSTEMD: &str = "NOTIFY_SOCKET";
 
-/// Starts this command line in the background, and says whether the caller is done. It is not when
-/// it runs there already, or for systemd, which would take its end for that of the service.
+/// Starts this command line in the background, and returns true if the caller should exit. Returns
+/// false if it already runs in the background, or under systemd, which would treat its exit as that
+/// of the service.
 ///
 /// # Errors
-/// The system starts no process.
+/// The process cannot be spawned.
 pub fn start() -> anyhow::Result<bool> {
     if env::var_os(DETACHED).is_some() {
-        // It fails only when the process leads a session already, which is as good.
+        // This fails only if the process is already a session leader, which is fine.
         let _ = setsid();
         return Ok(false);
     }

@@ -1,18 +1,19 @@
-//! What the watchdog of one server does for its set. Pure: time, servers and nodes come in, one act
+//! The decisions of one server's watchdog. Pure: time, server states and nodes go in, one action
 //! comes out.
 //!
-//! Clients take the first registered server for the master, so the queue has to follow the data. A
-//! [`Record`] says which server has it, in which life of its process, and which replicas are in
-//! step. Each hand-over is a compare-and-set of the record first and a promotion after it: at most
-//! one watchdog succeeds, and only that of a replica in step. Whoever stands before the master
-//! steps back.
+//! Clients treat the first registered server as the master, so the queue order must follow the
+//! data. A [`Record`] says which server has the data, under which run id, and which replicas are in
+//! sync. Each handover is a compare-and-set of the record followed by a promotion: at most one
+//! watchdog succeeds, and only that of an in-sync replica. Any server ahead of the master in the
+//! queue moves to the back.
 //!
-//! A server that restarted may have lost data, and would overwrite its replicas with what is left.
-//! So both sides [`Act::Hold`] their server until the record says who has the data: a held server
-//! is a replica of nobody. It keeps its data, gives none away and takes no writes.
+//! A restarted server may have lost data, and would overwrite its replicas with what is left. So
+//! both sides [`Act::Hold`] their server until the record says which has the data. A held server
+//! replicates an unreachable address: it keeps its data, serves no sync and accepts no writes.
 //!
-//! Without ZooKeeper nobody can hand over, and every server keeps its role. Sessions may end during
-//! the outage, so for a while after it a missing node is no evidence against a server that answers.
+//! Without ZooKeeper no handover is possible, and every server keeps its role. Sessions may expire
+//! during the outage, so for a while afterwards a missing node is no evidence against a server that
+//! answers.
 
 mod look;
 mod view;
@@ -33,9 +34,9 @@ pub use view::{Facts, Member, Queue, Record, Seen, Servers, serving};
 
 /// The master of a held server. No process listens there.
 pub const NOBODY: &str = "127.0.0.1:1";
-/// How long a server whose process has ended keeps its node: a stop of an instant is none.
+/// How long a server whose process has exited keeps its node, so that a very brief stop is ignored.
 const GONE_MAX: Duration = Duration::from_millis(500);
-/// How long a master that lives may be without a node: its watchdog is on its way back.
+/// How long a live master may be without a node while its watchdog reconnects.
 const ABSENT_MAX: Duration = Duration::from_secs(1);
 /// How long the first watchdogs of a set wait for each other.
 const SETTLE: Duration = Duration::from_secs(2);
@@ -43,7 +44,7 @@ const SETTLE: Duration = Duration::from_secs(2);
 /// began during the outage has to time out first.
 const REJOIN: Duration = Duration::from_secs(5);
 
-/// What the shell has to do.
+/// An action for the caller to execute.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Act {
     /// Add the local server to the end of the queue.
@@ -52,17 +53,17 @@ pub enum Act {
     Withdraw,
     /// Replace the record that was read last, unless it has changed.
     Write(Record),
-    /// Make the local server the master, in place of one that still lives.
+    /// Promote the local server in place of a master that is still alive.
     Lead {
-        /// The master that it follows.
+        /// Its current master.
         from: Option<String>,
     },
     /// Make the local server a replica.
     Follow {
-        /// Of this one.
+        /// The master to replicate.
         master: String,
     },
-    /// Keep the local server from taking data, giving it away and changing it.
+    /// Stop the local server from syncing in either direction and from accepting writes.
     Hold,
     /// Make a former master without a watchdog a replica of the local server.
     Demote {
@@ -71,41 +72,42 @@ pub enum Act {
     },
 }
 
-/// What came out of one look.
+/// The result of one check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Judgement {
     /// The next thing to do.
     pub act: Option<Act>,
-    /// Why nobody leads, or why the local server is left alone, with the next step.
+    /// Why there is no master, or why the local server is left alone, with advice.
     pub why_not: Option<String>,
 }
 
-/// The duty of one watchdog.
+/// The decision state of one watchdog.
 #[derive(Clone, Debug)]
 pub struct Duty {
     me: String,
     down_after: Duration,
-    /// Until then other watchdogs may still be connecting. Unset before the first reading.
+    /// Until this time other watchdogs may still be connecting. `None` before the first read.
     settled: Option<Time>,
-    /// What was read last, for as long as ZooKeeper is away.
+    /// The last record read, used while ZooKeeper is unreachable.
     record: Option<Record>,
     has_queue: bool,
-    /// When the local server answered last.
+    /// When the local server last answered.
     served: Time,
-    /// Since when no process listens at its address.
+    /// Since when no process has been listening at its address.
     gone: Option<Time>,
-    /// Since when the master does not answer.
+    /// Since when the master has not answered.
     silent: Option<Time>,
-    /// Since when the master has no node.
+    /// Since when the master has had no node.
     absent: Option<Time>,
-    /// Since when the local server, the master, is in a life that the record does not name.
+    /// Since when the local server, the master, has had a run id that differs from the record's.
     restarted: Option<Time>,
-    /// Since when replicas are out of step.
+    /// Since when each replica has been out of sync.
     behind: BTreeMap<String, Time>,
 }
 
 impl Duty {
-    /// The duty for the server at `me`, which is dead after `down_after` without an answer.
+    /// Creates the state for the server at `me`, which is dead after `down_after` without an
+    /// answer.
     pub fn new(now: Time, me: &str, down_after: Duration) -> Self {
         Self {
             me: me.to_owned(),
@@ -122,19 +124,20 @@ impl Duty {
         }
     }
 
-    /// The servers that matter besides the registered ones.
+    /// Returns the servers to poll in addition to the registered ones.
     pub fn concerns(&self) -> BTreeSet<String> {
         let members = self.record.iter().flat_map(|record| &record.members);
         members.chain([&self.me]).cloned().collect()
     }
 
-    /// What cannot wait for an answer of ZooKeeper: a master that restarts overwrites its replicas
+    /// Returns an action that cannot wait for ZooKeeper: a restarted master overwrites its replicas
     /// within a second.
     pub fn guard(&mut self, now: Time, servers: &Servers) -> Option<Act> {
         self.notice(now, servers);
         let record = self.record.as_ref()?;
         let local = serving(servers, &self.me)?;
-        // Without ZooKeeper nobody can take over, so a master that has loaded its data goes on.
+        // Without ZooKeeper no replica can take over, so a master that has loaded its data
+        // continues.
         let is_suspect = |master: &Facts, other: &Facts| {
             master.run_id != record.run_id && (self.has_queue || master.lacks_data_of(other))
         };
@@ -177,7 +180,7 @@ impl Duty {
         self.settled.is_some_and(|settled| now >= settled)
     }
 
-    /// Decides on what was read; `queue` is missing while ZooKeeper does not answer.
+    /// Decides on the latest state; `queue` is `None` while ZooKeeper does not answer.
     pub fn decide(&mut self, now: Time, servers: &Servers, queue: Option<&Queue>) -> Judgement {
         self.notice(now, servers);
         if queue.is_some() && !self.has_queue {
@@ -250,7 +253,8 @@ impl Duty {
         }
     }
 
-    /// Chooses the first master of the set: whom others follow, else who has keys, else the first.
+    /// Chooses the first master of the set: a server that others replicate, else one with keys,
+    /// else the first.
     fn found(&self, look: Look<'_>) -> Option<Act> {
         if !self.is_settled(look.now) {
             return None;
@@ -322,8 +326,8 @@ impl Duty {
         (kept != *record).then_some(Act::Write(kept))
     }
 
-    /// The replicas that are in step, or were a moment ago: when a master dies its replicas lose
-    /// their link before anybody can say that it is dead.
+    /// Returns the replicas that are in sync, or were a moment ago: when a master dies, its
+    /// replicas lose their link before it can be declared dead.
     fn in_step(&mut self, look: Look<'_>, record: &Record) -> BTreeMap<String, String> {
         let mut kept = record.in_step.clone();
         kept.retain(|addr, run_id| {
@@ -359,11 +363,11 @@ impl Duty {
         match (master_place, whole) {
             (Some(first), Some(_)) if place < first => Some(Act::Withdraw),
             (Some(_), Some(master)) => self.attach(look, record, master, why_not),
-            // It restarted.
+            // The master restarted.
             (Some(_), None) if master.is_some() || seen == Some(&Seen::Loading) => {
                 self.inherit(look, record, &mut None)
             }
-            // Its watchdog says when it is dead.
+            // The master's own watchdog reports when it is dead.
             (Some(_), None) => None,
             (None, _) if seen != Some(&Seen::Gone) && !self.is_over(absent, ABSENT_MAX, now) => {
                 None
@@ -384,7 +388,7 @@ impl Duty {
         }
     }
 
-    /// Follows a master that has its data, and says so in the record.
+    /// Replicates a master that has its data, and adds this server to the record.
     fn attach(
         &self,
         look: Look<'_>,
@@ -425,7 +429,8 @@ impl Duty {
         })
     }
 
-    /// Takes over from a master that is dead or has lost its data, when no other has more of it.
+    /// Takes over from a master that is dead or has lost its data, unless another server has more
+    /// data.
     fn inherit(
         &self,
         look: Look<'_>,
@@ -451,7 +456,7 @@ impl Duty {
         (*best == self.me).then(|| Act::Write(self.claim(look.local, record)))
     }
 
-    /// The record that makes the local server the master.
+    /// Returns the record that makes the local server the master.
     fn claim(&self, local: &Facts, old: &Record) -> Record {
         let mut record = Record {
             master: self.me.clone(),
@@ -459,7 +464,7 @@ impl Duty {
             histories: local.histories(),
             ..old.clone()
         };
-        // Should this server end before it is promoted, the old master has as much.
+        // If this server dies before it is promoted, the old master has the same data.
         let former = (old.master.clone(), old.run_id.clone());
         record.in_step.extend([former]);
         record.in_step.remove(&self.me);

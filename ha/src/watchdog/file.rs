@@ -15,7 +15,7 @@ use std::time::Duration;
 use codis_core::units::TimeSpan;
 use codis_runtime::config::{TextError, read_text};
 
-/// The port of a ZooKeeper server without one.
+/// The default port of a ZooKeeper server.
 const ZOOKEEPER_PORT: u16 = 2181;
 const SERVERS: &str = "zkServersList";
 const LOG_LEVEL: &str = "logLevel";
@@ -24,24 +24,24 @@ const DOWN_AFTER: &str = "serverDownAfter";
 const SESSION: &str = "sessionTimeout";
 const KEYS: [&str; 5] = [SERVERS, LOG_LEVEL, LOG_FILE, DOWN_AFTER, SESSION];
 
-/// What the file says.
+/// The contents of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// `host:port,host:port`, with a root node behind it if there is one.
+    /// `host:port,host:port`, optionally followed by a root node.
     pub zookeeper: String,
-    /// In the names of Codis.
+    /// The level, by its name in Codis.
     pub log_level: String,
-    /// Standard error when there is none.
+    /// `None` means standard error.
     pub log_file: Option<PathBuf>,
-    /// After so long without an answer a server is dead.
+    /// A server is dead after this long without an answer.
     pub down_after: Duration,
-    /// A registration outlives its watchdog by this.
+    /// How long a registration outlives its watchdog.
     pub session: Duration,
     /// Keys without effect.
     pub warnings: Vec<String>,
 }
 
-/// Why a file is no good.
+/// Why a file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It cannot be read.
@@ -49,7 +49,7 @@ pub enum Error {
     Read {
         /// The file.
         file: PathBuf,
-        /// Why not.
+        /// The cause.
         reason: TextError,
     },
     /// A line is wrong, or one is missing.
@@ -135,7 +135,7 @@ impl Settings {
     }
 }
 
-/// The key and the value of a line; nothing for an empty one, a comment or a heading.
+/// Returns the key and value of a line; `None` for a blank line, a comment or a heading.
 fn entry(line: &str) -> Result<Option<(&str, String)>, String> {
     let line = line.trim_matches(|c: char| c.is_whitespace() || c.is_control() || c == '\u{feff}');
     if line.is_empty() || line.starts_with(['#', ';', '[']) || line.starts_with("//") {
@@ -151,7 +151,7 @@ fn entry(line: &str) -> Result<Option<(&str, String)>, String> {
     Ok(Some((key, plain(value.trim())?)))
 }
 
-/// A value without its quotes and the comment behind it.
+/// Strips the quotes and the trailing comment from a value.
 fn plain(value: &str) -> Result<String, String> {
     let pairs = [('"', '"'), ('\'', '\''), ('“', '”'), ('‘', '’')];
     let quotes = pairs.iter().find(|(open, _)| value.starts_with(*open));
@@ -172,7 +172,7 @@ fn plain(value: &str) -> Result<String, String> {
     Ok(value.trim_end().to_owned())
 }
 
-/// A list of servers as the client library reads it; else the entry that is none.
+/// Converts a list of servers for the client library, or returns the invalid entry.
 fn servers_of(list: &str) -> Result<String, String> {
     let (servers, root) = match list.find('/') {
         Some(at) => list.split_at(at),
@@ -201,7 +201,7 @@ fn server_of(text: &str) -> Result<String, String> {
     }
 }
 
-/// The name of Codis for a level of log4j.
+/// Converts a log4j level to its name in Codis.
 fn level(name: &str) -> Option<&'static str> {
     Some(match name.to_ascii_lowercase().as_str() {
         "all" | "trace" | "debug" => "debug",

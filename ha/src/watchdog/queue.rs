@@ -1,8 +1,9 @@
 //! The nodes of a set in ZooKeeper.
 //!
-//! `PATH` is what the watchdog is started with. Its children are the registered servers, ephemeral
-//! and in order, as clients of twemproxy read them; its data is theirs too. The record of the
-//! watchdogs is elsewhere, at `/codis-ha/PATH`: whatever is below `PATH` is a server to clients.
+//! `PATH` is the watchdog's argument. Its children are the registered servers, ephemeral and
+//! sequential, as twemproxy clients read them; its data is also for those clients. The watchdogs'
+//! record is elsewhere, at `/codis-ha/PATH`, because clients treat every child of `PATH` as a
+//! server.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -14,19 +15,19 @@ use zookeeper_client::{Acls, Client, CreateMode, Error as Fault, SessionState};
 
 use super::duty::{Member, Queue, Record};
 
-/// The data of a set that is made here: all slots of the first of two sets.
+/// The data of a newly created set: all slots of the first of two sets.
 const WEIGHT: &[u8] = br#"{"weight":"0-2047"}"#;
 /// How long ZooKeeper may take to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
-/// The time between two readings.
+/// The interval between reads.
 const PERIOD: Duration = Duration::from_millis(250);
 /// Silence after which another server of the ensemble is tried.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
-/// Where a set is, and how to get there.
+/// The location of a set, and how to connect to it.
 #[derive(Clone, Debug)]
 pub struct Place {
-    /// `host:port,host:port`, with the node behind that all paths are below.
+    /// `host:port,host:port`, optionally followed by a root node.
     pub zookeeper: String,
     /// `user:password`, or empty.
     pub auth: String,
@@ -36,37 +37,37 @@ pub struct Place {
     pub path: String,
 }
 
-/// One reading of the nodes.
+/// One snapshot of the nodes.
 #[derive(Clone, Debug)]
 pub struct Reading {
     /// What was read.
     pub queue: Queue,
-    /// When the reading began.
+    /// When the read began.
     pub began: Instant,
     client: Client,
-    /// The names of our own nodes.
+    /// The names of this session's nodes.
     own: Vec<String>,
     /// The version of the record.
     version: Option<i32>,
 }
 
-/// Why something was not written.
+/// Why a write failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// ZooKeeper says so, or the connection broke.
+    /// ZooKeeper refused it, or the connection broke.
     #[error("{path}: {fault}")]
     Fault {
         /// The node.
         path: String,
-        /// Why.
+        /// The cause.
         fault: Fault,
     },
-    /// It may be written later.
+    /// A timeout; the write may still be applied.
     #[error("{0}: ZooKeeper did not answer in time")]
     TimedOut(String),
 }
 
-/// Reads the nodes all the time. Clones share the last reading.
+/// Reads the nodes continuously. Clones share the last snapshot.
 #[derive(Clone, Debug)]
 pub struct Reader {
     place: Place,
@@ -85,7 +86,7 @@ impl Place {
         let mut connector = Client::connector()
             .with_session_timeout(self.session)
             .with_connection_timeout(SILENCE_MAX.min(self.session * 2 / 5))
-            // Later ones understand what 3.4 does, which many such sets still use.
+            // Later versions support the protocol of 3.4, which many such sets still use.
             .with_server_version(3, 4, 0)
             .with_fail_eagerly();
         if !self.auth.is_empty() {
@@ -94,7 +95,7 @@ impl Place {
         connector.connect(&self.zookeeper).await
     }
 
-    /// Makes the node of the set, unless it is there.
+    /// Creates the node of the set if it does not exist.
     async fn prepare(&self, client: &Client) -> Result<(), Fault> {
         if client.check_stat(&self.path).await?.is_some() {
             return Ok(());
@@ -131,18 +132,18 @@ impl Reader {
         }
     }
 
-    /// The last reading; nothing while ZooKeeper does not answer.
+    /// Returns the last snapshot; `None` while ZooKeeper does not answer.
     pub fn last(&self) -> Option<Reading> {
         let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         last.clone()
     }
 
-    /// Waits for the next reading.
+    /// Waits for the next snapshot.
     pub async fn changed(&self) {
         self.news.notified().await;
     }
 
-    /// Reads again at once.
+    /// Triggers an immediate read.
     pub fn hurry(&self) {
         self.wanted.notify_one();
     }
@@ -152,7 +153,7 @@ impl Reader {
         self.news.notify_one();
     }
 
-    /// Reads until the task is ended.
+    /// Reads until the task is aborted.
     pub async fn run(self) {
         let mut trouble = String::new();
         loop {
@@ -170,7 +171,7 @@ impl Reader {
         }
     }
 
-    /// One session, to its end.
+    /// Runs one session until it ends.
     async fn session(&self, trouble: &mut String) -> Result<std::convert::Infallible, Fault> {
         let client = self.place.connect().await?;
         let prepared = timeout(self.place.session, self.place.prepare(&client)).await;
@@ -263,8 +264,8 @@ impl Reader {
         Ok(())
     }
 
-    /// Replaces the record that was read, unless another watchdog has done so: then the next
-    /// reading shows what it wrote.
+    /// Replaces the record that was read, unless another watchdog has replaced it first; the next
+    /// read then shows its record.
     ///
     /// # Errors
     /// See [`Error`].
@@ -295,9 +296,9 @@ impl Reader {
     }
 }
 
-/// Runs a call, unless the session is between two connections: what is sent then is done later, on
-/// a state that nobody has looked at. The library sends a request when it is made, so `call` makes
-/// it when it is polled.
+/// Runs a call, unless the session is reconnecting: a request sent then would execute later, on a
+/// state that has not been checked. The library sends a request on creation, so `call` creates it
+/// only when polled.
 async fn answer<T>(
     reading: &Reading,
     path: &str,
@@ -316,7 +317,7 @@ async fn answer<T>(
     }
 }
 
-/// The address and the number in the name of a registered server, `HOST:PORT-0000000001`.
+/// Parses the address and sequence number from a node name, `HOST:PORT-0000000001`.
 fn member(name: &str) -> Option<(&str, u64)> {
     let (addr, number) = name.rsplit_once('-')?;
     addr.contains(':').then_some(())?;

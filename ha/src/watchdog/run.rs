@@ -1,4 +1,4 @@
-//! The loop of the watchdog: look, decide, act.
+//! The watchdog's main loop: observe, decide, act.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -19,21 +19,21 @@ use super::servers::Servers;
 
 /// The time between two decisions when nothing changes.
 const PERIOD: Duration = Duration::from_millis(250);
-/// How long the end waits for ZooKeeper.
+/// How long shutdown waits for ZooKeeper.
 const LEAVE_MAX: Duration = Duration::from_secs(2);
 
-/// What a watchdog is started with.
+/// The options of a watchdog.
 #[derive(Debug)]
 pub struct Options {
     /// The server that it watches.
     pub server: String,
     /// The set of the server.
     pub place: Place,
-    /// After so long without an answer a server is dead.
+    /// A server is dead after this long without an answer.
     pub down_after: Duration,
     /// The password of all servers of the set, or empty.
     pub redis_auth: String,
-    /// Where figures are served, if anywhere.
+    /// The address for metrics, if any.
     pub listen: Option<String>,
     /// The common flags.
     pub base: Base,
@@ -47,7 +47,7 @@ struct Watchdog {
     servers: Servers,
     reader: Reader,
     began: Instant,
-    /// A reading that began before this is of the time before the last act.
+    /// A read that began before this time predates the last action.
     acted: Instant,
     /// The last reason for doing nothing, and the last failure.
     told: Option<String>,
@@ -56,10 +56,10 @@ struct Watchdog {
     acts_failed: Counter,
 }
 
-/// Watches until it is told to stop.
+/// Runs until shutdown is requested.
 ///
 /// # Errors
-/// The address to serve figures on cannot be used.
+/// The `--listen` address cannot be bound.
 pub async fn run(options: Options) -> anyhow::Result<()> {
     let shutdown = Shutdown::on_signals().context("install signal handlers")?;
     let metrics = Metrics::new("ha");
@@ -194,7 +194,8 @@ impl Watchdog {
         Ok(())
     }
 
-    /// The node goes at once, so that the next server does not wait for the end of the session.
+    /// Removes the node immediately, so that the next server need not wait for the session to
+    /// expire.
     async fn leave(&self) {
         if let Some(reading) = self.reader.last()
             && let Err(error) = self.reader.withdraw(&reading).await

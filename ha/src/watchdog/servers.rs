@@ -1,7 +1,7 @@
-//! The Redis servers of a set: how they are, and the orders to them.
+//! The Redis servers of a set: their state, and the commands sent to them.
 //!
-//! Each has a task that asks it for `INFO`, and holds a second connection on which nothing is sent.
-//! That one ends with the server's process, which is noticed at once: a master that restarts empty
+//! Each has a task that polls `INFO` and holds a second, idle connection. That connection closes
+//! when the server's process exits, which is thus noticed immediately: a master that restarts empty
 //! overwrites its replicas within a second.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,14 +21,14 @@ use super::duty::{Facts, Seen, Servers as View};
 
 /// How long a server may take to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
-/// The time between two looks at a server.
+/// The interval between polls of a server.
 const PERIOD: Duration = Duration::from_millis(250);
-/// The time between two tries to reach one.
+/// The interval between connection attempts.
 const RETRY: Duration = Duration::from_millis(100);
-/// How long a master stops its writes until its replica has them all.
+/// How long a master pauses writes while its replica catches up.
 const HANDOVER_MAX: Duration = Duration::from_secs(2);
 
-/// The servers of a set, as they were seen last.
+/// The last observed state of the servers of a set.
 #[derive(Debug)]
 pub struct Servers {
     auth: String,
@@ -43,7 +43,7 @@ struct Shared {
 }
 
 impl Servers {
-    /// No servers yet; all of them have the password `auth`, or none when it is empty.
+    /// Creates an empty set whose servers have the password `auth`, or none if it is empty.
     pub fn new(auth: String) -> Self {
         Self {
             auth,
@@ -52,7 +52,7 @@ impl Servers {
         }
     }
 
-    /// Looks at these servers from now on, and at no others.
+    /// Replaces the set of polled servers.
     pub fn watch(&mut self, addrs: &BTreeSet<String>) {
         self.tasks.retain(|addr, task| {
             let is_kept = addrs.contains(addr);
@@ -71,17 +71,17 @@ impl Servers {
         }
     }
 
-    /// How each was seen last; one that has not answered yet is missing.
+    /// Returns the last state of each server, except those that have not answered yet.
     pub fn seen(&self) -> View {
         self.shared.seen().clone()
     }
 
-    /// Waits until one has changed.
+    /// Waits until the state of a server changes.
     pub async fn changed(&self) {
         self.shared.news.notified().await;
     }
 
-    /// Makes a server a replica of `master`, or a master, and keeps that in its settings file.
+    /// Makes a server a replica of `master`, or a master, and saves that in its settings file.
     ///
     /// # Errors
     /// It refused, or did not answer.
@@ -94,7 +94,7 @@ impl Servers {
         Ok(())
     }
 
-    /// The same, for a moment only.
+    /// Like [`Self::follow`], but does not save the role.
     ///
     /// # Errors
     /// It refused, or did not answer.
@@ -112,17 +112,17 @@ impl Servers {
         Ok(server)
     }
 
-    /// Makes `from` hand over to its replica `to`, without a lost write. Redis can do so since 6.2.
+    /// Makes `from` hand over to its replica `to` without losing a write. Requires Redis 6.2.
     ///
     /// # Errors
-    /// It refused, or the replica is no master in time.
+    /// The master refused, or the replica did not become master in time.
     pub async fn hand_over(&self, from: &str, to: &str) -> Result<(), peer::Error> {
         let refused = |error: codis_core::addr::ParseError| peer::Error::Refused(error.to_string());
         let successor: Addr = to.parse().map_err(refused)?;
         let mut master = Peer::connect(from, &self.auth, ANSWER_MAX).await?;
         self.give_password(&mut master).await?;
         let host = replica_host(&master.info().await?, &successor);
-        // The master will follow this address, and its replica may not listen there.
+        // The master will replicate this address, and its replica may not listen there.
         let called = Addr::new(host.as_str(), successor.port()).to_string();
         let mut replica = Peer::connect(&called, &self.auth, ANSWER_MAX).await?;
         let mut order = redis::cmd("FAILOVER");
@@ -130,7 +130,7 @@ impl Servers {
         order.arg("TIMEOUT").arg(ANSWER_MAX.as_millis() as u64);
         let _: String = master.call(&order).await?;
         if let Err(error) = promoted(&mut replica).await {
-            // Until then the master takes neither writes nor another order.
+            // Until the abort, the master accepts neither writes nor another role change.
             let mut abort = redis::cmd("FAILOVER");
             if let Err(error) = master.call::<String>(abort.arg("ABORT")).await {
                 tracing::debug!(from, "no hand-over to abort: {error}");
@@ -152,7 +152,7 @@ impl Servers {
         server.call::<String>(&order).await.map(drop)
     }
 
-    /// What an order changed is seen before the next decision.
+    /// Polls again, so that the next decision sees the effect of a command.
     async fn refresh(&self, addr: &str, server: &mut Peer) {
         if let Ok(fields) = server.info().await
             && self.tasks.contains_key(addr)
@@ -181,14 +181,14 @@ impl Shared {
     }
 }
 
-/// Looks at a server until the task is ended.
+/// Polls a server until the task is aborted.
 async fn look_at(addr: String, auth: String, shared: Arc<Shared>) {
     let mut trouble = String::new();
     loop {
         let error = match timeout(ANSWER_MAX, TcpStream::connect(&addr)).await {
             Ok(Ok(wire)) => match Peer::connect(&addr, &auth, ANSWER_MAX).await {
                 Ok(server) => match look_while_connected(&addr, server, wire, &shared).await {
-                    // The next try shows whether the process has ended.
+                    // The next attempt shows whether the process has exited.
                     None => {
                         trouble.clear();
                         continue;
@@ -214,7 +214,7 @@ async fn look_at(addr: String, auth: String, shared: Arc<Shared>) {
     }
 }
 
-/// Looks at a server until a connection ends, or an error that is not about that.
+/// Polls a server until a connection closes or another error occurs.
 async fn look_while_connected(
     addr: &str,
     mut server: Peer,
@@ -227,7 +227,7 @@ async fn look_while_connected(
             Err(peer::Error::Broken { .. }) => return None,
             Err(error) => return Some(error),
         }
-        // Nothing is ever read: the connection ends.
+        // No data ever arrives, so the read completes only when the connection closes.
         if timeout(PERIOD, wire.read_u8()).await.is_ok() {
             return None;
         }
@@ -247,8 +247,8 @@ async fn promoted(replica: &mut Peer) -> Result<(), peer::Error> {
     Ok(())
 }
 
-/// The host by which a master calls its replica: that of the connection, which is another one when
-/// a host has several addresses or is called by name.
+/// Returns the host by which a master knows its replica: that of the connection, which differs if a
+/// host has several addresses or is configured by name.
 fn replica_host(master: &Fields, replica: &Addr) -> String {
     let entry = |(name, value): (&String, &String)| {
         name.strip_prefix("slave")?.parse::<u32>().ok()?;
@@ -268,7 +268,7 @@ fn replica_host(master: &Fields, replica: &Addr) -> String {
     }
 }
 
-/// What `INFO` says.
+/// Parses `INFO`.
 fn read(fields: &Fields) -> Seen {
     let text = |name: &str| fields.get(name).map(String::as_str).unwrap_or_default();
     if text("loading") == "1" {

@@ -1,4 +1,4 @@
-//! What a store gives to one process and takes back when that process dies.
+//! Records that a store grants to one process and revokes when that process dies.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,23 +10,23 @@ use tokio::task::JoinHandle;
 
 use super::Error;
 
-/// The part of a lock or an ephemeral record that depends on the store.
+/// The store-specific part of a lock or an ephemeral record.
 #[async_trait]
 pub(super) trait OwnedRecord: Send + Sync {
-    /// Deletes the record if it is still ours, then lets go.
+    /// Deletes the record if this process still owns it, then releases it.
     async fn release(self: Box<Self>) -> Result<(), Error>;
 
-    /// The same from a destructor: without waiting long, and without a way to report.
+    /// Like `release`, for a destructor: does not block for long and reports no error.
     fn abandon(self: Box<Self>);
 
-    /// Waits until the store has taken it away, and says why.
+    /// Waits until the store has revoked the record, and returns the reason.
     async fn lost(&self) -> String;
 
-    /// Until when the store cannot have given it to anybody else.
+    /// Returns the time until which no other process can own the record.
     fn valid_until(&self) -> Instant;
 }
 
-/// Something held, until it is released or dropped.
+/// Owns a record until it is released or dropped.
 pub(super) struct Hold {
     path: String,
     held: Option<Box<dyn OwnedRecord>>,
@@ -74,10 +74,10 @@ impl Drop for Hold {
     }
 }
 
-/// A record that lives as long as this does.
+/// A record that lives as long as this value.
 ///
-/// When it is removed or dropped the record is deleted if it is still this one's own; what somebody
-/// else wrote in the meantime stays.
+/// On removal or drop the record is deleted if this value still owns it; a value that another
+/// process has written meanwhile is kept.
 pub struct Ephemeral(Hold);
 
 impl Ephemeral {
@@ -85,13 +85,13 @@ impl Ephemeral {
         Self(Hold::new(path, held))
     }
 
-    /// The record.
+    /// Returns the path of the record.
     pub fn path(&self) -> &str {
         self.0.path()
     }
 
-    /// Waits until the record is gone, or is no longer this one's, and says why: it was deleted or
-    /// changed, or the session ended because the store was out of reach for too long.
+    /// Waits until the record is lost, and returns the reason: it was deleted or changed, or the
+    /// session expired because the store was unreachable for too long.
     pub async fn lost(&self) -> String {
         self.0.lost().await
     }
@@ -99,7 +99,7 @@ impl Ephemeral {
     /// Deletes the record.
     ///
     /// # Errors
-    /// The store could not be asked. The record then goes when its session ends.
+    /// The store is unreachable. The record is then deleted when its session expires.
     pub async fn remove(self) -> Result<(), Error> {
         self.0.release().await
     }
@@ -113,25 +113,25 @@ impl fmt::Debug for Ephemeral {
     }
 }
 
-/// A task that watches over a record, and ends when this is dropped.
+/// A task that renews and monitors a record, and ends when this is dropped.
 pub(super) struct Keeper {
     lost: watch::Receiver<Option<String>>,
     until: watch::Receiver<Instant>,
     task: JoinHandle<()>,
 }
 
-/// Where the task of a [`Keeper`] says until when the record is ours.
+/// Through this the task of a [`Keeper`] publishes until when the record is owned.
 pub(super) struct Validity(watch::Sender<Instant>);
 
 impl Validity {
-    /// Nobody else has the record before `until`.
+    /// Records that no other process can own the record before `until`.
     pub fn extend(&self, until: Instant) {
         self.0.send_replace(until);
     }
 }
 
 impl Keeper {
-    /// Starts a task that ends with the reason why the record is lost. At first the record is ours
+    /// Starts a task that returns the reason why the record was lost. Initially the record is owned
     /// until `until`.
     pub fn spawn<F>(until: Instant, keep: impl FnOnce(Arc<Validity>) -> F) -> Self
     where
@@ -158,7 +158,7 @@ impl Keeper {
         }
     }
 
-    /// Until when nobody else has the record.
+    /// Returns the time until which no other process can own the record.
     pub fn valid_until(&self) -> Instant {
         *self.until.borrow()
     }

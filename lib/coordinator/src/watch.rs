@@ -1,14 +1,14 @@
-//! Being told of changes.
+//! Change notifications.
 
 use std::fmt;
 
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// Tells that something at a path changed; what it is now must be read.
+/// Signals that something at a path changed; the caller must read the new state.
 ///
-/// It never misses a change and may tell of one that was not: after a lost connection it does,
-/// because nobody knows.
+/// It never misses a change, but may signal spuriously. It always does after a lost connection,
+/// because changes may have been missed.
 pub struct Watch {
     changes: watch::Receiver<u64>,
     task: Option<JoinHandle<()>>,
@@ -23,7 +23,7 @@ impl Watch {
         }
     }
 
-    /// Runs a task that tells of changes through [`Teller`].
+    /// Runs a task that reports changes through [`Teller`].
     pub(super) fn spawn<F>(run: impl FnOnce(Teller) -> F) -> Self
     where
         F: Future<Output = ()> + Send + 'static,
@@ -33,7 +33,7 @@ impl Watch {
         Self { changes, task }
     }
 
-    /// Waits for the first change since the watch was made or this was last called.
+    /// Waits for the first change since the watch was created or this was last called.
     pub async fn changed(&mut self) {
         if self.changes.changed().await.is_err() {
             std::future::pending::<()>().await;
@@ -55,11 +55,11 @@ impl fmt::Debug for Watch {
     }
 }
 
-/// The other end of a [`Watch`].
+/// The sending side of a [`Watch`].
 pub(super) struct Teller(watch::Sender<u64>);
 
 impl Teller {
-    /// Says that something changed, or may have.
+    /// Signals that something may have changed.
     pub fn tell(&self) {
         self.0
             .send_modify(|changes| *changes = changes.wrapping_add(1));

@@ -1,10 +1,10 @@
-//! The cache file: with it a proxy starts while no dashboard can be asked.
+//! The cache file, which lets a proxy start while no dashboard is reachable.
 //!
-//! It is written after each change of a route: to a file beside it, synced, renamed. Its first line
-//! holds a checksum, so a damaged file is told from a good one and not used. A proxy that starts
-//! takes the epochs in it as a floor at once, whoever fills its slots. It serves by the routes in
-//! it only when nobody has filled slots meanwhile, and a majority of the sentinels named in it has
-//! said who is master of each group.
+//! It is written after each route change: to a temporary file that is synced and renamed. Its first
+//! line holds a checksum, so a damaged file is detected and not used. A starting proxy immediately
+//! uses the file's epochs as a floor, regardless of what fills its slots. It serves from the file's
+//! routes only if no dashboard has filled slots meanwhile, and a majority of the sentinels listed
+//! in the file has confirmed the master of each group.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -25,13 +25,13 @@ use super::snapshot::Snapshot;
 const MAGIC: &str = "codis-proxy routes 1 ";
 /// The largest file that is read.
 const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
-/// The least time between two writes.
+/// The minimum interval between writes.
 const WRITE_PAUSE: Duration = Duration::from_millis(100);
 /// The pause before a write that failed is retried.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How long a dashboard has to fill the slots before the file is used.
 const DASHBOARD_MAX: Duration = Duration::from_secs(2);
-/// How often a proxy that waits for sentinels says so.
+/// How often a proxy logs that it is waiting for sentinels.
 const TELL_EVERY: Duration = Duration::from_secs(10);
 
 /// Reads the file; `None` when there is none.
@@ -110,12 +110,12 @@ pub async fn keep(control: Arc<Control>, path: PathBuf, shutdown: Shutdown) {
             () = tokio::time::sleep(RETRY_PAUSE), if failing => {}
             () = shutdown.requested() => ending = true,
         }
-        // From then on the file belongs to the successor.
+        // After a handover the file belongs to the successor.
         if control.shared.handed_over.load(Ordering::Relaxed) {
             return;
         }
         let snapshot = control.snapshot();
-        // What was never filled must not take the place of what was.
+        // An empty table must not overwrite a filled one.
         if !snapshot.has_routes() {
             continue;
         }
@@ -145,7 +145,7 @@ pub async fn keep(control: Arc<Control>, path: PathBuf, shutdown: Shutdown) {
     }
 }
 
-/// Serves by the routes of the file, if nobody has filled slots before its masters are confirmed.
+/// Serves from the file's routes, unless a dashboard fills slots before its masters are confirmed.
 ///
 /// # Errors
 /// A slot of the file cannot be applied.

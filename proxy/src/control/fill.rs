@@ -1,4 +1,4 @@
-//! Fills: slots that change by plan.
+//! Fills: planned changes of slots.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,10 +12,11 @@ use crate::data::worker::Port;
 use crate::route::{Hold, RouteState};
 
 impl Control {
-    /// Fills slots as a dashboard says. Once begun it goes to its end, even if the caller leaves.
+    /// Applies a dashboard's fill. Once started it runs to completion, even if the caller
+    /// disconnects.
     ///
     /// # Errors
-    /// A slot cannot be applied (then none is), or the workers stand still.
+    /// A slot cannot be applied (then none is), or the workers are stalled.
     pub async fn fill(
         self: &Arc<Self>,
         slots: Vec<Slot>,
@@ -107,8 +108,9 @@ impl Control {
         }
     }
 
-    /// Waits until nothing of `slots` is in flight. A hung backend does not keep them: after half
-    /// of the hold, so that parked requests still have the other half, the rest is cut off.
+    /// Waits until no request for `slots` is in flight. A hung backend cannot block this: the
+    /// remaining requests are aborted after half of the hold time, which leaves parked requests the
+    /// other half.
     async fn drain(&self, slots: &[u16], version: u64) -> Result<(), Error> {
         let limit = self.settings().ha_hold.duration() / 2;
         let set = slots.iter().copied().collect();

@@ -1,9 +1,9 @@
-//! Which fill of a slot is the newest, so that one that was late on its way does no harm.
+//! Tracks the newest fill of each slot, so that a delayed fill does no harm.
 //!
-//! A dashboard gives up waiting for a fill that is not answered, and sends newer ones. The old body
-//! may lie in a buffer of this machine meanwhile: a process that goes on after a stop finds all of
-//! them at once, in no order. So our dashboard numbers its fills, and a slot takes no number below
-//! the one that it has. An original dashboard numbers nothing and is believed, as ever.
+//! A dashboard times out on an unanswered fill and sends newer ones. The old request may still be
+//! in a socket buffer on this machine: a process that resumes after a pause receives all of them at
+//! once, in any order. So the dashboard numbers its fills, and a slot accepts no number below its
+//! current one. A Codis 3.2 dashboard sends no numbers, and its fills are always accepted.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -11,12 +11,12 @@ use codis_core::api::Slot;
 use codis_core::slot::SLOTS;
 use serde::Deserialize;
 
-/// The place of a fill among those of one run of a dashboard.
+/// The sequence number of a fill within one run of a dashboard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 pub struct FillNumber {
-    /// Which run.
+    /// The id of the run.
     pub run: u64,
-    /// Grows with each fill of the run.
+    /// Increases with each fill of the run.
     pub fill: u64,
 }
 
@@ -40,7 +40,8 @@ impl Default for Newest {
 }
 
 impl FillOrder {
-    /// Takes a fill whose turn it is. Gives `false` when any of its slots has a newer one.
+    /// Records a fill that is about to be applied. Returns false if any of its slots has a newer
+    /// one.
     pub fn take(&self, number: FillNumber, slots: &[Slot]) -> bool {
         let mut newest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if newest.run != number.run {

@@ -1,5 +1,4 @@
-//! The order of fills: each waits for the earlier ones that have a slot in common with it, and for
-//! no others.
+//! Orders fills: each waits for the earlier ones that share a slot with it, and for no others.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -10,7 +9,7 @@ use crate::route::SlotSet;
 /// Fills that may wait at once.
 const FILLS_MAX: usize = 256;
 
-/// The fills under way, in the order in which they came.
+/// The fills in progress, in arrival order.
 #[derive(Debug, Default)]
 pub struct FillQueue {
     state: Mutex<State>,
@@ -31,7 +30,7 @@ impl State {
     }
 }
 
-/// The right to fill some slots, until it is dropped.
+/// A permit to fill some slots, valid until dropped.
 #[derive(Debug)]
 pub struct FillPermit<'a> {
     queue: &'a FillQueue,
@@ -51,7 +50,7 @@ impl FillQueue {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for the turn to fill these slots. `None` when too many wait already.
+    /// Waits for a permit to fill these slots. Returns `None` if too many fills are waiting.
     pub async fn take(&self, slots: SlotSet) -> Option<FillPermit<'_>> {
         let permit = {
             let mut state = self.state();

@@ -1,4 +1,4 @@
-//! `INFO proxy`: what a client may ask of the proxy itself, in the form of Redis's INFO.
+//! `INFO proxy`: the proxy's own statistics, in the format of Redis's `INFO`.
 
 use std::fmt::Write as _;
 

@@ -1,15 +1,14 @@
 //! Jodis: a record by which clients find this proxy, for as long as it serves them.
 //!
-//! The record is made when the proxy goes online, it is the first thing that goes when the proxy
-//! stops, and it goes by itself, after `jodis_timeout`, when the process dies. It is made again
-//! whenever it is lost.
+//! The record is created when the proxy goes online and removed first when the proxy stops. If the
+//! process dies, it expires after `jodis_timeout`. It is recreated whenever it is lost.
 //!
-//! The token in its path makes it this proxy's alone, with two exceptions. After a restart the
-//! record of the run before may still be there: it is replaced, where the original waits until it
-//! has expired. And two proxies may have come to the same token, which is made of hardware and
-//! listening addresses: the second one leaves the record of the first alone and says so.
+//! The token in its path makes it unique to this proxy, with two exceptions. After a restart the
+//! previous run's record may still exist: it is replaced, whereas Codis 3.2 waits for it to expire.
+//! And two proxies may have the same token, which is derived from hardware and listening addresses:
+//! the second leaves the first one's record alone and logs an error.
 //!
-//! The same record may be made where clients of twemproxy look, at a path with the address.
+//! The same record can also be created for twemproxy clients, at a path that contains the address.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -25,19 +24,19 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::settings::Settings;
 
-/// The pauses after failures: from this, doubling, up to [`PAUSE_MAX`].
+/// The first delay after a failure; it doubles up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// A record that was lost sooner than this is not made again without a pause.
+/// A record that is lost sooner than this is recreated only after a delay.
 const CALM: Duration = Duration::from_secs(1);
-/// How long a stop waits for the record to go.
+/// How long shutdown waits for the record to be removed.
 const LEAVE_MAX: Duration = Duration::from_secs(3);
-/// How often a record that others change at the same time is tried before a pause.
+/// How many attempts are made on a concurrently changed record before backing off.
 const TRIES: u32 = 3;
-/// What a `jodis_timeout` of nothing means.
+/// The timeout used if `jodis_timeout` is zero.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
-/// The path of the record, when there is to be one.
+/// Returns the path of the record, if registration is configured.
 pub fn path(settings: &Settings, token: &str) -> Option<String> {
     let product = &settings.product_name;
     let path = if settings.jodis_compatible {
@@ -48,7 +47,7 @@ pub fn path(settings: &Settings, token: &str) -> Option<String> {
     (!settings.jodis_addr.is_empty()).then_some(path)
 }
 
-/// Where clients of twemproxy look, when the proxy is to be found there.
+/// Returns the path that twemproxy clients read, if that registration is configured.
 fn twemproxy_path(settings: &Settings, addr: &str) -> anyhow::Result<Option<String>> {
     let cluster = &settings.jodis_twemproxy;
     if cluster.is_empty() {
@@ -61,11 +60,11 @@ fn twemproxy_path(settings: &Settings, addr: &str) -> anyhow::Result<Option<Stri
     Ok(Some(format!("/redis/proxy/{cluster}/{addr}")))
 }
 
-/// The registration of a proxy; nothing at all when it is not configured.
+/// The registration of a proxy; empty if it is not configured.
 #[derive(Debug, Default)]
 pub struct Registration(Vec<Record>);
 
-/// A record of this proxy, and the task that keeps it.
+/// A record of this proxy, and the task that maintains it.
 #[derive(Debug)]
 struct Record {
     store: Shared,
@@ -76,7 +75,7 @@ struct Record {
 }
 
 impl Registration {
-    /// What the settings ask for. The coordinator is not asked yet.
+    /// Prepares the configured registration, without contacting the coordinator.
     ///
     /// # Errors
     /// The address or the credentials are not valid.
@@ -110,7 +109,7 @@ impl Registration {
         ))
     }
 
-    /// Registers, once: from now on until [`Registration::leave`].
+    /// Starts the registration, at most once. It lasts until [`Registration::leave`].
     pub fn start(&self) {
         self.0.iter().for_each(Record::start);
     }
@@ -154,13 +153,13 @@ impl Record {
         }
     }
 
-    /// The task that registers; locked for a moment, never across a wait.
+    /// Locks the registration task. Hold the lock briefly, and never across an await.
     fn task(&self) -> MutexGuard<'_, Option<JoinHandle<()>>> {
         self.task.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Whoever keeps the record there.
+/// Maintains one record.
 struct Registrar {
     store: Shared,
     path: String,
@@ -177,7 +176,7 @@ impl Registrar {
         });
         let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX, seed);
         loop {
-            // Never given up half way: what was made must be known, so that it can be removed.
+            // Never cancelled midway: a created record must be known, so that it can be removed.
             match self.register().await {
                 Ok(record) => {
                     let began = Instant::now();
@@ -225,8 +224,8 @@ impl Registrar {
         Err(last.into())
     }
 
-    /// Whose record it is, as far as it tells. One with our token and our addresses is an earlier
-    /// run of this proxy; or a later one, that took over from us after we had the record.
+    /// Checks whether an existing record may be replaced. One with this proxy's token and addresses
+    /// belongs to an earlier run or, if this process has held the record, to its successor.
     fn check_replaceable(&self, found: &[u8]) -> Result<(), Failure> {
         let own = &self.own;
         let Ok(record) = json::decode::<Jodis>(found) else {
@@ -255,12 +254,12 @@ impl Registrar {
     }
 }
 
-/// Waits until the proxy leaves.
+/// Waits until the proxy unregisters.
 async fn told(leaving: &mut watch::Receiver<bool>) {
     let _ = leaving.wait_for(|leave| *leave).await;
 }
 
-/// Why the record was not made.
+/// Why the record was not created.
 #[derive(Debug, thiserror::Error)]
 enum Failure {
     #[error(transparent)]

@@ -1,9 +1,9 @@
-//! Leases: asking the sentinels for leave to write, and stopping when they elect another master.
+//! Requests write leases from the sentinels, and stops writes when they elect another master.
 //!
-//! One task for each sentinel renews what [`Leases`] claims there. When a sentinel publishes a
-//! vote, the requests of the group are parked and those in flight end; then its leases are given
-//! back, which lets the election go on. The workers look at the leases themselves
-//! (`data/backend/unleased.rs`), so nothing here has to be in time for safety.
+//! One task per sentinel renews the claims of [`Leases`]. When a sentinel publishes a vote, the
+//! group's new requests are parked and those in flight drain; then its leases are released, which
+//! lets the election proceed. The workers check the leases themselves before each write, so safety
+//! does not depend on the timing of this module.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -28,27 +28,27 @@ use crate::route::{Hold, SlotSet, WriteLease};
 
 /// How long a sentinel may take to answer.
 const ANSWER_MAX: Duration = Duration::from_millis(500);
-/// The first pause after a refusal: a sentinel grants the lease for a new master a moment after it
-/// has heard of it. Each further one is a quarter longer.
+/// The first delay after a refusal: a sentinel grants the lease for a new master shortly after it
+/// learns of it. Each further delay is a quarter longer.
 const RETRY_MIN: Duration = Duration::from_millis(2);
 /// The pause after a connection was lost.
 const RECONNECT: Duration = Duration::from_millis(50);
 /// How often a sentinel that grants no leases is asked again.
 const OFF_PERIOD: Duration = Duration::from_secs(1);
-/// How long requests in flight may take to end when a master that is up is to be replaced.
+/// How long requests in flight may take to drain when a live master is to be replaced.
 const DRAIN_MAX: Duration = Duration::from_millis(300);
 
 /// The leases of this proxy.
 #[derive(Debug)]
 pub struct Keeper {
-    /// Its name at the sentinels: not that of another process at this address, which may still be
-    /// there or have had the same id.
+    /// The proxy's name at the sentinels. It differs from that of any other process at this
+    /// address, which may still be running or have had the same id.
     holder: String,
     origin: Instant,
     state: Mutex<State>,
-    /// Counts changes of what is claimed.
+    /// Counts changes of the claims.
     claimed: watch::Sender<u64>,
-    /// Counts votes, and leases that were got.
+    /// Counts votes and newly granted leases.
     heard: watch::Sender<u64>,
 }
 
@@ -56,7 +56,7 @@ pub struct Keeper {
 struct State {
     leases: Leases,
     shown: BTreeMap<u32, Arc<WriteLease>>,
-    /// The sentinels that call the master of a group down.
+    /// The sentinels that report a group's master as down.
     down: BTreeMap<u32, BTreeSet<String>>,
     /// Groups whose requests are parked for an election.
     stopped: BTreeSet<u32>,
@@ -87,7 +87,7 @@ impl State {
 }
 
 impl Keeper {
-    /// That of a proxy at this address, whose clocks count from `origin`.
+    /// Creates the leases of a proxy at this address, with times relative to `origin`.
     pub fn new(addr: &str, origin: Instant) -> Self {
         Self {
             holder: format!("{addr}/{}.{}{HOLDER_SUFFIX}", std::process::id(), unix_ms()),
@@ -106,7 +106,7 @@ impl Keeper {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Needs the leases of these sentinels from now on.
+    /// Replaces the set of sentinels whose leases count.
     pub fn follow(&self, sentinels: &[String]) {
         let mut state = self.state();
         state.leases.follow(sentinels);
@@ -114,7 +114,7 @@ impl Keeper {
         state.show();
     }
 
-    /// Takes the revisions of the slot table, if it says that the product uses leases.
+    /// Sets the revisions of the slot table, if it says that the product uses leases.
     pub fn set_table(&self, table: Option<&Revisions>) {
         if self.state().leases.set_table(self.now(), table) {
             self.claimed.send_modify(|count| *count += 1);
@@ -133,7 +133,7 @@ impl Keeper {
         state.shown.keys().copied().filter(is_stale).collect()
     }
 
-    /// Needs leases for these groups, at these epochs.
+    /// Sets the groups that need leases, with their epochs.
     pub fn apply(&self, groups: &BTreeMap<u32, (Epoch, Arc<WriteLease>)>) {
         let mut state = self.state();
         let mut is_news = false;
@@ -149,7 +149,7 @@ impl Keeper {
         }
     }
 
-    /// Nothing below `epoch` is under way any more: gives the leases back.
+    /// Releases the leases, once writes below `epoch` have drained.
     fn give_back(&self, group: u32, epoch: Epoch) {
         let mut state = self.state();
         state.leases.stop(self.now(), group, epoch);
@@ -158,7 +158,7 @@ impl Keeper {
         self.claimed.send_modify(|count| *count += 1);
     }
 
-    /// The epoch of a vote for another master of a group that needs leases, if one is news.
+    /// Returns the epoch of an unhandled vote for another master of a group that needs leases.
     fn vote(&self, group: u32) -> Option<Epoch> {
         let state = self.state();
         let mut votes = state.leases.to_stop();
@@ -166,7 +166,7 @@ impl Keeper {
         vote.filter(|_| state.leases.leave(group) != Leave::Free)
     }
 
-    /// The groups whose requests have to be parked now, and whether their master is down.
+    /// Returns the groups whose requests must be parked now, and whether their master is down.
     fn take_votes(&self) -> Vec<(u32, bool)> {
         let mut state = self.state();
         let is_new = |(group, _): &(u32, Epoch)| {
@@ -205,7 +205,7 @@ impl Keeper {
         leases.claims(self.now(), sentinel)
     }
 
-    /// Takes the answers to claims. Returns whether the sentinel has granted all that is needed,
+    /// Records the replies to claims. Returns whether the sentinel has granted all that is needed,
     /// and whether a group that had no lease has one now.
     fn answered(
         &self,
@@ -245,8 +245,8 @@ impl Keeper {
         short.map(|(group, _)| *group).collect()
     }
 
-    /// Whether writes to the master of each group may leave: `held`, `lost`, `stale` (lost because
-    /// the slot table is outdated) or `off`. Empty if no group needs a lease.
+    /// Returns the lease state of each group: `held`, `lost`, `stale` (lost because the slot table
+    /// is outdated) or `off`. Empty if no group needs a lease.
     pub fn words(&self) -> BTreeMap<String, String> {
         let (now, state) = (self.now(), self.state());
         let word = |group: &u32| match state.leases.leave(*group) {
@@ -266,7 +266,8 @@ impl Keeper {
 }
 
 impl Control {
-    /// A sentinel has published the state of a group: perhaps its vote for another master.
+    /// Handles a group's state as published by a sentinel, which may include a vote for another
+    /// master.
     pub(super) fn hear_vote(self: &Arc<Self>, record: &Topology) {
         let product = &self.settings().product_name;
         let Some(group) = monitored_group(product, &record.name) else {
@@ -292,7 +293,7 @@ impl Control {
         }
     }
 
-    /// Gives the leases of a group back, and waits until there are others.
+    /// Releases the leases of a group, and waits for new ones.
     async fn stop_for_vote(self: Arc<Self>, group: u32, is_down: bool) {
         let mut heard = self.leases.heard.subscribe();
         let began = Instant::now();
@@ -320,11 +321,11 @@ impl Control {
         self.stop_for_votes();
     }
 
-    /// Parks the requests of a group and waits until nothing is in flight. What a master that is
-    /// down was sent is given up. Gives whether that has worked.
+    /// Parks the requests of a group and waits until none is in flight. Requests sent to a master
+    /// that is down are aborted. Returns true if the group has drained.
     ///
-    /// With an in-sync set nothing is given up, because the next set judges it. The wait then only
-    /// spares clients the errors of a switchover.
+    /// With an in-sync set nothing is aborted, because the next set decides the outcome. The wait
+    /// then only spares clients the errors of a switchover.
     async fn park(&self, group: u32, is_down: bool) -> bool {
         let lease = self.leases.state().shown.get(&group).cloned();
         let in_sync = lease.filter(|lease| lease.in_sync().is_some());
@@ -359,7 +360,7 @@ impl Control {
 
     async fn renew(self: Arc<Self>, sentinel: String, login: Login) {
         loop {
-            // That it cannot be reached is reported by whoever follows its topology.
+            // The topology subscription reports an unreachable sentinel.
             let Err(_lost) = self.renew_while_connected(&sentinel, &login).await;
             sleep(RECONNECT).await;
         }
@@ -377,7 +378,7 @@ impl Control {
         loop {
             claimed.mark_unchanged();
             noted.mark_unchanged();
-            // What is noted from now on is news to the sentinel.
+            // Anything recorded after this point has not been reported to the sentinel.
             let sent = self.leases.now();
             let claims = self.leases.claims(sentinel);
             let product = &self.settings().product_name;

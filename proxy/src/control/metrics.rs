@@ -1,7 +1,7 @@
-//! Counters of all workers, summed when somebody asks.
+//! The counters of all workers, summed on demand.
 //!
-//! Workers never stop for a reader: this reads their counters as they are. What happens once a
-//! second (requests per second, CPU use) is sampled by [`Metrics::sample`].
+//! Readers never block workers: the counters are read as they are. Per-second values (request rate,
+//! CPU use) are sampled by [`Metrics::sample`].
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -60,7 +60,7 @@ struct State {
     sample: Option<process::Sample>,
 }
 
-/// What the counters said at the last reset.
+/// The values of the counters at the last reset.
 #[derive(Debug, Default)]
 struct Base {
     total: u64,
@@ -106,12 +106,12 @@ impl Metrics {
         metrics.map(|m| m.num_alive_tasks() as u64).sum()
     }
 
-    /// Requests that the slow log has taken.
+    /// Requests added to the slow log.
     pub fn slow_total(&self) -> u64 {
         self.shared.slow().next().map_or(0, |ring| ring.taken())
     }
 
-    /// The times of a class of commands since the start.
+    /// The latencies of a class of commands since the start.
     pub fn latency(&self, class: Class) -> Sums {
         let mut sums = latency::EMPTY;
         for port in &self.shared.ports {
@@ -154,7 +154,7 @@ impl Metrics {
         out
     }
 
-    /// What the connections of all workers show, by backend.
+    /// Connection statistics of all workers, by backend.
     pub fn backends(&self) -> Backends {
         let mut out = Backends::new();
         let links = self.shared.ports.iter().flat_map(|port| port.links());
@@ -180,7 +180,7 @@ impl Metrics {
         self.shared.alive.load(Ordering::Relaxed) as u64
     }
 
-    /// Takes the once-a-second metrics.
+    /// Samples the per-second metrics.
     pub fn sample(&self) {
         let total = self.sum(|c| &c.total);
         let now = process::Sample::take().ok();
@@ -193,7 +193,7 @@ impl Metrics {
         state.sample = now;
     }
 
-    /// Counts from zero again.
+    /// Resets the statistics of the API to zero.
     pub fn reset(&self) {
         let base = Base {
             total: self.sum(|c| &c.total),

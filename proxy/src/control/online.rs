@@ -1,8 +1,7 @@
 //! Asking the dashboard to bring this proxy online.
 //!
-//! The dashboard is given by address or found through the coordinator, where it keeps its record
-//! for as long as it lives. Of several addresses any will do: a dashboard that stands by passes the
-//! call on to the one that leads.
+//! The dashboard is given by address or found through the coordinator, where it has a record while
+//! it runs. Any of several addresses works: a standby dashboard forwards the call to the leader.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -16,21 +15,21 @@ use codis_runtime::http::Client;
 use super::Control;
 use crate::settings::Settings;
 
-/// The pause between two tries.
+/// The delay between attempts.
 const PAUSE: Duration = Duration::from_secs(3);
 /// How often the leases are checked for an outdated slot table.
 const STALE_CHECK: Duration = Duration::from_millis(500);
 const TRIES_BY_ADDRESS: u32 = 10;
 const TRIES_BY_COORDINATOR: u32 = 30;
 const CONNECT_MAX: Duration = Duration::from_secs(1);
-/// One that hangs keeps nobody from asking the next.
+/// The timeout for one address, so that a hung dashboard does not block the next.
 const MEET_MAX: Duration = Duration::from_secs(5);
 const CALL_MAX: Duration = Duration::from_secs(60);
 
-/// Where the dashboard is to be found.
+/// How to find the dashboard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Dashboard {
-    /// At one of these addresses, with commas between.
+    /// At one of these comma-separated addresses.
     Address(String),
     /// In a coordinator.
     Coordinator {
@@ -46,7 +45,7 @@ pub enum Dashboard {
 /// Asks until the dashboard has brought the proxy at `admin_addr` online.
 ///
 /// # Errors
-/// Every try failed, or the dashboard serves another product.
+/// Every attempt failed, or the dashboard serves another product.
 pub async fn bring_online(
     dashboard: &Dashboard,
     settings: &Settings,
@@ -89,7 +88,7 @@ pub async fn refresh_when_stale(control: &Control, dashboard: Option<&Dashboard>
     loop {
         tokio::time::sleep(STALE_CHECK).await;
         let groups = control.leases.stale_groups();
-        // A fill that is in flight ends a shorter staleness.
+        // If the table is stale only briefly, a fill in flight fixes it.
         if std::mem::replace(&mut before, groups.clone()).is_empty() || groups.is_empty() {
             continue;
         }
@@ -119,7 +118,7 @@ pub async fn refresh_when_stale(control: &Control, dashboard: Option<&Dashboard>
     }
 }
 
-/// Whether trying again cannot help: the command line is at fault.
+/// Returns true if retrying cannot help, because the command line is wrong.
 fn is_final(error: &anyhow::Error) -> bool {
     matches!(
         error.downcast_ref(),

@@ -1,7 +1,7 @@
 //! `/ready`, and the reasons why writes fail: gathers the facts for [`judge`].
 //!
-//! Each master is checked once a second, from what the workers' connections show anyway. Only a
-//! master that has sent them no reply gets a `PING`, on a connection of its own.
+//! Each master is checked once a second, from the workers' existing traffic. Only a master that has
+//! sent them no reply gets a `PING`, on a separate connection.
 
 pub mod judge;
 
@@ -26,7 +26,7 @@ use judge::{Finding, Judge, Traffic, finding};
 
 /// How often a master is checked, and how long it may take to answer.
 const CHECK_PERIOD: Duration = Duration::from_secs(1);
-/// How often leases and routes are looked at.
+/// How often leases and routes are checked.
 const TICK: Duration = Duration::from_millis(250);
 /// For how long a refused write is reported.
 const REFUSAL_SHOWN: Duration = Duration::from_secs(3);

@@ -1,8 +1,7 @@
 //! Reports to other systems: JSON over HTTP, InfluxDB, statsd.
 //!
-//! Each sink has a task of its own on the control side. A sink that hangs, refuses or is gone
-//! costs that task a limited time and nobody else anything; it is tried again, after longer and
-//! longer pauses.
+//! Each sink has its own task in the control plane. A sink that hangs, refuses or is gone delays
+//! only that task, for a bounded time; it is retried with increasing delays.
 
 mod influx;
 mod post;
@@ -28,7 +27,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(15);
 /// How long one report may take.
 const REPORT_MAX: Duration = Duration::from_secs(5);
 
-/// The keys of the addresses.
+/// The settings keys of the addresses.
 const SERVERS: [&str; 3] = [
     "metrics_report_server",
     "metrics_report_influxdb_server",
@@ -52,7 +51,7 @@ impl Sink {
         }
     }
 
-    /// Where its reports go, without a login.
+    /// Returns the destination of its reports, without credentials.
     fn to(&self) -> String {
         match self {
             Self::Json(_, target) | Self::Influx(_, target) => target.shown(),
@@ -78,8 +77,8 @@ fn poster() -> Result<Poster, String> {
     Poster::new().map_err(|error| format!("TLS: {error}"))
 }
 
-/// The addresses of sinks that are none, by their keys, and why. They keep no proxy down: clients
-/// are served without reports.
+/// Returns the keys with invalid sink addresses, and the reasons. These are not fatal: clients are
+/// served without reports.
 pub fn doubts(settings: &Settings) -> Vec<(&'static str, String)> {
     let json = settings.metrics_report_server.parse::<Target>().map(drop);
     let influx = influx::target(settings).map(drop);
@@ -125,7 +124,7 @@ pub fn start(control: &Arc<Control>) {
             Sink::statsd,
         ),
     ];
-    // The settings have said what is wrong with an address.
+    // Invalid addresses were already reported when the settings were read.
     let doubted = doubts(settings);
     for (key, server, period, sink) in rows {
         if server.is_empty() || doubted.iter().any(|(wrong, _)| *wrong == key) {
@@ -163,7 +162,7 @@ async fn report(control: Arc<Control>, sink: Sink, period: Duration) {
     }
 }
 
-/// The first failure and the end of failures are news, what is between them is not.
+/// Logs the first failure and the recovery prominently, but not the failures in between.
 fn tell(sink: &str, sent: &Result<(), String>, failures: u32) {
     match sent {
         Ok(()) if failures > 0 => tracing::info!(sink, failures, "metrics reports succeed again"),
@@ -211,7 +210,7 @@ impl Pace {
         }
     }
 
-    /// How long to wait after a report that arrived, or did not.
+    /// Returns the delay after a successful or failed report.
     fn after(&mut self, arrived: bool) -> Duration {
         if arrived {
             self.pause = PAUSE_MIN;

@@ -1,6 +1,6 @@
-//! Watching the sentinels of the product, and taking what they say.
+//! Subscribes to the product's sentinels and applies their updates.
 //!
-//! One task takes it all in the order in which it was said. Nothing here waits for a dashboard.
+//! One task handles all updates in order. Nothing here waits for a dashboard.
 
 mod pace;
 mod seen;
@@ -18,7 +18,7 @@ use super::Control;
 use crate::settings::Failovers;
 use seen::Seen;
 
-/// The sentinels that are watched, and the task that does it.
+/// The watched sentinels, and the task that watches them.
 #[derive(Debug, Default)]
 pub struct Watching {
     servers: Vec<String>,
@@ -32,14 +32,14 @@ impl Watching {
         &self.servers
     }
 
-    /// What became of the attempts to follow them.
+    /// Returns the subscription state of each.
     pub fn seen(&self) -> &Seen {
         &self.seen
     }
 }
 
 impl Control {
-    /// Watches these sentinels from now on, and no others.
+    /// Replaces the set of watched sentinels.
     pub fn watch(self: &Arc<Self>, servers: Vec<String>) {
         let mut watching = self.watching();
         let is_alive = |task: &JoinHandle<()>| !task.is_finished();
@@ -50,7 +50,7 @@ impl Control {
         self.restart(&mut watching);
     }
 
-    /// Starts watching anew.
+    /// Restarts the subscriptions.
     pub fn rewatch(self: &Arc<Self>) {
         self.restart(&mut self.watching());
     }
@@ -76,8 +76,8 @@ impl Control {
         }
     }
 
-    /// What a balancer and a person should know although clients are served: no sentinel is
-    /// followed, so a new master is taken from a dashboard alone.
+    /// Returns a warning if no sentinel is followed. Clients are still served, but only a dashboard
+    /// can announce a new master.
     pub fn remark(&self) -> Option<String> {
         let watching = self.watching();
         let why = watching.seen.all_lost()?;
@@ -104,7 +104,7 @@ impl Control {
         }
     }
 
-    /// A sentinel answers, or does not any more.
+    /// Records whether a sentinel answers.
     fn mark(&self, sentinel: &str, follows: Result<(), String>) {
         let mut watching = self.watching();
         let had_lost_all = watching.seen.all_lost().is_some();
@@ -118,7 +118,7 @@ impl Control {
     }
 }
 
-/// Takes what these sentinels say, until it is aborted.
+/// Applies the updates of these sentinels until it is aborted.
 async fn follow(control: Arc<Control>, servers: Vec<String>) {
     let settings = control.settings();
     let product = settings.product_name.clone();

@@ -31,7 +31,7 @@ impl Control {
         entries.iter().map(|entry| Shown::from(&**entry)).collect()
     }
 
-    /// Forgets the slow requests.
+    /// Clears the slow log.
     pub fn reset_slow_log(&self) {
         slow::reset(self.shared.slow());
     }

@@ -16,12 +16,12 @@ use super::{APPLY_MAX, Control, Error};
 use crate::data::worker::Port;
 use crate::route::RouteState;
 
-/// Routes, epochs, and whom to ask for newer ones.
+/// Routes, epochs, and the sentinels to ask for newer ones.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Snapshot {
     /// The product that they belong to.
     pub product: String,
-    /// Whether clients were served by them.
+    /// Whether the proxy was serving clients.
     pub online: bool,
     /// The sentinels of the product.
     pub sentinels: Vec<String>,
@@ -31,7 +31,7 @@ pub struct Snapshot {
     /// The newest layout, if the product uses leases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub layout: Option<Layout>,
-    /// The pair held for each group.
+    /// The master and epoch of each group.
     pub groups: BTreeMap<u32, Master>,
     /// All slots.
     pub slots: Vec<Slot>,
@@ -52,7 +52,7 @@ impl Snapshot {
         self.slots.iter().any(|slot| !slot.backend_addr.is_empty())
     }
 
-    /// The groups that own slots, or did until the slots migrate.
+    /// Returns the groups that own slots or are the source of a migration.
     pub fn owners(&self) -> BTreeSet<u32> {
         let owned = self.slots.iter().filter(|s| !s.backend_addr.is_empty());
         let from = self.slots.iter().filter(|s| !s.migrate_from.is_empty());
@@ -64,13 +64,13 @@ impl Snapshot {
 }
 
 impl Control {
-    /// Keeps fills from beginning, and waits for those that have.
+    /// Blocks new fills, and waits for those in progress.
     pub(crate) async fn permit_for_all(&self) -> Result<FillPermit<'_>, Error> {
         let all = SlotId::all().map(SlotId::get).collect();
         self.fill_queue.take(all).await.ok_or(Error::Crowded)
     }
 
-    /// What this proxy knows now.
+    /// Returns the current state of this proxy.
     pub fn snapshot(&self) -> Snapshot {
         let sentinels = self.watching().servers().to_vec();
         let routes = self.route_state();
@@ -89,7 +89,7 @@ impl Control {
         }
     }
 
-    /// Never goes below the epochs and the term of a snapshot from now on.
+    /// Makes the epochs and the term of a snapshot the lower bound from now on.
     pub fn remember(&self, snapshot: &Snapshot) {
         if let Some(layout) = &snapshot.layout {
             self.term
@@ -107,11 +107,11 @@ impl Control {
         }
     }
 
-    /// Routes as a snapshot says, with what is known of newer masters, unless somebody has filled
-    /// slots already. Gives whether it did.
+    /// Applies the routes of a snapshot, updated with any newer masters, unless slots have been
+    /// filled already. Returns true if it applied them.
     ///
     /// # Errors
-    /// A slot of the snapshot cannot be applied, or the workers stand still.
+    /// A slot of the snapshot cannot be applied, or the workers are stalled.
     pub async fn restore(self: &Arc<Self>, snapshot: &Snapshot) -> Result<bool, Error> {
         self.check_open()?;
         RouteState::check(&snapshot.slots)?;

@@ -1,9 +1,9 @@
-//! What the control side knows of slots and groups, and the rules by which it changes.
+//! The control plane's state of slots and groups, and the rules by which it changes.
 //!
-//! Epochs order the masters of a group. A fill or a topology with a lower epoch never moves a
-//! master; an equal one does not either; a higher one moves it in every slot of the group at once.
-//! A body without epochs comes from an original dashboard: its address is taken, unless sentinels
-//! monitor the group now.
+//! Epochs order the masters of a group. A fill or topology with a lower or equal epoch never
+//! replaces a master; a higher one replaces it in every slot of the group at once. A fill without
+//! epochs comes from a Codis 3.2 dashboard: its address is accepted, unless sentinels currently
+//! monitor the group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,7 +37,7 @@ pub enum Problem {
     },
 }
 
-/// Slots, groups, and who told of them last.
+/// Slots, groups, and the source of their last update.
 #[derive(Debug)]
 pub struct RouteState {
     version: u64,
@@ -49,7 +49,7 @@ pub struct RouteState {
     switched: BTreeSet<u16>,
     /// The lease of each group at the epoch of its master.
     leases: BTreeMap<u32, (Epoch, Arc<WriteLease>)>,
-    /// Groups of which nothing may leave: sentinels elect another master.
+    /// Groups whose requests are held because sentinels are electing another master.
     stopped: BTreeMap<u32, Hold>,
     addresses: Arc<[Arc<str>]>,
     ids: BTreeMap<Arc<str>, BackendId>,
@@ -57,7 +57,7 @@ pub struct RouteState {
 }
 
 impl RouteState {
-    /// A state without a single route. `replicas` says whether replicas may be read.
+    /// Creates a state without routes. `replicas` says whether reads may go to replicas.
     pub fn new(replicas: bool) -> Self {
         let slots = SlotId::all().map(|s| api::Slot {
             id: s.get(),
@@ -103,9 +103,9 @@ impl RouteState {
         Ok(())
     }
 
-    /// The slots whose requests in flight must end before `slots` are filled: those that change
-    /// their owner by plan, and those that become locked. A master that was replaced by election
-    /// is not waited for.
+    /// Returns the slots that must drain before `slots` are filled: those with a planned change of
+    /// owner, and those that become locked. There is no wait for a master that an election
+    /// replaced.
     pub fn barrier(&self, slots: &[api::Slot]) -> Vec<u16> {
         let planned = |new: &&api::Slot| {
             let old = &self.slots[usize::from(new.id)];
@@ -120,7 +120,7 @@ impl RouteState {
         slots.iter().filter(planned).map(|slot| slot.id).collect()
     }
 
-    /// Ends a barrier without a fill: these slots go on as they were.
+    /// Ends a barrier without a fill: these slots resume on their old routes.
     pub fn release(&mut self, slots: &[u16]) {
         for &slot in slots {
             self.holds.remove(&slot);
@@ -162,7 +162,7 @@ impl RouteState {
         }
     }
 
-    /// Takes the layout of a fill, before its slots.
+    /// Records the layout of a fill, before its slots.
     pub fn announce(&mut self, layout: Option<&Layout>) {
         self.fence.announce(layout);
     }
@@ -189,7 +189,7 @@ impl RouteState {
         &self.fence
     }
 
-    /// The slot as it is applied: the dashboard's, with the masters that the epochs allow.
+    /// Returns the slot to apply: the dashboard's, with the masters that the epochs allow.
     fn decide(&self, slot: &api::Slot) -> api::Slot {
         let mut next = slot.clone();
         if let Some(decided) = self.decide_master(&master_of(slot)) {
@@ -201,7 +201,7 @@ impl RouteState {
         next
     }
 
-    /// What becomes of a master that a dashboard names, and its epoch; `None` leaves it as it is.
+    /// Returns the epoch and master that replace those a dashboard sent; `None` keeps them.
     fn decide_master(&self, told: &Named<'_>) -> Option<(Epoch, String)> {
         let held = self.groups.get(&told.group).filter(|_| told.group != 0)?;
         if told.address.is_empty() {
@@ -246,7 +246,7 @@ impl RouteState {
         }
     }
 
-    /// Follows a master that was elected, when it outranks the one held. Gives whether it does.
+    /// Switches to an elected master if it outranks the current one. Returns true if it does.
     pub fn adopt(&mut self, elected: &Mastership) -> bool {
         let held = self.groups.get(&elected.group);
         let is_new = held.is_none_or(|held| elected.outranks(held.epoch));
@@ -256,12 +256,12 @@ impl RouteState {
         is_new
     }
 
-    /// Says which groups sentinels monitor now.
+    /// Sets the groups that sentinels currently monitor.
     pub fn set_monitored(&mut self, groups: BTreeSet<u32>) {
         self.monitored = groups;
     }
 
-    /// The master held for each group.
+    /// Returns the current master of each group.
     pub fn groups(&self) -> &BTreeMap<u32, Mastership> {
         &self.groups
     }
@@ -271,14 +271,14 @@ impl RouteState {
         !self.switched.is_empty()
     }
 
-    /// Parks the requests of a group, until [`RouteState::go_on`]. Gives its slots.
+    /// Parks the requests of a group until [`RouteState::go_on`]. Returns its slots.
     pub fn stop(&mut self, group: u32, hold: Hold) -> Vec<u16> {
         self.stopped.insert(group, hold);
         let of_group = |slot: &&api::Slot| groups_of(slot).contains(&group);
         self.slots.iter().filter(of_group).map(|it| it.id).collect()
     }
 
-    /// Lets the requests of a group flow again. Gives whether they did not.
+    /// Resumes the requests of a group. Returns true if they were parked.
     pub fn go_on(&mut self, group: u32) -> bool {
         self.stopped.remove(&group).is_some()
     }
@@ -288,7 +288,7 @@ impl RouteState {
         &self.leases
     }
 
-    /// Makes a lease for each group whose master has another epoch than before.
+    /// Creates a lease for each group whose epoch has changed.
     fn renew_leases(&mut self, now: u64) {
         let groups: BTreeSet<u32> = self.slots.iter().flat_map(groups_of).collect();
         self.leases.retain(|group, _| groups.contains(group));
@@ -302,7 +302,7 @@ impl RouteState {
         }
     }
 
-    /// The next table, made at this microsecond of the process.
+    /// Builds the next table; `now` is in microseconds since the process started.
     pub fn table(&mut self, now: u64) -> Table {
         self.version += 1;
         self.learn_addresses();
@@ -391,7 +391,7 @@ struct Named<'a> {
 }
 
 impl Named<'_> {
-    /// Whether this takes the place of `old` without an election having said so.
+    /// Returns true if this replaces `old` without an election.
     fn moves_by_plan(&self, old: &Named<'_>) -> bool {
         let elected = self.group == old.group && self.epoch > old.epoch;
         self.address != old.address && !elected
@@ -414,7 +414,7 @@ fn source_of(slot: &api::Slot) -> Named<'_> {
     }
 }
 
-/// The groups of its owner, and of the owner so far.
+/// Returns the groups of the slot's owner and of its migration source.
 fn groups_of(slot: &api::Slot) -> [u32; 2] {
     [slot.backend_addr_group_id, slot.migrate_from_group_id]
 }

@@ -12,7 +12,7 @@ pub const WORDS: usize = SLOTS / BITS;
 pub struct SlotSet(pub [u64; WORDS]);
 
 impl SlotSet {
-    /// Adds a slot. Numbers that are no slots are left out.
+    /// Adds a slot. Out-of-range numbers are ignored.
     pub fn insert(&mut self, slot: u16) {
         if let Some(word) = self.0.get_mut(usize::from(slot) / BITS) {
             *word |= 1 << (usize::from(slot) % BITS);

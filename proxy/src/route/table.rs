@@ -7,7 +7,7 @@ use codis_core::slot::{SLOTS, SlotId};
 
 use super::write_lease::WriteLease;
 
-/// A backend address, by the order in which the proxy first heard of it.
+/// A backend address, numbered in the order in which the proxy first saw it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BackendId(pub u32);
 
@@ -18,17 +18,17 @@ impl BackendId {
     }
 }
 
-/// Whether requests of a slot flow.
+/// Whether the requests of a slot are forwarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Hold {
-    /// They do.
+    /// Requests are forwarded.
     #[default]
     Open,
-    /// They do, each after an exchange with the owner that the slot migrates from.
+    /// Each request is forwarded after an exchange with the migration source.
     Moving,
-    /// New ones wait; those in flight may end.
+    /// New requests wait; those in flight may finish.
     Held,
-    /// New ones wait; those in flight are given up by the rules of failover.
+    /// New requests wait; those in flight are aborted by the failover rules.
     Cut,
 }
 
@@ -42,7 +42,7 @@ impl Hold {
 /// How a request of a migrating slot finds its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
-    /// The key is moved first, then the request goes to the new owner.
+    /// The key is migrated first, then the request goes to the new owner.
     Sync,
     /// The request runs at the old owner as long as the key is there.
     SemiAsync,
@@ -51,7 +51,7 @@ pub enum Method {
 /// Where a slot migrates from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Migration {
-    /// The owner so far.
+    /// The previous owner.
     pub source: BackendId,
     /// How requests find their keys.
     pub method: Method,
@@ -64,21 +64,21 @@ pub struct Route {
     pub wire: api::Slot,
     /// The owner; none means offline.
     pub master: Option<BackendId>,
-    /// The owner so far, while the slot migrates.
+    /// The previous owner, while the slot migrates.
     pub migration: Option<Migration>,
     /// Read candidates by priority.
     pub replicas: Vec<Vec<BackendId>>,
-    /// Whether requests flow.
+    /// Whether requests are forwarded.
     pub hold: Hold,
 }
 
-/// What a request needs of most routes, in four bytes: a request picks its route at random, and
-/// all of these stay in the processor's cache, which all of the routes do not.
+/// The common case of a route in four bytes. Requests access routes at random; all of these fit in
+/// the CPU cache, while the full routes do not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Direct(u32);
 
 impl Direct {
-    /// The whole route is to be looked at.
+    /// The full route must be consulted.
     const NONE: Self = Self(u32::MAX);
     /// Reads may go to replicas.
     const REPLICAS: u32 = 1 << 31;
@@ -109,7 +109,7 @@ impl Direct {
 /// All routes at one version.
 #[derive(Clone, Debug)]
 pub struct Table {
-    /// Grows by one with each change.
+    /// Increases by one with each change.
     pub version: u64,
     /// By slot.
     pub routes: Box<[Route]>,
@@ -118,7 +118,7 @@ pub struct Table {
     pub addresses: Arc<[Arc<str>]>,
     /// By [`BackendId`]: whether any slot refers to it.
     pub referenced: Box<[bool]>,
-    /// By [`BackendId`]: whether it owns slots, or did until they migrated.
+    /// By [`BackendId`]: whether it owns slots or is the source of a migration.
     pub masters: Box<[bool]>,
     /// By [`BackendId`]: the lease of its group.
     pub leases: Box<[Option<Arc<WriteLease>>]>,
@@ -165,8 +165,8 @@ impl Table {
         &self.routes[slot.index()]
     }
 
-    /// The owner of a slot whose requests just flow there: nothing holds or moves it, and if
-    /// `is_read`, no replica would be asked. `None` when [`Table::route`] has to be looked at.
+    /// Returns the owner of a slot on the fast path: the slot is neither held nor migrating and, if
+    /// `is_read`, has no replica to read from. On `None`, use [`Table::route`].
     #[inline]
     pub fn direct(&self, slot: SlotId, is_read: bool) -> Option<BackendId> {
         let found = self.direct[slot.index()];
@@ -188,12 +188,12 @@ impl Table {
         self.referenced[index].then_some(BackendId(index as u32))
     }
 
-    /// Whether a backend owns slots, or did until they migrated.
+    /// Returns true if a backend owns slots or is the source of a migration.
     pub fn is_master(&self, backend: BackendId) -> bool {
         self.masters.get(backend.index()).copied().unwrap_or(false)
     }
 
-    /// What writes to a backend need; `None` if nothing.
+    /// Returns the lease that writes to a backend need, if any.
     #[inline]
     pub fn lease(&self, backend: BackendId) -> Option<&WriteLease> {
         self.leases.get(backend.index())?.as_deref()

@@ -1,4 +1,4 @@
-//! Until when writes may leave for a master, for the workers to read.
+//! The workers' view of a lease: until when writes may be sent to a master.
 
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -9,7 +9,8 @@ use codis_core::lease::Leave;
 /// No lease is needed.
 const FREE: u64 = u64::MAX;
 
-/// The lease of a group at one epoch of its master. Times are microseconds of the process.
+/// The lease of a group at one epoch of its master. Times are microseconds since the process
+/// started.
 #[derive(Debug)]
 pub struct WriteLease {
     until: AtomicU64,
@@ -17,7 +18,7 @@ pub struct WriteLease {
     is_outdated: AtomicBool,
     /// When the epoch began.
     began: u64,
-    /// There was another one before it.
+    /// The epoch replaced an earlier one.
     is_next: bool,
     /// A client has written at this epoch.
     is_used: AtomicBool,
@@ -30,7 +31,8 @@ pub struct WriteLease {
 }
 
 impl WriteLease {
-    /// That of an epoch that begins now. Writes wait if the epoch before it needed a lease.
+    /// Creates the lease of an epoch that begins now. Writes wait if the previous epoch needed a
+    /// lease.
     pub fn new(now: u64, before: Option<&Self>) -> Self {
         let was_free = before.is_none_or(|it| it.until.load(Ordering::Relaxed) == FREE);
         Self {
@@ -51,17 +53,17 @@ impl WriteLease {
         self.is_used.load(Ordering::Relaxed)
     }
 
-    /// A client has written.
+    /// Records that a client has written.
     pub fn note_write(&self) {
         self.is_used.store(true, Ordering::Relaxed);
     }
 
-    /// A connection to the master was lost.
+    /// Records that a connection to the master was lost.
     pub fn note_loss(&self, now: u64) {
         self.lost.fetch_max(now, Ordering::Relaxed);
     }
 
-    /// When that last happened, if it has.
+    /// Returns when a connection to the master was last lost, if ever.
     pub fn lost(&self) -> Option<u64> {
         Some(self.lost.load(Ordering::Relaxed)).filter(|at| *at > 0)
     }
@@ -73,7 +75,7 @@ impl WriteLease {
         set.filter(|_| self.until.load(Ordering::Relaxed) != FREE)
     }
 
-    /// Takes the in-sync set, before [`Self::set`] lets writes leave.
+    /// Sets the in-sync set. Call this before [`Self::set`] permits writes.
     pub fn set_in_sync(&self, set: &InSyncSet) {
         self.in_sync.get_or_init(|| Arc::new(set.clone()));
     }
@@ -84,17 +86,17 @@ impl WriteLease {
         self.in_sync().is_some_and(|set| set.is_short())
     }
 
-    /// Writes wait for the member at this index.
+    /// Records that writes are waiting for the member at this index.
     pub fn note_late(&self, index: usize) {
         self.late.fetch_or(1 << index, Ordering::Relaxed);
     }
 
-    /// Returns a bit for each such member.
+    /// Returns one bit for each member that delays writes.
     pub fn late(&self) -> u16 {
         self.late.load(Ordering::Relaxed)
     }
 
-    /// Whether writes may leave.
+    /// Returns true if writes may be sent.
     #[inline]
     pub fn lasts(&self, now: u64) -> bool {
         now < self.until.load(Ordering::Acquire)
@@ -105,7 +107,7 @@ impl WriteLease {
         self.is_next && now.saturating_sub(self.began) < span
     }
 
-    /// For how long they have had to wait.
+    /// Returns the time since the lease expired.
     pub fn lacked(&self, now: u64) -> u64 {
         let until = Some(self.until.load(Ordering::Acquire)).filter(|_| !self.is_short());
         now.saturating_sub(until.unwrap_or(0).max(self.began))
@@ -121,7 +123,7 @@ impl WriteLease {
         self.is_outdated.store(is_outdated, Ordering::Relaxed);
     }
 
-    /// Follows what the sentinels say.
+    /// Updates the lease from the sentinels' replies.
     pub fn set(&self, leave: Leave) {
         let until = match leave {
             Leave::Free => FREE,

@@ -1,12 +1,12 @@
 //! Handing the listening sockets to a successor, so that the binary can be replaced while clients
 //! connect.
 //!
-//! Both processes then hold the same sockets, and a client in a queue of the kernel is served by
+//! Both processes then hold the same sockets, so a client in the kernel's accept queue is served by
 //! one of them. The steps, over a Unix socket that only the same user may use:
 //!
 //! 1. The successor connects and gets the sockets, the routes and the epochs.
-//! 2. It serves clients, and says `READY`. Until then the predecessor goes on as before.
-//! 3. The predecessor takes no more clients and admin calls, says `GONE`, and drains.
+//! 2. It serves clients, and sends `READY`. Until then the predecessor continues as before.
+//! 3. The predecessor stops accepting clients and admin calls, sends `GONE`, and drains.
 //! 4. The successor answers admin calls.
 
 use std::fs;
@@ -37,27 +37,27 @@ use crate::settings::Settings;
 const STEP_MAX: Duration = Duration::from_secs(10);
 /// Sockets in one message; the kernel takes up to 253.
 const FDS_PER_MESSAGE: usize = 64;
-/// Sockets that are taken over at most: one for each worker, and the admin API's.
+/// The maximum number of sockets to take over: one for each worker, and the admin API's.
 const FDS_MAX: usize = 2048;
-/// The longest snapshot.
+/// The maximum size of a snapshot.
 const STATE_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// How long the loop that accepts admin calls takes to end.
 const ADMIN_END: Duration = Duration::from_millis(50);
 const READY: &str = "READY";
 const GONE: &str = "GONE";
 
-/// A predecessor that has given its sockets and waits for us to serve.
+/// A predecessor that has sent its sockets and waits for this process to serve.
 #[derive(Debug)]
 pub struct Predecessor {
     stream: BufReader<UnixStream>,
-    /// What it knew.
+    /// The predecessor's state.
     pub snapshot: Snapshot,
 }
 
 /// Asks the proxy at `proxy_handover` for its sockets; `None` when none runs.
 ///
 /// # Errors
-/// The setting is empty, or what runs there cannot be followed.
+/// The setting is empty, or the process at that path cannot be taken over.
 pub async fn take(settings: &Settings) -> anyhow::Result<Option<(Inherited, Predecessor)>> {
     let path = PathBuf::from(&settings.proxy_handover);
     ensure!(
@@ -88,7 +88,7 @@ fn is_nobody(error: &io::Error) -> bool {
 
 fn receive(stream: UnixStream, settings: &Settings) -> anyhow::Result<(Inherited, Predecessor)> {
     limit(&stream)?;
-    // Read byte by byte: a buffer would swallow what comes with the sockets.
+    // Read byte by byte: a buffered read would consume the message that carries the sockets.
     let head = read_line(&stream)?;
     let mut sizes = head.split(' ').map(str::parse::<usize>);
     let (Some(Ok(fds)), Some(Ok(bytes))) = (sizes.next(), sizes.next()) else {
@@ -116,7 +116,7 @@ fn receive(stream: UnixStream, settings: &Settings) -> anyhow::Result<(Inherited
 }
 
 impl Predecessor {
-    /// Says that clients are served here now, and waits until the predecessor takes no more.
+    /// Reports that this process serves clients, and waits until the predecessor stops accepting.
     pub async fn dismiss(mut self) {
         let parting = spawn_blocking(move || {
             writeln!(self.stream.get_mut(), "{READY}")?;
@@ -135,7 +135,7 @@ impl Predecessor {
     }
 }
 
-/// Where successors ask.
+/// The socket that successors connect to.
 #[derive(Debug)]
 struct Offer {
     control: Arc<Control>,
@@ -143,7 +143,7 @@ struct Offer {
 }
 
 impl Proxy {
-    /// Gives the sockets to whoever asks at `proxy_handover`, once.
+    /// Hands the sockets to the first successor that connects to `proxy_handover`.
     ///
     /// # Errors
     /// The path cannot be listened on.
@@ -180,7 +180,7 @@ impl Proxy {
                     accepted = listener.accept() => accepted.map(|(stream, _)| stream),
                     () = &mut stopping => break,
                 };
-                // No fill may fall between what the successor is told and its taking over.
+                // No fill may happen between the snapshot and the successor's takeover.
                 let permit = offer.control.permit_for_all().await;
                 let crew = crew.lock().await;
                 let mut fds: Vec<BorrowedFd<'_>> = vec![admin.as_fd()];
@@ -223,7 +223,7 @@ impl Proxy {
 }
 
 impl Offer {
-    /// Gives everything to a successor, and waits until it serves. Gives its process id.
+    /// Sends everything to a successor, and waits until it serves. Returns its process id.
     async fn give(
         &self,
         stream: tokio::net::UnixStream,

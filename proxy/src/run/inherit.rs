@@ -1,4 +1,4 @@
-//! Listening sockets that somebody else opened: systemd (`LISTEN_FDS`), or a predecessor.
+//! Listening sockets that another process opened: systemd (`LISTEN_FDS`), or a predecessor.
 
 use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
 use std::os::fd::OwnedFd;
@@ -9,7 +9,7 @@ use listenfd::ListenFd;
 use crate::data::client::socket::{Bound, Listener};
 use crate::settings::Settings;
 
-/// Listening sockets, by what they are for.
+/// Listening sockets, by purpose.
 #[derive(Debug, Default)]
 pub struct Inherited {
     /// For clients; opened here when empty.
@@ -22,7 +22,7 @@ impl Inherited {
     /// The sockets that systemd passed to this process, if it did.
     ///
     /// # Errors
-    /// One of them is not what the settings say.
+    /// A socket does not match the settings.
     pub fn from_systemd(settings: &Settings) -> anyhow::Result<Option<Self>> {
         let mut passed = ListenFd::from_env();
         let mut sockets = Vec::new();
@@ -47,7 +47,7 @@ impl Inherited {
         Ok(Some(inherited))
     }
 
-    /// Finds out by its address what a socket is for.
+    /// Classifies a socket by its address.
     pub(super) fn sort_in(&mut self, settings: &Settings, fd: OwnedFd) -> anyhow::Result<()> {
         let listener = Listener::adopt(fd)?;
         let bound = listener.bound()?;

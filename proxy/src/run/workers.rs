@@ -1,4 +1,4 @@
-//! The worker threads: how many there are, and what becomes of the process when one panics.
+//! The worker threads: how many there are, and what happens when one panics.
 
 use std::panic;
 use std::sync::Arc;
@@ -14,17 +14,17 @@ use tokio::sync::{Mutex, oneshot};
 use crate::data::client::socket::Listener;
 use crate::data::worker::{Shared, Worker};
 
-/// How often the load is looked at.
+/// How often the load is checked.
 const LOAD_PERIOD: Duration = Duration::from_secs(1);
-/// The part of their time that the workers may be busy before there are more of them.
+/// The utilization above which workers are added.
 const BUSY_MAX: f64 = 0.7;
 
 /// The workers of a proxy.
 #[derive(Debug)]
 pub(super) struct Crew {
     shared: Arc<Shared>,
-    /// The sockets of all workers, for more workers and for a successor. Empty once the proxy
-    /// takes no more clients.
+    /// The sockets of all workers, for new workers and for a successor. Empty once the proxy stops
+    /// accepting clients.
     pub(super) listeners: Vec<Listener>,
     threads: Vec<JoinHandle<()>>,
 }
@@ -48,7 +48,7 @@ impl Crew {
             crew.listeners.push(listener.try_clone()?);
         }
         let mut shares: Vec<Vec<Listener>> = (0..count).map(|_| Vec::new()).collect();
-        // A queue without a worker would keep its clients waiting for ever.
+        // A queue without a worker would keep its clients waiting forever.
         for (n, listener) in listeners.into_iter().enumerate() {
             shares[n % count].push(listener);
         }
@@ -62,7 +62,7 @@ impl Crew {
         Ok(crew)
     }
 
-    /// Starts one more worker, if there is a place for it and clients are still taken.
+    /// Starts one more worker, if the limit allows it and clients are still accepted.
     ///
     /// # Errors
     /// As [`Crew::start`].
@@ -91,8 +91,8 @@ impl Crew {
     }
 }
 
-/// Adds workers while those that are there are busy. None is ever taken away: a worker without
-/// work costs nothing, and ending it would cut its clients.
+/// Adds workers while the existing ones are busy. None is ever removed: an idle worker costs
+/// nothing, and stopping it would disconnect its clients.
 pub(super) async fn grow(crew: Arc<Mutex<Crew>>) {
     let mut ticks = tokio::time::interval(LOAD_PERIOD);
     let mut last = None;
@@ -125,7 +125,7 @@ pub(super) async fn grow(crew: Arc<Mutex<Crew>>) {
     }
 }
 
-/// How many workers to add when the process uses so many cores.
+/// Returns how many workers to add when the process uses this many cores.
 fn growth(have: usize, max: usize, cores: f64) -> usize {
     if have >= max || cores <= BUSY_MAX * have as f64 {
         return 0;
@@ -136,8 +136,8 @@ fn growth(have: usize, max: usize, cores: f64) -> usize {
 /// The names of worker threads start with this.
 const WORKER: &str = "worker-";
 
-/// Ends the process when a worker panics. The runtime would catch the panic and go on with a
-/// connection that nobody serves; a process that is gone is started again.
+/// Aborts the process when a worker panics. The runtime would catch the panic and leave a
+/// connection unserved; a process that exits is restarted.
 pub fn abort_when_a_worker_panics(log: Option<telemetry::Handle>) {
     let told = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
@@ -250,7 +250,7 @@ mod tests {
         assert_eq!(growth(32, 32, 32.0), 0);
     }
 
-    /// It gets clients of its own, and follows fills like those that were there before.
+    /// A new worker gets its own clients, and applies fills like the existing ones.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_worker_that_is_added_routes_and_serves() {
         let settings = Settings {

@@ -1,4 +1,4 @@
-//! What follows from one look at the servers and the nodes of a set.
+//! Queries on one snapshot of the servers and nodes of a set.
 
 use std::collections::BTreeMap;
 
@@ -6,12 +6,12 @@ use codis_core::time::Time;
 
 use super::view::{Facts, Queue, Record, Servers, serving};
 
-/// One look at everything.
+/// A snapshot of the servers and nodes.
 #[derive(Clone, Copy)]
 pub struct Look<'a> {
     /// The time.
     pub now: Time,
-    /// How each server was seen last.
+    /// The last observed state of each server.
     pub servers: &'a Servers,
     /// The nodes of the set.
     pub queue: &'a Queue,
@@ -19,13 +19,13 @@ pub struct Look<'a> {
     pub local: &'a Facts,
 }
 
-/// Whether a server has all that the master of the record had.
+/// Returns true if a server has all the data that the record's master had.
 pub fn is_heir(record: &Record, addr: &str, facts: &Facts) -> bool {
     record.in_step.get(addr) == Some(&facts.run_id) && record.histories.contains(&facts.history)
 }
 
 impl<'a> Look<'a> {
-    /// The registered servers that serve, with their places.
+    /// Returns the registered servers that answer, with their queue positions.
     pub fn registered(self) -> impl Iterator<Item = (usize, &'a String, &'a Facts)> {
         let members = self.queue.members.iter().enumerate();
         members.filter_map(move |(place, member)| {
@@ -33,8 +33,8 @@ impl<'a> Look<'a> {
         })
     }
 
-    /// Who may take over: the replicas in step, or, when none is left, all that have data which the
-    /// master has lost.
+    /// Returns the candidates for promotion: the in-sync replicas or, if none is left, all servers
+    /// with data that the master has lost.
     pub fn heirs(self, record: &Record) -> Vec<(usize, &'a String, &'a Facts)> {
         let others = || {
             self.registered()
@@ -54,7 +54,7 @@ impl<'a> Look<'a> {
         others().filter(has_more).collect()
     }
 
-    /// Whether no other replica that is linked to the master stands before this place.
+    /// Returns true if no other replica with a link to the master is ahead of this position.
     pub fn is_first_replica(self, record: &Record, place: usize) -> bool {
         let mut linked = self
             .registered()
@@ -62,7 +62,7 @@ impl<'a> Look<'a> {
         linked.next().is_none_or(|(first, _, _)| first >= place)
     }
 
-    /// A former master that goes on without a watchdog.
+    /// Returns a former master that still runs without a watchdog.
     pub fn stray(self, record: &Record) -> Option<String> {
         let own = self.local.histories();
         let is_stray = |addr: &&String| {
@@ -75,7 +75,7 @@ impl<'a> Look<'a> {
         others.into_iter().find(is_stray).cloned()
     }
 
-    /// The record for a server that an operator, or a watchdog of another make, has promoted.
+    /// Returns the record for a server that an operator or a different watchdog has promoted.
     pub fn promoted_elsewhere(self, record: &Record) -> Option<Record> {
         let old_place = self.queue.place(&record.master);
         let old = serving(self.servers, &record.master);
@@ -84,7 +84,7 @@ impl<'a> Look<'a> {
             .registered()
             .any(|(_, addr, facts)| is_heir(record, addr, facts));
         let is_chosen = |(place, addr, facts): &(usize, &String, &Facts)| {
-            // A restart of a server makes it a master too, by its settings.
+            // A restart also makes a server a master, through its settings.
             let is_same_life = record.in_step.get(*addr) == Some(&facts.run_id);
             let continues = facts.earlier.as_ref() == record.histories.first();
             let is_due = match (old_place, old) {

@@ -4,20 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-/// Who has the data of a set. Kept in ZooKeeper and changed by compare-and-set, so that two
-/// watchdogs cannot both hand it on.
+/// Which server has the data of a set. Stored in ZooKeeper and changed by compare-and-set, so that
+/// two watchdogs cannot both perform a handover.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Record {
     /// The address of the master.
     pub master: String,
-    /// The run id of its process: after a restart it may lack data.
+    /// The run id of its process: after a restart it may be missing data.
     pub run_id: String,
-    /// Its replication id, and the one that it continues.
+    /// Its current and previous replication id.
     pub histories: Vec<String>,
-    /// Replicas that may take over: address and run id of each that is in step.
+    /// The address and run id of each in-sync replica; these may take over.
     pub in_step: BTreeMap<String, String>,
-    /// Every server that has been in the set. What it holds may be overwritten by its master.
+    /// Every server that has been in the set. Its master may overwrite its data.
     pub members: BTreeSet<String>,
 }
 
@@ -26,22 +26,22 @@ pub struct Record {
 pub struct Queue {
     /// The registered servers in their order.
     pub members: Vec<Member>,
-    /// Nothing before the first master was chosen.
+    /// `None` until the first master is chosen.
     pub record: Option<Record>,
 }
 
 /// A registered server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// As in the name of its node.
+    /// The address in the name of its node.
     pub addr: String,
-    /// Whether our session has the node.
+    /// Whether this watchdog's session owns the node.
     pub is_ours: bool,
 }
 
 impl Record {
-    /// The servers besides the master that serve and have data of this set: members, and replicas
-    /// that have not been entered yet.
+    /// Returns the servers other than the master that answer and have data of this set: members,
+    /// and replicas that are not recorded yet.
     pub fn mates<'a>(
         &'a self,
         servers: &'a Servers,
@@ -62,44 +62,44 @@ impl Record {
 }
 
 impl Queue {
-    /// The place of a server.
+    /// Returns the queue position of a server.
     pub fn place(&self, addr: &str) -> Option<usize> {
         self.members.iter().position(|member| member.addr == addr)
     }
 }
 
-/// What a server says of itself.
+/// What a server reports about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Facts {
-    /// Of its process.
+    /// The run id of its process.
     pub run_id: String,
     /// Its replication id.
     pub history: String,
     /// The replication id that it had before it became a master.
     pub earlier: Option<String>,
-    /// How much of its history it has.
+    /// Its replication offset.
     pub offset: u64,
-    /// Its master; a master has none.
+    /// Its master; `None` if it is a master.
     pub follows: Option<String>,
     /// Whether the link to its master is up.
     pub is_linked: bool,
-    /// The keys of all its databases.
+    /// The number of keys in all its databases.
     pub keys: u64,
 }
 
 impl Facts {
-    /// Whether it has taken the data of `master`, and not only that of an earlier life.
+    /// Returns true if it has synced the data of `master`, and not only that of an earlier run.
     pub fn continues(&self, master: &Self) -> bool {
         self.history == master.history
     }
 
-    /// Whether it has lost what `other` still has. Clients write as soon as a server has restarted,
-    /// so one without its data is not empty.
+    /// Returns true if it has lost data that `other` still has. Clients write as soon as a server
+    /// has restarted, so one that lost its data need not be empty.
     pub const fn lacks_data_of(&self, other: &Self) -> bool {
         self.keys < other.keys.div_ceil(2)
     }
 
-    /// Whether it takes writes.
+    /// Returns true if it accepts writes.
     pub const fn is_master(&self) -> bool {
         self.follows.is_none()
     }
@@ -118,14 +118,14 @@ impl Facts {
     }
 }
 
-/// How a server was seen last.
+/// The last observed state of a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Seen {
     /// It answers.
     Serving(Facts),
-    /// It has just been started and reads its data.
+    /// It has just started and is loading its data.
     Loading,
-    /// Its host answers that no process listens.
+    /// Its host refuses connections.
     Gone,
     /// No answer.
     Silent,
@@ -134,7 +134,7 @@ pub enum Seen {
 /// The servers of a set by address.
 pub type Servers = BTreeMap<String, Seen>;
 
-/// The facts of a server that serves.
+/// Returns the facts of a server, if it answers.
 pub fn serving<'a>(servers: &'a Servers, addr: &str) -> Option<&'a Facts> {
     match servers.get(addr)? {
         Seen::Serving(facts) => Some(facts),

@@ -1,4 +1,4 @@
-//! What waits for slots, and what migration does, for `/metrics`.
+//! Metrics of requests that wait for slots, and of migrations.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! What the stall fence did, and what was told by dashboards that do not lead, for `/metrics`.
+//! Metrics of the stall fence, and of calls from former leaders.
 
 use std::fmt;
 

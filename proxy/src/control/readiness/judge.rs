@@ -1,7 +1,7 @@
 //! Decides whether a balancer should send clients to this proxy. No clock, no I/O.
 //!
-//! A proxy is not ready if another proxy could do better. A master that is down for all proxies
-//! is reported, but does not count. The sentinels tell the two cases apart: a master is unreachable
+//! A proxy is not ready if another proxy could do better. A master that is down for all proxies is
+//! reported, but does not count. The sentinels distinguish the two cases: a master is unreachable
 //! only from here if it answered them between two failed checks of this proxy.
 
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use codis_core::api::Problem;
 use codis_core::time::Time;
 
-/// How long a lease may be missing: all proxies lack it briefly around each change of master.
+/// How long a lease may be missing: all proxies lose it briefly at each change of master.
 const LEASE_GRACE: Duration = Duration::from_millis(1500);
 /// How long the answer of a sentinel counts.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(3);

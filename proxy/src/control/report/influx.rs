@@ -13,7 +13,7 @@ use crate::settings::Settings;
 
 const MEASUREMENT: &str = "codis_usage";
 
-/// Where points are written to. A user of the settings goes before one in the address.
+/// Returns the write endpoint. A user in the settings takes precedence over one in the address.
 pub fn target(settings: &Settings) -> Result<Target, String> {
     let server: Target = settings.metrics_report_influxdb_server.parse()?;
     let database = in_query(&settings.metrics_report_influxdb_database);
@@ -39,8 +39,8 @@ pub async fn send(control: &Control, poster: &Poster, target: &Target) -> Result
     }
 }
 
-/// The point of `nanos` nanoseconds since 1970. A tag without a value is left out, since the
-/// protocol has none.
+/// Formats the point at `nanos` nanoseconds since 1970. Empty tags are omitted, since the protocol
+/// does not allow them.
 fn line(model: &model::Proxy, stats: &ProxyStats, nanos: u128) -> String {
     let tags = [
         ("admin_addr", &model.admin_addr),
@@ -67,8 +67,8 @@ fn line(model: &model::Proxy, stats: &ProxyStats, nanos: u128) -> String {
     out
 }
 
-/// A tag value: comma, equals sign and space stand behind a backslash. A line break would end the
-/// point, and none of these values has one by right.
+/// Escapes a tag value: comma, equals sign and space get a backslash. A line break would end the
+/// point, and no valid value has one.
 fn escaped(value: &str) -> String {
     let mut out = String::with_capacity(value.len());
     for c in value.chars() {

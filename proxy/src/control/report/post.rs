@@ -18,22 +18,22 @@ use rustls::{ClientConfig, RootCertStore, crypto::ring};
 const CONNECT_MAX: Duration = Duration::from_secs(1);
 /// How long an unused connection is kept.
 const IDLE_MAX: Duration = Duration::from_secs(30);
-/// Bytes of an answer that are read, and characters that are shown.
+/// The limits on the bytes of a response that are read, and the characters that are shown.
 const ANSWER_BYTES_MAX: usize = 1024 * 1024;
 const ANSWER_SHOWN_MAX: usize = 256;
-/// What is spoken with a server that is written without a scheme.
+/// The scheme of a server address that has none.
 const SCHEME_DEFAULT: &str = "http";
 
 /// Keeps connections alive between reports.
 #[derive(Debug)]
 pub struct Poster {
     inner: legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
-    /// How many authorities this host trusts: without any, no HTTPS server is.
+    /// The number of certificate authorities that this host trusts; with none, HTTPS always fails.
     authorities: usize,
 }
 
 impl Poster {
-    /// One that trusts the authorities that this host trusts.
+    /// Creates a client that trusts this host's certificate authorities.
     pub fn new() -> Result<Self, rustls::Error> {
         let mut roots = RootCertStore::empty();
         let found = rustls_native_certs::load_native_certs();
@@ -58,7 +58,7 @@ impl Poster {
         Ok(Self { inner, authorities })
     }
 
-    /// Posts a body. Gives the status and the start of the answer; any status is an answer.
+    /// Posts a body. Returns the status and the start of the response; no status is an error.
     pub async fn post(
         &self,
         target: &Target,
@@ -85,7 +85,7 @@ impl Poster {
         ))
     }
 
-    /// What the system or the other side says; the outer errors only name layers.
+    /// Returns the root cause; the outer errors only name layers.
     fn explain(&self, error: &legacy::Error, target: &Target) -> String {
         let mut innermost: &dyn std::error::Error = error;
         while let Some(source) = innermost.source() {
@@ -104,14 +104,14 @@ impl Poster {
 /// Where reports are posted to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// The URL without a login.
+    /// The URL without credentials.
     uri: Uri,
-    /// The header that says who posts.
+    /// The `Authorization` header.
     login: Option<String>,
 }
 
 impl Target {
-    /// The same server with a path below its own.
+    /// Returns this target with `path` appended.
     pub fn below(&self, path: &str) -> Result<Self, String> {
         let base = self.uri.to_string();
         let uri = format!("{}{path}", base.trim_end_matches('/')).parse();
@@ -122,14 +122,14 @@ impl Target {
         })
     }
 
-    /// The same server, told who posts.
+    /// Returns this target with credentials.
     #[must_use]
     pub fn with_login(mut self, user: &str, password: &str) -> Self {
         self.login = Some(basic(user, password));
         self
     }
 
-    /// The URL as it is dialled, without the login.
+    /// Returns the URL without credentials.
     pub fn shown(&self) -> String {
         self.uri.to_string()
     }

@@ -12,7 +12,7 @@ use super::usage::{Metric, metrics};
 use crate::control::Control;
 use crate::control::metrics::FLAG_RUNTIME;
 
-/// Bytes of one datagram, so that it passes any network whole.
+/// The maximum size of a datagram, small enough to avoid fragmentation.
 const DATAGRAM_MAX: usize = 1432;
 
 /// The port of statsd, for an address that names none.
@@ -53,7 +53,7 @@ async fn send_to(server: &str, datagrams: &[String]) -> io::Result<()> {
     Ok(())
 }
 
-/// One gauge a line. An empty prefix leaves its dot, as with the original.
+/// Formats one gauge per line. An empty prefix keeps its dot, as in Codis 3.2.
 fn lines(prefix: &str, model: &model::Proxy, stats: &ProxyStats) -> Vec<String> {
     let flat = |addr: &str| addr.replace(['.', ':'], "_");
     let (admin, proxy) = (flat(&model.admin_addr), flat(&model.proxy_addr));

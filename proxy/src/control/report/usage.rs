@@ -1,4 +1,4 @@
-//! The metrics that InfluxDB and statsd get, by the names of the original.
+//! The metrics for InfluxDB and statsd, under their names in Codis 3.2.
 
 use codis_core::api::ProxyStats;
 
@@ -9,12 +9,11 @@ pub enum Metric {
     Whole(u64),
     /// A fraction.
     Fraction(f64),
-    /// A whole number that InfluxDB gets as text, as from the original: one field cannot change
-    /// its type.
+    /// An integer that InfluxDB gets as text, as from Codis 3.2: a field cannot change its type.
     Text(u64),
 }
 
-/// All metrics of statistics with the runtime part, in the original's order.
+/// Returns all metrics, in the order of Codis 3.2, from statistics that include the runtime part.
 pub fn metrics(stats: &ProxyStats) -> [(&'static str, Metric); 14] {
     use Metric::{Fraction, Text, Whole};
     let runtime = stats.runtime.clone().unwrap_or_default();

@@ -1,5 +1,4 @@
-//! Asking the sentinels after how long a silence they replace a master, and which masters they
-//! reach.
+//! Polls the sentinels for their down-after time, and for which masters they reach.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,16 +12,16 @@ use tokio::task::JoinSet;
 use crate::control::Control;
 use crate::control::readiness::judge::View;
 
-/// How often a sentinel is asked.
+/// The poll interval.
 const ASK_EVERY: Duration = Duration::from_secs(10);
-/// How soon again one that gave no answer, or monitors no group yet.
+/// The interval for a sentinel that did not answer, or monitors no group yet.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// How long an answer may take.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
-/// How often while the readiness of the proxy depends on the answer.
+/// The interval while the proxy's readiness depends on the answer.
 const ASK_IN_TROUBLE: Duration = Duration::from_millis(400);
 
-/// Asks each of `sentinels`, again and again. The tasks end when the set is dropped.
+/// Polls each of `sentinels` repeatedly. The tasks end when the set is dropped.
 pub fn ask_all(control: &Arc<Control>, sentinels: &[String], login: &Login) -> JoinSet<()> {
     let asking = |sentinel: &String| ask(control.clone(), sentinel.clone(), login.clone());
     sentinels.iter().map(asking).collect()
@@ -33,7 +32,7 @@ async fn ask(control: Arc<Control>, sentinel: String, login: Login) {
     loop {
         let asked = control.uptime();
         let mut pause = ASK_AGAIN;
-        // What it said before it was lost still holds.
+        // The last reply of an unreachable sentinel stays valid.
         if let Ok(masters) = masters(&sentinel, &login).await {
             let down_after = longest(product, &masters);
             control.set_pace(&sentinel, down_after);
@@ -77,7 +76,7 @@ async fn masters(sentinel: &str, login: &Login) -> Result<Vec<Fields>, Error> {
     peer.masters().await
 }
 
-/// The longest down-after of the product's groups; nothing when it monitors none.
+/// Returns the longest down-after of the product's groups; `None` if the sentinel monitors none.
 fn longest(product: &str, masters: &[Fields]) -> Option<Duration> {
     let of_product = |fields: &&Fields| {
         let name = fields.get("name");

@@ -1,13 +1,13 @@
-//! What became of the attempts to follow each sentinel.
+//! The subscription state of each sentinel.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The sentinels on record.
+/// The registered sentinels.
 #[derive(Debug, Default)]
 pub struct Seen(BTreeMap<String, One>);
 
-/// One of them.
+/// The state of one sentinel.
 #[derive(Debug, Default)]
 struct One {
     /// Whether it is followed, or why not; unset until the first attempt is over.
@@ -16,7 +16,7 @@ struct One {
 }
 
 impl Seen {
-    /// Follows these from now on. What others said is of no interest any more.
+    /// Replaces the set of sentinels, and discards the state of the others.
     pub fn restart(&mut self, sentinels: &[String]) {
         self.0.retain(|sentinel, _| sentinels.contains(sentinel));
         for sentinel in sentinels {
@@ -24,21 +24,21 @@ impl Seen {
         }
     }
 
-    /// One is followed, or is not any more, for this reason.
+    /// Records that a sentinel is followed, or why it is not.
     pub fn mark(&mut self, sentinel: &str, follows: Result<(), String>) {
         if let Some(one) = self.0.get_mut(sentinel) {
             one.follows = Some(follows);
         }
     }
 
-    /// One said its down-after, or that it monitors no group.
+    /// Records a sentinel's down-after, or that it monitors no group.
     pub fn set_pace(&mut self, sentinel: &str, down_after: Option<Duration>) {
         if let Some(one) = self.0.get_mut(sentinel) {
             one.down_after = down_after;
         }
     }
 
-    /// The longest down-after that any of them said.
+    /// Returns the longest down-after that any sentinel reported.
     pub fn down_after(&self) -> Option<Duration> {
         self.0.values().filter_map(|one| one.down_after).max()
     }
@@ -58,10 +58,10 @@ impl Seen {
         self.0.iter().filter_map(lost).collect()
     }
 
-    /// Why none is followed, when there are some and that is so.
+    /// Returns the reason if there are sentinels and none is followed.
     pub fn all_lost(&self) -> Option<&str> {
         let reasons: Option<Vec<&str>> = self.0.values().map(One::why_lost).collect();
-        // What a sentinel says itself is more than that another cannot be reached.
+        // A refusal from one sentinel is more informative than another being unreachable.
         reasons?.into_iter().max_by_key(|why| refuses_us(why))
     }
 }
@@ -72,7 +72,7 @@ impl One {
     }
 }
 
-/// Whether this comes from a sentinel that answers, but not to us.
+/// Returns true if the error comes from a sentinel that is up but refuses this proxy.
 fn refuses_us(why: &str) -> bool {
     let codes = ["NOAUTH", "WRONGPASS", "NOPERM"];
     codes.iter().any(|code| why.contains(code))

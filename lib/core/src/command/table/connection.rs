@@ -1,9 +1,9 @@
-//! What belongs to a connection.
+//! Commands that depend on connection state.
 
 use crate::command::row::{NONE, Row, local, parts, read, refuse, special};
 use crate::command::{Access, Client, Local, Special};
 
-/// The connection of a client, which ends at the proxy.
+/// The client's connection, which ends at the proxy.
 pub(super) const CONNECTION: &[Row] = &[
     local("AUTH", -2, Local::Auth),
     parts("CLIENT", -2, &CLIENT),
@@ -15,7 +15,7 @@ pub(super) const CONNECTION: &[Row] = &[
     local("SELECT", 2, Local::Select),
 ];
 
-/// Messages. They belong to a connection, and those of backends are shared.
+/// Pub/sub. Subscriptions belong to a connection, and backend connections are shared.
 pub(super) const PUBSUB: &[Row] = &[
     refuse("PSUBSCRIBE"),
     refuse("PUBLISH"),
@@ -28,7 +28,7 @@ pub(super) const PUBSUB: &[Row] = &[
     refuse("UNSUBSCRIBE"),
 ];
 
-/// Transactions. They belong to a connection, and those of backends are shared.
+/// Transactions. They belong to a connection, and backend connections are shared.
 pub(super) const TRANSACTIONS: &[Row] = &[
     refuse("DISCARD"),
     refuse("EXEC"),

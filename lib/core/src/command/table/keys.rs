@@ -1,4 +1,4 @@
-//! What concerns keys of any type.
+//! Commands for keys of any type.
 
 use crate::command::row::{
     ALL, KEY, KEY_2, Row, SORT, SORT_RO, TWO, parts, read, read_master, refuse, split, write,
@@ -39,7 +39,7 @@ pub(super) const KEYS: &[Row] = &[
     refuse("WAITAOF"),
 ];
 
-/// Replicas have their own answers, so a master is asked.
+/// Replicas may reply differently, so these go to the master.
 const OBJECT: [Row; 4] = [
     read_master("ENCODING", 3, KEY_2),
     read_master("FREQ", 3, KEY_2),

@@ -1,4 +1,4 @@
-//! Time series and search indexes. What is about all keys of a server cannot be forwarded.
+//! Time series and search indexes. Commands that span all keys of a server cannot be forwarded.
 
 use crate::command::row::{KEY, Row, TRIPLES, TWO, read, refuse, write};
 

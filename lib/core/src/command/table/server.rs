@@ -1,4 +1,4 @@
-//! What concerns a server as a whole.
+//! Commands for a server as a whole.
 
 use crate::command::row::{KEY_2, NONE, Row, local, parts, read, read_master, refuse, special};
 use crate::command::{Access, Local, Special};

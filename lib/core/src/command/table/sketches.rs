@@ -1,4 +1,4 @@
-//! Estimates in little memory: RedisBloom and Valkey Bloom.
+//! Probabilistic data structures: RedisBloom and Valkey Bloom.
 
 use crate::command::row::{KEY, Row, STORE_COUNTED, read, refuse, write};
 
@@ -46,7 +46,7 @@ pub(super) const COUNT_MIN: &[Row] = &[
     read("CMS.QUERY", -3, KEY),
 ];
 
-/// Lists of the most frequent.
+/// Top-K lists.
 pub(super) const TOP_K: &[Row] = &[
     write("TOPK.ADD", -3, KEY),
     read("TOPK.COUNT", -3, KEY),
@@ -57,7 +57,7 @@ pub(super) const TOP_K: &[Row] = &[
     write("TOPK.RESERVE", -3, KEY),
 ];
 
-/// Estimates of quantiles.
+/// T-digests.
 pub(super) const T_DIGEST: &[Row] = &[
     write("TDIGEST.ADD", -3, KEY),
     read("TDIGEST.BYRANK", -3, KEY),

@@ -1,4 +1,4 @@
-//! Slots of Codis. What belongs to their migration is refused.
+//! The slot commands of Codis. Those for migration are refused.
 
 use crate::command::row::{NONE, Row, TRIPLES, local, read, refuse, special, write};
 use crate::command::{Access, Local, Special};

@@ -1,4 +1,4 @@
-//! Sorted sets, and places, which are sorted sets.
+//! Sorted sets, and geospatial indexes, which are sorted sets.
 
 use crate::command::row::{
     COUNTED, GEORADIUS, GEORADIUSBYMEMBER, KEY, Row, STORE_COUNTED, TWO, read, read_master, refuse,
@@ -44,7 +44,7 @@ pub(super) const SORTED_SETS: &[Row] = &[
     write("ZUNIONSTORE", -4, STORE_COUNTED),
 ];
 
-/// Sorted sets as places on a map.
+/// Geospatial indexes.
 pub(super) const PLACES: &[Row] = &[
     write("GEOADD", -5, KEY),
     read("GEODIST", -4, KEY),

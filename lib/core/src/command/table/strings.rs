@@ -1,4 +1,4 @@
-//! Strings, and what is kept inside of strings.
+//! Strings, and the types that are stored as strings.
 
 use crate::command::row::{
     ALL, COUNTED_PAIRS, KEY, KEY_2, NONE, PAIRS, Row, TWO, read, refuse, split, write,
@@ -36,7 +36,7 @@ pub(super) const STRINGS: &[Row] = &[
     read("SUBSTR", 4, KEY),
 ];
 
-/// Strings as arrays of bits.
+/// Bitmaps.
 pub(super) const BITMAPS: &[Row] = &[
     read("BITCOUNT", -2, KEY),
     write("BITFIELD", -2, KEY),
@@ -47,7 +47,7 @@ pub(super) const BITMAPS: &[Row] = &[
     write("SETBIT", 4, KEY),
 ];
 
-/// Strings as estimates of how many.
+/// `HyperLogLog` counters.
 pub(super) const HYPERLOGLOGS: &[Row] = &[
     write("PFADD", -2, KEY),
     read("PFCOUNT", -2, ALL),
