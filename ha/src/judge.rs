@@ -185,7 +185,7 @@ impl Judge {
             ));
         }
         for replica in &group.servers[1..] {
-            if candidate::hears(stats, &replica.addr, &master.addr) {
+            if candidate::is_linked_to(stats, &replica.addr, &master.addr) {
                 return Err(format!(
                     "replica {} is still connected to master {}, so the master is alive: check the \
                      network to it",
@@ -237,14 +237,14 @@ impl Judge {
                 server: server.clone(),
             };
             let group = stats.group.models.iter().find(|group| group.id == id)?;
-            let doubt = self.doubt(stats, group, &server).or_else(|| {
+            let objection = self.objection(stats, group, &server).or_else(|| {
                 let left = self.history.wait(now, &act, self.interval)?;
                 let seconds = left.as_secs() + 1;
                 Some(format!(
                     "its last sync action is recent: next try in {seconds} s"
                 ))
             });
-            match doubt {
+            match objection {
                 None => return Some(act),
                 Some(reason) => {
                     why_not.push(format!(
@@ -257,7 +257,7 @@ impl Judge {
     }
 
     /// Returns a reason not to overwrite a server's data with its master's, if there is one.
-    fn doubt(&self, stats: &Stats, group: &Group, addr: &str) -> Option<String> {
+    fn objection(&self, stats: &Stats, group: &Group, addr: &str) -> Option<String> {
         let server = group.servers.iter().find(|server| server.addr == addr)?;
         if group.promoting.state != ActionState::Nothing {
             return Some("a promotion is under way".to_owned());

@@ -32,8 +32,8 @@ const ACT_MAX: Duration = Duration::from_secs(60);
 /// The counters of `/metrics`.
 #[derive(Clone, Debug, Default)]
 struct Counters {
-    looks: Counter,
-    looks_failed: Counter,
+    polls: Counter,
+    polls_failed: Counter,
     acts: Counter,
     acts_failed: Counter,
 }
@@ -42,8 +42,8 @@ impl Counters {
     fn register(metrics: &Metrics) -> Self {
         let counters = Self::default();
         metrics.counters([
-            ("looks", "Polls of the dashboard", &counters.looks),
-            ("looks_failed", "Polls that failed", &counters.looks_failed),
+            ("looks", "Polls of the dashboard", &counters.polls),
+            ("looks_failed", "Polls that failed", &counters.polls_failed),
             (
                 "acts",
                 "Orders that the dashboard carried out",
@@ -71,7 +71,7 @@ pub async fn run(options: Options, log: telemetry::Handle) -> anyhow::Result<()>
     if let Some(listen) = &options.listen {
         let listener = http::bind(listen).await?;
         let routes = Standard::new(metrics).log(log).routes();
-        let guarded = Guard::of_figures(&password).over(routes);
+        let guarded = Guard::read_only(&password).over(routes);
         tokio::spawn(http::serve(listener, guarded, shutdown.clone()));
     }
     options.base.started();
@@ -99,8 +99,8 @@ pub async fn run(options: Options, log: telemetry::Handle) -> anyhow::Result<()>
         began: Instant::now(),
         endpoint: None,
         next: 0,
-        trouble: None,
-        told: Vec::new(),
+        last_error: None,
+        logged: Vec::new(),
         counters,
         options,
     };
@@ -113,7 +113,7 @@ pub async fn run(options: Options, log: telemetry::Handle) -> anyhow::Result<()>
         }
         tokio::select! {
             () = shutdown.requested() => return Ok(()),
-            () = watch.look() => {}
+            () = watch.check() => {}
         }
     }
 }
@@ -135,9 +135,9 @@ struct Watch {
     /// The index of the next address to try.
     next: usize,
     /// Why the last read failed.
-    trouble: Option<String>,
+    last_error: Option<String>,
     /// The reasons for not acting that were logged last.
-    told: Vec<String>,
+    logged: Vec<String>,
     counters: Counters,
 }
 
@@ -147,13 +147,13 @@ impl Watch {
     }
 
     /// Runs one health check and acts on its result.
-    async fn look(&mut self) {
+    async fn check(&mut self) {
         let (endpoint, stats) = match self.read().await {
             Ok(read) => read,
             Err(error) => return self.handle_silence(&error),
         };
-        self.counters.looks.inc();
-        if self.trouble.take().is_some() {
+        self.counters.polls.inc();
+        if self.last_error.take().is_some() {
             tracing::info!(dashboard = endpoint.addr, "dashboard answers again");
         }
         let now = self.now();
@@ -162,7 +162,7 @@ impl Watch {
         }
         let probed = probe::ask(self.judge.suspects(&stats)).await;
         let Judgement { act, why_not } = self.judge.decide(self.now(), &stats, &probed);
-        self.tell(why_not);
+        self.log_reasons(why_not);
         match act {
             None => {}
             Some(act) if self.options.no_maintains => {
@@ -195,21 +195,24 @@ impl Watch {
     }
 
     fn handle_silence(&mut self, error: &ClientError) {
-        self.counters.looks_failed.inc();
+        self.counters.polls_failed.inc();
         self.judge.handle_silence();
-        let trouble = error.to_string();
-        if self.trouble.as_ref() != Some(&trouble) {
-            tracing::warn!("cannot read the dashboard, no failover until it answers: {trouble}");
+        let error = error.to_string();
+        if self.last_error.as_ref() != Some(&error) {
+            tracing::warn!("cannot read the dashboard, no failover until it answers: {error}");
         }
-        self.trouble = Some(trouble);
+        self.last_error = Some(error);
     }
 
     /// Logs the reasons for not acting that are new.
-    fn tell(&mut self, why_not: Vec<String>) {
-        for reason in why_not.iter().filter(|reason| !self.told.contains(reason)) {
+    fn log_reasons(&mut self, why_not: Vec<String>) {
+        for reason in why_not
+            .iter()
+            .filter(|reason| !self.logged.contains(reason))
+        {
             tracing::warn!("not acting: {reason}");
         }
-        self.told = why_not;
+        self.logged = why_not;
     }
 
     async fn carry_out(&mut self, endpoint: &Endpoint, act: &Act) {

@@ -56,10 +56,10 @@ pub enum Error {
     #[error("invalid xauth, please check product name & auth")]
     Xauth,
     /// Another dashboard has become the leader.
-    #[error("stale dashboard, term {told} < {held}")]
+    #[error("stale dashboard, term {claimed} < {held}")]
     Stale {
         /// The term of the caller.
-        told: Term,
+        claimed: Term,
         /// The highest term that this proxy has seen.
         held: Term,
     },
@@ -115,7 +115,7 @@ pub struct Control {
     fill_order: fill_order::FillOrder,
     watching: Mutex<sentinels::Watching>,
     judge: Mutex<readiness::judge::Judge>,
-    leases: leases::Keeper,
+    leases: leases::LeaseManager,
 }
 
 impl Control {
@@ -132,7 +132,7 @@ impl Control {
         let routes = RouteState::new(!settings.backend_primary_only);
         let control = Arc::new(Self {
             metrics: Metrics::new(shared.clone()),
-            leases: leases::Keeper::new(&model.proxy_addr, shared.origin),
+            leases: leases::LeaseManager::new(&model.proxy_addr, shared.origin),
             jodis,
             shared,
             model,
@@ -196,17 +196,17 @@ impl Control {
     ///
     /// # Errors
     /// A dashboard with a higher term has called before.
-    pub fn hear_term(&self, path: &str, told: Term) -> Result<(), Error> {
+    pub fn check_term(&self, path: &str, claimed: Term) -> Result<(), Error> {
         if !path.split('/').any(|part| part == self.xauth) {
             return Ok(());
         }
-        let held = Term(self.term.fetch_max(told.0, Ordering::AcqRel));
-        if told < held {
+        let held = Term(self.term.fetch_max(claimed.0, Ordering::AcqRel));
+        if claimed < held {
             self.stale_calls.fetch_add(1, Ordering::Relaxed);
-            return Err(Error::Stale { told, held });
+            return Err(Error::Stale { claimed, held });
         }
-        if told > held {
-            tracing::info!(term = %told, before = %held, "the leading dashboard has a new term");
+        if claimed > held {
+            tracing::info!(term = %claimed, before = %held, "the leading dashboard has a new term");
         }
         Ok(())
     }

@@ -26,7 +26,7 @@ use crate::data::client::socket::{self, Bound, Wanted};
 use crate::data::worker::Shared;
 use crate::settings::Settings;
 pub use inherit::Inherited;
-use workers::Crew;
+use workers::WorkerPool;
 pub use workers::abort_when_a_worker_panics;
 
 /// How long clients wait in the queue of an inherited socket for the proxy to come online. After
@@ -61,7 +61,7 @@ pub struct Proxy {
     pub addr: Bound,
     /// Where the admin API listens.
     pub admin_addr: std::net::SocketAddr,
-    crew: Arc<Mutex<Crew>>,
+    pool: Arc<Mutex<WorkerPool>>,
     growing: JoinHandle<()>,
     admin: Admin,
     /// The file of a Unix socket, to be removed at the end.
@@ -142,15 +142,15 @@ impl Proxy {
             wait_with_accepting(shared.clone());
         }
         let control = Control::new(shared.clone(), model, shutdown, options.log, jodis);
-        let crew = Crew::start(shared, listeners, workers).await?;
-        let crew = Arc::new(Mutex::new(crew));
+        let pool = WorkerPool::start(shared, listeners, workers).await?;
+        let pool = Arc::new(Mutex::new(pool));
         Ok(Self {
             control,
             file: SocketFile::of(&addr),
             addr,
             admin_addr,
-            growing: tokio::spawn(workers::grow(crew.clone())),
-            crew,
+            growing: tokio::spawn(workers::grow(pool.clone())),
+            pool,
             admin: Admin {
                 copy: listener.as_fd().try_clone_to_owned()?,
                 listener: Some(listener),
@@ -204,16 +204,16 @@ impl Proxy {
             tokio::time::sleep(settings.drain_delay.duration()).await;
         }
         self.growing.abort();
-        let mut crew = self.crew.lock().await;
+        let mut pool = self.pool.lock().await;
         // The workers close the last copies once the queues are empty.
-        crew.listeners.clear();
+        pool.listeners.clear();
         shared.stopping.store(true, Ordering::Relaxed);
         shared.wake_workers();
         let deadline = Instant::now() + settings.drain_timeout.duration();
-        while !crew.is_done() && Instant::now() < deadline {
+        while !pool.is_done() && Instant::now() < deadline {
             tokio::time::sleep(STOP_POLL).await;
         }
-        if !crew.is_done() {
+        if !pool.is_done() {
             let cut = shared.alive.load(Ordering::Relaxed);
             tracing::warn!(
                 sessions = cut,

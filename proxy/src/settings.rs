@@ -342,7 +342,7 @@ mod tests {
 
     /// The value is invalid for every key. The error names the file, the key and what is expected.
     #[test]
-    fn a_wrong_value_of_any_key_is_told() {
+    fn a_wrong_value_of_any_key_is_reported() {
         let known = serde_json::to_value(Settings::default()).unwrap();
         let mut keys: Vec<String> = known.as_object().unwrap().keys().cloned().collect();
         let secret = [
@@ -356,10 +356,10 @@ mod tests {
         keys.extend(secret.map(str::to_owned));
         for key in keys {
             let text = format!("{key} = 1979-05-27");
-            let told = Settings::read(Document::parse("p.toml", &text).unwrap());
-            let told = told.unwrap_err().to_string();
+            let error = Settings::read(Document::parse("p.toml", &text).unwrap());
+            let error = error.unwrap_err().to_string();
             for part in ["p.toml", &key, "line 1", "expected"] {
-                assert!(told.contains(part), "{part} in {told}");
+                assert!(error.contains(part), "{part} in {error}");
             }
         }
         for text in [
@@ -379,17 +379,17 @@ mod tests {
             "ha_hold = \"automatic\"",
             "sentinel_auth_user = \"two words\"\nsentinel_auth_pass = \"p\"",
         ] {
-            let told = Settings::read(Document::parse("p.toml", text).unwrap());
-            let told = told.unwrap_err().to_string();
-            assert!(told.contains("expected"), "{told}");
+            let error = Settings::read(Document::parse("p.toml", text).unwrap());
+            let error = error.unwrap_err().to_string();
+            assert!(error.contains("expected"), "{error}");
         }
     }
 
     #[test]
-    fn every_problem_is_told_at_once() {
+    fn every_problem_is_reported_at_once() {
         let text = "product_name = \"-x\"\nha_hold = \"2h\"\nproto_type = \"udp\"\n\
                     proxy_unix_mode = \"9\"\nproxy_adr = \"\"";
-        let told = Settings::read(Document::parse("p", text).unwrap())
+        let error = Settings::read(Document::parse("p", text).unwrap())
             .unwrap_err()
             .to_string();
         for part in [
@@ -399,7 +399,7 @@ mod tests {
             "octal",
             "proxy_addr",
         ] {
-            assert!(told.contains(part), "{part} in {told}");
+            assert!(error.contains(part), "{part} in {error}");
         }
     }
 }

@@ -114,7 +114,7 @@ pub fn is_unwatched(facts: &Facts<'_>, decision: &Decision) -> bool {
 }
 
 /// Returns why an empty master must not start while these servers would sync from it.
-pub fn emptied<'a>(
+pub fn replica_at_risk<'a>(
     replicas: impl IntoIterator<Item = &'a Addr>,
     servers: &BTreeMap<Addr, Probed>,
 ) -> Option<String> {
@@ -143,7 +143,7 @@ fn obstacle(facts: &Facts<'_>, name: &str) -> Option<String> {
     if others.is_empty() && had_election && is_cold(facts, name) {
         return Some(format!("no sentinel knows the other servers of {name}"));
     }
-    emptied(others, facts.servers)
+    replica_at_risk(others, facts.servers)
 }
 
 fn listed<'a>(facts: &Facts<'a>, name: &str) -> impl Iterator<Item = &'a Group> {

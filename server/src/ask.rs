@@ -12,7 +12,7 @@ use sd_notify::NotifyState;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::admit::{Facts, Probed, admit, awaits_member, emptied, is_unwatched, to_probe};
+use crate::admit::{Facts, Probed, admit, awaits_member, is_unwatched, replica_at_risk, to_probe};
 use crate::decide::{Before, Decision, FAILING_OVER, Group, Role, is_majority};
 use crate::endpoint::Endpoint;
 use crate::followers;
@@ -134,7 +134,7 @@ async fn check_followers(server: &Starting<'_>) -> Option<Decision> {
         Err(why) => return Some(Decision::AskAgain(why)),
     };
     let probed = probe_all(replicas.iter().collect(), server.login).await;
-    emptied(&replicas, &probed).map(Decision::AskAgain)
+    replica_at_risk(&replicas, &probed).map(Decision::AskAgain)
 }
 
 /// Asks several servers at once; those that do not answer are left out.

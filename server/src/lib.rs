@@ -15,7 +15,7 @@ pub mod data;
 pub mod decide;
 pub mod endpoint;
 mod followers;
-mod keeper;
 pub mod operator;
+mod preserver;
 pub mod start;
 pub mod state;

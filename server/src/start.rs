@@ -22,8 +22,8 @@ use crate::args::{Arguments, HELP, Invocation, parse};
 use crate::ask::{Question, Starting, probe, settle};
 use crate::data::DataFiles;
 use crate::decide::Role;
-use crate::keeper;
 use crate::operator::{Operator, WILDCARDS};
+use crate::preserver;
 use crate::state::State;
 
 const SENTINELS: &str = "CODIS_SENTINELS";
@@ -48,9 +48,9 @@ pub fn main() -> ExitCode {
         .map(|word| word.to_string_lossy().into_owned())
         .collect();
     if let [flag, server, dir] = words.as_slice()
-        && flag == keeper::FLAG
+        && flag == preserver::FLAG
     {
-        return fail(keeper::run(server, Path::new(dir)));
+        return fail(preserver::run(server, Path::new(dir)));
     }
     let printed = match parse(&words) {
         Ok(Invocation::Version) => build::text() + "\n",
@@ -127,7 +127,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     log.flush();
     // The server rewrites the file for everybody to read, and it may hold passwords.
     umask(umask(Mode::empty()) | Mode::RWXO);
-    keeper::spawn(&dir)?;
+    preserver::spawn(&dir)?;
     let mut command = Command::new(&program);
     let error = command.arg(state.file()).env_remove(SENTINEL_AUTH).exec();
     Err(anyhow!("run {}: {error}", program.display()))

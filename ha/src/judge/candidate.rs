@@ -27,7 +27,7 @@ pub struct Limits<'a> {
 }
 
 /// Returns true if a replica reports a live link to `master`.
-pub fn hears(stats: &Stats, replica: &str, master: &str) -> bool {
+pub fn is_linked_to(stats: &Stats, replica: &str, master: &str) -> bool {
     let Some(polled) = answered(stats, replica) else {
         return false;
     };

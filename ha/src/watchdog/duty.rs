@@ -33,7 +33,7 @@ use look::{Look, is_heir};
 pub use view::{Facts, Member, Queue, Record, Seen, Servers, serving};
 
 /// The master of a held server. No process listens there.
-pub const NOBODY: &str = "127.0.0.1:1";
+pub const UNREACHABLE: &str = "127.0.0.1:1";
 /// How long a server whose process has exited keeps its node, so that a very brief stop is ignored.
 const GONE_MAX: Duration = Duration::from_millis(500);
 /// How long a live master may be without a node while its watchdog reconnects.
@@ -202,7 +202,7 @@ impl Duty {
     fn alone(&self, servers: &Servers) -> Option<Act> {
         let record = self.record.as_ref()?;
         let local = serving(servers, &self.me)?;
-        if !local.is_replica_of(NOBODY) {
+        if !local.is_replica_of(UNREACHABLE) {
             return None;
         }
         if record.master == self.me {

@@ -148,7 +148,7 @@ impl Reader {
         self.wanted.notify_one();
     }
 
-    fn tell(&self, reading: Option<Reading>) {
+    fn publish(&self, reading: Option<Reading>) {
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = reading;
         self.news.notify_one();
     }
@@ -158,14 +158,14 @@ impl Reader {
         let mut trouble = String::new();
         loop {
             let Err(fault) = self.session(&mut trouble).await;
-            self.tell(None);
-            let told = fault.to_string();
-            if told != trouble {
+            self.publish(None);
+            let error = fault.to_string();
+            if error != trouble {
                 tracing::warn!(
                     zookeeper = self.place.zookeeper,
-                    "no session with ZooKeeper, all servers keep their roles: {told}"
+                    "no session with ZooKeeper, all servers keep their roles: {error}"
                 );
-                trouble = told;
+                trouble = error;
             }
             sleep(PERIOD).await;
         }
@@ -191,7 +191,7 @@ impl Reader {
                 tracing::warn!("cannot read the set, all servers keep their roles: {fault}");
             }
             is_read = reading.is_ok();
-            self.tell(reading.ok());
+            self.publish(reading.ok());
             let _ = timeout(PERIOD, self.wanted.notified()).await;
         }
     }

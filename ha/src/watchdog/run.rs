@@ -13,7 +13,7 @@ use codis_runtime::{build, telemetry};
 use prometheus_client::metrics::counter::Counter;
 use sd_notify::NotifyState;
 
-use super::duty::{Act, Duty, Judgement, NOBODY};
+use super::duty::{Act, Duty, Judgement, UNREACHABLE};
 use super::queue::{Place, Reader, Reading};
 use super::servers::Servers;
 
@@ -50,7 +50,7 @@ struct Watchdog {
     /// A read that began before this time predates the last action.
     acted: Instant,
     /// The last reason for doing nothing, and the last failure.
-    told: Option<String>,
+    logged: Option<String>,
     trouble: Option<String>,
     acts: Counter,
     acts_failed: Counter,
@@ -72,7 +72,7 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
         let listener = http::bind(listen).await?;
         let password = crate::watch::PASSWORD.read(None)?.unwrap_or_default();
         let routes = Standard::new(metrics).log(options.log).routes();
-        let guarded = Guard::of_figures(&password).over(routes);
+        let guarded = Guard::read_only(&password).over(routes);
         tokio::spawn(http::serve(listener, guarded, shutdown.clone()));
     }
     options.base.started();
@@ -88,7 +88,7 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
         reader,
         began,
         acted: began,
-        told: None,
+        logged: None,
         trouble: None,
         acts,
         acts_failed,
@@ -140,11 +140,11 @@ impl Watchdog {
         let queue = reading.as_ref().map(|reading| &reading.queue);
         let Judgement { act, why_not } = self.duty.decide(self.now(), &seen, queue);
         if let Some(reason) = &why_not
-            && self.told != why_not
+            && self.logged != why_not
         {
             tracing::error!("no change of roles: {reason}");
         }
-        self.told = why_not;
+        self.logged = why_not;
         if let Some(act) = act {
             self.carry_out(act, reading.as_ref()).await;
         }
@@ -188,7 +188,7 @@ impl Watchdog {
                 servers.follow(server, None).await?;
             }
             Act::Follow { master } => servers.follow(server, Some(master)).await?,
-            Act::Hold => servers.point(server, Some(NOBODY)).await.map(drop)?,
+            Act::Hold => servers.point(server, Some(UNREACHABLE)).await.map(drop)?,
             Act::Demote { server: other } => servers.follow(other, Some(server)).await?,
         }
         Ok(())

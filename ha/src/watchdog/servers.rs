@@ -65,7 +65,7 @@ impl Servers {
         for addr in addrs {
             if !self.tasks.contains_key(addr) {
                 let (shared, auth) = (self.shared.clone(), self.auth.clone());
-                let task = tokio::spawn(look_at(addr.clone(), auth, shared));
+                let task = tokio::spawn(poll(addr.clone(), auth, shared));
                 self.tasks.insert(addr.clone(), task);
             }
         }
@@ -157,7 +157,7 @@ impl Servers {
         if let Ok(fields) = server.info().await
             && self.tasks.contains_key(addr)
         {
-            self.shared.tell(addr, read(&fields));
+            self.shared.publish(addr, read(&fields));
         }
     }
 }
@@ -173,7 +173,7 @@ impl Shared {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn tell(&self, addr: &str, seen: Seen) {
+    fn publish(&self, addr: &str, seen: Seen) {
         let old = self.seen().insert(addr.to_owned(), seen.clone());
         if old.as_ref() != Some(&seen) {
             self.news.notify_one();
@@ -182,12 +182,12 @@ impl Shared {
 }
 
 /// Polls a server until the task is aborted.
-async fn look_at(addr: String, auth: String, shared: Arc<Shared>) {
+async fn poll(addr: String, auth: String, shared: Arc<Shared>) {
     let mut trouble = String::new();
     loop {
         let error = match timeout(ANSWER_MAX, TcpStream::connect(&addr)).await {
             Ok(Ok(wire)) => match Peer::connect(&addr, &auth, ANSWER_MAX).await {
-                Ok(server) => match look_while_connected(&addr, server, wire, &shared).await {
+                Ok(server) => match poll_while_connected(&addr, server, wire, &shared).await {
                     // The next attempt shows whether the process has exited.
                     None => {
                         trouble.clear();
@@ -198,14 +198,14 @@ async fn look_at(addr: String, auth: String, shared: Arc<Shared>) {
                 Err(error) => error.to_string(),
             },
             Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                shared.tell(&addr, Seen::Gone);
+                shared.publish(&addr, Seen::Gone);
                 sleep(RETRY).await;
                 continue;
             }
             Ok(Err(error)) => format!("{addr}: {error}"),
             Err(_) => format!("{addr}: no answer in time"),
         };
-        shared.tell(&addr, Seen::Silent);
+        shared.publish(&addr, Seen::Silent);
         if error != trouble {
             tracing::warn!("cannot read the state of a server: {error}");
             trouble = error;
@@ -215,7 +215,7 @@ async fn look_at(addr: String, auth: String, shared: Arc<Shared>) {
 }
 
 /// Polls a server until a connection closes or another error occurs.
-async fn look_while_connected(
+async fn poll_while_connected(
     addr: &str,
     mut server: Peer,
     mut wire: TcpStream,
@@ -223,7 +223,7 @@ async fn look_while_connected(
 ) -> Option<peer::Error> {
     loop {
         match server.info().await {
-            Ok(fields) => shared.tell(addr, read(&fields)),
+            Ok(fields) => shared.publish(addr, read(&fields)),
             Err(peer::Error::Broken { .. }) => return None,
             Err(error) => return Some(error),
         }

@@ -22,7 +22,7 @@ use codis_runtime::secret::Secret;
 
 use super::backend::User;
 use super::error::{DIRECTORY, RECORD, kind};
-use super::watch::Teller;
+use super::watch::Notifier;
 use super::{
     Backend, Coordinator, Credentials, Ephemeral, Error, Expected, Guard, Lock, LockError,
     OpenError, Shared, Takeover, Watch, Write, check_commit, check_value, path,
@@ -317,8 +317,8 @@ impl Coordinator for Etcd {
         path::check(path)?;
         let (store, path) = (self.clone(), path.to_owned());
         let events = store.events(&path).await?;
-        Ok(Watch::spawn(|teller| {
-            store.tell_events(path, events, teller)
+        Ok(Watch::spawn(|notifier| {
+            store.forward_events(path, events, notifier)
         }))
     }
 }
@@ -339,12 +339,12 @@ impl Etcd {
         self.connection.call("watch", path, made).await
     }
 
-    async fn tell_events(self, path: String, mut events: WatchStream, teller: Teller) {
+    async fn forward_events(self, path: String, mut events: WatchStream, notifier: Notifier) {
         loop {
             match events.message().await {
-                Ok(Some(told)) if !told.canceled() => {
-                    if !told.events().is_empty() {
-                        teller.tell();
+                Ok(Some(response)) if !response.canceled() => {
+                    if !response.events().is_empty() {
+                        notifier.notify();
                     }
                     continue;
                 }
@@ -357,7 +357,7 @@ impl Etcd {
                 }
             };
             // Changes may have been missed while the watch was down.
-            teller.tell();
+            notifier.notify();
         }
     }
 }

@@ -37,7 +37,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::task;
 
-use super::watch::Teller;
+use super::watch::Notifier;
 use super::{
     Backend, Coordinator, Ephemeral, Error, Expected, Guard, Lock, LockError, OpenError, SESSION,
     Shared, Takeover, Watch, Write, check_commit, check_value, path,
@@ -228,7 +228,7 @@ impl Coordinator for FileSystem {
         path::check(path)?;
         let (store, path) = (self.clone(), path.to_owned());
         let seen = store.look(&path).await?;
-        Ok(Watch::spawn(|teller| store.compare(path, seen, teller)))
+        Ok(Watch::spawn(|notifier| store.compare(path, seen, notifier)))
     }
 }
 
@@ -258,14 +258,14 @@ impl FileSystem {
 
     /// Looks again and again, and tells when it differs. A store that cannot be read now is read
     /// later.
-    async fn compare(self, path: String, mut seen: Look, teller: Teller) {
+    async fn compare(self, path: String, mut seen: Look, notifier: Notifier) {
         loop {
             tokio::time::sleep(WATCH_PERIOD).await;
             if let Ok(now) = self.look(&path).await
                 && now != seen
             {
                 seen = now;
-                teller.tell();
+                notifier.notify();
             }
         }
     }

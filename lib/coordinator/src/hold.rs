@@ -114,13 +114,13 @@ impl fmt::Debug for Ephemeral {
 }
 
 /// A task that renews and monitors a record, and ends when this is dropped.
-pub(super) struct Keeper {
+pub(super) struct Renewer {
     lost: watch::Receiver<Option<String>>,
     until: watch::Receiver<Instant>,
     task: JoinHandle<()>,
 }
 
-/// Through this the task of a [`Keeper`] publishes until when the record is owned.
+/// Through this the task of a [`Renewer`] publishes until when the record is owned.
 pub(super) struct Validity(watch::Sender<Instant>);
 
 impl Validity {
@@ -130,7 +130,7 @@ impl Validity {
     }
 }
 
-impl Keeper {
+impl Renewer {
     /// Starts a task that returns the reason why the record was lost. Initially the record is owned
     /// until `until`.
     pub fn spawn<F>(until: Instant, keep: impl FnOnce(Arc<Validity>) -> F) -> Self
@@ -164,7 +164,7 @@ impl Keeper {
     }
 }
 
-impl Drop for Keeper {
+impl Drop for Renewer {
     fn drop(&mut self) {
         self.task.abort();
     }

@@ -55,7 +55,7 @@ impl Memory {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn tell(&self) {
+    fn notify(&self) {
         self.changes
             .send_modify(|changes| *changes = changes.wrapping_add(1));
     }
@@ -66,7 +66,7 @@ impl Memory {
         if state.value(path) == Some(value) {
             state.records.remove(path);
             drop(state);
-            self.tell();
+            self.notify();
         }
     }
 }
@@ -77,7 +77,7 @@ impl Coordinator for Memory {
         path::check(path)?;
         check_value(path, value)?;
         self.state().create(path, value)?;
-        self.tell();
+        self.notify();
         Ok(())
     }
 
@@ -85,14 +85,14 @@ impl Coordinator for Memory {
         path::check(path)?;
         check_value(path, value)?;
         self.state().put("update", path, value)?;
-        self.tell();
+        self.notify();
         Ok(())
     }
 
     async fn delete(&self, path: &str) -> Result<(), Error> {
         path::check(path)?;
         self.state().remove(path)?;
-        self.tell();
+        self.notify();
         Ok(())
     }
 
@@ -140,7 +140,7 @@ impl Coordinator for Memory {
         state.put("lock", path, value)?;
         state.locks.insert(name.clone());
         drop(state);
-        self.tell();
+        self.notify();
         let held = MemoryRecord {
             store: self.clone(),
             path: name,
@@ -168,7 +168,7 @@ impl Coordinator for Memory {
     async fn commit(&self, writes: &[Write<'_>], guards: &[Guard<'_>]) -> Result<(), Error> {
         check_commit(writes, guards)?;
         self.state().commit(writes, guards)?;
-        self.tell();
+        self.notify();
         Ok(())
     }
 

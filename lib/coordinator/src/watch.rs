@@ -23,13 +23,13 @@ impl Watch {
         }
     }
 
-    /// Runs a task that reports changes through [`Teller`].
-    pub(super) fn spawn<F>(run: impl FnOnce(Teller) -> F) -> Self
+    /// Runs a task that reports changes through [`Notifier`].
+    pub(super) fn spawn<F>(run: impl FnOnce(Notifier) -> F) -> Self
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let (tell, changes) = watch::channel(0);
-        let task = Some(tokio::spawn(run(Teller(tell))));
+        let (sender, changes) = watch::channel(0);
+        let task = Some(tokio::spawn(run(Notifier(sender))));
         Self { changes, task }
     }
 
@@ -56,11 +56,11 @@ impl fmt::Debug for Watch {
 }
 
 /// The sending side of a [`Watch`].
-pub(super) struct Teller(watch::Sender<u64>);
+pub(super) struct Notifier(watch::Sender<u64>);
 
-impl Teller {
+impl Notifier {
     /// Signals that something may have changed.
-    pub fn tell(&self) {
+    pub fn notify(&self) {
         self.0
             .send_modify(|changes| *changes = changes.wrapping_add(1));
     }

@@ -19,7 +19,7 @@ use codis_runtime::secret::Secret;
 
 use super::backend::User;
 use super::error::{DIRECTORY, RECORD, kind};
-use super::watch::Teller;
+use super::watch::Notifier;
 use super::{
     Backend, Coordinator, Credentials, Ephemeral, Error, Expected, Guard, Lock, LockError,
     OpenError, Shared, Takeover, Watch, Write, check_commit, check_value, path,
@@ -253,8 +253,8 @@ impl Coordinator for ZooKeeper {
         path::check(path)?;
         let armed = self.arm(path).await?;
         let (store, path) = (self.clone(), path.to_owned());
-        Ok(Watch::spawn(|teller| {
-            store.tell_events(path, armed, teller)
+        Ok(Watch::spawn(|notifier| {
+            store.forward_events(path, armed, notifier)
         }))
     }
 }
@@ -299,7 +299,7 @@ impl ZooKeeper {
     }
 
     /// Watches are made again before a change is told, so that none is missed in between.
-    async fn tell_events(self, path: String, mut armed: Armed, teller: Teller) {
+    async fn forward_events(self, path: String, mut armed: Armed, notifier: Notifier) {
         loop {
             let (own, children) = armed;
             let children = async {
@@ -321,7 +321,7 @@ impl ZooKeeper {
                     Err(_) => tokio::time::sleep(WATCH_RETRY).await,
                 }
             };
-            teller.tell();
+            notifier.notify();
         }
     }
 }

@@ -36,7 +36,7 @@ pub struct Report {
 
 /// Why a group is not known to have a copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Lack {
+pub enum Unconfirmed {
     /// The master does not answer, or is a replica.
     Master,
     /// The master's stream does not continue the mark: it restarted, or a stale replica took over.
@@ -44,6 +44,9 @@ pub enum Lack {
     /// The replica with this address does not have the copy.
     Replica(String, Lag),
 }
+
+#[doc(hidden)]
+pub use Unconfirmed as Lack;
 
 /// Why a replica does not have a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,8 +78,10 @@ pub fn confirm(
     mark: &Mark,
     master: Option<&Report>,
     replicas: &[(String, Option<Report>)],
-) -> Result<(), Lack> {
-    let master = master.filter(|it| it.is_master).ok_or(Lack::Master)?;
+) -> Result<(), Unconfirmed> {
+    let master = master
+        .filter(|it| it.is_master)
+        .ok_or(Unconfirmed::Master)?;
     let descends = match &master.previous {
         _ if master.at.stream == mark.stream => master.at.offset >= mark.offset,
         Some((stream, end)) => *stream == mark.stream && *end >= mark.offset,
@@ -84,7 +89,7 @@ pub fn confirm(
         None => master.at.run_id == mark.run_id,
     };
     if !descends {
-        return Err(Lack::History);
+        return Err(Unconfirmed::History);
     }
     for (addr, report) in replicas {
         let lag = match report {
@@ -93,7 +98,7 @@ pub fn confirm(
             Some(it) if it.at.offset < mark.offset => Lag::Behind,
             Some(_) => continue,
         };
-        return Err(Lack::Replica(addr.clone(), lag));
+        return Err(Unconfirmed::Replica(addr.clone(), lag));
     }
     Ok(())
 }
@@ -126,14 +131,14 @@ mod tests {
             (master("a", "s", 100), Ok(())),
             (master("a", "t", 100), Ok(())),
             (promoted("b", "s", 100), Ok(())),
-            (promoted("b", "s", 99), Err(Lack::History)),
-            (promoted("a", "other", 400), Err(Lack::History)),
-            (master("restarted", "t", 500), Err(Lack::History)),
-            (Report::default(), Err(Lack::Master)),
+            (promoted("b", "s", 99), Err(Unconfirmed::History)),
+            (promoted("a", "other", 400), Err(Unconfirmed::History)),
+            (master("restarted", "t", 500), Err(Unconfirmed::History)),
+            (Report::default(), Err(Unconfirmed::Master)),
         ] {
             assert_eq!(confirm(&mark, Some(&report), &[]), expected, "{report:?}");
         }
-        assert_eq!(confirm(&mark, None, &[]), Err(Lack::Master));
+        assert_eq!(confirm(&mark, None, &[]), Err(Unconfirmed::Master));
     }
 
     #[test]
@@ -152,8 +157,12 @@ mod tests {
             (None, Some(Lag::Silent)),
         ] {
             let good = ("good:1".to_owned(), Some(replica("s", 100, true)));
-            let lack = confirm(&own.at, Some(&own), &[good, ("r:1".to_owned(), report)]).err();
-            assert_eq!(lack, lag.map(|it| Lack::Replica("r:1".to_owned(), it)));
+            let unconfirmed =
+                confirm(&own.at, Some(&own), &[good, ("r:1".to_owned(), report)]).err();
+            assert_eq!(
+                unconfirmed,
+                lag.map(|it| Unconfirmed::Replica("r:1".to_owned(), it))
+            );
         }
     }
 }

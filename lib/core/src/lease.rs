@@ -10,6 +10,8 @@
 //! [`Leases`] is the proxy's side. It has no clock and no connection: the caller feeds it the
 //! sentinels' replies, and asks which claims to send and until when it may write.
 
+mod aliases;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -17,6 +19,9 @@ use crate::epoch::Epoch;
 use crate::in_sync::{InSyncSet, MEMBERS_MAX};
 use crate::table::{Revision, Revisions};
 use crate::time::Time;
+
+#[doc(hidden)]
+pub use WritePermit as Leave;
 
 /// After releasing a lease, the proxy waits this long before requesting one at the same epoch. The
 /// election that caused the release is usually over by then.
@@ -147,16 +152,16 @@ impl Answer {
 
 /// Whether a proxy may write to the master of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Leave {
+pub enum WritePermit {
     /// No lease is required.
-    Free,
+    NotRequired,
     /// Writes are permitted until this time, which may be in the past.
     Until(Time),
 }
 
 /// The lease state of one group at one sentinel.
 #[derive(Clone, Copy, Debug, Default)]
-struct Heard {
+struct SentinelState {
     /// Whether the sentinel grants leases; `None` before its first reply.
     is_on: Option<bool>,
     /// The epoch and expiry of the last lease.
@@ -164,7 +169,7 @@ struct Heard {
     /// The revision that the sentinel refused as too old.
     stale: Option<Revision>,
     /// The sentinel has acknowledged the release of all leases below this epoch.
-    returned: Epoch,
+    released: Epoch,
     /// The sentinel has acknowledged the report of the first write at this epoch.
     wrote: Epoch,
     /// The sentinel has acknowledged the reports of all master connections lost up to this time.
@@ -194,7 +199,7 @@ struct Group {
 /// The leases of a proxy.
 #[derive(Clone, Debug, Default)]
 pub struct Leases {
-    sentinels: BTreeMap<String, BTreeMap<u32, Heard>>,
+    sentinels: BTreeMap<String, BTreeMap<u32, SentinelState>>,
     groups: BTreeMap<u32, Group>,
     /// The revisions of the slot table, if it says that the product uses leases.
     table: Option<Revisions>,
@@ -213,7 +218,7 @@ impl Leases {
         self.sentinels.retain(|name, _| sentinels.contains(name));
         for sentinel in sentinels {
             let answers = self.sentinels.entry(sentinel.clone()).or_default();
-            answers.values_mut().for_each(|heard| heard.stale = None);
+            answers.values_mut().for_each(|state| state.stale = None);
         }
     }
 
@@ -226,7 +231,7 @@ impl Leases {
         if self.table.is_none() {
             self.unfenced_until = self.carry_over(now + FIRST_LEASE_MAX);
             let answers = self.sentinels.values_mut().flat_map(BTreeMap::values_mut);
-            answers.for_each(|heard| heard.lease = None);
+            answers.for_each(|state| state.lease = None);
         }
         self.table = table.cloned();
         true
@@ -235,9 +240,9 @@ impl Leases {
     /// Keeps the current leases until they expire, and lets groups that need no lease write until
     /// `free_until`. Returns the latest expiry.
     fn carry_over(&mut self, free_until: Time) -> Time {
-        let end = |group: &u32| match self.leave(*group) {
-            Leave::Free => free_until,
-            Leave::Until(until) => until,
+        let end = |group: &u32| match self.write_permit(*group) {
+            WritePermit::NotRequired => free_until,
+            WritePermit::Until(until) => until,
         };
         let ends: Vec<Time> = self.groups.keys().map(end).collect();
         for (held, until) in self.groups.values_mut().zip(&ends) {
@@ -258,7 +263,7 @@ impl Leases {
             return false;
         };
         let mut answers = self.sentinels.values().filter_map(|it| it.get(&group));
-        answers.any(|heard| heard.stale == Some(table.of(group)))
+        answers.any(|state| state.stale == Some(table.of(group)))
     }
 
     /// Records that a group's requests now go to the master of `epoch`. Returns true if the group
@@ -266,13 +271,13 @@ impl Leases {
     pub fn apply(&mut self, group: u32, epoch: Epoch) -> bool {
         let is_new = !self.groups.contains_key(&group);
         let held = self.groups.entry(group).or_default();
-        let is_news = is_new || held.epoch != epoch;
-        if is_news {
+        let is_changed = is_new || held.epoch != epoch;
+        if is_changed {
             held.is_next |= !is_new;
             (held.lost, held.late) = (Time::ZERO, 0);
         }
         held.epoch = epoch;
-        is_news
+        is_changed
     }
 
     /// Returns the epoch of the master that a group's requests are routed to.
@@ -297,7 +302,7 @@ impl Leases {
 
     /// Records the in-sync set from a reply. Call this before [`Self::answered`], so that a lease
     /// is never held without its set.
-    pub fn hear_set(&mut self, group: u32, answer: &Answer, set: InSyncSet) {
+    pub fn record_set(&mut self, group: u32, answer: &Answer, set: InSyncSet) {
         if answer.config_epoch == self.epoch(group) {
             self.sets.insert(group, (answer.config_epoch, set));
         }
@@ -318,7 +323,7 @@ impl Leases {
     }
 
     /// Records that a sentinel has voted for another master at this epoch.
-    pub fn hear_vote(&mut self, group: u32, epoch: Epoch) {
+    pub fn record_vote(&mut self, group: u32, epoch: Epoch) {
         if let Some(held) = self.groups.get_mut(&group) {
             held.fence = held.fence.max(epoch);
         }
@@ -337,8 +342,8 @@ impl Leases {
             held.stopped = (held.stopped.0.max(epoch), now);
             held.carried = None;
         }
-        for heard in self.sentinels.values_mut() {
-            heard.entry(group).or_default().lease = None;
+        for state in self.sentinels.values_mut() {
+            state.entry(group).or_default().lease = None;
         }
     }
 
@@ -346,12 +351,12 @@ impl Leases {
     pub fn claims(&self, now: Time, sentinel: &str) -> Vec<(u32, Claim)> {
         let all = self.sentinels.get(sentinel);
         let of_group = |(group, held): (&u32, &Group)| {
-            let heard = all
+            let state = all
                 .and_then(|it| it.get(group))
                 .copied()
                 .unwrap_or_default();
             let (epoch, at) = held.stopped;
-            let is_quiet = heard.returned < epoch || now < at + QUIET_AFTER_STOP;
+            let is_quiet = state.released < epoch || now < at + QUIET_AFTER_STOP;
             let claim = if epoch > held.epoch && is_quiet {
                 Claim::Fenced(epoch)
             } else if let Some(table) = &self.table {
@@ -359,8 +364,8 @@ impl Leases {
             } else {
                 Claim::Applied(held.epoch)
             };
-            let wrote = Some(Claim::Wrote(held.wrote)).filter(|_| heard.wrote < held.wrote);
-            let lost = Some(Claim::Lost(held.epoch)).filter(|_| heard.lost < held.lost);
+            let wrote = Some(Claim::Wrote(held.wrote)).filter(|_| state.wrote < held.wrote);
+            let lost = Some(Claim::Lost(held.epoch)).filter(|_| state.lost < held.lost);
             let late = (0..MEMBERS_MAX as u8).filter(|index| held.late >> index & 1 == 1);
             let late = late.map(|index| Claim::Late(held.epoch, index));
             let claims = [lost, Some(claim), wrote].into_iter().flatten().chain(late);
@@ -377,37 +382,37 @@ impl Leases {
         (group, claim): (u32, Claim),
         answer: Answer,
     ) {
-        let (Some(held), Some(heard)) = (
+        let (Some(held), Some(state)) = (
             self.groups.get_mut(&group),
             self.sentinels.get_mut(sentinel),
         ) else {
             return;
         };
-        let heard = heard.entry(group).or_default();
+        let state = state.entry(group).or_default();
         match claim {
-            Claim::Wrote(epoch) => return heard.wrote = epoch,
-            Claim::Lost(_) => return heard.lost = heard.lost.max(sent),
+            Claim::Wrote(epoch) => return state.wrote = epoch,
+            Claim::Lost(_) => return state.lost = state.lost.max(sent),
             Claim::Late(..) => return,
             // The claim was sent before the table required a revision.
             Claim::Applied(_) if self.table.is_some() => return,
             Claim::Table(_, revision, _) if answer.verdict == Verdict::Stale => {
-                heard.stale = Some(revision);
+                state.stale = Some(revision);
             }
             Claim::Applied(_) | Claim::Table(..) | Claim::Fenced(_) => {}
         }
-        heard.is_on = Some(answer.verdict != Verdict::Off);
+        state.is_on = Some(answer.verdict != Verdict::Off);
         if answer.verdict == Verdict::Off {
             return;
         }
         held.fence = held.fence.max(answer.fence_epoch);
         match claim {
-            Claim::Fenced(epoch) => heard.returned = heard.returned.max(epoch),
+            Claim::Fenced(epoch) => state.released = state.released.max(epoch),
             // A lease requested before the stop has been released, and no longer counts.
             Claim::Applied(epoch) | Claim::Table(epoch, ..)
                 if answer.verdict == Verdict::Granted =>
             {
                 if sent > held.stopped.1 || held.stopped.0 == Epoch::ZERO {
-                    heard.lease = Some((epoch, sent + answer.lasts));
+                    state.lease = Some((epoch, sent + answer.lasts));
                 }
             }
             Claim::Applied(_)
@@ -419,37 +424,37 @@ impl Leases {
     }
 
     /// Returns whether, and until when, the proxy may write to the master of a group.
-    pub fn leave(&self, group: u32) -> Leave {
-        let heard = |is_on: bool| {
+    pub fn write_permit(&self, group: u32) -> WritePermit {
+        let states = |is_on: bool| {
             let all = self.sentinels.values().filter_map(move |it| it.get(&group));
-            all.filter(move |heard| heard.is_on == Some(is_on))
+            all.filter(move |state| state.is_on == Some(is_on))
         };
         let majority = self.sentinels.len() / 2 + 1;
         // A dashboard without the slot fence does not say whether the product uses leases.
-        let are_off = heard(false).next().is_some() || heard(true).count() < majority;
+        let are_off = states(false).next().is_some() || states(true).count() < majority;
         if self.table.is_none() && are_off {
-            return Leave::Free;
+            return WritePermit::NotRequired;
         }
         let held = self.groups.get(&group).copied().unwrap_or_default();
         let end = |(epoch, until): (Epoch, Time)| (epoch == held.epoch).then_some(until);
-        let granted = heard(true).chain(heard(false)).filter_map(|it| it.lease);
+        let granted = states(true).chain(states(false)).filter_map(|it| it.lease);
         let mut ends: Vec<Time> = granted.filter_map(end).collect();
         ends.sort_unstable_by(|a, b| b.cmp(a));
         let until = ends.get(majority - 1).copied();
-        Leave::Until(until.max(held.carried.and_then(end)).unwrap_or_default())
+        WritePermit::Until(until.max(held.carried.and_then(end)).unwrap_or_default())
     }
 
     /// Returns true if some group still needs a lease from this sentinel: the request was refused
     /// or is unanswered, or the lease expired.
-    pub fn lacks(&self, now: Time, sentinel: &str) -> bool {
+    pub fn needs_lease_from(&self, now: Time, sentinel: &str) -> bool {
         let Some(all) = self.sentinels.get(sentinel) else {
             return false;
         };
         self.groups.iter().any(|(group, held)| {
-            all.get(group).is_none_or(|heard| {
+            all.get(group).is_none_or(|state| {
                 let lasts = |(epoch, until)| epoch == held.epoch && until > now;
-                let is_needed = self.table.is_some() || heard.is_on != Some(false);
-                is_needed && !heard.lease.is_some_and(lasts)
+                let is_needed = self.table.is_some() || state.is_on != Some(false);
+                is_needed && !state.lease.is_some_and(lasts)
             })
         })
     }

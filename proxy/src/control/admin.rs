@@ -92,10 +92,10 @@ fn routes(control: Arc<Control>) -> Router {
 /// Refuses requests from a dashboard that is no longer the leader. A request without a term comes
 /// from Codis 3.2 or a tool, and is allowed.
 async fn of_term(State(control): Api, request: Request, next: Next) -> Response {
-    let told = request.headers().get(TERM_HEADER);
-    let told = told.and_then(|told| told.to_str().ok()?.parse().ok());
-    if let Some(told) = told
-        && let Err(stale) = control.hear_term(request.uri().path(), Term(told))
+    let claimed = request.headers().get(TERM_HEADER);
+    let claimed = claimed.and_then(|claimed| claimed.to_str().ok()?.parse().ok());
+    if let Some(claimed) = claimed
+        && let Err(stale) = control.check_term(request.uri().path(), Term(claimed))
     {
         tracing::warn!("call refused: {stale}");
         return ApiError::from(stale).into_response();

@@ -32,7 +32,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How long a dashboard has to fill the slots before the file is used.
 const DASHBOARD_MAX: Duration = Duration::from_secs(2);
 /// How often a proxy logs that it is waiting for sentinels.
-const TELL_EVERY: Duration = Duration::from_secs(10);
+const LOG_EVERY: Duration = Duration::from_secs(10);
 
 /// Reads the file; `None` when there is none.
 ///
@@ -70,11 +70,11 @@ fn decode(bytes: &[u8]) -> anyhow::Result<Snapshot> {
         bail!("the file has no first line");
     };
     let (head, body) = (&bytes[..end], &bytes[end + 1..]);
-    let told = head
+    let stored = head
         .strip_prefix(MAGIC.as_bytes())
         .context("the file does not start like a routes file of codis-proxy")?;
     ensure!(
-        told == checksum(body).as_bytes(),
+        stored == checksum(body).as_bytes(),
         "the file is damaged: its checksum does not match"
     );
     Ok(json::decode(body)?)
@@ -181,7 +181,7 @@ async fn wait_for_masters(control: &Control, snapshot: &Snapshot) {
     let mut confirmed = control.confirmed.subscribe();
     loop {
         let all = confirmed.wait_for(|groups| owners.is_subset(groups));
-        if tokio::time::timeout(TELL_EVERY, all).await.is_ok() || control.is_filled() {
+        if tokio::time::timeout(LOG_EVERY, all).await.is_ok() || control.is_filled() {
             return;
         }
         let missing: Vec<_> = owners

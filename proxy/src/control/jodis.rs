@@ -184,7 +184,7 @@ impl Registrar {
                     tracing::info!(path = self.path, "registered with jodis");
                     let reason = tokio::select! {
                         biased;
-                        () = told(&mut leaving) => return self.remove(record).await,
+                        () = unregistered(&mut leaving) => return self.remove(record).await,
                         reason = record.lost() => reason,
                     };
                     tracing::warn!(path = self.path, "jodis record lost: {reason}");
@@ -197,7 +197,7 @@ impl Registrar {
             }
             tokio::select! {
                 () = tokio::time::sleep(backoff.next_delay()) => {}
-                () = told(&mut leaving) => return,
+                () = unregistered(&mut leaving) => return,
             }
         }
     }
@@ -255,7 +255,7 @@ impl Registrar {
 }
 
 /// Waits until the proxy unregisters.
-async fn told(leaving: &mut watch::Receiver<bool>) {
+async fn unregistered(leaving: &mut watch::Receiver<bool>) {
     let _ = leaving.wait_for(|leave| *leave).await;
 }
 

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use codis_core::epoch::Epoch;
 use codis_core::in_sync::{HOLDER_SUFFIX, InSyncSet};
-use codis_core::lease::{Answer, Claim, Leases, Leave};
+use codis_core::lease::{Answer, Claim, Leases, WritePermit};
 use codis_core::paths::{monitor_name, monitored_group};
 use codis_core::table::Revisions;
 use codis_core::time::Time;
@@ -40,7 +40,7 @@ const DRAIN_MAX: Duration = Duration::from_millis(300);
 
 /// The leases of this proxy.
 #[derive(Debug)]
-pub struct Keeper {
+pub struct LeaseManager {
     /// The proxy's name at the sentinels. It differs from that of any other process at this
     /// address, which may still be running or have had the same id.
     holder: String,
@@ -49,7 +49,7 @@ pub struct Keeper {
     /// Counts changes of the claims.
     claimed: watch::Sender<u64>,
     /// Counts votes and newly granted leases.
-    heard: watch::Sender<u64>,
+    events: watch::Sender<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -74,19 +74,19 @@ impl State {
             if let Some(set) = self.leases.set(*group) {
                 lease.set_in_sync(set);
             }
-            lease.set(self.leases.leave(*group));
+            lease.set(self.leases.write_permit(*group));
         }
     }
 
     fn may_write(&self, now: Time, group: u32) -> bool {
-        match self.leases.leave(group) {
-            Leave::Free => true,
-            Leave::Until(until) => until > now,
+        match self.leases.write_permit(group) {
+            WritePermit::NotRequired => true,
+            WritePermit::Until(until) => until > now,
         }
     }
 }
 
-impl Keeper {
+impl LeaseManager {
     /// Creates the leases of a proxy at this address, with times relative to `origin`.
     pub fn new(addr: &str, origin: Instant) -> Self {
         Self {
@@ -94,7 +94,7 @@ impl Keeper {
             origin,
             state: Mutex::default(),
             claimed: watch::Sender::default(),
-            heard: watch::Sender::default(),
+            events: watch::Sender::default(),
         }
     }
 
@@ -150,7 +150,7 @@ impl Keeper {
     }
 
     /// Releases the leases, once writes below `epoch` have drained.
-    fn give_back(&self, group: u32, epoch: Epoch) {
+    fn release(&self, group: u32, epoch: Epoch) {
         let mut state = self.state();
         state.leases.stop(self.now(), group, epoch);
         state.show();
@@ -163,14 +163,15 @@ impl Keeper {
         let state = self.state();
         let mut votes = state.leases.to_stop();
         let vote = votes.find(|(named, _)| *named == group).map(|it| it.1);
-        vote.filter(|_| state.leases.leave(group) != Leave::Free)
+        vote.filter(|_| state.leases.write_permit(group) != WritePermit::NotRequired)
     }
 
     /// Returns the groups whose requests must be parked now, and whether their master is down.
     fn take_votes(&self) -> Vec<(u32, bool)> {
         let mut state = self.state();
         let is_new = |(group, _): &(u32, Epoch)| {
-            !state.stopped.contains(group) && state.leases.leave(*group) != Leave::Free
+            !state.stopped.contains(group)
+                && state.leases.write_permit(*group) != WritePermit::NotRequired
         };
         let groups: Vec<u32> = state
             .leases
@@ -222,20 +223,20 @@ impl Keeper {
         for (claim, (answer, set)) in claims.iter().zip(answers) {
             let leases = &mut state.leases;
             if let Some(set) = set {
-                leases.hear_set(claim.0, answer, set.clone());
+                leases.record_set(claim.0, answer, set.clone());
             }
             leases.answered(sentinel, sent, *claim, *answer);
         }
         state.show();
-        let lacks = state.leases.lacks(now, sentinel);
+        let is_missing = state.leases.needs_lease_from(now, sentinel);
         let is_got = could.iter().any(|group| state.may_write(now, *group));
         let is_regained = lacking.iter().any(|group| state.may_write(now, *group));
         let is_vote = state.leases.to_stop().next().is_some();
         drop(state);
         if is_got || is_vote {
-            self.heard.send_modify(|count| *count += 1);
+            self.events.send_modify(|count| *count += 1);
         }
-        (!lacks, is_regained)
+        (!is_missing, is_regained)
     }
 
     /// Returns the groups whose in-sync set is too small to accept writes.
@@ -249,11 +250,11 @@ impl Keeper {
     /// is outdated) or `off`. Empty if no group needs a lease.
     pub fn words(&self) -> BTreeMap<String, String> {
         let (now, state) = (self.now(), self.state());
-        let word = |group: &u32| match state.leases.leave(*group) {
-            Leave::Free => "off",
-            Leave::Until(until) if until > now => "held",
-            Leave::Until(_) if state.leases.is_outdated(*group) => "stale",
-            Leave::Until(_) => "lost",
+        let word = |group: &u32| match state.leases.write_permit(*group) {
+            WritePermit::NotRequired => "off",
+            WritePermit::Until(until) if until > now => "held",
+            WritePermit::Until(_) if state.leases.is_outdated(*group) => "stale",
+            WritePermit::Until(_) => "lost",
         };
         let groups = state.shown.keys();
         let all = groups.map(|group| (group.to_string(), word(group).to_owned()));
@@ -268,14 +269,14 @@ impl Keeper {
 impl Control {
     /// Handles a group's state as published by a sentinel, which may include a vote for another
     /// master.
-    pub(super) fn hear_vote(self: &Arc<Self>, record: &Topology) {
+    pub(super) fn record_vote(self: &Arc<Self>, record: &Topology) {
         let product = &self.settings().product_name;
         let Some(group) = monitored_group(product, &record.name) else {
             return;
         };
         {
             let mut state = self.leases.state();
-            state.leases.hear_vote(group, record.fence_epoch);
+            state.leases.record_vote(group, record.fence_epoch);
             let by = state.down.entry(group).or_default();
             if record.flags.iter().any(|flag| flag == "s_down") {
                 by.insert(record.sentinel.clone());
@@ -295,18 +296,18 @@ impl Control {
 
     /// Releases the leases of a group, and waits for new ones.
     async fn stop_for_vote(self: Arc<Self>, group: u32, is_down: bool) {
-        let mut heard = self.leases.heard.subscribe();
+        let mut events = self.leases.events.subscribe();
         let began = Instant::now();
         let until = tokio::time::Instant::now() + self.shared.hold.duration();
         let is_quiet = self.park(group, is_down).await;
         loop {
-            heard.mark_unchanged();
+            events.mark_unchanged();
             if let Some(epoch) = self.leases.vote(group).filter(|_| is_quiet) {
                 tracing::info!(group, %epoch, is_down, "writes stopped: a new master is elected");
-                self.leases.give_back(group, epoch);
+                self.leases.release(group, epoch);
             }
             // Reads need no lease.
-            if self.leases.may_write(group) || timeout_at(until, heard.changed()).await.is_err() {
+            if self.leases.may_write(group) || timeout_at(until, events.changed()).await.is_err() {
                 break;
             }
         }
@@ -314,7 +315,7 @@ impl Control {
         tracing::info!(group, is_leased, ?after, "requests of the group go on");
         self.leases.state().stopped.remove(&group);
         let mut routes = self.route_state();
-        if routes.go_on(group) {
+        if routes.resume(group) {
             self.publish(&mut routes);
         }
         drop(routes);

@@ -152,7 +152,7 @@ async fn report(control: Arc<Control>, sink: Sink, period: Duration) {
         loop {
             let sent = tokio::time::timeout(REPORT_MAX, send(&control, &sink)).await;
             let sent = sent.unwrap_or_else(|_| Err(format!("timed out after {REPORT_MAX:?}")));
-            tell(sink.name(), &sent, pace.failures);
+            log_outcome(sink.name(), &sent, pace.failures);
             tokio::time::sleep(pace.after(sent.is_ok())).await;
         }
     };
@@ -163,7 +163,7 @@ async fn report(control: Arc<Control>, sink: Sink, period: Duration) {
 }
 
 /// Logs the first failure and the recovery prominently, but not the failures in between.
-fn tell(sink: &str, sent: &Result<(), String>, failures: u32) {
+fn log_outcome(sink: &str, sent: &Result<(), String>, failures: u32) {
     match sent {
         Ok(()) if failures > 0 => tracing::info!(sink, failures, "metrics reports succeed again"),
         Ok(()) => {}

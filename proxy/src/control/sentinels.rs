@@ -134,7 +134,7 @@ async fn follow(control: Arc<Control>, servers: Vec<String>) {
     while let Some(saying) = sayings.recv().await {
         match saying {
             Said::Record(record) => {
-                control.hear_vote(&record);
+                control.record_vote(&record);
                 if let Some(mastership) = Mastership::of_record(&product, &record) {
                     control.adopt(mastership);
                 }

@@ -202,18 +202,18 @@ impl RouteState {
     }
 
     /// Returns the epoch and master that replace those a dashboard sent; `None` keeps them.
-    fn decide_master(&self, told: &Named<'_>) -> Option<(Epoch, String)> {
-        let held = self.groups.get(&told.group).filter(|_| told.group != 0)?;
-        if told.address.is_empty() {
+    fn decide_master(&self, named: &Named<'_>) -> Option<(Epoch, String)> {
+        let held = self.groups.get(&named.group).filter(|_| named.group != 0)?;
+        if named.address.is_empty() {
             return None;
         }
-        let stands = if told.epoch == Epoch::ZERO {
-            self.monitored.contains(&told.group)
+        let stands = if named.epoch == Epoch::ZERO {
+            self.monitored.contains(&named.group)
         } else {
-            told.epoch <= held.epoch
+            named.epoch <= held.epoch
         };
-        let master = if stands { &held.master } else { told.address };
-        Some((held.epoch.max(told.epoch), master.to_owned()))
+        let master = if stands { &held.master } else { named.address };
+        Some((held.epoch.max(named.epoch), master.to_owned()))
     }
 
     /// Sets the master of a group, in all its slots.
@@ -271,7 +271,7 @@ impl RouteState {
         !self.switched.is_empty()
     }
 
-    /// Parks the requests of a group until [`RouteState::go_on`]. Returns its slots.
+    /// Parks the requests of a group until [`RouteState::resume`]. Returns its slots.
     pub fn stop(&mut self, group: u32, hold: Hold) -> Vec<u16> {
         self.stopped.insert(group, hold);
         let of_group = |slot: &&api::Slot| groups_of(slot).contains(&group);
@@ -279,7 +279,7 @@ impl RouteState {
     }
 
     /// Resumes the requests of a group. Returns true if they were parked.
-    pub fn go_on(&mut self, group: u32) -> bool {
+    pub fn resume(&mut self, group: u32) -> bool {
         self.stopped.remove(&group).is_some()
     }
 

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use codis_core::in_sync::InSyncSet;
-use codis_core::lease::Leave;
+use codis_core::lease::WritePermit;
 
 /// No lease is needed.
 const FREE: u64 = u64::MAX;
@@ -124,10 +124,10 @@ impl WriteLease {
     }
 
     /// Updates the lease from the sentinels' replies.
-    pub fn set(&self, leave: Leave) {
-        let until = match leave {
-            Leave::Free => FREE,
-            Leave::Until(time) => time.since_origin().as_micros() as u64,
+    pub fn set(&self, permit: WritePermit) {
+        let until = match permit {
+            WritePermit::NotRequired => FREE,
+            WritePermit::Until(time) => time.since_origin().as_micros() as u64,
         };
         self.until.store(until, Ordering::Release);
     }
@@ -143,7 +143,7 @@ mod tests {
     fn a_new_epoch_waits_for_its_own_lease() {
         let first = WriteLease::new(10, None);
         assert!(first.lasts(u64::MAX - 1), "nobody has spoken of leases");
-        first.set(Leave::Until(Time::from_millis(500)));
+        first.set(WritePermit::Until(Time::from_millis(500)));
         assert!(first.lasts(499_999) && !first.lasts(500_000));
         assert_eq!((first.lacked(400_000), first.lacked(700_000)), (0, 200_000));
         let second = WriteLease::new(600_000, Some(&first));

@@ -168,8 +168,8 @@ impl Proxy {
             control: self.control.clone(),
             path: PathBuf::from(&settings.proxy_handover),
         };
-        let (crew, admin, end) = (
-            self.crew.clone(),
+        let (pool, admin, end) = (
+            self.pool.clone(),
             self.admin.copy.try_clone()?,
             self.admin.end.clone(),
         );
@@ -182,12 +182,12 @@ impl Proxy {
                 };
                 // No fill may happen between the snapshot and the successor's takeover.
                 let permit = offer.control.permit_for_all().await;
-                let crew = crew.lock().await;
+                let pool = pool.lock().await;
                 let mut fds: Vec<BorrowedFd<'_>> = vec![admin.as_fd()];
-                fds.extend(crew.listeners.iter().map(AsFd::as_fd));
+                fds.extend(pool.listeners.iter().map(AsFd::as_fd));
                 let fds: io::Result<Vec<OwnedFd>> =
                     fds.into_iter().map(|fd| fd.try_clone_to_owned()).collect();
-                drop(crew);
+                drop(pool);
                 let given = match (stream, fds, &permit) {
                     (Ok(stream), Ok(fds), Ok(_)) => offer.give(stream, fds).await,
                     (Err(error), ..) | (_, Err(error), _) => Err(error.into()),

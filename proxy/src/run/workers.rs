@@ -21,7 +21,7 @@ const BUSY_MAX: f64 = 0.7;
 
 /// The workers of a proxy.
 #[derive(Debug)]
-pub(super) struct Crew {
+pub(super) struct WorkerPool {
     shared: Arc<Shared>,
     /// The sockets of all workers, for new workers and for a successor. Empty once the proxy stops
     /// accepting clients.
@@ -29,7 +29,7 @@ pub(super) struct Crew {
     threads: Vec<JoinHandle<()>>,
 }
 
-impl Crew {
+impl WorkerPool {
     /// Starts `count` workers that share `listeners`.
     ///
     /// # Errors
@@ -39,13 +39,13 @@ impl Crew {
         listeners: Vec<Listener>,
         count: usize,
     ) -> anyhow::Result<Self> {
-        let mut crew = Self {
+        let mut pool = Self {
             shared,
             listeners: Vec::new(),
             threads: Vec::new(),
         };
         for listener in &listeners {
-            crew.listeners.push(listener.try_clone()?);
+            pool.listeners.push(listener.try_clone()?);
         }
         let mut shares: Vec<Vec<Listener>> = (0..count).map(|_| Vec::new()).collect();
         // A queue without a worker would keep its clients waiting forever.
@@ -54,18 +54,18 @@ impl Crew {
         }
         for share in shares {
             if share.is_empty() {
-                crew.add().await?;
+                pool.add().await?;
             } else {
-                crew.add_with(share).await?;
+                pool.add_with(share).await?;
             }
         }
-        Ok(crew)
+        Ok(pool)
     }
 
     /// Starts one more worker, if the limit allows it and clients are still accepted.
     ///
     /// # Errors
-    /// As [`Crew::start`].
+    /// As [`WorkerPool::start`].
     pub(super) async fn add(&mut self) -> anyhow::Result<()> {
         let Some(pattern) = self.listeners.first() else {
             return Ok(());
@@ -93,21 +93,21 @@ impl Crew {
 
 /// Adds workers while the existing ones are busy. None is ever removed: an idle worker costs
 /// nothing, and stopping it would disconnect its clients.
-pub(super) async fn grow(crew: Arc<Mutex<Crew>>) {
+pub(super) async fn grow(pool: Arc<Mutex<WorkerPool>>) {
     let mut ticks = tokio::time::interval(LOAD_PERIOD);
     let mut last = None;
     loop {
         ticks.tick().await;
         let now = process::Sample::take().ok();
-        let mut crew = crew.lock().await;
-        let (have, max) = (crew.threads.len(), crew.shared.ports.len());
+        let mut pool = pool.lock().await;
+        let (have, max) = (pool.threads.len(), pool.shared.ports.len());
         if have >= max {
             return;
         }
         if let (Some(now), Some(last)) = (&now, &last) {
             let more = growth(have, max, now.cores_since(last));
             for _ in 0..more {
-                if let Err(error) = crew.add().await {
+                if let Err(error) = pool.add().await {
                     tracing::warn!("cannot start more worker threads: {error:#}");
                     return;
                 }
@@ -115,7 +115,7 @@ pub(super) async fn grow(crew: Arc<Mutex<Crew>>) {
             if more > 0 {
                 tracing::info!(
                     before = have,
-                    now = crew.threads.len(),
+                    now = pool.threads.len(),
                     max,
                     "worker threads added"
                 );
@@ -139,9 +139,9 @@ const WORKER: &str = "worker-";
 /// Aborts the process when a worker panics. The runtime would catch the panic and leave a
 /// connection unserved; a process that exits is restarted.
 pub fn abort_when_a_worker_panics(log: Option<telemetry::Handle>) {
-    let told = panic::take_hook();
+    let previous_hook = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
-        told(info);
+        previous_hook(info);
         let thread = thread::current();
         if thread.name().is_some_and(|name| name.starts_with(WORKER)) {
             tracing::error!(
@@ -272,7 +272,7 @@ mod tests {
             .await
             .unwrap();
         for _ in 0..3 {
-            proxy.crew.lock().await.add().await.unwrap();
+            proxy.pool.lock().await.add().await.unwrap();
         }
         let shared = proxy.control.shared.clone();
         assert_eq!(shared.started().count(), 2, "never more than may be");

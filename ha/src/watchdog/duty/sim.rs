@@ -309,7 +309,7 @@ impl World {
                 }
             }
             Act::Follow { master } => self.point(addr, &master),
-            Act::Hold => self.point(addr, NOBODY),
+            Act::Hold => self.point(addr, UNREACHABLE),
             Act::Demote { server } => self.point(&server, addr),
         }
     }

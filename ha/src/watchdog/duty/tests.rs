@@ -66,7 +66,7 @@ fn a_master_that_restarts_is_not_followed_but_replaced() {
         keys: 1,
         ..facts("ra2", "h2", None)
     };
-    let held = Seen::Serving(facts("rb", "h", Some(NOBODY)));
+    let held = Seen::Serving(facts("rb", "h", Some(UNREACHABLE)));
     let back = servers(&[("a:1", Seen::Serving(empty)), ("b:1", held)]);
     let Some(Act::Write(record)) = duty.decide(at(3), &back, Some(&queue)).act else {
         panic!("b has the data");

@@ -10,7 +10,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use super::connection::{Connection, is_not_found};
 use crate::Error;
-use crate::hold::{Keeper, OwnedRecord, Validity};
+use crate::hold::{OwnedRecord, Renewer, Validity};
 
 /// The shortest lease that etcd gives with its default settings.
 const LEASE_SECONDS_MIN: u64 = 2;
@@ -18,7 +18,7 @@ const LEASE_SECONDS_MIN: u64 = 2;
 /// A record of ours with its lease.
 pub struct Leased {
     lease: Lease,
-    keeper: Keeper,
+    renewer: Renewer,
     /// Where a destructor runs what it cannot wait for.
     runtime: Handle,
 }
@@ -79,7 +79,7 @@ impl Lease {
     pub fn keep(self) -> Leased {
         let kept = self.clone();
         Leased {
-            keeper: Keeper::spawn(self.until.into_std(), |validity| kept.kept(validity)),
+            renewer: Renewer::spawn(self.until.into_std(), |validity| kept.kept(validity)),
             runtime: Handle::current(),
             lease: self,
         }
@@ -188,7 +188,7 @@ async fn next(events: &mut Option<WatchStream>) -> Change {
         return std::future::pending().await;
     };
     match stream.message().await {
-        Ok(Some(told)) if !told.canceled() => match told.events().last() {
+        Ok(Some(response)) if !response.canceled() => match response.events().last() {
             Some(event) if event.event_type() == EventType::Delete => Change::Lost(DELETED),
             Some(_) => Change::Lost(CHANGED),
             None => Change::Nothing,
@@ -200,18 +200,18 @@ async fn next(events: &mut Option<WatchStream>) -> Change {
 #[async_trait]
 impl OwnedRecord for Leased {
     async fn release(self: Box<Self>) -> Result<(), Error> {
-        let Self { lease, keeper, .. } = *self;
-        drop(keeper);
+        let Self { lease, renewer, .. } = *self;
+        drop(renewer);
         lease.revoke().await
     }
 
     fn abandon(self: Box<Self>) {
         let Self {
             lease,
-            keeper,
+            renewer,
             runtime,
         } = *self;
-        drop(keeper);
+        drop(renewer);
         runtime.spawn(async move {
             if let Err(error) = lease.revoke().await {
                 tracing::debug!(%error, "released record not deleted: it expires with its lease");
@@ -220,10 +220,10 @@ impl OwnedRecord for Leased {
     }
 
     async fn lost(&self) -> String {
-        self.keeper.lost().await
+        self.renewer.lost().await
     }
 
     fn valid_until(&self) -> std::time::Instant {
-        self.keeper.valid_until()
+        self.renewer.valid_until()
     }
 }

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use tokio::time::{sleep, timeout_at};
 
-use super::super::hold::{Keeper, OwnedRecord, Validity};
+use super::super::hold::{OwnedRecord, Renewer, Validity};
 use super::note::Beat;
 use super::oslock::OsLock;
 use super::store_guard::StoreGuard;
@@ -76,7 +76,7 @@ impl Sightings {
 /// A lock of this process.
 pub struct FileLock {
     own: Own,
-    keeper: Keeper,
+    renewer: Renewer,
     os: Arc<OsLock>,
 }
 
@@ -163,7 +163,7 @@ impl Taken {
     pub fn keep(self) -> FileLock {
         let kept = self.own.clone();
         FileLock {
-            keeper: Keeper::spawn(self.own.until, |validity| kept.kept(validity)),
+            renewer: Renewer::spawn(self.own.until, |validity| kept.kept(validity)),
             own: self.own,
             os: self.os,
         }
@@ -279,8 +279,8 @@ impl Own {
 #[async_trait]
 impl OwnedRecord for FileLock {
     async fn release(self: Box<Self>) -> Result<(), Error> {
-        let Self { own, keeper, os } = *self;
-        drop(keeper);
+        let Self { own, renewer, os } = *self;
+        drop(renewer);
         let store = own.store.clone();
         let release = move |locked: &StoreGuard<'_>| {
             let deleted = own.delete_own_record(locked);
@@ -291,8 +291,8 @@ impl OwnedRecord for FileLock {
     }
 
     fn abandon(self: Box<Self>) {
-        let Self { own, keeper, os } = *self;
-        drop(keeper);
+        let Self { own, renewer, os } = *self;
+        drop(renewer);
         let operations = own.store.operations.clone();
         operations.run_soon(ABANDON_WAIT_MAX, move |locked| {
             if let Err(error) = own.delete_own_record(locked) {
@@ -304,10 +304,10 @@ impl OwnedRecord for FileLock {
     }
 
     async fn lost(&self) -> String {
-        self.keeper.lost().await
+        self.renewer.lost().await
     }
 
     fn valid_until(&self) -> Instant {
-        self.keeper.valid_until()
+        self.renewer.valid_until()
     }
 }

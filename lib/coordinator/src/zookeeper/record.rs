@@ -12,7 +12,7 @@ use zookeeper_client::{Client, CreateMode, Error as Fault, EventType};
 use super::claim::Claim;
 use super::connection::{Connection, is_about_connection};
 use super::nodes::{Batch, look};
-use crate::hold::{Keeper, OwnedRecord, Validity};
+use crate::hold::{OwnedRecord, Renewer, Validity};
 use crate::{Error, Expected, Write};
 
 /// The pause before a node is looked at again after a failure.
@@ -30,7 +30,7 @@ const ROUNDS: u32 = 4;
 /// An ephemeral node of ours.
 pub struct Node {
     own: Own,
-    keeper: Keeper,
+    renewer: Renewer,
     /// Where a destructor runs what it cannot wait for.
     runtime: Handle,
     /// That of a lock, until the node is gone.
@@ -114,7 +114,7 @@ impl Node {
         }
         let kept = own.clone();
         Ok(Self {
-            keeper: Keeper::spawn(until, |validity| kept.kept(sent, validity)),
+            renewer: Renewer::spawn(until, |validity| kept.kept(sent, validity)),
             own,
             runtime: Handle::current(),
             claim: None,
@@ -288,9 +288,12 @@ impl Own {
 impl OwnedRecord for Node {
     async fn release(self: Box<Self>) -> Result<(), Error> {
         let Self {
-            own, keeper, claim, ..
+            own,
+            renewer,
+            claim,
+            ..
         } = *self;
-        drop(keeper);
+        drop(renewer);
         let ended = own.end().await;
         drop(claim);
         ended
@@ -299,11 +302,11 @@ impl OwnedRecord for Node {
     fn abandon(self: Box<Self>) {
         let Self {
             own,
-            keeper,
+            renewer,
             runtime,
             claim,
         } = *self;
-        drop(keeper);
+        drop(renewer);
         runtime.spawn(async move {
             if let Err(error) = own.end().await {
                 tracing::debug!(%error, "released record not deleted: it expires with its session");
@@ -313,10 +316,10 @@ impl OwnedRecord for Node {
     }
 
     async fn lost(&self) -> String {
-        self.keeper.lost().await
+        self.renewer.lost().await
     }
 
     fn valid_until(&self) -> Instant {
-        self.keeper.valid_until()
+        self.renewer.valid_until()
     }
 }

@@ -37,14 +37,18 @@ fn renew(leases: &mut Leases, sentinel: &str, sent: u64, fence: u64) {
 #[test]
 fn the_lease_of_a_majority_counts_from_the_request() {
     let mut leases = leases();
-    assert_eq!(leases.leave(1), Leave::Free, "nobody has answered yet");
+    assert_eq!(
+        leases.write_permit(1),
+        WritePermit::NotRequired,
+        "nobody has answered yet"
+    );
     renew(&mut leases, "a", 10, 5);
-    assert_eq!(leases.leave(1), Leave::Free);
+    assert_eq!(leases.write_permit(1), WritePermit::NotRequired);
     renew(&mut leases, "b", 30, 5);
-    assert_eq!(leases.leave(1), Leave::Until(at(510)));
+    assert_eq!(leases.write_permit(1), WritePermit::Until(at(510)));
     renew(&mut leases, "c", 40, 5);
-    assert_eq!(leases.leave(1), Leave::Until(at(530)));
-    assert!(!leases.lacks(at(100), "a") && leases.lacks(at(600), "a"));
+    assert_eq!(leases.write_permit(1), WritePermit::Until(at(530)));
+    assert!(!leases.needs_lease_from(at(100), "a") && leases.needs_lease_from(at(600), "a"));
 }
 
 #[test]
@@ -54,9 +58,9 @@ fn one_sentinel_without_leases_makes_them_needless() {
         renew(&mut leases, sentinel, 10, 5);
     }
     leases.answered("c", at(10), (1, Claim::Applied(Epoch(5))), Answer::OFF);
-    assert_eq!(leases.leave(1), Leave::Free);
+    assert_eq!(leases.write_permit(1), WritePermit::NotRequired);
     leases.follow(&["a", "b"].map(str::to_owned));
-    assert_eq!(leases.leave(1), Leave::Until(at(510)));
+    assert_eq!(leases.write_permit(1), WritePermit::Until(at(510)));
 }
 
 #[test]
@@ -65,14 +69,18 @@ fn after_a_vote_leases_are_given_back_and_asked_for_anew() {
     for sentinel in ["a", "b", "c"] {
         renew(&mut leases, sentinel, 10, 5);
     }
-    leases.hear_vote(1, Epoch(6));
+    leases.record_vote(1, Epoch(6));
     assert_eq!(leases.to_stop().collect::<Vec<_>>(), [(1, Epoch(6))]);
     leases.stop(at(100), 1, Epoch(6));
     assert_eq!(leases.to_stop().count(), 0);
-    assert_eq!(leases.leave(1), Leave::Until(Time::ZERO));
+    assert_eq!(leases.write_permit(1), WritePermit::Until(Time::ZERO));
     let late = (1, Claim::Applied(Epoch(5)));
     leases.answered("a", at(90), late, answer(Verdict::Granted, 5));
-    assert_eq!(leases.leave(1), Leave::Until(Time::ZERO), "sent before");
+    assert_eq!(
+        leases.write_permit(1),
+        WritePermit::Until(Time::ZERO),
+        "sent before"
+    );
     assert_eq!(leases.claims(at(101), "a"), [(1, Claim::Fenced(Epoch(6)))]);
     renew(&mut leases, "a", 101, 6);
     assert_eq!(leases.claims(at(160), "a"), [(1, Claim::Applied(Epoch(5)))]);
@@ -99,7 +107,11 @@ fn the_first_write_to_another_master_is_said_once() {
     leases.answered("a", at(3), wrote, answer(Verdict::Refused, 6));
     assert_eq!(leases.claims(at(4), "a"), [applied(6)]);
     assert_eq!(leases.claims(at(4), "b"), [applied(6), wrote]);
-    assert_eq!(leases.leave(1), Leave::Free, "it says nothing of leases");
+    assert_eq!(
+        leases.write_permit(1),
+        WritePermit::NotRequired,
+        "it says nothing of leases"
+    );
 }
 
 #[test]
@@ -116,7 +128,11 @@ fn a_lost_connection_is_reported_to_each_sentinel_once() {
     leases.apply(1, Epoch(6));
     let claims = leases.claims(at(15), "b");
     assert_eq!(claims, [(1, Claim::Applied(Epoch(6)))], "of the old master");
-    assert_eq!(leases.leave(1), Leave::Free, "it says nothing of leases");
+    assert_eq!(
+        leases.write_permit(1),
+        WritePermit::NotRequired,
+        "it says nothing of leases"
+    );
 }
 
 fn require(leases: &mut Leases, now: u64, layout: &str) {
@@ -135,14 +151,18 @@ fn a_product_with_leases_never_writes_without_one() {
     let mut leases = Leases::default();
     require(&mut leases, 0, "1.1 leases");
     leases.apply(1, Epoch(5));
-    assert_eq!(leases.leave(1), Leave::Until(Time::ZERO), "no sentinels");
+    assert_eq!(
+        leases.write_permit(1),
+        WritePermit::Until(Time::ZERO),
+        "no sentinels"
+    );
     leases.follow(&["a", "b", "c"].map(str::to_owned));
     reply(&mut leases, "a", 10, Verdict::Granted);
     reply(&mut leases, "b", 10, Verdict::Off);
-    assert_eq!(leases.leave(1), Leave::Until(Time::ZERO));
-    assert!(leases.lacks(at(20), "b") && leases.is_fenced(at(20)));
+    assert_eq!(leases.write_permit(1), WritePermit::Until(Time::ZERO));
+    assert!(leases.needs_lease_from(at(20), "b") && leases.is_fenced(at(20)));
     reply(&mut leases, "c", 30, Verdict::Granted);
-    assert_eq!(leases.leave(1), Leave::Until(at(510)));
+    assert_eq!(leases.write_permit(1), WritePermit::Until(at(510)));
 }
 
 #[test]
@@ -155,7 +175,7 @@ fn switching_the_fence_on_keeps_the_running_lease_and_no_more() {
     for sentinel in ["a", "b"] {
         leases.answered(sentinel, at(90), late, answer(Verdict::Granted, 5));
     }
-    assert_eq!(leases.leave(1), Leave::Until(at(510)));
+    assert_eq!(leases.write_permit(1), WritePermit::Until(at(510)));
     assert!(!leases.is_fenced(at(509)) && leases.is_fenced(at(510)));
 }
 

@@ -68,11 +68,16 @@ impl Guard {
     }
 
     /// Creates the guard of a read-only port, such as one for metrics.
-    pub fn of_figures(password: &str) -> Self {
+    pub fn read_only(password: &str) -> Self {
         Self {
             guards_changes: false,
             ..Self::new(password, "")
         }
+    }
+
+    #[doc(hidden)]
+    pub fn of_figures(password: &str) -> Self {
+        Self::read_only(password)
     }
 
     /// Declares that the routes have their own login, which suppresses the warning about a missing
@@ -123,12 +128,12 @@ impl Guard {
                 return Err(Refusal::Password);
             }
         } else if !by_program {
-            self.judge_host(headers)?;
+            self.check_host(headers)?;
         }
         if reads || by_program {
             return Ok(());
         }
-        self.judge_origin(headers)
+        self.check_origin(headers)
     }
 
     fn is_known(&self, headers: &HeaderMap) -> bool {
@@ -138,7 +143,7 @@ impl Guard {
 
     /// Checks the `Host` header. A browser always sends the name of the site that it addresses, so
     /// a request without one is not from a browser.
-    fn judge_host(&self, headers: &HeaderMap) -> Result<(), Refusal> {
+    fn check_host(&self, headers: &HeaderMap) -> Result<(), Refusal> {
         for value in headers.get_all(header::HOST) {
             let authority = value.to_str().ok().filter(|text| !text.is_empty());
             let authority = authority.map(str::parse::<Authority>);
@@ -155,7 +160,7 @@ impl Guard {
     }
 
     /// Checks that a modifying request comes from a page of the same site, or from no page.
-    fn judge_origin(&self, headers: &HeaderMap) -> Result<(), Refusal> {
+    fn check_origin(&self, headers: &HeaderMap) -> Result<(), Refusal> {
         let Some(origin) = headers.get(header::ORIGIN) else {
             return Ok(());
         };
@@ -193,7 +198,7 @@ impl fmt::Debug for Guard {
 
 impl From<Router> for Guarded {
     fn from(router: Router) -> Self {
-        Guard::of_figures("").over(router)
+        Guard::read_only("").over(router)
     }
 }
 

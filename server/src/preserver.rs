@@ -31,9 +31,9 @@ pub(crate) fn spawn(state_dir: &Path) -> anyhow::Result<()> {
         command.arg(state_dir).env_clear();
         command.stdin(Stdio::null()).stdout(Stdio::null()).spawn()
     };
-    let keeper = start().context("start the process that keeps the data files")?;
+    let preserver = start().context("start the process that keeps the data files")?;
     // The helper exits with this process.
-    drop(keeper);
+    drop(preserver);
     Ok(())
 }
 
