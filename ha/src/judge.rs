@@ -149,7 +149,7 @@ impl Judge {
         if dead.len() > 1 && dead.len() * 2 > all {
             why_not.push(format!(
                 "{} of {all} masters stopped answering at once, probably a network fault at the \
-                 dashboard: check it, or promote by hand",
+                 dashboard: check it, or promote manually",
                 dead.len()
             ));
             return None;
@@ -176,7 +176,7 @@ impl Judge {
     ) -> Result<String, String> {
         let master = group.servers.first().ok_or("the group has no server")?;
         if group.promoting.state != ActionState::Nothing {
-            return Err("a promotion is under way".to_owned());
+            return Err("a promotion is in progress".to_owned());
         }
         if probed.get(&master.addr) != Some(&false) {
             return Err(format!(
@@ -207,7 +207,7 @@ impl Judge {
         match self.history.wait(now, &act(&candidate), self.interval) {
             None => Ok(candidate),
             Some(left) => Err(format!(
-                "a promotion of {candidate} failed a moment ago: next try in {} s",
+                "a promotion of {candidate} failed recently: retrying in {} s",
                 left.as_secs() + 1
             )),
         }
@@ -241,7 +241,7 @@ impl Judge {
                 let left = self.history.wait(now, &act, self.interval)?;
                 let seconds = left.as_secs() + 1;
                 Some(format!(
-                    "its last sync action is recent: next try in {seconds} s"
+                    "its last sync action is recent: retrying in {seconds} s"
                 ))
             });
             match objection {
@@ -260,13 +260,13 @@ impl Judge {
     fn objection(&self, stats: &Stats, group: &Group, addr: &str) -> Option<String> {
         let server = group.servers.iter().find(|server| server.addr == addr)?;
         if group.promoting.state != ActionState::Nothing {
-            return Some("a promotion is under way".to_owned());
+            return Some("a promotion is in progress".to_owned());
         }
         if matches!(
             server.action.state,
             ActionState::Pending | ActionState::Syncing
         ) {
-            return Some("a sync action is under way".to_owned());
+            return Some("a sync action is in progress".to_owned());
         }
         if !group
             .servers

@@ -46,12 +46,12 @@ impl Counters {
             ("looks_failed", "Polls that failed", &counters.polls_failed),
             (
                 "acts",
-                "Orders that the dashboard carried out",
+                "Requests that the dashboard executed",
                 &counters.acts,
             ),
             (
                 "acts_failed",
-                "Orders that it refused or did not answer",
+                "Requests that the dashboard refused or did not answer",
                 &counters.acts_failed,
             ),
         ]);

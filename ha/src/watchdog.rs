@@ -101,7 +101,7 @@ fn node_path(text: &str) -> anyhow::Result<String> {
     let names = path.strip_prefix('/').unwrap_or_default();
     ensure!(
         names.split('/').all(is_name),
-        "`{text}` is no set in ZooKeeper: expected a path like /redis/cluster/NAME/redis-0000"
+        "`{text}` is not a ZooKeeper set: expected a path like /redis/cluster/NAME/redis-0000"
     );
     Ok(path.to_owned())
 }

@@ -28,7 +28,7 @@ pub struct Arguments {
 
 /// The text of `--help`.
 pub const HELP: &str = "\
-Starts a stock Redis or Valkey server in the role that the sentinels have for it
+Starts a stock Redis or Valkey server in the role that the sentinels assign to it
 
 Usage: codis-server-start FILE [options]
 
@@ -43,12 +43,12 @@ Options:
   -h, --help        print this help
 
 Environment:
-  CODIS_SENTINELS           addresses of all sentinels, with commas; without it the server starts
-                            at once in its last role
+  CODIS_SENTINELS           comma-separated addresses of all sentinels; if unset, the server
+                            starts immediately in its last role
   CODIS_SENTINEL_AUTH       password of the sentinels
   CODIS_SENTINEL_AUTH_FILE  or the file that holds it
   CODIS_SENTINEL_AUTH_USER  ACL user at the sentinels (default: the default user)
-  CODIS_SENTINEL_WAIT       seconds to wait for most sentinels, 0 to 3600 (default: 30)
+  CODIS_SENTINEL_WAIT       seconds to wait for a majority, 0 to 3600 (default: 30)
   CODIS_SERVER_PROGRAM      the server (default: redis-server or valkey-server in PATH)
 ";
 

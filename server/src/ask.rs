@@ -59,7 +59,7 @@ pub struct Starting<'a> {
 /// Asks until the role is decided, or the time is over.
 pub async fn settle(question: &Question, server: &Starting<'_>) -> Settled {
     let (before, begun) = (server.before, Instant::now());
-    sign_of_life("asks the sentinels who is master");
+    sign_of_life("asking the sentinels for the master");
     loop {
         let round = Instant::now();
         let (answers, failures) = ask_all(question).await;
@@ -105,9 +105,9 @@ pub async fn settle(question: &Question, server: &Starting<'_>) -> Settled {
         let left = question.wait.saturating_sub(begun.elapsed());
         let (last, seconds) = (&before.role, left.as_secs_f64().ceil());
         let status = if awaits_member(&facts).is_some() {
-            format!("{missing}; waits without a limit (see codis-admin --group-status)")
+            format!("{missing}; waiting indefinitely (see codis-admin --group-status)")
         } else if facts.has_data {
-            format!("{missing}; asks again for {seconds} s, then starts as {last}")
+            format!("{missing}; retrying for {seconds} s, then starting as {last}")
         } else {
             format!(
                 "{missing}. This server has no data, and as master it would empty its replicas. \

@@ -130,12 +130,13 @@ pub fn decide(
     let needed = sentinels / 2 + 1;
     let answered = answers.len();
     if !is_majority(sentinels, answers) {
-        let counts = format!("{answered} of {sentinels} sentinels answered, {needed} must");
+        let counts = format!("{answered} of {sentinels} sentinels answered, {needed} required");
         return Decision::AskAgain(counts);
     }
     let groups = by_name(answers);
     let Some((name, listed)) = group_of(&groups, own, before) else {
-        let reason = format!("no group of {answered} sentinels has this server");
+        let reason =
+            format!("this server is in no group at the {answered} sentinels that answered");
         return start(before.role.clone(), None, reason);
     };
     let failing_over = listed.iter().any(|group| group.failing_over);
@@ -153,7 +154,7 @@ pub fn decide(
         ));
     }
     if epoch == Epoch::ZERO && before.is_saved && before.role != Role::Master {
-        let reason = format!("{named}, but no election made it one, and it was a replica");
+        let reason = format!("{named}, but it was never elected, and this server was a replica");
         return start(before.role.clone(), Some(name), reason);
     }
     start(Role::Master, Some(name), named)

@@ -96,7 +96,7 @@ impl Operator {
             };
             let Some(words) = lex::split_text(text) else {
                 bail!(
-                    "{}: a quote is not closed, or not followed by a blank",
+                    "{}: a quote is not closed, or not followed by a space",
                     line.place()
                 );
             };
@@ -219,7 +219,7 @@ impl Operator {
         let kept = self.lines.iter().filter(|line| !is_role(line));
         let kept: String = kept.map(|line| format!("{}\n", line.text)).collect();
         let file = self.file.display();
-        format!("# The text of {file} stands here without its replicaof.\n{kept}")
+        format!("# The text of {file} is included here without its replicaof.\n{kept}")
     }
 
     /// Checks that [`Self::lines_for`] can pass on every line unchanged.
@@ -243,14 +243,14 @@ impl Operator {
         let file = self.file.to_string_lossy();
         let reason = match &self.marked {
             Some(marked) => format!("{} has a byte order mark or is in UTF-16", marked.display()),
-            None if file.contains(WILDCARDS) => "`include` takes its path for a pattern".to_owned(),
+            None if file.contains(WILDCARDS) => "`include` treats its path as a pattern".to_owned(),
             None => {
                 let options: String = self.lines.iter().filter(from_options).map(text).collect();
                 return format!("include {}\n{options}", lex::quote(&file));
             }
         };
         let all: String = self.lines.iter().map(text).collect();
-        format!("# The text of {file} stands here, since {reason}.\n{all}")
+        format!("# The text of {file} is included here, because {reason}.\n{all}")
     }
 }
 

@@ -31,7 +31,7 @@ pub(crate) fn spawn(state_dir: &Path) -> anyhow::Result<()> {
         command.arg(state_dir).env_clear();
         command.stdin(Stdio::null()).stdout(Stdio::null()).spawn()
     };
-    let preserver = start().context("start the process that keeps the data files")?;
+    let preserver = start().context("start the process that preserves the data files")?;
     // The helper exits with this process.
     drop(preserver);
     Ok(())
@@ -42,7 +42,7 @@ pub(crate) fn run(server: &str, state_dir: &Path) -> anyhow::Result<Infallible> 
     let _log = telemetry::init(telemetry::Options::default())?;
     set_parent_process_death_signal(Some(Signal::KILL))?;
     let parent = std::os::unix::process::parent_id();
-    ensure!(parent.to_string() == server, "the server has ended");
+    ensure!(parent.to_string() == server, "the server has exited");
     let operator = Operator::read(&State::open(state_dir)?.file(), "")?;
     DataFiles::find(&operator, state_dir)?.release()?;
     let mut failures = 0_u32;
@@ -69,7 +69,7 @@ fn check(operator: &Operator, state_dir: &Path) -> anyhow::Result<()> {
         saved.is_ok_and(|saved| saved.role == Role::Master)
     };
     let held = DataFiles::find(operator, state_dir)?.hold(is_master);
-    if let Some(set) = held.context("link them")? {
+    if let Some(set) = held.context("create hard links")? {
         let set = set.display();
         tracing::info!("the files that this server had as master are kept in {set}");
     }

@@ -139,7 +139,7 @@ fn open_state(dir: &Path, operator: &Operator) -> anyhow::Result<State> {
         !std::path::absolute(dir)?
             .to_string_lossy()
             .contains(WILDCARDS),
-        "the server would take the path {} for a pattern, and ignore its settings: name a \
+        "the server would treat the path {} as a pattern, and ignore its settings: name a \
          directory without `*`, `?` and `[` with --state-dir",
         dir.display()
     );
@@ -214,7 +214,7 @@ fn question() -> anyhow::Result<Option<Question>> {
         sentinels.insert(addr.to_string());
     }
     if sentinels.is_empty() {
-        bail!("{SENTINELS}={listed}: expected addresses with commas, such as 10.0.10.23:26379");
+        bail!("{SENTINELS}={listed}: expected comma-separated addresses, such as 10.0.10.23:26379");
     }
     let login = Login {
         user: variable(SENTINEL_AUTH_USER)?.unwrap_or_default(),

@@ -84,7 +84,7 @@ impl State {
     pub fn open(dir: &Path) -> anyhow::Result<Self> {
         let mut builder = DirBuilder::new();
         let made = builder.recursive(true).mode(0o750).create(dir);
-        made.with_context(|| format!("make the state directory {}", dir.display()))?;
+        made.with_context(|| format!("create the state directory {}", dir.display()))?;
         let file = choose_file(dir)?;
         let last = match fs::exists(&file) {
             Ok(false) => None,

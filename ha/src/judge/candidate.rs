@@ -112,7 +112,7 @@ fn unfit(
         && !lineage.is_empty()
         && lineage != known
     {
-        return Some("has another replication history than the master".to_owned());
+        return Some("has a different replication history than the master".to_owned());
     }
     if text(polled, "master_link_status") == "up" {
         return None;

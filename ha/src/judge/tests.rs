@@ -297,7 +297,7 @@ fn many_dead_masters_at_once_are_the_network() {
 fn a_group_that_is_promoting_is_left_to_the_dashboard() {
     let promoting =
         |bed: &mut Bed| bed.stats.group.models[0].promoting.state = ActionState::Prepared;
-    against(promoting, "a promotion is under way");
+    against(promoting, "a promotion is in progress");
 }
 
 #[test]

@@ -447,8 +447,8 @@ impl Duty {
         };
         let Some((_, best, _)) = heirs.into_iter().max_by_key(rank) else {
             *why_not = Some(format!(
-                "no replica was in step with master {} when it ended: start that server, or lose \
-                 its last writes with REPLICAOF NO ONE on the replica that shall lead",
+                "no replica was in sync with master {} when it stopped: start that server, or \
+                 run REPLICAOF NO ONE on the replica to promote and lose the last writes",
                 record.master
             ));
             return None;

@@ -94,7 +94,7 @@ impl Settings {
             };
             if let Some((before, _)) = values.insert(*known, (at, value)) {
                 return Err(format!(
-                    "{known} is in line {before} and in line {at}: remove one"
+                    "{known} is set in line {before} and in line {at}: remove one"
                 ));
             }
         }
@@ -162,7 +162,7 @@ fn plain(value: &str) -> Result<String, String> {
             .ok_or_else(|| format!("{value}: the closing quote is missing"))?;
         let behind = behind.trim_start();
         if !behind.is_empty() && !behind.starts_with(['#', ';']) {
-            return Err(format!("`{behind}` behind the closing quote"));
+            return Err(format!("unexpected `{behind}` after the closing quote"));
         }
         return Ok(inner.trim().to_owned());
     }

@@ -112,7 +112,8 @@ impl Place {
             Ok(_) => {
                 tracing::warn!(
                     path = self.path,
-                    "made the node of the set with the weight 0-2047: set the range of this set"
+                    "created the node of the set with weight 0-2047: configure the range of this \
+                     set"
                 );
                 Ok(())
             }

@@ -65,7 +65,7 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
     let metrics = Metrics::new("ha");
     let (acts, acts_failed) = (Counter::default(), Counter::default());
     metrics.counters([
-        ("acts", "Changes that were carried out", &acts),
+        ("acts", "Changes that were applied", &acts),
         ("acts_failed", "Changes that failed", &acts_failed),
     ]);
     if let Some(listen) = &options.listen {
@@ -94,7 +94,7 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
         acts_failed,
     };
     if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
-        tracing::warn!("cannot report to systemd: {error}");
+        tracing::warn!("cannot notify systemd: {error}");
     }
     tokio::select! {
         () = shutdown.requested() => {}
@@ -164,7 +164,7 @@ impl Watchdog {
                 self.acts_failed.inc();
                 let trouble = format!("{error:#}");
                 if self.trouble.as_ref() != Some(&trouble) {
-                    tracing::error!(?act, "failed, tried again: {trouble}");
+                    tracing::error!(?act, "failed, retrying: {trouble}");
                 }
                 self.trouble = Some(trouble);
                 tokio::time::sleep(PERIOD).await;
@@ -200,7 +200,7 @@ impl Watchdog {
         if let Some(reading) = self.reader.last()
             && let Err(error) = self.reader.withdraw(&reading).await
         {
-            tracing::warn!("the node of the server goes after sessionTimeout: {error}");
+            tracing::warn!("the server's node expires after sessionTimeout: {error}");
         }
     }
 }

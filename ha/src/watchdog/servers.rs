@@ -89,7 +89,10 @@ impl Servers {
         let mut server = self.point(addr, master).await?;
         let kept: Result<String, _> = server.call(redis::cmd("CONFIG").arg("REWRITE")).await;
         if let Err(error) = kept {
-            tracing::debug!(server = addr, "role not kept in the settings file: {error}");
+            tracing::debug!(
+                server = addr,
+                "role not saved in the settings file: {error}"
+            );
         }
         Ok(())
     }

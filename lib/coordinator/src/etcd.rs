@@ -42,7 +42,7 @@ pub(super) const BACKEND: Backend = Backend {
         flag: "etcd-auth",
         alias: "etcd_auth",
         help: "user:password for etcd; visible in `ps`, so prefer CODIS_ETCD_AUTH, or \
-               CODIS_ETCD_AUTH_FILE with the name of a file",
+               CODIS_ETCD_AUTH_FILE with a file name",
         secret: Secret::of("CODIS_ETCD_AUTH"),
     }),
     has_sessions: true,

@@ -289,7 +289,7 @@ fn gone() -> Error {
     Error::Io {
         operation: "enter",
         file: PathBuf::new(),
-        source: std::io::Error::other("the thread of the store has ended"),
+        source: std::io::Error::other("the store's thread has exited"),
     }
 }
 

@@ -38,7 +38,7 @@ pub(super) const BACKEND: Backend = Backend {
         flag: "zookeeper-auth",
         alias: "zookeeper_auth",
         help: "user:password for ZooKeeper; visible in `ps`, so prefer CODIS_ZOOKEEPER_AUTH, or \
-               CODIS_ZOOKEEPER_AUTH_FILE with the name of a file",
+               CODIS_ZOOKEEPER_AUTH_FILE with a file name",
         secret: Secret::of("CODIS_ZOOKEEPER_AUTH"),
     }),
     has_sessions: true,

@@ -21,12 +21,12 @@ pub struct TimeSpan(i64);
 
 /// Text that is not a size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("invalid bytesize: expected a number with b, kb, mb, gb, tb, pb or nothing, as in 1.5mb")]
+#[error("invalid bytesize: expected a number with b, kb, mb, gb, tb, pb or no unit, as in 1.5mb")]
 pub struct InvalidByteSize;
 
 /// Text that is not a span of time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("invalid timesize: expected a number with ns, us, ms, s, m, h or nothing, as in 1.5s")]
+#[error("invalid timesize: expected a number with ns, us, ms, s, m, h or no unit, as in 1.5s")]
 pub struct InvalidTimeSpan;
 
 /// Units from large to small; the first name is the one that is shown.
@@ -167,7 +167,7 @@ impl<'de> Deserialize<'de> for ByteSize {
 impl<'de> Deserialize<'de> for TimeSpan {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let reader = Reader {
-            expected: "a span of time as text, or a number of seconds",
+            expected: "a duration as text, or a number of seconds",
             read: str::parse,
             whole: |number| number.checked_mul(NANOS_PER_SECOND).map(Self),
         };

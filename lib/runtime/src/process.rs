@@ -23,7 +23,7 @@ impl Sample {
     pub fn take() -> io::Result<Self> {
         let stat = fs::read_to_string("/proc/self/stat")?;
         let raw =
-            parse(&stat).ok_or_else(|| io::Error::other("unknown form of /proc/self/stat"))?;
+            parse(&stat).ok_or_else(|| io::Error::other("unexpected format of /proc/self/stat"))?;
         let at = Instant::now();
         Ok(Self { at, raw })
     }

@@ -44,7 +44,7 @@ impl Shutdown {
             loop {
                 let name = signals::name(signals.next().await);
                 if watched.is_requested() {
-                    tracing::warn!(signal = name, "second stop signal, exiting at once");
+                    tracing::warn!(signal = name, "second stop signal, exiting immediately");
                     process::exit(EXIT_CUT_SHORT);
                 }
                 watched.request(name);

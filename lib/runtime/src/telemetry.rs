@@ -49,7 +49,7 @@ pub enum Error {
         source: io::Error,
     },
     /// Logging is started once a process.
-    #[error("logging has been started already")]
+    #[error("logging has already been started")]
     Started,
 }
 
@@ -153,7 +153,7 @@ fn log_panics() {
     let shown = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
         let place = info.location().map(ToString::to_string).unwrap_or_default();
-        let text = info.payload_as_str().unwrap_or("without a text");
+        let text = info.payload_as_str().unwrap_or("no message");
         tracing::error!(place, "panic: {text}");
         shown(info);
     }));

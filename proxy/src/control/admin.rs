@@ -29,8 +29,8 @@ type Api = State<Arc<Control>>;
 type Answer = Result<Response, ApiError>;
 
 /// The response below `/debug`, where Codis 3.2 serves the Go profiler.
-const NO_PROFILER: &str = "no profiler here: run `perf record -g -p PID` on the host, \
-                           see /metrics for figures\n";
+const NO_PROFILER: &str = "no profiler is built in: run `perf record -g -p PID` on the host, \
+                           or see /metrics\n";
 /// The default number of slow log entries to return.
 const SLOW_SHOWN: usize = 128;
 

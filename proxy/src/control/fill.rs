@@ -121,7 +121,7 @@ impl Control {
         tracing::warn!(
             slots = slots.len(),
             ?limit,
-            "requests in flight did not end in time: aborted, so that their slots can change"
+            "requests in flight did not finish in time: aborted, so that their slots can change"
         );
         let version = {
             let mut routes = self.route_state();

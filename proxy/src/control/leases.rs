@@ -303,7 +303,7 @@ impl Control {
         loop {
             events.mark_unchanged();
             if let Some(epoch) = self.leases.vote(group).filter(|_| is_quiet) {
-                tracing::info!(group, %epoch, is_down, "writes stopped: a new master is elected");
+                tracing::info!(group, %epoch, is_down, "writes stopped for a master election");
                 self.leases.release(group, epoch);
             }
             // Reads need no lease.
@@ -312,7 +312,7 @@ impl Control {
             }
         }
         let (is_leased, after) = (self.leases.may_write(group), began.elapsed());
-        tracing::info!(group, is_leased, ?after, "requests of the group go on");
+        tracing::info!(group, is_leased, ?after, "resumed requests for the group");
         self.leases.state().stopped.remove(&group);
         let mut routes = self.route_state();
         if routes.resume(group) {

@@ -205,7 +205,7 @@ fn commands(out: &mut DescriptorEncoder<'_>, metrics: &Metrics) -> Encoded {
         let seconds = sums[1] as f64 / 1e6;
         ([("command", name)], ConstCounter::new(seconds))
     });
-    let help = "Seconds from decoding to reply, summed";
+    let help = "Total seconds from decoding to reply";
     family(out, "command_seconds", help, kind, seconds)?;
     let help = "Requests that failed in the proxy";
     family(out, "command_fails", help, kind, rows(2))?;
@@ -334,8 +334,7 @@ fn leases(out: &mut DescriptorEncoder<'_>, control: &Control) -> Encoded {
         let holds = u64::from(word == "held");
         ([("group", group.as_str())], gauge(holds))
     });
-    let help =
-        "1 if the sentinels permit writes to the master of the group; only if they are asked";
+    let help = "1 if the proxy holds a write lease for the group; only for groups that use leases";
     family(out, "group_lease", help, MetricType::Gauge, rows)
 }
 

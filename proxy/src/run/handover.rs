@@ -245,7 +245,7 @@ impl Offer {
             send_fds(&stream, &fds)?;
             (&stream).write_all(&state)?;
             let line = read_line(&stream)?;
-            ensure!(line == READY, "the new proxy did not start to serve");
+            ensure!(line == READY, "the new proxy did not start serving");
             Ok(stream)
         });
         Ok((given.await??, peer.pid().unwrap_or_default()))

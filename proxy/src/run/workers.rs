@@ -169,7 +169,7 @@ async fn spawn_worker(
         .context("start a worker thread")?;
     started
         .await
-        .context("worker thread ended during its start")??;
+        .context("worker thread exited during startup")??;
     Ok(thread)
 }
 

@@ -43,10 +43,10 @@ fn the_highest_epoch_of_a_majority_counts() {
     let new = vec![group("g", 5, 2, &[1, 3])];
     let before = was(Role::Master);
     let few = told(3, std::slice::from_ref(&new), &before);
-    assert_eq!(few, "? 1 of 3 sentinels answered, 2 must");
+    assert_eq!(few, "? 1 of 3 sentinels answered, 2 required");
     assert_eq!(
         told(4, &[old.clone(), new.clone()], &before),
-        "? 2 of 4 sentinels answered, 3 must"
+        "? 2 of 4 sentinels answered, 3 required"
     );
     assert_eq!(
         told(3, &[old.clone(), new.clone()], &before),

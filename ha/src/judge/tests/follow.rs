@@ -55,13 +55,13 @@ fn data_that_is_not_known_to_be_of_the_group_is_kept() {
 fn doubts_keep_a_stray_where_it_is() {
     type Change = fn(&mut Bed);
     let changes: &[(&str, Change)] = &[
-        ("a promotion is under way", |bed| {
+        ("a promotion is in progress", |bed| {
             bed.stats.group.models[0].promoting.state = ActionState::Preparing;
         }),
-        ("a sync action is under way", |bed| {
+        ("a sync action is in progress", |bed| {
             bed.server(0, 2).action.state = ActionState::Pending
         }),
-        ("a sync action is under way", |bed| {
+        ("a sync action is in progress", |bed| {
             bed.server(0, 2).action.state = ActionState::Syncing
         }),
         ("does not answer as a master", |bed| {

@@ -141,13 +141,13 @@ impl Lease {
                 Err("its lease expired".to_owned())
             }
             Ok(Err(error)) if Instant::now() >= self.until => {
-                Err(format!("its lease of {:?} ran out: {error}", self.span))
+                Err(format!("its lease of {:?} expired: {error}", self.span))
             }
             Ok(Err(error)) => {
                 tracing::debug!(%error, "lease not renewed");
                 Ok(())
             }
-            Err(_) => Err(format!("its lease of {:?} ran out", self.span)),
+            Err(_) => Err(format!("its lease of {:?} expired", self.span)),
         }
     }
 

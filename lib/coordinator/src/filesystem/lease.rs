@@ -219,13 +219,13 @@ impl Own {
             }
             Ok(Ok(Err(lost))) => Err(lost),
             Ok(Err(error)) if Instant::now() >= self.until => {
-                Err(format!("its lease of {lease:?} ran out: {error}"))
+                Err(format!("its lease of {lease:?} expired: {error}"))
             }
             Ok(Err(error)) => {
                 tracing::debug!(%error, "lease not renewed");
                 Ok(None)
             }
-            Err(_) => Err(format!("its lease of {lease:?} ran out")),
+            Err(_) => Err(format!("its lease of {lease:?} expired")),
         }
     }
 

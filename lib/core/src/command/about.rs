@@ -49,13 +49,13 @@ pub fn describe<A: Args + ?Sized>(args: &A) -> Value {
 const HELP: [&str; 9] = [
     "COMMAND [<subcommand> [<arg> ...]]. Without one: all commands that the proxy supports.",
     "COUNT",
-    "    Their number.",
+    "    The number of commands.",
     "DOCS [<name> ...]",
     "    How the proxy handles them.",
     "GETKEYS <name> [<arg> ...]",
-    "    The keys of a whole command.",
+    "    The keys of a full command.",
     "INFO [<name> ...], LIST",
-    "    Their number of arguments, flags and keys; their names.",
+    "    Their arity, flags and keys; their names.",
 ];
 
 fn listed() -> impl Iterator<Item = &'static Row> {

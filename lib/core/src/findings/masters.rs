@@ -210,7 +210,7 @@ fn memory(gid: u32, addr: &str, info: Info<'_>) -> Option<Symptom> {
     let full = |severity| Symptom::new(severity, Code::MemoryFull, addr).group(gid);
     let raise = |symptom: Symptom| {
         symptom
-            .advice("Raise the limit, or move slots to other groups.")
+            .advice("Raise the limit, or migrate slots to other groups.")
             .redis_cli(addr, "CONFIG SET maxmemory BYTES")
     };
     let percent = |part: u64, whole: u64| part.saturating_mul(100).checked_div(whole);
@@ -240,7 +240,7 @@ fn memory(gid: u32, addr: &str, info: Info<'_>) -> Option<Symptom> {
                     "Master {addr} uses {percent} % of the memory of its host."
                 ))
                 .effect("The kernel may kill it.")
-                .advice("Move slots to other groups.")
+                .advice("Migrate slots to other groups.")
                 .admin(format!(
                     "--slot-action --create-some --gid-from={gid} --gid-to=GROUP --num-slots=COUNT"
                 )),

@@ -145,8 +145,10 @@ fn behind(seen: &Observed<'_>, proxy: &Proxy, figures: &ProxyStats) -> Option<Sy
     let error = &seen.stats.proxy.stats.get(&proxy.token)?.slots_error;
     (!error.is_empty() || figures.sentinels.switched).then(|| {
         let symptom = Symptom::new(Warning, Code::ProxyBehind, addr)
-            .summary(format!("Proxy {addr} has other routes than the dashboard."))
-            .effect("Its clients may get errors for slots that have moved.");
+            .summary(format!(
+                "Proxy {addr} has different routes than the dashboard."
+            ))
+            .effect("Its clients may get errors for slots that have migrated.");
         reinit(symptom, proxy).detail(error).needs_new_poll()
     })
 }
@@ -168,15 +170,15 @@ fn unfollowing(addr: &str, figures: &ProxyStats) -> Option<Symptom> {
 }
 
 fn not_fenced(addr: &str) -> Symptom {
-    let text = "a slot move waits for this proxy while it is unreachable: upgrade it, or check in \
-                its log that it can write its ha_cache";
+    let text = "a migration waits for this proxy while it is unreachable: upgrade it, or check \
+                in its log that it can write its ha_cache";
     let problem = Problem {
         proxy: addr.to_owned(),
         ..Problem::new(Problem::NOT_FENCED, "old-proxy", 0, text)
     };
     Symptom::new(Warning, Code::ProxyNotFenced, addr)
         .summary(format!("The slot fence does not cover proxy {addr}."))
-        .effect("A migration of slots waits for it while it is unreachable.")
+        .effect("A slot migration waits for it while it is unreachable.")
         .advice("Upgrade it, or check in its log that it can write its ha_cache.")
         .with_problem(problem)
         .needs_new_poll()

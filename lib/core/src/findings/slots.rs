@@ -78,9 +78,10 @@ fn migrations(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
     let error = error.or(section.progress.status.strip_prefix("[ERROR] "));
     out.extend(error.filter(|_| count > 0).map(|error| {
         Symptom::new(Warning, Code::MigrationFails, "")
-            .summary("A migration of slots makes no progress.")
+            .summary("A slot migration is making no progress.")
             .effect(
-                "The slots stay where they are. Requests for a slot that is half moved may fail.",
+                "The slots stay where they are. Requests for a slot that is partly migrated may \
+                 fail.",
             )
             .advice("Remove the cause that the detail names, or cancel the migration.")
             .admin("slots list")
@@ -92,7 +93,7 @@ fn migrations(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
         out.push(
             Symptom::new(Critical, Code::CopyInDoubt, "")
                 .summary(format!(
-                    "The new owners of {count} moved slots may lack their keys."
+                    "The new owners of {count} migrated slots may be missing keys."
                 ))
                 .effect("Clients may miss keys that the old owners still have.")
                 .advice("The errors under slot_action name the choices.")

@@ -356,7 +356,7 @@ fn out_of_range<T: Display>(value: impl Display, range: &impl RangeBounds<T>) ->
         }
         (Bound::Unbounded, Bound::Included(max)) => format!("at most {max}"),
         (Bound::Unbounded, Bound::Excluded(max)) => format!("less than {max}"),
-        (Bound::Unbounded, Bound::Unbounded) => "a value that fits".to_owned(),
+        (Bound::Unbounded, Bound::Unbounded) => "a value within the range of its type".to_owned(),
     };
     format!("{value} is out of range, expected {expected}")
 }

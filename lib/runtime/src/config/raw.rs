@@ -32,7 +32,7 @@ impl Raw {
         let value = match value {
             DeValue::String(text) => Value::String(text.clone().into_owned()),
             DeValue::Integer(number) => i64::from_str_radix(number.as_str(), number.radix())
-                .map_or(Value::Other("too large integer"), Value::Integer),
+                .map_or(Value::Other("integer that is too large"), Value::Integer),
             DeValue::Float(number) => {
                 (number.as_str().parse()).map_or(Value::Other("float"), Value::Float)
             }

@@ -99,7 +99,7 @@ pub enum ForwardError {
         reason: String,
     },
     /// The connection broke before the answer: the request may have been carried out.
-    #[error("no answer from {to}: {reason}; the request may have been carried out")]
+    #[error("no answer from {to}: {reason}; the request may have been executed")]
     Broken {
         /// The server.
         to: String,

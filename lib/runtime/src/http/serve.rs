@@ -58,7 +58,7 @@ pub async fn serve(
     let router = app(guarded);
     let permits = Permits::new(CONNECTIONS_MAX);
     let graceful = GracefulShutdown::new();
-    tracing::info!(%addr, "http server listens");
+    tracing::info!(%addr, "http server listening");
     let accepting = async {
         loop {
             match listener.accept().await {

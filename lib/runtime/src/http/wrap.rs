@@ -129,6 +129,6 @@ fn panic_text(panic: &(dyn Any + Send)) -> &str {
     match (panic.downcast_ref::<&str>(), panic.downcast_ref::<String>()) {
         (Some(text), _) => text,
         (_, Some(text)) => text,
-        (None, None) => "without a text",
+        (None, None) => "no message",
     }
 }

@@ -159,7 +159,7 @@ impl Connection {
     }
 
     fn odd(&self, question: &str) -> Error {
-        self.broken(&format!("{question} has an answer of the wrong type"))
+        self.broken(&format!("unexpected reply type for {question}"))
     }
 }
 

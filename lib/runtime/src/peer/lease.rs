@@ -61,7 +61,7 @@ impl Peer {
         let answers = answers.filter(|answers| answers.len() == claims.len());
         answers.ok_or_else(|| Error::Broken {
             addr: self.addr.clone(),
-            reason: "a reply to SENTINEL LEASE that makes no sense".to_owned(),
+            reason: "an invalid reply to SENTINEL LEASE".to_owned(),
         })
     }
 

@@ -37,7 +37,7 @@ pub(super) fn encode(
         ),
         (
             "held_bytes",
-            "Requests that wait for a server that is gone",
+            "Requests waiting for an unreachable server",
             control.metrics.sum(|c| &c.held_bytes) as usize,
         ),
         (
@@ -52,7 +52,7 @@ pub(super) fn encode(
     let ports = control.shared.started();
     let oldest = ports.map(|port| port.counters.held_micros.get()).max();
     let oldest = Duration::from_micros(oldest.unwrap_or(0)).as_secs_f64();
-    let help = "Time that the oldest waiting request has waited";
+    let help = "Age of the oldest waiting request";
     put(
         encoder,
         "held_oldest_seconds",

@@ -27,12 +27,12 @@ pub(super) fn encode(
         ),
         (
             "migrate_moves",
-            "Commands sent to move a key that a request of a migrating slot needs",
+            "Commands sent to migrate a key that a request for a migrating slot needs",
             metrics.sum(|c| &c.migrate_moves),
         ),
         (
             "migrate_waits",
-            "Times that a request waited because its key was being moved",
+            "Times that a request waited because its key was being migrated",
             metrics.sum(|c| &c.migrate_waits),
         ),
     ];

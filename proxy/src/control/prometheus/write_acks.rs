@@ -15,9 +15,9 @@ pub(super) fn encode(control: &Control, out: &mut DescriptorEncoder<'_>) -> Resu
     let help = "Replicas that must have a write, proxy_write_ack";
     put(out, "write_ack_replicas", help, &gauge(needed))?;
     let waiting = metrics.sum(|c| &c.ack_waiting);
-    let help = "Writes that the master has answered and that wait for replicas";
+    let help = "Writes that the master has answered and that are waiting for replicas";
     put(out, "write_ack_waiting", help, &gauge(waiting))?;
-    let help = "Time that writes waited for replicas, summed";
+    let help = "Total time that writes waited for replicas";
     let waited = ConstCounter::new(metrics.sum(|c| &c.ack_micros) as f64 / 1e6);
     put(out, "write_ack_seconds", help, &waited)
 }

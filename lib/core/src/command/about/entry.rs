@@ -66,17 +66,15 @@ pub(super) fn docs_named(row: &'static Row, name: String) -> (Value, Value) {
 
 fn summary(row: &Row) -> &'static str {
     match (row.handling, row.access) {
-        (Handling::Forward, Access::Read) => {
-            "Reads on a replica or the master of the slot of its key"
-        }
-        (Handling::Forward, Access::ReadMaster) => "Reads on the master of the slot of its key",
-        (Handling::Forward, Access::Write) => "Runs on the master of the slot of its key",
+        (Handling::Forward, Access::Read) => "Reads from a replica or the master of its key's slot",
+        (Handling::Forward, Access::ReadMaster) => "Reads from the master of its key's slot",
+        (Handling::Forward, Access::Write) => "Runs on the master of its key's slot",
         // All sub-commands of a command are handled alike.
         (Handling::Parts(Parts(parts)), _) => parts.first().map_or("Refused", summary),
-        (Handling::Unblocked, _) => "Runs on the server of its keys, and never waits for data",
-        (Handling::Split(_), _) => "Runs on all servers that its keys are on",
+        (Handling::Unblocked, _) => "Runs on the server that has its keys, and never blocks",
+        (Handling::Split(_), _) => "Runs on every server that has some of its keys",
         (Handling::Special(Special::Script(_)), _) => "Runs on every master",
-        (Handling::Special(_), _) => "Runs on the server whose address is given, or on any",
+        (Handling::Special(_), _) => "Runs on the server at the given address, or on any server",
         (Handling::Local(_), _) => "Answered by the proxy",
         (Handling::Refuse, _) => "Refused",
     }
