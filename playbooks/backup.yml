@@ -11,7 +11,7 @@
     - name: Check that the dashboard answers
       codis_groups: {require: nothing, seconds: 10, env: "{{ codis_environment }}"}
 
-    - name: Make the folder
+    - name: Create the folder
       ansible.builtin.file:
         path: "{{ codis_backup_folder }}"
         state: directory
@@ -19,7 +19,7 @@
       delegate_to: localhost
       become: false
 
-    - name: Name where the backup would be
+    - name: Show where the backup would be saved
       ansible.builtin.debug:
         var: codis_backup_folder
       changed_when: true
@@ -28,13 +28,13 @@
     - name: Save the records and the data
       when: not ansible_check_mode
       block:
-        - name: Make a folder for the incomplete backup
+        - name: Create a folder for the incomplete backup
           ansible.builtin.tempfile: {state: directory, path: "{{ codis_backup_folder }}", prefix: .incomplete-}
           register: backup_incomplete
           delegate_to: localhost
           become: false
 
-        - name: Make a temporary folder
+        - name: Create a temporary folder
           ansible.builtin.tempfile: {state: directory, path: "{{ backup_temporary }}"}
           register: backup_remote
 
@@ -46,14 +46,14 @@
             env: "{{ codis_environment }}"
           register: backup_taken
 
-        - name: Fetch them
+        - name: Fetch the snapshots
           ansible.builtin.fetch:
             src: "{{ backup_remote.path }}/{{ item }}"
             dest: "{{ backup_incomplete.path }}/"
             flat: true
           loop: "{{ backup_taken.files }}"
 
-        - name: Verify the checksums, and give the backup its name
+        - name: Verify the checksums, and rename the backup
           ansible.builtin.shell:
             cmd: >-
               sha256sum --check --quiet SHA256SUMS && sync -- * &&
@@ -63,7 +63,7 @@
           delegate_to: localhost
           become: false
 
-        - name: Show where it is
+        - name: Show the location of the backup
           ansible.builtin.debug:
             msg: {backup: "{{ codis_backup_folder }}/{{ backup_taken.name }}", sources: "{{ backup_taken.sources }}"}
       always:

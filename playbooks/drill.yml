@@ -1,18 +1,18 @@
-# Breaks the product as a fault would, while clients write, and checks that no acknowledged write is
-# lost and that writes go on in time.
+# Injects a fault while clients write, and checks that no acknowledged write is
+# lost and that writes resume in time.
 #
 #   ansible-playbook drill.yml [-e fault=kill] [-e group=1]
 #
 #   fault=kill        the master of the group is killed
 #   fault=freeze      it hangs for 10 s
 #   fault=network     its host is cut off from all others for 10 s, except for ssh
-#   fault=switchover  a replica takes over on purpose
+#   fault=switchover  a planned switchover to a replica
 - name: Find the master
   hosts: dashboards[0]
   vars_files: [vars/drill.yml]
   roles: [codis]
   tasks:
-    - name: Check that all is well before
+    - name: Check that the product is healthy
       codis_groups: {require: healthy, seconds: 0, env: "{{ codis_environment }}"}
       register: drill_status
 
@@ -27,7 +27,7 @@
           a replica on hosts of the inventory. Do not use --limit.
         quiet: true
 
-    - name: Name the master and its host
+    - name: Identify the master and its host
       ansible.builtin.set_fact:
         drill_master: "{{ drill_servers[0] }}"
         drill_host: "{{ groups.servers[drill_addresses.index(drill_servers[0].split(':')[0])] }}"
@@ -58,18 +58,18 @@
       changed_when: false
       when: not ansible_check_mode
 
-    - name: Let a replica take over on purpose
+    - name: Switch over to a replica
       codis_run:
         cmd: codis-admin --promote-server --gid={{ group }} --addr={{ drill_servers[1] }}
         env: "{{ codis_environment }}"
       when: fault == 'switchover'
 
-- name: Break it
+- name: Fault
   hosts: servers
   vars_files: [vars/drill.yml]
   roles: [codis]
   tasks:
-    - name: Cause the fault
+    - name: Inject the fault
       ansible.builtin.shell: "{{ drill_faults[fault] }}" # noqa command-instead-of-shell
       changed_when: true
       vars:
@@ -97,7 +97,7 @@
         var: drill_result
       when: not ansible_check_mode
 
-    - name: Compare it with what is promised
+    - name: Check for lost writes and downtime
       ansible.builtin.assert:
         that:
           - drill_result.lost | length == 0
@@ -106,7 +106,7 @@
         success_msg: no acknowledged write lost, no write for {{ drill_result.pause_ms }} ms at most
       when: not ansible_check_mode
 
-    - name: Wait until all is well again
+    - name: Wait until the product is healthy again
       codis_groups: {require: healthy, env: "{{ codis_environment }}"}
       when: not ansible_check_mode
 

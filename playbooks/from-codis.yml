@@ -1,5 +1,6 @@
-# Replaces the programs of a running Codis 3.2, one process after the other, while clients go on. Each
-# new program runs in the service of the old one, with its user, settings file, options and addresses.
+# Replaces the programs of a running Codis 3.2, one process after the other, without interrupting
+# clients. Each new program runs in the service of the old one, with its user, settings file, options
+# and addresses.
 # After each process all of the product must work, or the play stops.
 #
 #   ansible-playbook from-codis.yml [--check --diff]            all parts, in this order
@@ -10,7 +11,7 @@
 - name: Check the inventory
   ansible.builtin.import_playbook: check-inventory.yml
 
-- name: New programs, beside the old ones
+- name: Install the new programs next to the old ones
   hosts: web:ha:dashboards:proxies:sentinels
   tags: always
   pre_tasks:
@@ -30,7 +31,7 @@
       failed_when: false
       check_mode: false
 
-    - name: Stop if they would
+    - name: Stop if an old program would be overwritten
       ansible.builtin.assert:
         that: own_programs.rc == 0
         fail_msg: "{{ own_programs.stderr }}: move the old programs elsewhere, and change their units."
@@ -50,7 +51,7 @@
   tags: always
   roles: [codis]
   tasks:
-    - name: Check that all of the product works
+    - name: Check that the whole product works
       codis_works:
         dashboards: "{{ codis_dashboard_addresses }}"
         session_auth: "{{ codis_session_auth }}"
@@ -67,7 +68,7 @@
       check_mode: false
       when: not codis_is_bare
 
-    - name: Check that there are any
+    - name: Check that records exist
       ansible.builtin.assert:
         that: records.rc == 0
         fail_msg: "{{ records.stderr | default('') }} Set codis_product, codis_coordinator and
@@ -76,7 +77,7 @@
         quiet: true
       when: not codis_is_bare
 
-    - name: Make a folder for them on this machine
+    - name: Create a folder for the records on this machine
       ansible.builtin.file:
         path: "{{ codis_backup_folder }}"
         state: directory
@@ -84,7 +85,7 @@
       delegate_to: localhost
       become: false
 
-    - name: Save them, if that was not done before
+    - name: Save the records, unless they were saved before
       ansible.builtin.copy:
         content: "{{ records.stdout | default('') }}"
         dest: "{{ codis_backup_folder }}/records-of-codis-3.2.json"
@@ -101,8 +102,8 @@
   tags: fe
   roles: [codis, {role: takeover, takeover_program: codis-fe}]
 
-# That of Codis 3.2 removes a proxy that is away for two seconds, so it is replaced before the proxies
-# and returns after them.
+# The codis-ha of Codis 3.2 removes a proxy that is down for two seconds, so it is replaced before the
+# proxies and returns after them.
 - name: Failover without sentinels
   hosts: "{{ 'all:!all' if direction | default('forth') == 'back' else 'ha' }}"
   serial: 1
@@ -131,28 +132,28 @@
   tags: sentinels
   roles: [codis, {role: takeover, takeover_program: codis-sentinel}]
 
-- name: Proxies, back
+- name: Proxies (rollback)
   hosts: "{{ 'proxies' if direction | default('forth') == 'back' else 'all:!all' }}"
   serial: 1
   any_errors_fatal: true
   tags: proxies
   roles: [codis, {role: takeover, takeover_program: codis-proxy}]
 
-- name: Dashboard, back
+- name: Dashboard (rollback)
   hosts: "{{ 'dashboards' if direction | default('forth') == 'back' else 'all:!all' }}"
   serial: 1
   any_errors_fatal: true
   tags: dashboard
   roles: [codis, {role: takeover, takeover_program: codis-dashboard}]
 
-- name: Failover without sentinels, back
+- name: Failover without sentinels (rollback)
   hosts: "{{ 'ha' if direction | default('forth') == 'back' else 'all:!all' }}"
   serial: 1
   any_errors_fatal: true
   tags: ha
   roles: [codis, {role: takeover, takeover_program: codis-ha}]
 
-- name: Web page, back
+- name: Web page (rollback)
   hosts: "{{ 'web' if direction | default('forth') == 'back' else 'all:!all' }}"
   serial: 1
   any_errors_fatal: true

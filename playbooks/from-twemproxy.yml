@@ -1,12 +1,12 @@
-# Moves the data of a twemproxy pool into the product, one Redis server after the other, while clients
-# go on through twemproxy. A server that has moved is replaced by a codis-proxy in nutcracker.yml.
+# Imports the data of a twemproxy pool into the product, one Redis server at a time, while clients
+# keep using twemproxy. An imported server is replaced by a codis-proxy in nutcracker.yml.
 #
 #   ansible-playbook site.yml                                        the product, on new servers
 #   ansible-playbook from-twemproxy.yml -e twemproxy_pool=NAME [--check --diff]
 #
-# If it stops, run it again: it goes on with the first server that has not moved. Read
+# If it stops, run it again: it continues with the first server that has not been imported. Read
 # docs/moving-from-twemproxy.md first.
-- name: Check that all of the product works
+- name: Check that the whole product works
   hosts: dashboards[0]
   roles: [codis]
   tasks:
@@ -17,7 +17,7 @@
           the play with -e twemproxy_pool=NAME and without --limit.
         quiet: true
 
-    - name: Ask dashboard, proxies and sentinels
+    - name: Check the dashboard, proxies and sentinels
       codis_works:
         dashboards: "{{ codis_dashboard_addresses }}"
         session_auth: "{{ codis_session_auth }}"
@@ -30,7 +30,7 @@
       vars:
         package_debian: [redis-tools]
 
-- name: Move each server
+- name: Import each server
   hosts: twemproxies
   any_errors_fatal: true
   vars_files: [vars/twemproxy.yml]
@@ -41,7 +41,7 @@
         src: "{{ twemproxy_config }}"
       register: twemproxy_file
 
-    - name: Check that the pool can be moved
+    - name: Check that the pool can be imported
       ansible.builtin.assert:
         that:
           - pool.redis | default('') == 'true'
@@ -56,7 +56,7 @@
       vars:
         pool: "{{ (twemproxy_file.content | b64decode | codis_twemproxy_pools)[twemproxy_pool] }}"
 
-    - name: Move one server after the other
+    - name: Import one server at a time
       ansible.builtin.include_tasks: tasks/from-twemproxy.yml
       loop: "{{ twemproxy_servers }}"
       loop_control: {loop_var: twemproxy_server}

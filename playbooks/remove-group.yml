@@ -1,4 +1,5 @@
-# Moves the slots of a group to the other groups while clients go on, and removes its servers.
+# Migrates the slots of a group to the other groups without interrupting clients, and removes its
+# servers.
 #
 #   ansible-playbook remove-group.yml -e group=3 [--check]
 #
@@ -32,7 +33,7 @@
       loop: "{{ groups.servers }}"
       when: item | codis_address(hostvars) in removal.servers | map('regex_replace', ':[0-9]+$', '') | list
 
-    - name: Move its slots, check that it has no keys, and delete its records
+    - name: Migrate its slots, check that it has no keys, and delete its records
       codis_group_remove: *removal
 
 - name: Servers
@@ -46,7 +47,7 @@
       codis_server_remove: {address: "{{ codis_address }}", port: "{{ item }}", env: "{{ codis_environment }}"}
       loop: "{{ removal_ports }}"
 
-    - name: Name the next step
+    - name: Show the next step
       ansible.builtin.debug:
         msg: Delete group {{ group }} from codis_groups, or site.yml adds it again.
       run_once: true

@@ -1,9 +1,8 @@
-# Puts a new machine in the place of a dead host. Give inventory/hosts.yml the address of the new machine,
-# if it has another one, and then:
+# Replaces a dead host with a new machine. If its address differs, set it in inventory/hosts.yml. Then:
 #
 #   ansible-playbook replace-host.yml -e host=codis02 [-e old_address=10.0.10.21] [--check]
 #
-# `old_address` is needed only if the address is another one.
+# `old_address` is needed only if the address differs.
 - name: Check the arguments
   hosts: localhost
   roles: [codis]
@@ -28,7 +27,7 @@
   hosts: "{{ host | default('none') }}"
   roles: [codis]
   tasks:
-    - name: Check that it answers
+    - name: Check that the new machine answers
       ansible.builtin.ping:
 
 - name: Coordinator
@@ -44,7 +43,7 @@
       run_once: true
       when: codis_coordinator == 'etcd' and host in groups.coordinators
 
-- name: Remember that it joins a cluster
+- name: Record that the member joins an existing cluster
   hosts: "{{ host | default('none') }}"
   roles: [codis]
   tasks:
@@ -56,7 +55,7 @@
   hosts: dashboards[0]
   roles: [codis]
   tasks:
-    - name: Let site.yml remove the servers, sentinel and proxy that had it
+    - name: Mark the servers, sentinel and proxy of the old address for removal
       ansible.builtin.set_fact:
         product_remove_host: "{{ old_address }}"
       when: old_address is defined and old_address != host | codis_address(hostvars)

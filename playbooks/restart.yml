@@ -9,7 +9,7 @@
       register: stale
       when: not codis_is_bare | default(false)
 
-    - name: List them for the next plays
+    - name: List the outdated processes for the next plays
       ansible.builtin.set_fact:
         codis_stale_units: "{{ stale.units | default([]) }}"
 
@@ -44,7 +44,7 @@
       loop: "{{ codis_stale_units | select('match', 'codis-server@') }}"
       loop_control: {loop_var: restart_unit}
 
-- name: Dashboards that stand by
+- name: Standby dashboards
   hosts: dashboards
   serial: 1
   roles: [codis]
@@ -53,7 +53,7 @@
       ansible.builtin.include_role: {name: restart, tasks_from: dashboard}
       vars: {restart_leader: false}
 
-- name: The dashboard that leads
+- name: Leading dashboard
   hosts: dashboards
   serial: 1
   roles: [codis]

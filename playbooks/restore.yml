@@ -1,6 +1,6 @@
-# Puts a backup of backup.yml back.
+# Restores a backup that backup.yml took.
 #
-#   ansible-playbook restore.yml -e what=records    the coordinators lost the records, the servers live
+#   ansible-playbook restore.yml -e what=records    the coordinators lost the records, the servers still run
 #   ansible-playbook restore.yml -e what=data       into a new product, of any layout, that site.yml made
 #
 # It uses the newest backup in `backup_folder`, which may also name one backup. That folder is on this
@@ -24,7 +24,7 @@
       become: false
       when: backup_host is not defined
 
-    - name: Use it
+    - name: Select the backup
       ansible.builtin.set_fact:
         restore_backup: "{{ restore_found }}"
       when: backup_host is not defined

@@ -1,5 +1,5 @@
 # Brings all hosts to the state of the inventory and of its variables. Run again, it changes only
-# what differs; who is master is the decision of the sentinels, and stays as it is.
+# what differs; it never changes a master, which only the sentinels choose.
 #
 #   ansible-playbook site.yml [--check --diff]
 - name: Check before the first change
@@ -9,7 +9,7 @@
     - name: Compare the passwords
       ansible.builtin.import_tasks: tasks/compare-passwords.yml
 
-    - name: Look for files of the timer and the firewall
+    - name: Check for files of the timer and the firewall
       ansible.builtin.command: ls /etc/codis/backup.json /etc/codis-firewall.nft
       register: site_found
       changed_when: false

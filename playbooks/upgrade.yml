@@ -12,7 +12,7 @@
     - name: Stop if they differ
       ansible.builtin.assert:
         that: passwords_differ | length == 0
-        fail_msg: "Nothing was changed. The product runs with another {{ passwords_differ | join(', ') }}:
+        fail_msg: "Nothing was changed. The product runs with a different {{ passwords_differ | join(', ') }}:
           restore the old value, or change it with site.yml first."
         quiet: true
       run_once: true
@@ -21,7 +21,7 @@
   hosts: dashboards[0]
   roles: [codis]
   tasks:
-    - name: Ask for the state of all groups
+    - name: Check the state of all groups
       codis_groups: {require: failover, seconds: 10, env: "{{ codis_environment }}"}
 
 - name: Programs

@@ -1,5 +1,5 @@
-# Alertmanager 0.25 or newer. `page` wakes somebody: clients get errors, or the next fault would stop
-# them. `warn` can wait for the morning. Fill in the receivers at the end.
+# Alertmanager 0.25 or newer. `page` wakes the on-call operator: clients get errors, or the next
+# fault would stop them. `warn` can wait for the morning. Fill in the receivers at the end.
 
 route:
   receiver: warn
@@ -15,7 +15,7 @@ route:
       repeat_interval: 4h
 
 inhibit_rules:
-  # Warnings are mostly consequences of what pages. Those that remain are sent after it.
+  # Warnings are mostly consequences of a page. Those that remain are sent when it resolves.
   - source_matchers: ['severity="page"']
     target_matchers: ['severity="warn"']
     equal: [product]

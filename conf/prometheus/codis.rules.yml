@@ -1,15 +1,15 @@
 # Alerts about Codis HA. `page`: clients get errors, or the next fault would stop them. `warn`: it can
-# wait for the morning. A failover that works gives one warning and no page: it is over before any
+# wait for the morning. A successful failover causes one warning and no page: it is over before any
 # `for` below has passed.
 #
-# Only the leading dashboard has the figures of servers and groups. When another one takes over they
+# Only the leading dashboard has the metrics of servers and groups. When another one takes over they
 # are missing for a scrape or two; keep_firing_for bridges that.
 
 groups:
   - name: codis-clients
     rules:
       - alert: CodisRequestsFail
-        # A burst stays in the rate for 1 m, so only errors that go on for more than 1 m fire. Errors
+        # A burst stays in the rate for 1 m, so only errors that last for more than 1 m fire. Errors
         # that the client caused, such as WRONGTYPE, do not count.
         expr: |
           (
@@ -22,7 +22,7 @@ groups:
           summary: 'The proxy on {{ $labels.node }} fails {{ $value | humanizePercentage }} of the requests to {{ $labels.product }}.'
           description: >-
             Clients get errors. `codis-admin --group-status` shows servers that are down or full,
-            `curl {{ $labels.node }}:11080/ready` what the proxy lacks, and its log names the errors.
+            `curl {{ $labels.node }}:11080/ready` what the proxy is missing, and its log names the errors.
 
       - alert: CodisMasterDown
         # With a down-after of 5 s a failover takes 6 s, with codis-ha 20 s.
@@ -64,7 +64,7 @@ groups:
             `systemctl restart codis-proxy`.
 
       - alert: CodisWritesStopped
-        # A failover takes the leases away for a moment, a restart of all sentinels for a second.
+        # A failover revokes the leases for a moment, a restart of all sentinels for a second.
         expr: min by (product, node, group) (codis_proxy_group_lease) == 0
         for: 30s
         labels: {severity: page}
@@ -128,7 +128,7 @@ groups:
         annotations:
           summary: '{{ $value }} slots of {{ $labels.product }} have no server.'
           description: >-
-            Requests for their keys fail. `codis-admin --group-status` lists the groups; give the slots
+            Requests for their keys fail. `codis-admin --group-status` lists the groups; assign the slots
             to one with `codis-admin --slots-assign --beg=FIRST --end=LAST --gid=GROUP --confirm`.
 
   - name: codis-redundancy
@@ -145,10 +145,10 @@ groups:
           description: >-
             Clients are served until a master dies; then its slots stay down. On the hosts of the
             sentinels: `systemctl status codis-sentinel`, and
-            `redis-cli -p 26379 SENTINEL CKQUORUM {{ $labels.product }}-1` says who is missing.
+            `redis-cli -p 26379 SENTINEL CKQUORUM {{ $labels.product }}-1` shows how many are reachable.
 
       - alert: CodisNoReplica
-        # After a failover the old master needs its time to return: a host boots and loads its data.
+        # After a failover the old master needs time to return: a host boots and loads its data.
         expr: max by (product, group) (codis_dashboard_group_blocked{reason=~"no-replica|no-replica-in-step|replica-down|replica-loading"}) == 1
         for: 15m
         keep_firing_for: 2m
@@ -184,7 +184,7 @@ groups:
         annotations:
           summary: 'Proxy {{ $labels.proxy }} of {{ $labels.product }} has not confirmed the newest slots.'
           description: >-
-            Its clients may get errors, and slot moves may wait for it. `codis-admin --proxy-status` shows
+            Its clients may get errors, and migrations may wait for it. `codis-admin --proxy-status` shows
             the error. Fix the cause; the dashboard retries, and
             `codis-admin --reinit-proxy --addr={{ $labels.proxy }}` sends all slots at once.
 
@@ -200,7 +200,7 @@ groups:
           summary: 'The proxy on {{ $labels.node }} has an old master for group {{ $labels.group }} of {{ $labels.product }}.'
           description: >-
             Its clients may write to a server that is no longer the master, and lose these writes.
-            `curl {{ $labels.node }}:11080/ready` says what the proxy lacks; restart codis-proxy there.
+            `curl {{ $labels.node }}:11080/ready` shows what the proxy is missing; restart codis-proxy there.
 
   - name: codis-warnings
     rules:
@@ -235,7 +235,7 @@ groups:
         annotations:
           summary: 'Replica {{ $labels.server }} of group {{ $labels.group }} of {{ $labels.product }} does not answer.'
           description: >-
-            The group has one copy of its data less. On the host of {{ $labels.server }}, with its port:
+            The group has one less copy of its data. On the host of {{ $labels.server }}, with its port:
             `systemctl status codis-server@PORT`.
 
       - alert: CodisNoLeader
@@ -246,8 +246,8 @@ groups:
         annotations:
           summary: 'No dashboard of {{ $labels.product }} leads.'
           description: >-
-            Clients are served and sentinels fail over, but slots do not move, nothing can be changed,
-            and there are no figures of servers, so alerts about them are silent. On the hosts of the
+            Clients are served and sentinels fail over, but slots do not migrate, nothing can be changed,
+            and there are no server metrics, so alerts about them are silent. On the hosts of the
             dashboards: `systemctl status codis-dashboard`; its log says whether the coordinator answers.
 
       - alert: CodisProxyWithoutSentinels
@@ -295,7 +295,7 @@ groups:
         annotations:
           summary: 'The slot fence does not cover {{ $value }} proxies of {{ $labels.product }}.'
           description: >-
-            A slot move waits while one of them is unreachable. `codis-admin --proxy-status` names them.
+            A migration waits while one of them is unreachable. `codis-admin --proxy-status` names them.
             Upgrade them; a proxy of this version is listed if it cannot write its `ha_cache`.
 
       - alert: CodisReplicaNotLinked
@@ -335,7 +335,7 @@ groups:
           description: >-
             When it is full, writes fail with OOM, or keys are deleted, as maxmemory-policy says. Raise the
             limit with `redis-cli -u redis://{{ $labels.server }} CONFIG SET maxmemory BYTES`, or add a group and
-            move slots there with `codis-admin --rebalance --confirm`.
+            migrate slots to it with `codis-admin --rebalance --confirm`.
 
       - alert: CodisEvictsKeys
         expr: sum by (product, group, server) (rate(codis_dashboard_server_evicted_keys_total[5m])) > 0
@@ -343,14 +343,14 @@ groups:
         keep_firing_for: 2m
         labels: {severity: warn}
         annotations:
-          summary: 'Server {{ $labels.server }} of group {{ $labels.group }} of {{ $labels.product }} is full and deletes {{ $value | humanize }} keys a second.'
+          summary: 'Server {{ $labels.server }} of group {{ $labels.group }} of {{ $labels.product }} is full and deletes {{ $value | humanize }} keys per second.'
           description: >-
             Clients miss data that they wrote. That is normal for a cache only. Otherwise raise the limit with
             `redis-cli -u redis://{{ $labels.server }} CONFIG SET maxmemory BYTES`, or add a group and
-            move slots there with `codis-admin --rebalance --confirm`.
+            migrate slots to it with `codis-admin --rebalance --confirm`.
 
       - alert: CodisScriptFails
-        # A script that asks for another run is queued for hours before the sentinel gives it up.
+        # A script that requests a retry is queued for hours before the sentinel drops it.
         expr: |
           increase(codis_sentinel_script_errors_total[15m]) + increase(codis_sentinel_script_timeouts_total[15m]) > 0
           or min_over_time(redis_sentinel_scripts_queue_length[5m]) > 0
@@ -370,7 +370,7 @@ groups:
         annotations:
           summary: 'The sentinel on {{ $labels.node }} cannot write its state.'
           description: >-
-            It gives no vote, as if it were down. On {{ $labels.node }}: `df /var/lib/codis`, and
+            It does not vote, as if it were down. On {{ $labels.node }}: `df /var/lib/codis`, and
             `tail /var/log/codis/codis-sentinel.log`.
 
       - alert: CodisMoveStuck
@@ -382,11 +382,11 @@ groups:
         keep_firing_for: 2m
         labels: {severity: warn}
         annotations:
-          summary: '{{ $value }} slots of {{ $labels.product }} should move, and none has arrived for 15 minutes.'
+          summary: '{{ $value }} slots of {{ $labels.product }} are migrating or queued, and none has finished for 15 minutes.'
           description: >-
             Clients are served. `codis-admin stats` has the error of each slot in slot_action;
             `codis-admin --slot-action --disabled=0` resumes migrations that were suspended, and
-            `codis-admin --slot-action --cancel --sid=SLOT` gives one up.
+            `codis-admin --slot-action --cancel --sid=SLOT` cancels one.
 
       - alert: CodisBackupOld
         # Only with the backup timer of the playbooks. The time is 0 until the first backup is complete.

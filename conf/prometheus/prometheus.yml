@@ -15,7 +15,8 @@ alerting:
         - targets: ['127.0.0.1:9093']
 
 # A job is named like the service, `node` is the name of the host, `product` the product_name of the
-# dashboards; add the targets of other products to the same jobs. Redis servers need no job: the leading dashboard polls them and has their figures.
+# dashboards; add the targets of other products to the same jobs. Redis servers need no job: the leading
+# dashboard polls them and exports their metrics.
 scrape_configs:
   - job_name: codis-proxy
     # With admin_auth each of the four jobs needs its password; any user name will do.

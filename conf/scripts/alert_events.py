@@ -1,4 +1,4 @@
-"""Takes the events of a sentinel: keeps each, and lets one process handle them."""
+"""Receives the events of a sentinel: stores each, and lets one process handle them."""
 
 import os
 import sys
@@ -17,7 +17,7 @@ def handle(settings, problems, args):
     write_log(settings, event_line(args))
     address = alert_local.local(settings, START_MAX)
     if os.getppid() != parent:
-        # The sentinel has ended; the others report that.
+        # The sentinel has exited; the others report that.
         return 0
     try:
         store = alert_state.Store(settings, alert_local.join(*address))
@@ -30,7 +30,7 @@ def handle(settings, problems, args):
 
         return alert_run.Run(settings, store, address, parent).run()
     except OSError as error:
-        complain(f"cannot keep its state: {error}")
+        complain(f"cannot save its state: {error}")
         return 1
 
 

@@ -1,14 +1,14 @@
 """Finds what has changed since the last message, and which sentinel sends it.
 
 Nothing here has side effects: the inputs are what was reported last and what sentinels show at
-present. So a problem that ended by itself causes no message, and a lost event no wrong one.
+present. So a problem that ended by itself causes no message, and a lost event causes no wrong one.
 """
 
 import re
 
 from alert_local import join
 
-# Older news was reported by another sentinel, while this one was down or cut off.
+# Older incidents were reported by another sentinel, while this one was down or cut off.
 OLD = 120
 # Clocks and comparisons of two sentinels differ by less.
 MARGIN = 4
@@ -66,7 +66,7 @@ class Comparison:
         self.ids = view.merged("ids")
         self.items = []
 
-    # Whatever differs. It needs only the view of this sentinel.
+    # Finding differences, which needs only the view of this sentinel.
 
     def moved(self):
         """Groups with another master than in the last message: old and new address."""
@@ -107,7 +107,7 @@ class Comparison:
         return bool(self.moved() or any(key not in known for key in self.problems())
                     or any(self.standing(key) in ("up", "gone") for key in known))
 
-    # Who reports it.
+    # Choosing the sentinel that reports.
 
     def witnesses(self, sees):
         """The ids of all sentinels that see the same and run a script, lowest first.
@@ -122,7 +122,7 @@ class Comparison:
         """Those of these ids that may report an incident of this age, lowest first.
 
         They answer, and they were started before it: otherwise the others have reported it. The
-        margin may cause a second message, and prevents that there is none.
+        margin may cause a duplicate message, but prevents a missing one.
         """
         up = {self.ids[at]: getattr(peer, "uptime", float("inf"))
               for at, peer in self.peers.items() if peer and at in self.ids}
@@ -173,7 +173,7 @@ class Comparison:
         self.open(ids, age, f"server/{name}/{old}", text, name, old, failover=True)
 
     def report_problem(self, key, name, server, seconds):
-        """Something is wrong that was not."""
+        """Reports a new problem."""
         kind = key.split("/")[0]
         ids = self.witnesses(lambda peer: runs_script(peer, name) and key in problems(peer))
         known = [problems(peer).get(key, ("", "", 0))[2] for peer in self.peers.values()
@@ -230,7 +230,7 @@ class Comparison:
                                since=since, failover=failover))
 
     def add(self, ids, one):
-        """Adds an item if it is for this sentinel to send."""
+        """Adds an item if this sentinel is the one to send it."""
         if ids[0] == self.view.id:
             self.items.append(one)
 
@@ -276,7 +276,7 @@ class Comparison:
 
     def text_writes(self, name, server):
         """The master answers with errors."""
-        return (f"{name}: master {server} refuses writes, so clients get errors; look at its disk, "
+        return (f"{name}: master {server} refuses writes, so clients get errors; check its disk, "
                 "its memory and its log")
 
     def text_data(self, name, server):

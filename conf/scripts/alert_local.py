@@ -30,7 +30,7 @@ def local(settings, patience=0):
     while True:
         found = of_ancestors(settings)
         if found or time.monotonic() >= end:
-            # Without patience this is a test by hand, which no sentinel has started.
+            # Without `patience` this is a manual test, which no sentinel has started.
             return found or (not patience and of_host(settings)) or ("127.0.0.1", 26379)
         time.sleep(0.2)
 

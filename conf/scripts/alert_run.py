@@ -18,7 +18,7 @@ PEERS_MAX = 4
 # How long a sentinel may be too busy to answer.
 BUSY_MAX = 10
 HOUR_HALF = 1800
-# An incident whose end may cause no event is looked at again for so long.
+# An incident whose end may cause no event is rechecked for this long.
 UNSETTLED_MAX = 600
 
 
@@ -65,7 +65,7 @@ class Run:
             view = self.read()
         except (OSError, ValueError, KeyError, alert_sentinel.Refused) as error:
             if os.getppid() != self.parent:
-                # The sentinel has ended; the others report that.
+                # The sentinel has exited; the others report that.
                 return True, 0
             items, settled = self.unreadable(state, events, error, now), True
         else:
@@ -140,7 +140,7 @@ def enqueue(state, receivers, items):
             if item["status"] == "notice" if keeps else item["quiet"]:
                 continue
             if before and before["status"] == "problem" and item["status"] == "end" and not keeps:
-                # The problem was not sent, so its end is no news. A failover is.
+                # The problem was not sent, so its end is not sent either. A failover is.
                 del waiting[key]
                 if before.get("failover"):
                     text = f"{before['text']} (it is up again)"

@@ -123,7 +123,7 @@ def mail(settings, _receiver, items, now):
         done = subprocess.run([program, "-i", "-t"], input=message.as_bytes(), timeout=TIMEOUT,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
     except subprocess.TimeoutExpired:
-        raise Failed(f"{program} has not ended within {TIMEOUT} s", True) from None
+        raise Failed(f"{program} did not exit within {TIMEOUT} s", True) from None
     except OSError as error:
         text = f"{program}: {error.strerror}; see mail_sendmail"
         raise Failed(text, False) from error
@@ -131,7 +131,7 @@ def mail(settings, _receiver, items, now):
         output = done.stdout.decode("utf-8", "replace").strip()[:300]
         # The codes 69 to 75 of sysexits.h are faults of the system or temporary ones.
         again = done.returncode < 0 or 69 <= done.returncode <= 75
-        raise Failed(f"{program} ended with code {done.returncode}: {output}", again)
+        raise Failed(f"{program} exited with code {done.returncode}: {output}", again)
 
 
 def smtp(settings, message):

@@ -71,7 +71,7 @@ class Connection:
         try:
             number = int(rest)
         except ValueError:
-            raise OSError("this is no sentinel") from None
+            raise OSError("this is not a sentinel") from None
         if kind == b"$":
             if number < 0:
                 return None
@@ -83,7 +83,7 @@ class Connection:
             return [self.reply() for _ in range(number)]
         if kind == b":":
             return number
-        raise OSError("this is no sentinel")
+        raise OSError("this is not a sentinel")
 
 
 class Group:

@@ -13,31 +13,31 @@ PATH = "/etc/codis/alerts.conf"
 
 # Key, default, what it does. The order is that of the printed file.
 KEYS = [
-    ("mail_to", "", "Mail: addresses, with commas between."),
+    ("mail_to", "", "Mail: comma-separated addresses."),
     ("mail_from", "", "The sender; empty is codis@HOST."),
     ("mail_smtp", "localhost", "The mail server, as HOST or HOST:PORT."),
     ("mail_smtp_security", "", "none, starttls or tls. Empty: tls on port 465, none on port 25\n"
      "# without a user, otherwise starttls."),
     ("mail_smtp_user", "", "The login at the mail server."),
     ("mail_smtp_password", "", ""),
-    ("mail_sendmail", "", "A program that takes the mail instead, such as /usr/sbin/sendmail.\n"
-     "# That of Postfix fails if the unit of the sentinel has NoNewPrivileges."),
+    ("mail_sendmail", "", "A program that sends the mail instead, such as /usr/sbin/sendmail.\n"
+     "# Postfix's sendmail fails if the unit of the sentinel has NoNewPrivileges."),
     ("webhook_url", "", "Webhook: gets each message as JSON by POST."),
-    ("webhook_authorization", "", "The value of its header Authorization, such as: Bearer TOKEN"),
+    ("webhook_authorization", "", "The value of its Authorization header, such as: Bearer TOKEN"),
     ("slack_url", "", "Slack or Mattermost: the URL of an incoming webhook."),
     ("pagerduty_key", "", "PagerDuty: the integration key of a service (Events API v2)."),
     ("pagerduty_url", "https://events.pagerduty.com/v2/enqueue", ""),
     ("alertmanager_url", "", "Alertmanager: http://HOST:9093, with spaces between the members\n"
      "# of a cluster."),
-    ("alertmanager_authorization", "", "The value of its header Authorization."),
+    ("alertmanager_authorization", "", "The value of its Authorization header."),
     ("proxy", "", "An HTTP proxy for Slack and PagerDuty, as http://HOST:PORT."),
-    ("ca_file", "", "Authorities for all TLS connections; empty: those of the system."),
+    ("ca_file", "", "CA certificates for all TLS connections; empty: those of the system."),
     ("wait", "5", "Seconds without a further event before the state is compared, 1 to 20.\n"
-     "# Whatever is over by then causes no message."),
+     "# A problem that has ended by then causes no message."),
     ("messages_max", "10", "Messages in half an hour; later ones are merged and sent after it."),
     ("log", "", "A file for all events and sent messages; empty: that of the variable\n"
      "# CODIS_SCRIPT_LOG, or none."),
-    ("state_dir", "", "What has been reported; empty: the working directory of the sentinel."),
+    ("state_dir", "", "The directory for its state; empty: the working directory of the sentinel."),
     ("sentinel", "", "The sentinel of this host, as HOST:PORT; empty: the one that started\n"
      "# the script."),
     ("sentinel_user", "", "The login at the sentinels, needed if they have a password."),
@@ -60,7 +60,7 @@ def default_text():
     """A commented settings file with all defaults."""
     lines = [
         "# Settings of codis-alert. Set at least one receiver, then run: codis-alert --test",
-        "# The file has passwords: give it to root and the group of the sentinel, with mode 0640.",
+        "# The file has passwords: it should belong to root and the sentinel's group, with mode 0640.",
     ]
     for key, default, comment in KEYS:
         if comment:
@@ -147,7 +147,7 @@ def normal(name):
 
 
 def unquote(value):
-    """A value without its quotes and the comment behind it."""
+    """A value without its quotes and its trailing comment."""
     close = QUOTES.get(value[:1])
     if close:
         end = value.find(close, 1)

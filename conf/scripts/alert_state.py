@@ -1,7 +1,7 @@
 """What the alert hook of one sentinel keeps between its runs.
 
 A sentinel starts a process for every event. Each appends its event to a file; the first of them
-holds a lock, waits until the events stop, and handles all of them. The others end at once.
+holds a lock, waits until the events stop, and handles all of them. The others exit immediately.
 """
 
 import fcntl
@@ -72,7 +72,7 @@ class Store:
         return {**empty, **state} if isinstance(state, dict) else empty
 
     def save(self, state):
-        """Stores it, whole or not at all."""
+        """Stores the state atomically."""
         with open(self.base + ".new", "w", encoding="utf-8") as file:
             json.dump(state, file)
         os.replace(self.base + ".new", self.base + ".json")

@@ -5,7 +5,7 @@
 #   client-reconfig.sh NAME ROLE STATE FROM-IP FROM-PORT TO-IP TO-PORT
 #
 # ROLE is `leader` on the sentinel that led the failover and `observer` on the others. The log is
-# $CODIS_SCRIPT_LOG, or client-reconfig.log next to this script. Exit code 1 asks for another run.
+# $CODIS_SCRIPT_LOG, or client-reconfig.log next to this script. Exit code 1 requests a retry.
 set -u
 [ "$#" -eq 7 ] || { echo "usage: $0 NAME ROLE STATE FROM-IP FROM-PORT TO-IP TO-PORT" >&2; exit 2; }
 

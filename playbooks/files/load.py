@@ -3,7 +3,7 @@
 
   load.py SECONDS PROXY...     writes for so long, reads everything back, and prints the result as JSON
 
-The keys begin with `codis-drill:` and end by themselves after ten minutes. CODIS_SESSION_AUTH is the
+The keys begin with `codis-drill:` and expire after ten minutes. CODIS_SESSION_AUTH is the
 password of the proxies.
 """
 
@@ -55,7 +55,7 @@ class Connection:
 
 
 class Client(threading.Thread):
-    """Writes a new key every few milliseconds, and goes on at the next proxy if one closes."""
+    """Writes a new key every few milliseconds, and switches to the next proxy if one closes."""
 
     def __init__(self, run_id, number, proxies, pause, key_seconds):
         super().__init__(daemon=True)
@@ -144,7 +144,7 @@ class Load:
         return missing
 
     def connect(self):
-        """A connection to the first proxy that lives."""
+        """A connection to the first live proxy."""
         for proxy in self.proxies[:-1]:
             try:
                 return Connection(proxy)

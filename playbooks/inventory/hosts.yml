@@ -30,7 +30,7 @@ all:
       hosts:
         codis04:
         codis05:
-    # The first one leads as long as it lives.
+    # The first one is the leader as long as it runs.
     dashboards:
       hosts:
         codis06:

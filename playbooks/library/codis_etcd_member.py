@@ -16,7 +16,7 @@ description:
   - A member that answers is left alone.
 options:
   etcd:
-    description: Address of a member that lives.
+    description: Address of a live member.
     type: str
     required: true
   name:

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Moves the slots of a group to the others, and deletes its records."""
+"""Migrates the slots of a group to the others, and deletes its records."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from ansible.module_utils.codis import (
 
 DOCUMENTATION = r"""
 module: codis_group_remove
-short_description: Moves the slots of a group to the others, and deletes its records
+short_description: Migrates the slots of a group to the others, and deletes its records
 description:
   - The records are deleted only when the group has no slots and its master no keys.
   - Returns the C(servers) of the group, from the records and the inventory, and the C(moves).
@@ -83,7 +83,7 @@ class Removal:
                 if other != self.group and server in servers:
                     raise CodisError(f"{server} also belongs to group {other}. Correct codis_groups")
         if any(slot["action"].get("state") and slot["group_id"] != self.group for slot in self.slots):
-            raise CodisError("other slots are moving. Wait for them, or use codis-admin --slot-action --cancel-range")
+            raise CodisError("other slots are migrating. Wait for them, or use codis-admin --slot-action --cancel-range")
         if self.stats["slot_action"]["disabled"]:
             raise CodisError(
                 "slot migrations are suspended. Wait for the backup, or use codis-admin --slot-action --disabled=0"
@@ -91,7 +91,7 @@ class Removal:
         findings = self.admin.findings() if self.moves() else []
         elsewhere = [it for it in findings if it["code"] in REPLICA_FAULTS and it["groups"] != [self.group]]
         if faults := [describe(it) for it in findings if stops_writes(it) or it in elsewhere]:
-            raise CodisError(f"its slots cannot move until these servers are repaired: {', '.join(faults)}")
+            raise CodisError(f"its slots cannot migrate until these servers are repaired: {', '.join(faults)}")
 
     def moves(self) -> list[tuple[int, int, int]]:
         return plan([slot["group_id"] for slot in self.slots], self.group, self.others())
@@ -110,7 +110,7 @@ class Removal:
             time.sleep(0.5)
 
     def remove(self) -> None:
-        # An earlier run may have queued moves.
+        # An earlier run may have queued migrations.
         wait_for_moves(self.admin)
         self.read()
         for first, last, target in self.moves():
@@ -118,7 +118,7 @@ class Removal:
         wait_for_moves(self.admin)
         self.read()
         if self.moves():
-            raise CodisError("it still has slots: their moves were cancelled, or it got new ones. Run the play again")
+            raise CodisError("it still has slots: their migrations were cancelled, or it got new ones. Run the play again")
         if servers := self.groups[self.group]:
             self.wait_until_empty(servers[0])
         # The master is the first one, and can only be removed last.

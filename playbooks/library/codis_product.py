@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Adds missing groups, servers and sentinels to a product, and gives out the slots of a new one."""
+"""Adds missing groups, servers and sentinels to a product, and assigns the slots of a new one."""
 
 import json
 import os
@@ -12,7 +12,7 @@ short_description: Groups, slots and sentinels of a Codis product
 description:
   - Adds what is missing, by C(codis-admin) on this host. It removes only what had the address
     C(remove_host), and never changes which server of a group is master.
-  - The slots are given out only while no group has any; later C(codis-admin --rebalance) moves them.
+  - The slots are assigned only while no group has any; later C(codis-admin --rebalance) migrates them.
 options:
   dashboards:
     description: Addresses of the dashboards, separated by commas.
@@ -39,7 +39,7 @@ options:
     type: bool
     default: false
   assign:
-    description: Give out the slots if no group has any.
+    description: Assign the slots if no group has any.
     type: bool
     default: true
   write_ack:
@@ -117,7 +117,7 @@ class Product:
             self.change(f"--write-ack={mode}")
 
     def assign_slots(self):
-        """Gives each group a run of slots of the same length."""
+        """Assigns an equal range of slots to each group."""
         gids = sorted(gid for gid, servers in self.groups.items() if servers)
         for index, gid in enumerate(gids):
             first = SLOTS * index // len(gids)
@@ -170,7 +170,7 @@ def main():
     if module.params["has_served"] and not product.groups:
         module.fail_json(
             msg="Proxies are running, but the product has no groups: the coordinators may have lost the records. "
-            "New ones could give slots to the wrong groups. Run restore.yml -e what=records, or for a new "
+            "New records could assign slots to the wrong groups. Run restore.yml -e what=records, or for a new "
             "product stop codis-proxy.socket and codis-proxy on all hosts and run site.yml again."
         )
     # First, so that a dead sentinel does not count towards the majority when the new one joins.

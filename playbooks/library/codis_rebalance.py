@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Gives each group a fair part of the slots."""
+"""Distributes the slots evenly among the groups."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from ansible.module_utils.codis import (
 
 DOCUMENTATION = r"""
 module: codis_rebalance
-short_description: Gives each group a fair part of the slots
+short_description: Distributes the slots evenly among the groups
 description:
-  - Waits until the slots have moved, also those of an earlier run. Returns the number of C(slots) in its plan.
+  - Waits until the slots have migrated, also those of an earlier run. Returns the number of C(slots) in its plan.
 options:
   env: {description: Variables for codis-admin., type: dict, default: {}}
 """
@@ -29,7 +29,7 @@ def rebalance(admin: Admin) -> None:
     admin("--rebalance", "--confirm")
     wait_for_moves(admin)
     if admin("--rebalance"):
-        raise CodisError("some moves were cancelled. Run the play again")
+        raise CodisError("some migrations were cancelled. Run the play again")
 
 
 def main() -> None:

@@ -122,7 +122,7 @@ class Service:
             self.module.fail_json(msg=f"{config[1]}: {(error or output).strip()}")
 
     def restart(self):
-        """Gives whether the service runs, and goes on to do so."""
+        """Returns true if the service starts and keeps running."""
         self.systemctl("daemon-reload")
         status, _, _ = self.module.run_command(["systemctl", "restart", self.name])
         if status:

@@ -59,7 +59,7 @@ ANSWER_SECONDS = 5
 
 
 def ask(address, *commands):
-    """Sends commands to a server and gives the first line of each reply."""
+    """Sends commands to a server and returns the first line of each reply."""
     host, _, port = address.rpartition(":")
     with socket.create_connection((host.strip("[]"), int(port)), ANSWER_SECONDS) as connection:
         replies = connection.makefile("rb")

@@ -139,7 +139,7 @@ def count_keys(address: str, password: str) -> int:
 
 
 def wait_for_moves(admin: Admin) -> None:
-    """Waits until no slot moves. Unlike `codis-admin --wait` it ends on an error that retries do not fix."""
+    """Waits until no slot is migrating. Unlike `codis-admin --wait` it ends on an error that retries do not fix."""
     left, since = 0, time.monotonic()
     while True:
         try:
@@ -156,7 +156,7 @@ def wait_for_moves(admin: Admin) -> None:
                 left, since = moving, time.monotonic()
         if errors and time.monotonic() - since > STALL_SECONDS:
             raise CodisError(
-                f"slots do not move: {'; '.join(errors[:3])}. The product serves, and the dashboard keeps "
+                f"slots are not migrating: {'; '.join(errors[:3])}. The product serves, and the dashboard keeps "
                 "retrying. Fix the cause, and run the play again"
             )
         time.sleep(1)

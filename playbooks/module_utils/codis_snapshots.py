@@ -77,7 +77,7 @@ def owners(admin: Admin) -> list[list[int]]:
 
 def save(admin: Admin, folder: Path) -> dict[str, str]:
     password = admin.environment.get("CODIS_PRODUCT_AUTH", "")
-    # A slot that was changing hands when migrations were suspended completes that step.
+    # A slot that was changing its owner when migrations were suspended completes that step.
     for _ in range(ATTEMPTS):
         before = owners(admin)
         groups: dict[int, list[dict[str, Any]]] = {}

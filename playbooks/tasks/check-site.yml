@@ -65,7 +65,7 @@
   when: codis_backup_schedule | codis_text | length > 0
   run_once: true
   block:
-    - name: Let systemd read the schedule
+    - name: Validate the schedule with systemd
       ansible.builtin.command:
         argv: [systemd-analyze, calendar, --, "{{ codis_backup_schedule }}"]
       register: site_calendar

@@ -1,6 +1,6 @@
-# Moves the server `twemproxy_server`. Writes to it wait from the end of the copy until twemproxy has
-# its new settings, so these are written before the copy.
-- name: Read the settings as they are
+# Imports the server `twemproxy_server`. Writes to it wait from the end of the copy until twemproxy
+# has its new settings, so these are written before the copy.
+- name: Read the current settings
   ansible.builtin.slurp:
     src: "{{ twemproxy_config }}"
   register: twemproxy_current
@@ -32,7 +32,7 @@
   failed_when: false
   ignore_unreachable: true
 
-- name: End the writes of {{ twemproxy_server }}
+- name: Disable writes on {{ twemproxy_server }}
   codis_run:
     cmd: sh -c {{ twemproxy_script | quote }} from-twemproxy end {{ twemproxy_server }}
     env: "{{ twemproxy_environment }}"

@@ -1,7 +1,7 @@
 - name: Check that all groups are in sync
   codis_groups: {env: "{{ codis_environment }}"}
 
-- name: Name what would be imported
+- name: Show what would be imported
   ansible.builtin.debug:
     var: restore_source.files
   changed_when: true
@@ -10,7 +10,7 @@
 - name: Import the backup
   when: not ansible_check_mode
   block:
-    - name: Make a temporary folder
+    - name: Create a temporary folder
       ansible.builtin.tempfile: {state: directory, path: "{{ backup_temporary }}"}
       register: restore_folder
       changed_when: false

@@ -6,14 +6,14 @@
   register: restore_remote
   delegate_to: "{{ backup_host }}"
 
-- name: Name its copy on this machine
+- name: Choose the path of the local copy
   ansible.builtin.set_fact:
     restore_backup:
       folder: "{{ codis_backup_default_folder }}/fetched/{{ restore_remote.folder | basename }}"
       files: "{{ restore_remote.files }}"
       chosen: "{{ restore_remote.chosen }}"
 
-- name: Make a folder for the copy
+- name: Create a folder for the copy
   ansible.builtin.file: {path: "{{ restore_backup.folder }}", state: directory, mode: "0700"}
   delegate_to: localhost
   become: false

@@ -14,7 +14,7 @@
   run_once: true
 
 # It fails for a product without records.
-- name: Read the present records
+- name: Read the current records
   codis_run:
     cmd: codis-admin --config-dump --product={{ codis_product }} {{ restore_store }}
     reads_only: true

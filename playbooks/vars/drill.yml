@@ -1,7 +1,7 @@
 fault: kill
 group: 1
 drill_result: "{{ drill_end.stdout | from_json }}"
-# What ends a fault is set up before it begins.
+# The end of each fault is scheduled before the fault begins.
 drill_faults:
   kill: systemctl kill --kill-who=main --signal=KILL {{ drill_unit }}
   freeze: >-

@@ -8,7 +8,7 @@
   diff: false
   register: backup_written
 
-- name: Make the folder of the program
+- name: Create the folder for the program
   ansible.builtin.file: {path: "{{ backup_program }}", state: directory, mode: "0755"}
 
 - name: Copy the program
@@ -20,12 +20,12 @@
   diff: false
   register: backup_copied
 
-- name: Look for the folder of the backups
+- name: Check whether the backup folder exists
   ansible.builtin.stat: {path: "{{ codis_backup_directory }}", follow: true}
   register: backup_directory
 
 # A folder that exists may be shared, and keeps its owner.
-- name: Make it
+- name: Create the backup folder
   ansible.builtin.command:
     argv: [install, --directory, --owner=codis, --group=codis, --mode=700, --, "{{ codis_backup_directory }}"]
   changed_when: true

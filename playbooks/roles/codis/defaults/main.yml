@@ -29,16 +29,16 @@ codis_allow_outage: false
 # Debian packages for the hosts of servers and sentinels.
 codis_extra_packages: [logrotate]
 
-# How long a server may give no answer before it counts as down, as in the shipped
+# How long a server may fail to answer before it counts as down, as in the shipped
 # dashboard.toml. One command that runs longer than this causes a failover.
 codis_down_after: 5s
 
-# Who gets a message after a failover: the settings of docs/alerts.md, such as `mail_to` or
+# The receivers of failover messages: the settings of docs/alerts.md, such as `mail_to` or
 # `slack_url`. Empty: no messages. If set, sentinels accept paths of scripts from the dashboard, so
 # protect port 26379.
 codis_alerts: {}
 
-# Who gets the alerts of Prometheus: a file for Alertmanager with your receivers.
+# The receivers of Prometheus alerts: a file for Alertmanager with your receivers.
 codis_alertmanager: "{{ playbook_dir }}/../conf/prometheus/alertmanager.yml"
 
 # When the timer takes a backup, as OnCalendar of systemd.time(7): `daily`, `*-*-* 03:00`. Empty: no timer.
@@ -91,7 +91,7 @@ codis_backup_default_folder: "{{ ('~/codis-backup' | expanduser if codis_is_pack
 codis_backup_folder: "{{ backup_folder | default(codis_backup_default_folder) | expanduser | realpath }}"
 codis_backs_up: "{{ codis_backup_schedule | codis_text | length > 0 and inventory_hostname == codis_backup_host }}"
 
-# What follows from the inventory. An address is what `group-add` is given, so it must not change.
+# Values derived from the inventory. An address is passed to `group-add`, so it must not change.
 codis_address: "{{ inventory_hostname | codis_address(hostvars) }}"
 codis_dashboard_addresses: "{{ groups.dashboards | map('codis_address', hostvars)
   | map('regex_replace', '$', ':18080') | join(',') }}"

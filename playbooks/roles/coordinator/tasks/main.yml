@@ -12,14 +12,14 @@
   loop: "{{ coordinator.files | dict2items }}"
   register: coordinator_settings
 
-- name: Make a folder for settings of its unit
+- name: Create a folder for settings of its unit
   ansible.builtin.file:
     path: /etc/systemd/system/{{ coordinator.service }}.service.d
     state: directory
     mode: "0755"
 
 # After a power cut the address of the host may come later than the start.
-- name: Start it again for as long as it fails
+- name: Restart the coordinator whenever it fails
   ansible.builtin.copy:
     dest: /etc/systemd/system/{{ coordinator.service }}.service.d/codis.conf
     content: |
@@ -43,7 +43,7 @@
   when: codis_coordinator == 'zookeeper'
 
 # systemd must stop a running process by the unit that started it, so before the reload.
-- name: Change to that unit, one member at a time # noqa command-instead-of-module no-handler
+- name: Switch to the new unit, one member at a time # noqa command-instead-of-module no-handler
   ansible.builtin.shell: |
     systemctl stop zookeeper && systemctl daemon-reload && systemctl enable --now zookeeper &&
         timeout 60 bash -c 'until : 2>/dev/null <>/dev/tcp/127.0.0.1/2181; do sleep 0.5; done'
@@ -57,7 +57,7 @@
   when: codis_coordinator_joins | default(false)
 
 # All hosts at once: the first start waits for most members.
-- name: Start it
+- name: Start the coordinator
   ansible.builtin.systemd:
     name: "{{ coordinator.service }}"
     enabled: true
@@ -65,12 +65,12 @@
     daemon_reload: "{{ coordinator_unit.changed }}"
   register: coordinator_started
 
-- name: Let it start as it is configured from then on
+- name: Restore the configured start mode
   ansible.builtin.command: systemctl unset-environment ETCD_INITIAL_CLUSTER_STATE # noqa command-instead-of-module
   changed_when: false
   when: codis_coordinator_joins | default(false)
 
-- name: Restart it with other settings, one member at a time
+- name: Restart the coordinator with the new settings, one member at a time
   ansible.builtin.systemd:
     name: "{{ coordinator.service }}"
     state: restarted

@@ -26,7 +26,7 @@
   diff: false
   when: codis_admin_auth | codis_text | length > 0
 
-- name: Name its file for codis-admin
+- name: Point codis-admin at the password file
   ansible.builtin.lineinfile:
     path: /etc/environment
     regexp: ^CODIS_ADMIN_AUTH_FILE=/etc/codis/admin-auth$

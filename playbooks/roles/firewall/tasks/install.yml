@@ -25,7 +25,7 @@
     validate: /usr/sbin/nft --check --file %s
   register: firewall_rules
 
-- name: Make a folder for settings of nftables.service
+- name: Create a folder for settings of nftables.service
   ansible.builtin.file: {path: "{{ firewall_units['nftables.conf'] | dirname }}", state: directory, mode: "0755"}
 
 - name: Write the units that load them
@@ -47,7 +47,7 @@
         daemon_reload: true
       changed_when: firewall_rules is changed or not firewall_listening.loaded
 
-    - name: Note the ports of this host
+    - name: Record the ports of this host
       ansible.builtin.set_fact:
         firewall_targets: "{{ firewall_ports | map('string') | map('regex_replace', '^', codis_address ~ ':') | list }}"
 

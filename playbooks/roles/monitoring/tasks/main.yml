@@ -3,7 +3,7 @@
   vars:
     package_debian: [prometheus, prometheus-alertmanager]
 
-- name: Write which programs are scraped
+- name: Write the scrape configuration
   ansible.builtin.template:
     src: prometheus.yml.j2
     dest: /etc/prometheus/prometheus.yml
@@ -21,7 +21,7 @@
     mode: "0644"
   register: monitoring_rules
 
-- name: Write who gets which alert
+- name: Write the Alertmanager configuration
   ansible.builtin.copy:
     src: "{{ codis_alertmanager }}"
     dest: /etc/prometheus/alertmanager.yml
@@ -32,7 +32,7 @@
   diff: false
   register: monitoring_receivers
 
-- name: Start them
+- name: Start Prometheus and Alertmanager
   ansible.builtin.systemd:
     name: "{{ item }}"
     enabled: true

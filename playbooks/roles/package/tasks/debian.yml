@@ -1,5 +1,5 @@
 # Installs `package_debian` from the distribution, and starts no service.
-- name: Look for {{ package_debian | join(', ') }}
+- name: Check for {{ package_debian | join(', ') }}
   ansible.builtin.command: dpkg-query --show --showformat '${db:Status-Status} ${Package}\n' {{ package_debian | join(' ') }}
   register: package_debian_found
   changed_when: false
@@ -28,7 +28,7 @@
         enabled: false
       when: "'redis-server' in package_debian_missing and not ansible_check_mode"
 
-    - name: Name what would be installed from the distribution
+    - name: Show what would be installed from the distribution
       ansible.builtin.debug:
         msg: "{{ package_debian_missing }}"
       changed_when: true

@@ -6,7 +6,7 @@
   # Without any such package the exit code is 1.
   failed_when: package_installed.rc > 1
 
-- name: Compare them
+- name: Compare the versions
   ansible.builtin.set_fact:
     package_missing: "{{ (package_wanted or package_names)
       | difference(package_now if package_wanted else package_now | map('regex_replace', '_.*', '')) }}"
@@ -14,7 +14,7 @@
     package_now: "{{ package_installed.stdout_lines | select('match', 'installed ')
       | map('regex_replace', '^installed ', '') }}"
 
-- name: Check that each package is there
+- name: Check that each package is available
   ansible.builtin.assert:
     that: package_wanted | length == package_names | length
     fail_msg: "{{ package_folder }} has {{ package_wanted }}, but one of each is needed of
@@ -22,7 +22,7 @@
     quiet: true
   when: codis_packages | length > 0
 
-- name: Install what the programs need
+- name: Install the dependencies
   ansible.builtin.include_tasks: debian.yml
   vars:
     package_debian: "{{ package_needed }}"
@@ -36,7 +36,7 @@
         update_cache: true
       when: codis_packages | length == 0 and not ansible_check_mode
 
-    - name: Make a folder for the packages
+    - name: Create a folder for the packages
       ansible.builtin.file:
         path: /var/cache/codis
         state: directory
@@ -68,18 +68,18 @@
       environment: {DEBIAN_FRONTEND: noninteractive}
       changed_when: true
 
-    - name: Name what would be installed
+    - name: Show what would be installed
       ansible.builtin.debug:
         var: package_missing
       changed_when: true
       when: ansible_check_mode
 
 # Without the programs a check can compare nothing else of this host.
-- name: Remember whether the host has no programs yet
+- name: Record whether the host has no programs yet
   ansible.builtin.set_fact:
     codis_is_bare: "{{ ansible_check_mode and package_installed.rc != 0 }}"
 
-- name: Name the dashboards for codis-admin
+- name: Configure the dashboard addresses for codis-admin
   ansible.builtin.lineinfile:
     path: /etc/environment
     regexp: ^CODIS_DASHBOARD=

@@ -15,7 +15,7 @@
       vars: {restart_unit: codis-dashboard, restart_port: 18080}
       when: restart_leader or not restart_leads.json.leading
 
-    - name: Leave it alone from now on
+    - name: Mark it as restarted
       ansible.builtin.set_fact:
         codis_stale_units: "{{ codis_stale_units | difference(['codis-dashboard']) }}"
       when: restart_leader or not restart_leads.json.leading

@@ -12,7 +12,7 @@
   vars:
     restart_address: "{{ codis_address }}:{{ restart_unit.split('@')[1] }}"
   block:
-    - name: Wait until all groups are in step
+    - name: Wait until all groups are in sync
       codis_groups:
         require: "{{ 'nothing' if ansible_check_mode else 'sync' }}"
         seconds: "{{ 0 if ansible_check_mode else 60 }}"
@@ -57,6 +57,6 @@
       codis_groups: {require: nothing, member: "{{ restart_address }}", seconds: 120, env: "{{ codis_environment }}"}
       when: not ansible_check_mode and 'slave_priority:0' not in restart_link.stdout
 
-    - name: Leave it alone from now on
+    - name: Mark it as restarted
       ansible.builtin.set_fact:
         codis_stale_units: "{{ codis_stale_units | difference([restart_unit]) }}"

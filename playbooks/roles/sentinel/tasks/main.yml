@@ -7,7 +7,7 @@
     mode: "0640"
   diff: false
 
-- name: Write who gets messages
+- name: Write the alert settings
   ansible.builtin.template:
     src: alerts.conf.j2
     dest: /etc/codis/alerts.conf

@@ -1,4 +1,4 @@
-- name: Name the sentinels, which decide who is master
+- name: Configure the sentinel addresses, from which servers get their role
   ansible.builtin.template:
     src: defaults.j2
     dest: /etc/default/codis-server
@@ -7,7 +7,7 @@
     mode: "0640"
   diff: false
 
-- name: Make the folder of the settings
+- name: Create the folder for the settings
   ansible.builtin.file:
     path: /etc/codis/server
     state: directory

@@ -7,7 +7,7 @@
     back: "{{ takeover_back }}"
   register: takeover_found
 
-- name: Check that there is one
+- name: Check that a service was found
   ansible.builtin.assert:
     that: (true if takeover_found.services or takeover_found.changed_before else false)
     fail_msg: "No running service of {{ inventory_hostname }} starts {{ takeover_old[takeover_program] | join(' or ') }}.

@@ -27,7 +27,7 @@
   delay: 1
   when: takeover_program == 'codis-fe' and not ansible_check_mode
 
-- name: Wait until all of the product works
+- name: Wait until the whole product works
   codis_works:
     dashboards: "{{ codis_dashboard_addresses }}"
     session_auth: "{{ codis_session_auth }}"
@@ -35,7 +35,7 @@
   register: takeover_works
   when: not ansible_check_mode
 
-- name: Show what the dashboard notes
+- name: Show the remaining findings
   ansible.builtin.debug:
     var: takeover_works.notes
   when: takeover_works.notes | default([]) | length > 0
