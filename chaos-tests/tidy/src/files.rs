@@ -4,14 +4,7 @@ use std::path::{Path, PathBuf};
 
 /// What holds nothing of ours, or files as a release wrote them. `.git` is a file in a work tree
 /// that was added to a checkout.
-const SKIPPED: &[&str] = &[
-    "target",
-    "run",
-    ".git",
-    "corpus",
-    "artifacts",
-    "tests/released",
-];
+const SKIPPED: &[&str] = &["target", ".git", "corpus", "artifacts", "tests/released"];
 
 /// A text file.
 pub struct File {
@@ -36,6 +29,8 @@ impl Tree {
         let root = here.ancestors().nth(2).unwrap().to_owned();
         let mut paths = Vec::new();
         walk(&root, &mut paths);
+        // The state of `make up`. Folders of this name elsewhere are source code.
+        paths.retain(|path| !path.starts_with(root.join("run")));
         paths.sort();
         let files = paths.iter().filter_map(|path| {
             let text = String::from_utf8(std::fs::read(path).ok()?).ok()?;
