@@ -60,7 +60,7 @@ def default_text():
     """A commented settings file with all defaults."""
     lines = [
         "# Settings of codis-alert. Set at least one receiver, then run: codis-alert --test",
-        "# The file has passwords: it should belong to root and the sentinel's group, with mode 0640.",
+        "# The file has passwords: set owner root, the sentinel's group and mode 0640.",
     ]
     for key, default, comment in KEYS:
         if comment:
