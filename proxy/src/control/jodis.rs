@@ -6,7 +6,7 @@
 //! The token in its path makes it unique to this proxy, with two exceptions. After a restart the
 //! previous run's record may still exist: it is replaced, whereas Codis 3.2 waits for it to expire.
 //! And two proxies may have the same token, which is derived from hardware and listening addresses:
-//! the second leaves the first one's record alone and logs an error.
+//! the second leaves the first one's record alone and logs the conflict.
 //!
 //! The same record can also be created for twemproxy clients, at a path that contains the address.
 
