@@ -195,15 +195,10 @@ impl Proxy {
                 };
                 match given {
                     Ok((mut stream, pid)) => {
-                        offer
-                            .control
-                            .shared
-                            .handed_over
-                            .store(true, Ordering::Relaxed);
+                        let control = &offer.control;
+                        control.shared.handed_over.store(true, Ordering::Relaxed);
                         end.request("handed over");
-                        offer
-                            .control
-                            .close(&format!("handed over to process {pid}"));
+                        control.close(&format!("handed over to process {pid}"));
                         drop(listener);
                         let _ = fs::remove_file(&offer.path);
                         tokio::time::sleep(ADMIN_END).await;
