@@ -11,9 +11,20 @@
 pub mod backend;
 pub mod client;
 pub mod commands;
-pub mod raw;
+pub mod net;
 pub mod reply;
 pub mod request;
+pub mod routing;
+pub mod session;
 pub mod shared;
-pub mod slots;
+pub mod stats;
 pub mod worker;
+
+#[doc(hidden)]
+pub use self::request::raw;
+
+#[doc(hidden)]
+pub mod slots {
+    pub use super::routing::{migrate, parking};
+    pub use super::shared::{drained, fence};
+}

@@ -8,7 +8,7 @@ use codis_core::command::{self, Handling};
 use codis_core::resp::{Limits, ReplyScanner, RequestScanner, encode_command};
 use codis_core::slot::SlotId;
 
-use crate::data::commands::split::{Kind, Split};
+use crate::data::routing::split::{Kind, Split};
 
 /// What servers of a test are.
 const SERVERS: u16 = 3;

@@ -1,15 +1,14 @@
 //! What happens to one request: refused, answered here, split, or forwarded.
 
 pub mod client;
-pub mod everywhere;
 pub mod handshake;
 pub mod local;
 pub mod mapping;
-pub mod scripts;
 pub mod slowlog;
 mod special;
-pub mod split;
-pub mod together;
+
+#[doc(hidden)]
+pub use crate::data::{routing::split, shared::scripts};
 
 use std::ops::Range;
 use std::rc::Rc;
@@ -19,15 +18,15 @@ use codis_core::command::{self, Access, Args, Command, CrossSlot, Handling, Name
 use codis_core::resp::encode_command;
 use codis_core::slot::SlotId;
 
-use self::split::{Kind, Split};
 use crate::data::backend::lane::Lane;
 use crate::data::client::inbox::Inbox;
 use crate::data::client::io::{Input, Io};
-use crate::data::raw::Raw;
 use crate::data::reply::{self, Reply};
+use crate::data::request::raw::Raw;
 use crate::data::request::{Origin, Outcome, Request, SplitCommand};
+use crate::data::routing::split::{Kind, Split};
+use crate::data::stats::counters::{COMMAND_BAD, COMMAND_UNKNOWN};
 use crate::data::worker::Target;
-use crate::data::worker::counters::{COMMAND_BAD, COMMAND_UNKNOWN};
 use crate::settings::CrossSlots;
 
 /// What a request needs beside its bytes.

@@ -60,7 +60,7 @@ pub const SLOT_WAIT_FULL: Bytes = Bytes::from_static(
     b"-ERR handle request, too many requests wait for locked or migrating slots\r\n",
 );
 
-/// A script beyond [`crate::data::commands::scripts::SCRIPTS_BYTES_MAX`].
+/// A script beyond [`crate::data::shared::scripts::SCRIPTS_BYTES_MAX`].
 pub const SCRIPT_TOO_LARGE: Bytes =
     Bytes::from_static(b"-ERR handle request, script is larger than 4 MiB\r\n");
 

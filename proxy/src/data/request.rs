@@ -1,5 +1,7 @@
 //! A request on its way through a worker.
 
+pub mod raw;
+
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
@@ -9,14 +11,14 @@ use codis_core::slot::SlotId;
 
 use crate::data::backend::lane::Lane;
 use crate::data::backend::write_acks::{self, WriteAcks};
-use crate::data::client::session::Session;
-use crate::data::commands::everywhere::{Bringing, Everywhere};
-use crate::data::commands::split::Split;
-use crate::data::commands::together::Together;
-use crate::data::raw::Raw;
 use crate::data::reply::Reply;
-use crate::data::slots::migrate::job::Job;
-use crate::data::slots::migrate::machine::Step;
+use crate::data::request::raw::Raw;
+use crate::data::routing::broadcast::{Bringing, Everywhere};
+use crate::data::routing::migrate::job::Job;
+use crate::data::routing::migrate::machine::Step;
+use crate::data::routing::split::Split;
+use crate::data::routing::together::Together;
+use crate::data::session::Session;
 
 /// A command that was split, and the place in its session that waits for the merged reply.
 #[derive(Debug)]

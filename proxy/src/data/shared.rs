@@ -3,6 +3,10 @@
 //! To the workers go the route table and the wish to stop; from each of them come counters, the
 //! version of the table that it routes by, and the held slots that still have something in flight.
 
+pub mod drained;
+pub mod fence;
+pub mod scripts;
+
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Instant;
@@ -11,13 +15,13 @@ use arc_swap::ArcSwap;
 use tokio::runtime::RuntimeMetrics;
 use tokio::sync::{Notify, watch};
 
-use crate::data::commands::scripts::Scripts;
-use crate::data::slots::drained::Drained;
-use crate::data::slots::fence::Fence;
-use crate::data::worker::counters::Counters;
-use crate::data::worker::metrics::{Info, LinkMetrics, Refusals};
-use crate::data::worker::seldom::Seldom;
-use crate::data::worker::slow::SlowLog;
+use crate::data::shared::drained::Drained;
+use crate::data::shared::fence::Fence;
+use crate::data::shared::scripts::Scripts;
+use crate::data::stats::counters::Counters;
+use crate::data::stats::metrics::{Info, LinkMetrics, Refusals};
+use crate::data::stats::seldom::Seldom;
+use crate::data::stats::slow::SlowLog;
 use crate::route::Table;
 use crate::settings::{HoldNow, Settings};
 

@@ -3,18 +3,16 @@
 //! Nothing in here is locked, because nothing leaves the thread. What the rest of the process
 //! shares with it is in [`crate::data::shared`].
 
-pub mod counters;
-pub mod dispatch;
 pub mod drive;
-pub mod latency;
-pub mod metrics;
-pub mod poller;
-pub mod ready_set;
-pub mod seldom;
-pub mod slow;
 pub mod sweep;
 pub mod unsafe_memory;
 mod yields;
+
+#[doc(hidden)]
+pub use crate::data::{
+    net::{poller, ready_set},
+    stats::{counters, latency, metrics, seldom, slow},
+};
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::HashMap;
@@ -30,23 +28,23 @@ use tokio::sync::{Notify, watch};
 
 use slotmap::SlotMap;
 
-use self::counters::Counters;
 use self::drive::Peer;
-use self::poller::{PeerId, Poller};
-use self::ready_set::ReadySet;
-use self::slow::SlowLog;
 use crate::data::backend::conn::{self, Conn};
 use crate::data::backend::held::Held;
 use crate::data::backend::lane::Lane;
 use crate::data::backend::refused::Waiting;
-use crate::data::client::buffer_pool::BufferPool;
 use crate::data::client::listen;
-use crate::data::client::session::Session;
-use crate::data::client::socket::Listener;
+use crate::data::net::poller::{PeerId, Poller};
+use crate::data::net::ready_set::ReadySet;
+use crate::data::net::socket::Listener;
+use crate::data::routing::migrate::queues::Queues;
+use crate::data::routing::parking::Parking;
+use crate::data::session::Session;
+use crate::data::session::buffer_pool::BufferPool;
+use crate::data::shared::fence::{self, Fence};
 pub use crate::data::shared::{Port, Shared};
-use crate::data::slots::fence::{self, Fence};
-use crate::data::slots::migrate::queues::Queues;
-use crate::data::slots::parking::Parking;
+use crate::data::stats::counters::Counters;
+use crate::data::stats::slow::SlowLog;
 use crate::route::{BackendId, Hold, Route, SlotSet, Table};
 use crate::settings::Settings;
 

@@ -15,16 +15,16 @@ use std::task::Waker;
 
 pub(crate) use self::life::run;
 use super::lane::Lane;
+use super::lease::Aside;
 use super::loss::Flight;
 use super::marks::Marks;
-use super::unleased::Aside;
 use super::write_acks::WriteAcks;
-use crate::data::client::session::Session;
-use crate::data::commands::scripts::Name;
+use crate::data::net::poller::PeerId;
 use crate::data::reply::{self, Reply};
 use crate::data::request::{Outcome, Request};
-use crate::data::worker::metrics::LinkMetrics;
-use crate::data::worker::poller::PeerId;
+use crate::data::session::Session;
+use crate::data::shared::scripts::Name;
+use crate::data::stats::metrics::LinkMetrics;
 use crate::data::worker::{Local, Worker};
 use crate::route::BackendId;
 

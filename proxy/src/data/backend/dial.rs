@@ -16,9 +16,9 @@ use tokio::net::TcpStream;
 use super::conn::Conn;
 use super::retry;
 use crate::data::client::listen::keepalive;
-use crate::data::client::socket;
-use crate::data::client::stream::Stream;
-use crate::data::commands::everywhere;
+use crate::data::net::socket;
+use crate::data::net::stream::Stream;
+use crate::data::routing::broadcast;
 use crate::data::worker::Worker;
 use crate::settings::Settings;
 
@@ -141,7 +141,7 @@ async fn bring_scripts(
     };
     let lacking = scripts.iter().zip(found).filter(|(_, has)| !has);
     let loads: Vec<Vec<u8>> = lacking
-        .map(|((_, text), _)| everywhere::load(text))
+        .map(|((_, text), _)| broadcast::load(text))
         .collect();
     stream.write_all(&loads.concat()).await.map_err(say)?;
     for _ in loads {

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use codis_core::resp::Protocol;
 
 use super::conn::{Conn, LinkState};
-use crate::data::client::session::Session;
+use crate::data::session::Session;
 use crate::data::worker::Worker;
 use crate::route::BackendId;
 

@@ -8,19 +8,19 @@ use codis_core::resp::{Limits, ReplyScanner};
 
 use super::conn::{Conn, LinkState, State};
 use super::deadlines::PROBE;
+use super::lease::{self, Permit};
 use super::loss::Flight;
 use super::retry;
-use super::unleased::{self, Permit};
-use crate::data::client::buffer;
 use crate::data::client::io::Next;
-use crate::data::client::outgoing::{Outgoing, SHARE_BYTES_MIN};
-use crate::data::client::stream::Stream;
+use crate::data::net::buffer;
+use crate::data::net::outgoing::{Outgoing, SHARE_BYTES_MIN};
+use crate::data::net::poller::Ready;
+use crate::data::net::stream::Stream;
 use crate::data::reply::Reply;
 use crate::data::request::{Outcome, Request};
+use crate::data::stats::metrics::Refusal;
 use crate::data::worker::Worker;
 use crate::data::worker::drive::Peer;
-use crate::data::worker::metrics::Refusal;
-use crate::data::worker::poller::Ready;
 
 /// Bytes that are always gathered for one write before the socket is tried.
 const GATHER_BYTES_MIN: usize = 4 * 1024;
@@ -182,7 +182,7 @@ impl Link {
                 break;
             };
             if !request.is_moot() {
-                has_write |= unleased::needs_lease(&request);
+                has_write |= lease::needs_lease(&request);
                 launch(&mut self.out, state, request, now);
             }
         }
@@ -283,7 +283,7 @@ impl Link {
             };
             if awaits_write
                 && self.buf[at] != b'-'
-                && flight.request.as_ref().is_some_and(unleased::needs_lease)
+                && flight.request.as_ref().is_some_and(lease::needs_lease)
             {
                 self.worker.note_write(self.conn.backend);
                 awaits_write = false;
@@ -295,7 +295,7 @@ impl Link {
                     .request
                     .take_if(|it| permit.forbids_reply(it) && !waits(it))
             {
-                unleased::answer_too_late(&self.worker, request, &self.buf[at..at + len]);
+                lease::answer_too_late(&self.worker, request, &self.buf[at..at + len]);
             }
             if flight.request.is_some() {
                 if len >= SHARE_BYTES_MIN.max(self.read_bytes / SHARE_PART) {

@@ -17,8 +17,8 @@ use codis_core::time::Time;
 
 use crate::data::reply::Reply;
 use crate::data::request::{Outcome, Request};
+use crate::data::stats::metrics::Refusal;
 use crate::data::worker::Worker;
-use crate::data::worker::metrics::Refusal;
 
 /// Requests that one worker keeps.
 const REFUSED_MAX: usize = 65_536;

@@ -25,8 +25,8 @@ use tokio::sync::Notify;
 
 use super::answered::{self, Answered};
 use super::conn::Conn;
-use crate::data::raw::Raw;
 use crate::data::reply::{self, Reply};
+use crate::data::request::raw::Raw;
 use crate::data::request::{Origin, Outcome, Request};
 use crate::data::worker::{Local, Worker};
 use crate::route::{BackendId, Table};

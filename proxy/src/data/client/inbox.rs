@@ -9,8 +9,8 @@ use std::rc::Rc;
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use super::buffer;
-use crate::data::raw::Raw;
+use crate::data::net::buffer;
+use crate::data::request::raw::Raw;
 
 /// A buffer that holds more is not frozen: what is left of it might be much to move back.
 const FREEZE_BYTES_MAX: usize = 128 * 1024;

@@ -11,18 +11,18 @@ use std::time::Duration;
 use bytes::BytesMut;
 use codis_core::resp::{Limits, RequestScanner};
 
-use super::buffer_pool::Intake;
 use super::inbox::Inbox;
 use super::listen::Alive;
-use super::memory::Share;
-use super::session::{Session, unread};
-use super::stream::Stream;
-use super::unsafe_io::{unsent, watch};
 use crate::data::commands::client;
+use crate::data::net::poller::Ready;
+use crate::data::net::stream::Stream;
+use crate::data::net::unsafe_io::{unsent, watch};
 use crate::data::reply::{self, Reply};
+use crate::data::session::buffer_pool::Intake;
+use crate::data::session::memory::Share;
+use crate::data::session::{Session, unread};
 use crate::data::worker::Worker;
 use crate::data::worker::drive::Peer;
-use crate::data::worker::poller::Ready;
 
 /// The largest request. Places inside a request fit 32 bits because of it.
 pub const REQUEST_BYTES_MAX: usize = 1024 * 1024 * 1024;
@@ -305,7 +305,7 @@ impl Io {
         self.input = Input::Refused;
         let place = self
             .session
-            .open(crate::data::worker::counters::COMMAND_BAD as u16, 0);
+            .open(crate::data::stats::counters::COMMAND_BAD as u16, 0);
         let reply = Reply::Shared(reply::protocol_error(reason));
         self.session.complete_last(place, reply);
     }

@@ -12,10 +12,10 @@ use rustix::net::sockopt::set_tcp_nodelay;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::unix::AsyncFd;
 
-use super::packets;
-use super::socket::{self, Bound, Listener};
-use super::stream::Stream;
-use super::unsafe_io::watch;
+use crate::data::net::packets;
+use crate::data::net::socket::{self, Bound, Listener};
+use crate::data::net::stream::Stream;
+use crate::data::net::unsafe_io::watch;
 use crate::data::reply;
 use crate::data::worker::{Shared, Worker};
 

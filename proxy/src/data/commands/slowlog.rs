@@ -5,7 +5,7 @@ use codis_core::resp::{write_array, write_bulk, write_integer, write_simple};
 
 use crate::data::client::io::Io;
 use crate::data::reply;
-use crate::data::worker::slow::{self, Entry};
+use crate::data::stats::slow::{self, Entry};
 
 /// Entries that `SLOWLOG GET` gives without a number.
 const GET_DEFAULT: usize = 10;

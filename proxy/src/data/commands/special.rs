@@ -8,9 +8,9 @@ use codis_core::slot::SlotId;
 
 use crate::data::client::io::Io;
 use crate::data::commands::Head;
-use crate::data::raw::Raw;
 use crate::data::reply;
 use crate::data::request::Outcome;
+use crate::data::request::raw::Raw;
 use crate::route::Hold;
 
 impl Io {

@@ -1,6 +1,6 @@
 //! What runs the sessions and links of a worker.
 //!
-//! One task takes what is ready from the [`Poller`](super::poller::Poller), and runs each session
+//! One task takes what is ready from the [`Poller`](crate::data::net::poller::Poller), and runs each session
 //! and link that has an event. Requests gather in the queues of links, replies in the output of
 //! sessions; replies leave at the end of a round, requests when a further look at the sockets
 //! finds nothing more to gather, or after a few rounds. So a request pays for a write to its
@@ -12,11 +12,11 @@ use std::time::Instant;
 use rustix::event::epoll::Event;
 use tokio::task::yield_now;
 
-use super::poller::{self, PeerId, Ready};
 use super::yields::Yields;
 use crate::data::backend::link::Link;
 use crate::data::client::io::{Io, Next};
-use crate::data::client::unsafe_io::watch;
+use crate::data::net::poller::{self, PeerId, Ready};
+use crate::data::net::unsafe_io::watch;
 use crate::data::worker::Worker;
 
 /// Looks at the sockets before requests that have gathered leave.

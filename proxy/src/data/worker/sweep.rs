@@ -6,7 +6,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::data::client::session::Session;
+use crate::data::session::Session;
 use crate::data::worker::Worker;
 
 /// How often deadlines are looked at while anything is under way.

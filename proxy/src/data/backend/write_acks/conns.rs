@@ -6,8 +6,8 @@ use std::rc::Rc;
 use super::WriteAcks;
 use crate::data::backend::conn::{Conn, LinkState};
 use crate::data::backend::lane::Lane;
+use crate::data::stats::metrics::Refusal;
 use crate::data::worker::Worker;
-use crate::data::worker::metrics::Refusal;
 use crate::route::BackendId;
 
 impl Worker {

@@ -1,7 +1,7 @@
 //! Which sockets of a worker are ready: an epoll of its own.
 //!
 //! Sessions and links to backends do not wait in tasks. Their sockets are in this epoll, edge
-//! triggered, each registered once for its life, and [`super::drive`] hands every event straight
+//! triggered, each registered once for its life, and [`crate::data::worker::drive`] hands every event straight
 //! to whom it belongs. The epoll itself is what one task of the runtime waits for.
 
 use std::io;

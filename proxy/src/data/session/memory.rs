@@ -18,8 +18,8 @@ use std::time::Duration;
 
 use codis_runtime::process;
 
-use super::session::Session;
 use crate::data::request::{Origin, Request};
+use crate::data::session::Session;
 use crate::data::worker::unsafe_memory;
 use crate::data::worker::{Shared, Worker};
 

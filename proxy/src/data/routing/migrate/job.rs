@@ -10,10 +10,10 @@ use codis_core::slot::SlotId;
 
 use super::machine::{Machine, Step};
 use super::words::Words;
-use crate::data::client::session::Session;
-use crate::data::raw::Raw;
 use crate::data::reply::Reply;
+use crate::data::request::raw::Raw;
 use crate::data::request::{Origin, Outcome, Request};
+use crate::data::session::Session;
 use crate::data::worker::Worker;
 use crate::route::BackendId;
 

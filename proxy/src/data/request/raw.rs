@@ -21,7 +21,7 @@ impl Raw {
     ///
     /// # Panics
     /// They are not there.
-    pub(super) fn part(whole: &Rc<Bytes>, at: usize, len: usize) -> Self {
+    pub(crate) fn part(whole: &Rc<Bytes>, at: usize, len: usize) -> Self {
         assert!(at + len <= whole.len() && whole.len() <= u32::MAX as usize);
         Self {
             whole: whole.clone(),
@@ -31,7 +31,7 @@ impl Raw {
     }
 
     #[cfg(test)]
-    pub(super) fn whole(&self) -> Rc<Bytes> {
+    pub(crate) fn whole(&self) -> Rc<Bytes> {
         self.whole.clone()
     }
 

@@ -9,8 +9,8 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use crate::data::raw::Raw;
 use crate::data::reply::{self, Reply};
+use crate::data::request::raw::Raw;
 use crate::data::request::{Outcome, Request};
 use crate::data::worker::Worker;
 use crate::route::Table;

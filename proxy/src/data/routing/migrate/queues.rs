@@ -12,7 +12,7 @@ use super::job::{Job, QueueId, step_error};
 use super::machine::{Next, Step};
 use crate::data::reply::{self, Reply};
 use crate::data::request::{Outcome, Request};
-use crate::data::slots::parking::weight;
+use crate::data::routing::parking::weight;
 use crate::data::worker::Worker;
 use crate::route::BackendId;
 

@@ -56,7 +56,7 @@ pub struct Split {
 impl Split {
     /// A command in its raw form, with the places of its arguments, name included. All keys are in
     /// part 0. Requests are limited to sizes that 32 bits hold, by
-    /// [`crate::data::client::session`].
+    /// [`crate::data::session`].
     pub fn new(kind: Kind, raw: Bytes, args: &[Range<usize>]) -> Self {
         let args: Box<[Range<u32>]> = args
             .iter()

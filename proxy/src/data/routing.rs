@@ -2,7 +2,9 @@
 //! waits for them.
 
 pub mod apply;
-pub mod drained;
-pub mod fence;
+pub mod broadcast;
+pub mod dispatch;
 pub mod migrate;
 pub mod parking;
+pub mod split;
+pub mod together;

@@ -4,10 +4,10 @@ use std::rc::Rc;
 
 use codis_core::slot::SlotId;
 
-use crate::data::raw::Raw;
 use crate::data::reply::{self, Reply};
+use crate::data::request::raw::Raw;
 use crate::data::request::{Origin, Outcome, Request, SplitCommand};
-use crate::data::slots::migrate::queues::Event;
+use crate::data::routing::migrate::queues::Event;
 use crate::data::worker::{Target, Worker};
 use crate::route::Method;
 

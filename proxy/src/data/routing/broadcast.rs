@@ -12,14 +12,14 @@ use bytes::Bytes;
 use codis_core::command::{Args, Command, Script};
 use codis_core::resp::{Limits, Value, encode_command};
 
-use super::scripts::{Name, SCRIPTS_BYTES_MAX};
 use crate::data::backend::conn::Conn;
 use crate::data::backend::lane::Lane;
 use crate::data::client::io::Io;
-use crate::data::client::session::Session;
 use crate::data::commands::Head;
 use crate::data::reply::{self, Reply};
 use crate::data::request::{Origin, Outcome, Request};
+use crate::data::session::Session;
+use crate::data::shared::scripts::{Name, SCRIPTS_BYTES_MAX};
 use crate::data::worker::{Shared, Worker};
 use crate::route::BackendId;
 

@@ -10,10 +10,10 @@ use codis_core::command::{Access, Command, CrossSlot};
 use codis_core::slot::SlotId;
 
 use crate::data::client::io::Io;
-use crate::data::client::session::Session;
 use crate::data::commands::Head;
 use crate::data::reply::{self, Reply};
 use crate::data::request::{Origin, Outcome, Request};
+use crate::data::session::Session;
 use crate::data::worker::Worker;
 use crate::route::{BackendId, Hold, Route};
 

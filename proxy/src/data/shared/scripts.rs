@@ -3,7 +3,7 @@
 //! A server keeps scripts in memory alone, and from version 7 on it does not pass them to its
 //! replicas. So one that restarts, joins, or becomes master lacks them. Each new connection to a
 //! server brings it all that are kept here ([`crate::data::backend::dial`]), and what is loaded
-//! later goes to every server ([`super::everywhere`]). Which name a script has is what the servers
+//! later goes to every server ([`crate::data::routing::broadcast`]). Which name a script has is what the servers
 //! say.
 
 use std::collections::HashMap;
@@ -11,7 +11,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
-use crate::data::worker::seldom::Seldom;
+use crate::data::stats::seldom::Seldom;
 
 /// What all scripts together may take. Beyond it those that were loaded longest ago are forgotten:
 /// servers that have them keep them, others do not get them any more.

@@ -1,7 +1,7 @@
 //! What others of the worker ask of a session: how much it keeps, and to leave.
 
 use super::Session;
-use crate::data::client::memory;
+use crate::data::session::memory;
 use crate::data::worker::Shared;
 
 /// Requests under way, and their bytes, from which on a session counts as one that floods.

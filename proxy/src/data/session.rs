@@ -1,12 +1,15 @@
 //! What a client waits for: its requests in order, and the replies on their way out.
 //!
 //! This is the half of a client connection that connections to backends complete replies into; the
-//! other half ([`super::io`]) owns the socket. A session has room while the pipeline, the bytes of
+//! other half ([`crate::data::client::io`]) owns the socket. A session has room while the pipeline, the bytes of
 //! waiting requests and the bytes of unread replies are below their limits; beyond them it is not
 //! closed, it just reads no further. One that waits for nothing holds no buffers: they belong to
-//! the worker and are lent to those that are busy ([`super::buffer_pool`]).
+//! the worker and are lent to those that are busy ([`crate::data::session::buffer_pool`]).
 
+pub mod buffer_pool;
 mod limits;
+pub(crate) mod memory;
+pub mod ring;
 pub(crate) mod unread;
 
 use std::cell::{Cell, Ref, RefCell};
@@ -16,15 +19,15 @@ use std::rc::Rc;
 
 use codis_core::resp::Protocol;
 
-use super::buffer_pool::Busy;
-use super::memory;
-use super::outgoing::Outgoing;
-use super::ring::{Done, Meta};
-use super::stream::Stream;
+use crate::data::net::outgoing::Outgoing;
+use crate::data::net::poller::PeerId;
+use crate::data::net::stream::Stream;
 use crate::data::reply::Reply;
 use crate::data::request::Outcome;
+use crate::data::session::buffer_pool::Busy;
+use crate::data::session::memory;
+use crate::data::session::ring::{Done, Meta};
 use crate::data::worker::Local;
-use crate::data::worker::poller::PeerId;
 use unread::Reader;
 
 /// Bytes of requests of one session that may wait for replies; one request may exceed it.

@@ -8,9 +8,9 @@ use std::cell::RefCell;
 use bytes::BytesMut;
 use codis_core::resp::{Limits, RequestScanner};
 
-use super::outgoing::Outgoing;
 use super::ring::Ring;
-use super::session::unread::Reader;
+use crate::data::net::outgoing::Outgoing;
+use crate::data::session::unread::Reader;
 
 /// Unused pieces of each kind that a worker keeps.
 const KEPT_MAX: usize = 64;

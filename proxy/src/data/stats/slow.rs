@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::data::client::session::Session;
+use crate::data::session::Session;
 
 /// Arguments of a request that an entry shows; the last one says how many more there were.
 const ARGS_MAX: usize = 32;

@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use super::{Session, UNREAD_BYTES_MAX};
-use crate::data::client::buffer_pool::Busy;
+use crate::data::session::buffer_pool::Busy;
 
 /// A client that takes nothing for so long does not read for now.
 pub(in crate::data) const PAUSE: Duration = Duration::from_millis(100);

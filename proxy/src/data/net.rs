@@ -1,0 +1,10 @@
+//! Sockets, their buffers, and readiness.
+
+pub mod buffer;
+pub mod outgoing;
+pub(crate) mod packets;
+pub mod poller;
+pub mod ready_set;
+pub mod socket;
+pub mod stream;
+pub mod unsafe_io;
