@@ -1,12 +1,22 @@
 //! The data path: what happens between a client's bytes and a backend's bytes.
 //!
-//! A request passes [`client`], which finds it in the bytes of a socket, [`commands`], which
-//! answers, splits or routes it, and [`backend`], which sends it to the server that has its key.
-//! Its reply takes the same way back, to the place in the session's ring ([`client::ring`]) that
-//! waits for it.
-//! [`slots`] holds requests back while routes change and slots migrate. Each [`worker`] is a thread
-//! with a runtime, a listener, sessions and connections of its own. No task, lock or allocation is
-//! spent on a single request.
+//! The modules are layers, and each imports only those below it:
+//!
+//! | Layer | Job |
+//! |---|---|
+//! | [`worker`] | one thread: the event loop, timers, changes from the control side |
+//! | [`client`] | reads requests from a socket, and carries out the action for each |
+//! | [`commands`] | turns a request and the client's state into an action; no I/O |
+//! | [`routing`] | chooses the server; held and migrating slots; split commands |
+//! | [`backend`] | connections to servers, leases, write acknowledgements, retries |
+//! | [`request`] | a request, what waits for its reply, and the queue in which it waits |
+//! | [`session`] | puts the replies of one client in order; the worker's clock and buffers |
+//! | [`shared`] | what all workers and the control side share |
+//! | [`reply`], [`stats`], [`net`] | the proxy's own replies; counters; sockets |
+//!
+//! A reply travels upwards only through three traits: [`request::Composite`],
+//! [`request::ReplyHandler`], and `Reroute` for a request that lost its connection. No task, lock
+//! or allocation is spent on a plain request.
 
 pub mod backend;
 pub mod client;

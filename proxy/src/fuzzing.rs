@@ -1,4 +1,4 @@
-//! Checks that hold for any bytes of clients and of backends. The fuzz targets in `proxy/fuzz` and
+//! Checks that hold for any bytes of clients and of backends. The fuzz targets in `fuzz/` and
 //! the tests run the same ones.
 
 use std::ops::Range;
@@ -24,7 +24,7 @@ pub fn client_bytes(bytes: &[u8]) {
     while let Ok(Some(len)) = scanner.scan(rest) {
         let (request, after) = rest.split_at(len);
         match scanner.unquoted(request) {
-            Some(anew) => one_request(&anew, &places(&anew)),
+            Some(unquoted) => one_request(&unquoted, &places(&unquoted)),
             None => one_request(request, scanner.args()),
         }
         scanner.reset();
@@ -50,7 +50,7 @@ fn one_request(request: &[u8], places: &[Range<usize>]) {
         one_line(&refusal.to_string());
     }
     if let Handling::Split(split) = command.handling() {
-        let kind = kind_of(split);
+        let kind = Kind::from(split);
         let words = args.len() - 1;
         if words > 0 && words.is_multiple_of(kind.stride()) {
             check_parts(kind, &args);
@@ -61,17 +61,6 @@ fn one_request(request: &[u8], places: &[Range<usize>]) {
 /// What goes to a client as an error must fit into one.
 fn one_line(text: &str) {
     assert!(!text.contains(['\r', '\n']), "{text:?}");
-}
-
-fn kind_of(split: command::Split) -> Kind {
-    match split {
-        command::Split::Mget => Kind::Gather,
-        command::Split::Mset => Kind::Set,
-        command::Split::Del
-        | command::Split::Unlink
-        | command::Split::Exists
-        | command::Split::Touch => Kind::Count,
-    }
 }
 
 fn server_of(slot: SlotId) -> u16 {

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot continue fails")]
 
 mod files;
+mod layers;
 mod manifests;
 mod prose;
 mod routes;

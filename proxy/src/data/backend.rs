@@ -1,15 +1,17 @@
-//! The side of the servers: connections, what is in flight on them, and what is sent again.
+//! The connections to servers: what is queued and in flight on them, when a write is confirmed,
+//! and what is retried. [`pool::Backends`] is the entry point.
 
 pub(crate) mod answered;
 pub mod conn;
 mod deadlines;
 pub mod dial;
-pub mod held;
-pub mod lane;
 pub(crate) mod lease;
 pub mod link;
 pub mod loss;
 pub(crate) mod marks;
+pub mod pool;
 pub mod refused;
+mod reroute;
 pub mod retry;
+mod scripts;
 pub mod write_acks;

@@ -1,8 +1,12 @@
-//! The side of the clients: their sockets, their requests as bytes, and the replies in order.
+//! The connections of clients. `connection` reads requests and writes replies through [`io`], and
+//! `execute` carries out what the command layer decides for each request.
 
+pub(crate) mod connection;
+pub(crate) mod execute;
 pub mod inbox;
 pub mod io;
 pub mod listen;
+pub(crate) mod registry;
 
 #[doc(hidden)]
 pub use crate::data::{

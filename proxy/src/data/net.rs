@@ -3,6 +3,7 @@
 pub mod buffer;
 pub mod outgoing;
 pub(crate) mod packets;
+pub(crate) mod peers;
 pub mod poller;
 pub mod ready_set;
 pub mod socket;

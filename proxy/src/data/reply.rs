@@ -30,6 +30,17 @@ impl Reply<'_> {
     }
 }
 
+/// What a reply means besides its bytes. Worse outcomes compare greater.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Outcome {
+    /// A backend answered, or the proxy answered a command of its own.
+    Answered,
+    /// The proxy does not forward such a request; the client is at fault.
+    Refused,
+    /// The proxy could not get an answer.
+    Failed,
+}
+
 /// `+OK`.
 pub const OK: Bytes = Bytes::from_static(b"+OK\r\n");
 /// `+PONG`.
@@ -60,7 +71,7 @@ pub const SLOT_WAIT_FULL: Bytes = Bytes::from_static(
     b"-ERR handle request, too many requests wait for locked or migrating slots\r\n",
 );
 
-/// A script beyond [`crate::data::shared::scripts::SCRIPTS_BYTES_MAX`].
+/// A script beyond the limit of the script cache.
 pub const SCRIPT_TOO_LARGE: Bytes =
     Bytes::from_static(b"-ERR handle request, script is larger than 4 MiB\r\n");
 
@@ -95,7 +106,7 @@ pub fn no_backend(addr: &str) -> Bytes {
     error(&format!("ERR backend server '{addr}' not found"))
 }
 
-/// A request that reached no backend, or a read whose reply got lost for good.
+/// A request that reached no backend, or a read whose reply got lost permanently.
 pub fn backend_failure(reason: &str) -> Bytes {
     error(&format!(
         "ERR handle response, backend conn failure, {reason}"

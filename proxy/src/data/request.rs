@@ -1,100 +1,151 @@
 //! A request on its way through a worker.
 
 pub mod raw;
+pub mod wait_queue;
 
-use std::cell::{Cell, RefCell};
+use std::fmt::Debug;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use codis_core::command::Access;
+use codis_core::resp::Protocol;
 use codis_core::slot::SlotId;
 
-use crate::data::backend::lane::Lane;
-use crate::data::backend::write_acks::{self, WriteAcks};
+use self::raw::Raw;
+pub use crate::data::reply::Outcome;
 use crate::data::reply::Reply;
-use crate::data::request::raw::Raw;
-use crate::data::routing::broadcast::{Bringing, Everywhere};
-use crate::data::routing::migrate::job::Job;
-use crate::data::routing::migrate::machine::Step;
-use crate::data::routing::split::Split;
-use crate::data::routing::together::Together;
 use crate::data::session::Session;
+use crate::route::{BackendId, Route};
 
-/// A command that was split, and the place in its session that waits for the merged reply.
-#[derive(Debug)]
-pub struct SplitCommand {
-    /// Whose it is.
-    pub session: Rc<Session>,
-    /// The place in the session's ring.
-    pub place: u64,
-    /// Keys, parts and replies.
-    pub split: RefCell<Split>,
-    /// The worst outcome of a part so far.
-    pub outcome: Cell<Outcome>,
+/// Selects one of the connections to a database of a backend.
+///
+/// A server answers each connection in one version of the protocol, so sessions with different
+/// versions share no connections.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Lane {
+    /// One of several parallel connections.
+    pub number: u16,
+    /// The protocol of the connection.
+    pub protocol: Protocol,
 }
 
-/// Who waits for the reply.
+impl Lane {
+    /// Returns true if the connection uses RESP3.
+    pub const fn is_resp3(self) -> bool {
+        matches!(self.protocol, Protocol::Resp3)
+    }
+}
+
+/// The place in a session's ring that waits for a reply.
+#[derive(Clone, Debug)]
+pub struct Caller {
+    /// The session.
+    pub session: Rc<Session>,
+    /// The place in its ring.
+    pub place: u64,
+}
+
+impl Caller {
+    /// Delivers the reply to `request`, and logs the request if it was slow.
+    #[inline]
+    pub fn complete(&self, request: &Request, backend: &str, reply: Reply<'_>, outcome: Outcome) {
+        let session = &self.session;
+        let took = session.complete(self.place, reply, outcome);
+        session.note_time(took, request.since, &request.raw, backend);
+    }
+}
+
+/// A command of a client that is not one request for one slot: a split `MGET`, a broadcast, or a
+/// step of a migration. Each of its requests has a `part` number that the composite chooses.
+pub trait Composite: Debug {
+    /// Returns the session that waits.
+    fn session(&self) -> &Rc<Session>;
+
+    /// Handles the reply to one of its requests. `backend` is empty if the proxy made the reply.
+    fn on_reply(
+        &self,
+        part: u32,
+        request: &Request,
+        backend: &str,
+        reply: Reply<'_>,
+        outcome: Outcome,
+    );
+
+    /// Sends one of its requests by the current routes.
+    fn dispatch(self: Rc<Self>, part: u32, request: Request);
+
+    /// Returns true if slots route its requests.
+    fn is_routed(&self) -> bool {
+        true
+    }
+
+    /// Returns true if `test` holds for a slot of a request that has no [`Request::slot`].
+    fn any_slot(&self, _part: u32, _test: &mut dyn FnMut(SlotId) -> bool) -> bool {
+        false
+    }
+
+    /// Returns true if `backend` is the master that must run its request under `route`.
+    fn belongs_on(&self, route: &Route, backend: BackendId) -> bool {
+        route.master == Some(backend)
+    }
+
+    /// Returns true if a server's reply acknowledges a write to the client without another step.
+    fn acknowledges(&self) -> bool {
+        true
+    }
+
+    /// Frees the replies that it keeps, because the client has gone.
+    fn discard_replies(&self) {}
+}
+
+/// Receives the reply to a request of the proxy itself.
+pub trait ReplyHandler: Debug {
+    /// Handles the reply.
+    fn on_reply(&self, reply: &[u8], outcome: Outcome);
+}
+
+/// What waits for the reply.
 #[derive(Clone, Debug)]
 pub enum Origin {
-    /// A session, at a place of its ring.
-    Session(Rc<Session>, u64),
-    /// A part of a split command.
-    Part(Rc<SplitCommand>, usize),
-    /// A request of a migrating slot, for one of its steps.
-    Step(Rc<Job>, Step),
-    /// A session, for a request whose keys are in several slots of one server.
-    Together(Rc<Together>),
-    /// A command that every master runs.
-    Everywhere(Rc<Everywhere>),
-    /// Nobody: a server that lacks a script gets it.
-    Script(Rc<Bringing>),
-    /// Writes that wait for replicas, for a step of their round.
-    WriteAck(Rc<WriteAcks>, write_acks::Step),
-    /// Nobody: a connection looks whether its server is alive, or brings it something.
-    Probe,
-}
-
-/// What a reply means beside its bytes; worse ones are greater.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Outcome {
-    /// A backend answered, or the proxy did by right.
-    Answered,
-    /// The proxy does not pass such a request on; the client's fault.
-    Refused,
-    /// The proxy could not get an answer.
-    Failed,
+    /// A client, for exactly this reply.
+    Client(Caller),
+    /// A composite, for one of its parts.
+    Composite(Rc<dyn Composite>, u32),
+    /// The proxy itself. Without a handler, the reply is dropped.
+    Internal(Option<Rc<dyn ReplyHandler>>),
 }
 
 /// A request that waits for a reply.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// What is sent, a whole multi-bulk request.
+    /// A whole multi-bulk request.
     pub raw: Raw,
-    /// Who waits.
+    /// What waits for the reply.
     pub origin: Origin,
-    /// Orders the requests of a worker; what is sent again keeps its number.
+    /// Orders the requests of a worker. A retry keeps its number.
     pub ticket: u64,
-    /// Since when it may be held, in microseconds of the worker's clock.
+    /// When its hold began, in microseconds of the worker's clock.
     pub since: u64,
-    /// The slot that routes it. `None` for what has several, and for requests that go to certain
-    /// backends whatever their slots.
+    /// The slot that routes it; `None` if it has several, or goes to a fixed backend.
     pub slot: Option<SlotId>,
     /// The database of its session.
     pub db: u16,
-    /// Which of several connections its session uses.
+    /// The connection that its session uses.
     pub lane: Lane,
     /// Which servers may run it.
     pub access: Access,
-    /// How often it was sent, whole or in part, without an answer.
+    /// How often it was sent, whole or in part, without a reply.
     pub attempts: u8,
+    /// It waits for a server that is down, instead of failing with the link.
+    pub is_patient: bool,
 }
 
 impl Request {
-    /// A request that nobody waits for.
-    pub fn unasked(raw: Bytes, now: u64) -> Self {
+    /// Creates a request of the proxy itself, whose reply is dropped.
+    pub fn internal(raw: Bytes, now: u64) -> Self {
         Self {
             raw: Raw::from(raw),
-            origin: Origin::Probe,
+            origin: Origin::Internal(None),
             ticket: 0,
             since: now,
             slot: None,
@@ -102,10 +153,11 @@ impl Request {
             lane: Lane::default(),
             access: Access::Write,
             attempts: 0,
+            is_patient: true,
         }
     }
 
-    /// Delivers a reply that no server gave.
+    /// Delivers a reply that the proxy made.
     pub fn finish(self, reply: Reply<'_>, outcome: Outcome) {
         self.finish_from("", reply, outcome);
     }
@@ -113,91 +165,70 @@ impl Request {
     /// Delivers the reply of a server.
     pub fn finish_from(&self, backend: &str, reply: Reply<'_>, outcome: Outcome) {
         match &self.origin {
-            Origin::Session(session, place) => {
-                let took = session.complete(*place, reply, outcome);
-                session.note_time(took, self.since, &self.raw, backend);
-            }
-            Origin::Part(command, part) => {
-                let outcome = outcome.max(command.outcome.get());
-                command.outcome.set(outcome);
-                let session = &command.session;
-                let reply = if session.is_closed() {
-                    Bytes::new()
-                } else {
-                    reply.into_bytes()
-                };
-                let mut split = command.split.borrow_mut();
-                let before = split.kept_bytes();
-                let merged = split.answer(*part, reply);
-                session.count_parts(before, split.kept_bytes());
-                drop(split);
-                if let Some(merged) = merged {
-                    let reply = Reply::Shared(merged);
-                    let took = session.complete(command.place, reply, outcome);
-                    session.note_time(took, self.since, command.split.borrow().raw(), backend);
-                }
-            }
-            Origin::Step(job, step) => job.clone().handle_reply(*step, reply, outcome),
-            Origin::Together(whole) => {
-                let took = whole.session.complete(whole.place, reply, outcome);
-                whole
-                    .session
-                    .note_time(took, self.since, &self.raw, backend);
-            }
-            Origin::Everywhere(whole) => {
-                if let Some(took) = whole.answer(reply, outcome) {
-                    let session = &whole.session;
-                    session.note_time(Some(took), self.since, &self.raw, backend);
-                }
-            }
-            Origin::WriteAck(acks, step) => acks.handle_reply(*step, reply.bytes(), outcome),
-            Origin::Script(_) | Origin::Probe => {}
+            Origin::Client(caller) => caller.complete(self, backend, reply, outcome),
+            Origin::Composite(whole, part) => whole.on_reply(*part, self, backend, reply, outcome),
+            Origin::Internal(Some(handler)) => handler.on_reply(reply.bytes(), outcome),
+            Origin::Internal(None) => {}
         }
     }
 
-    /// Whether `test` holds for a slot of this request.
+    /// Returns true if `test` holds for a slot of this request.
     pub fn any_slot(&self, mut test: impl FnMut(SlotId) -> bool) -> bool {
-        match (&self.origin, self.slot) {
-            (Origin::Part(command, part), _) => command.split.borrow().slots(*part).any(test),
-            (Origin::Together(whole), _) => whole.slots.iter().any(|slot| test(*slot)),
-            (_, Some(slot)) => test(slot),
-            (_, None) => false,
+        match (self.slot, &self.origin) {
+            (Some(slot), _) => test(slot),
+            (None, Origin::Composite(whole, part)) => whole.any_slot(*part, &mut test),
+            (None, Origin::Client(_) | Origin::Internal(_)) => false,
         }
     }
 
-    /// Whether it waits for a server that is down.
-    pub fn is_patient(&self) -> bool {
+    /// Returns the composite that it is a part of.
+    #[inline]
+    pub fn composite(&self) -> Option<&dyn Composite> {
         match &self.origin {
-            Origin::Everywhere(whole) => whole.waits,
-            Origin::WriteAck(..) => false,
-            Origin::Session(..)
-            | Origin::Part(..)
-            | Origin::Step(..)
-            | Origin::Together(_)
-            | Origin::Script(_)
-            | Origin::Probe => true,
+            Origin::Composite(whole, _) => Some(&**whole),
+            Origin::Client(_) | Origin::Internal(_) => None,
         }
     }
 
-    /// Whether a slot routes it, so that another backend could answer as well.
-    pub fn is_routed(&self) -> bool {
-        self.slot.is_some() || matches!(self.origin, Origin::Part(..) | Origin::Together(_))
+    /// Returns true for a request of the proxy itself.
+    #[inline]
+    pub const fn is_internal(&self) -> bool {
+        matches!(self.origin, Origin::Internal(_))
     }
 
-    /// The session that waits.
+    /// Returns true if slots route it, so that another backend could answer it as well.
+    #[inline]
+    pub fn is_routed(&self) -> bool {
+        self.slot.is_some() || self.composite().is_some_and(Composite::is_routed)
+    }
+
+    /// Returns true if `backend` is the master that must run it under `route`.
+    pub fn belongs_on(&self, route: &Route, backend: BackendId) -> bool {
+        match self.composite() {
+            Some(whole) => whole.belongs_on(route, backend),
+            None => route.master == Some(backend),
+        }
+    }
+
+    /// Returns the session that waits.
+    #[inline]
     pub fn session(&self) -> Option<&Rc<Session>> {
         match &self.origin {
-            Origin::Session(session, _) => Some(session),
-            Origin::Part(command, _) => Some(&command.session),
-            Origin::Step(job, _) => Some(&job.session),
-            Origin::Together(whole) => Some(&whole.session),
-            Origin::Everywhere(whole) => Some(&whole.session),
-            Origin::WriteAck(..) | Origin::Script(_) | Origin::Probe => None,
+            Origin::Client(caller) => Some(&caller.session),
+            Origin::Composite(whole, _) => Some(whole.session()),
+            Origin::Internal(_) => None,
         }
     }
 
-    /// Whether nobody waits any more and nothing would change: it need not be sent.
+    /// Returns true if it need not be sent: it changes nothing, and its client has gone.
+    #[inline]
     pub fn is_moot(&self) -> bool {
         self.access != Access::Write && self.session().is_some_and(|session| session.is_closed())
+    }
+}
+
+impl AsRef<Self> for Request {
+    fn as_ref(&self) -> &Self {
+        self
     }
 }

@@ -1,7 +1,10 @@
-//! What happens to slots while requests go on: another route table, slots that migrate, and what
-//! waits for them.
+//! Which server gets a request, and where the request waits while that is undecided.
+//!
+//! A request for one open slot goes straight to a connection. One for a held slot is parked
+//! ([`parking`]), and one for a migrating slot runs through [`migrate`]. A command with several
+//! slots or servers is a [`Composite`](crate::data::request::Composite): [`split`], [`together`]
+//! or [`broadcast`].
 
-pub mod apply;
 pub mod broadcast;
 pub mod dispatch;
 pub mod migrate;

@@ -1,18 +1,18 @@
 //! What a client waits for: its requests in order, and the replies on their way out.
 //!
-//! This is the half of a client connection that connections to backends complete replies into; the
-//! other half ([`crate::data::client::io`]) owns the socket. A session has room while the pipeline, the bytes of
-//! waiting requests and the bytes of unread replies are below their limits; beyond them it is not
-//! closed, it just reads no further. One that waits for nothing holds no buffers: they belong to
-//! the worker and are lent to those that are busy ([`crate::data::session::buffer_pool`]).
+//! This is the half of a client connection into which backends deliver replies; the client layer
+//! owns the socket. A session has room while its pipeline, its waiting requests and its unread
+//! replies are below their limits. Beyond them it is not closed; it only stops reading. An idle
+//! session holds no buffers: the worker lends them to busy ones ([`buffer_pool`]).
 
 pub mod buffer_pool;
 mod limits;
+pub mod local;
 pub(crate) mod memory;
 pub mod ring;
 pub(crate) mod unread;
 
-use std::cell::{Cell, Ref, RefCell};
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -22,12 +22,11 @@ use codis_core::resp::Protocol;
 use crate::data::net::outgoing::Outgoing;
 use crate::data::net::poller::PeerId;
 use crate::data::net::stream::Stream;
-use crate::data::reply::Reply;
-use crate::data::request::Outcome;
+use crate::data::reply::{Outcome, Reply};
 use crate::data::session::buffer_pool::Busy;
-use crate::data::session::memory;
+use crate::data::session::local::Local;
 use crate::data::session::ring::{Done, Meta};
-use crate::data::worker::Local;
+use crate::data::stats::slow::SlowRequest;
 use unread::Reader;
 
 /// Bytes of requests of one session that may wait for replies; one request may exceed it.
@@ -50,9 +49,9 @@ pub struct Session {
     pub id: u64,
     /// The address of the client, if it has one.
     peer: Option<SocketAddr>,
-    /// What the client calls itself.
-    name: RefCell<Vec<u8>>,
-    protocol: Cell<Protocol>,
+    /// The name of the client, for the slow log.
+    name: RefCell<Option<Rc<[u8]>>>,
+    is_resp3: Cell<bool>,
     pub(crate) local: Rc<Local>,
     state: RefCell<State>,
     peer_id: Cell<Option<PeerId>>,
@@ -87,7 +86,7 @@ impl Session {
             id,
             peer,
             name: RefCell::default(),
-            protocol: Cell::default(),
+            is_resp3: Cell::new(false),
             local,
             state: RefCell::new(State {
                 busy: None,
@@ -113,32 +112,18 @@ impl Session {
             .map_or_else(|| "unix:0".to_owned(), |peer| peer.to_string())
     }
 
-    /// What the client calls itself.
-    pub fn name(&self) -> Ref<'_, Vec<u8>> {
-        self.name.borrow()
-    }
-
-    /// Takes the name that the client gives itself.
-    pub fn set_name(&self, name: &[u8]) {
-        *self.name.borrow_mut() = name.to_vec();
-    }
-
-    /// What the client speaks.
-    pub fn protocol(&self) -> Protocol {
-        self.protocol.get()
-    }
-
-    /// Whether the client speaks RESP3.
+    /// Returns true if the client uses RESP3.
     pub fn is_resp3(&self) -> bool {
-        self.protocol() == Protocol::Resp3
+        self.is_resp3.get()
     }
 
-    /// Takes what the client is going to speak.
-    pub fn set_protocol(&self, protocol: Protocol) {
-        self.protocol.set(protocol);
+    /// Records the name and the protocol that the client has chosen.
+    pub fn identify(&self, name: Option<Rc<[u8]>>, protocol: Protocol) {
+        self.name.replace(name);
+        self.is_resp3.set(protocol == Protocol::Resp3);
     }
 
-    /// Whether the client is gone.
+    /// Returns true if the client is gone.
     pub fn is_closed(&self) -> bool {
         self.closed.get()
     }
@@ -148,8 +133,8 @@ impl Session {
         self.peer_id.set(Some(id));
     }
 
-    /// The client is gone. Requests under way still refer to the session, but not to its replies.
-    /// Gives whether parts of split commands keep replies.
+    /// The client is gone. Requests in progress still refer to the session, but not to its replies.
+    /// Returns whether parts of split commands keep replies.
     pub(crate) fn close(&self) -> bool {
         self.closed.set(true);
         self.peer_id.set(None);
@@ -157,7 +142,7 @@ impl Session {
         busy.is_some_and(|busy| busy.part_bytes > 0)
     }
 
-    /// Gives the session a turn: replies are there, room has come, or the worker stops.
+    /// Schedules the session: replies are there, room has come, or the worker stops.
     pub fn wake(&self) {
         if let Some(id) = self.peer_id.get()
             && !self.woken.replace(true)
@@ -219,14 +204,14 @@ impl Session {
             bytes: bytes as u32,
             born: self.local.now(),
         };
-        self.local.stir();
+        self.local.mark_busy();
         let mut state = self.state.borrow_mut();
         let place = state.busy(&self.local).ring.push(meta);
         state.next = place + 1;
         place
     }
 
-    /// Puts a reply into its place. Replies beyond the last one are dropped. Gives how long it
+    /// Puts a reply into its place. Replies beyond the last one are dropped. Returns how long it
     /// took in microseconds, if the place was there.
     pub fn complete(&self, place: u64, reply: Reply<'_>, outcome: Outcome) -> Option<u64> {
         if self.closed.get() {
@@ -240,6 +225,27 @@ impl Session {
     /// Like [`Session::complete`], and the session closes after this reply.
     pub fn complete_last(&self, place: u64, reply: Reply<'_>) {
         self.put(place, reply, true, Outcome::Answered);
+    }
+
+    /// Keeps a request in the slow log, if what it took belongs there. For one whose place was
+    /// gone, the time since it began to wait counts.
+    pub fn note_time(&self, took: Option<u64>, since: u64, raw: &[u8], backend: &str) {
+        let micros = took.unwrap_or_else(|| self.local.now().saturating_sub(since));
+        if self.local.is_slow(micros) {
+            self.note_slow(micros, raw, backend);
+        }
+    }
+
+    #[cold]
+    fn note_slow(&self, micros: u64, raw: &[u8], backend: &str) {
+        let name = self.name.borrow();
+        let request = SlowRequest {
+            micros,
+            client: &self.peer(),
+            name: name.as_deref().unwrap_or_default(),
+            backend,
+        };
+        self.local.slow().add(raw, request);
     }
 
     fn put(&self, place: u64, reply: Reply<'_>, last: bool, outcome: Outcome) -> Option<Meta> {
@@ -279,7 +285,7 @@ impl Session {
         Some(meta)
     }
 
-    /// Moves a reply to the output. Gives whether it is the last one.
+    /// Moves a reply to the output. Returns whether it is the last one.
     fn deliver(&self, out: &mut Outgoing, meta: Meta, reply: &Reply<'_>, last: bool) -> bool {
         let micros = self.local.now().saturating_sub(meta.born);
         let counters = self.local.counters();
@@ -306,25 +312,25 @@ impl Session {
             && (busy.reply_bytes() < UNREAD_BYTES_MAX || busy.may_keep_unread(pipeline))
     }
 
-    /// Whether no request waits for a reply.
+    /// Returns true if no request waits for a reply.
     pub(crate) fn is_answered(&self) -> bool {
         let state = self.state.borrow();
         state.busy.as_ref().is_none_or(|busy| busy.ring.is_empty())
     }
 
-    /// Whether replies wait that would leave sooner than those of the requests behind them.
+    /// Returns true if replies wait that would leave sooner than those of the requests behind them.
     pub(crate) fn is_partly_answered(&self) -> bool {
         let state = self.state.borrow();
         let busy = state.busy.as_ref();
         busy.is_some_and(|busy| !busy.ring.is_empty() && !busy.out.is_empty())
     }
 
-    /// Whether the reply after which the session closes has been delivered.
+    /// Returns true if the reply after which the session closes has been delivered.
     pub(crate) fn has_ended(&self) -> bool {
         self.state.borrow().last
     }
 
-    /// Writes what has been answered. Gives whether the socket took all of it.
+    /// Writes what has been answered. Returns whether the socket took all of it.
     pub(crate) fn flush(&self, stream: &Stream) -> io::Result<bool> {
         let mut state = self.state.borrow_mut();
         let Some(busy) = &mut state.busy else {

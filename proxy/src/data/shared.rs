@@ -5,6 +5,7 @@
 
 pub mod drained;
 pub mod fence;
+pub mod held;
 pub mod scripts;
 
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, AtomicUsize, Ordering};
@@ -158,12 +159,17 @@ impl Shared {
         }
     }
 
-    /// Whether a server was met that does not know RESP3.
+    /// Returns true if a server was met that does not know RESP3.
     pub fn lacks_resp3(&self) -> bool {
         self.lacks_resp3.load(Ordering::Relaxed)
     }
 
-    /// A server does not know RESP3. Gives whether that is news.
+    /// Returns true if sessions may use RESP3.
+    pub fn accepts_resp3(&self) -> bool {
+        self.settings.session_resp3 && !self.lacks_resp3()
+    }
+
+    /// Records that a server does not support RESP3. Returns true the first time.
     pub fn decline_resp3(&self) -> bool {
         !self.lacks_resp3.swap(true, Ordering::Relaxed)
     }

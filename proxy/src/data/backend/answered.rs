@@ -1,11 +1,14 @@
 //! A write that its master has answered, and whose reply is kept until replicas have it.
 
+use std::rc::Rc;
+
 use bytes::Bytes;
 use codis_core::command::Access;
 
+use super::pool::Backends;
 use crate::data::reply::{self, Reply};
-use crate::data::request::{Origin, Outcome, Request};
-use crate::data::worker::Local;
+use crate::data::request::{Composite, Outcome, Request};
+use crate::data::session::local::Local;
 use crate::route::{BackendId, Hold, Table};
 
 /// A reply that is not longer is kept without memory of its own.
@@ -89,13 +92,35 @@ impl Answered {
     }
 }
 
+impl Backends {
+    /// Returns true if the replies to writes on `server` wait for its replicas.
+    pub(crate) fn confirms_writes(self: &Rc<Self>, server: BackendId) -> bool {
+        self.write_acks(server).is_some() || self.has_set(server)
+    }
+
+    /// Delivers the reply to a request that `server` has run as a step of a composite, once the
+    /// replicas have the write.
+    pub(crate) fn confirm(self: &Rc<Self>, server: BackendId, request: Request, reply: Bytes) {
+        let acks = self.write_acks(server);
+        let conn = self.conn(server, request.db, request.lane);
+        if conn.marks.concerns(&request, &reply) {
+            let end = conn.state.borrow().taken;
+            conn.keep_marked(self, (request, end), Reply::Shared(reply));
+        } else if let Some(acks) = acks.filter(|it| it.concerns(&request, &reply)) {
+            acks.keep(request, Reply::Shared(reply));
+        } else {
+            request.finish(Reply::Shared(reply), Outcome::Answered);
+        }
+    }
+}
+
 /// Returns true if a reply acknowledges a write of a client. An error promises nothing.
 #[inline]
 pub(crate) fn is_promise(request: &Request, reply: &[u8]) -> bool {
     request.access == Access::Write
         && request.is_routed()
         && reply.first() != Some(&b'-')
-        && !matches!(request.origin, Origin::Step(..))
+        && request.composite().is_none_or(Composite::acknowledges)
 }
 
 /// Returns true if `next` no longer lets `backend` acknowledge a write.

@@ -1,9 +1,9 @@
-//! One connection to a backend: its queue, what is in flight on it, and its life.
+//! One connection to a backend: its queue, its requests in flight, and its state.
 //!
-//! Requests wait in the queue until the link task ([`super::link`]) takes them into its buffer;
-//! from then on they are in flight, in the order in which replies will come. When the link is
-//! lost, the rules of [`super::retry`] say what becomes of each ([`super::loss`]). While it is down
-//! the queue waits for it, or for a route that leads elsewhere, each request up to its hold.
+//! Requests wait in the queue until the link ([`super::link`]) copies them into its buffer. From
+//! then on they are in flight, in the order of their replies. When the link is lost,
+//! [`super::loss`] applies the rules of [`super::retry`] to each. While the link is down, each
+//! request waits for it or for another route, until its hold expires.
 
 mod life;
 
@@ -14,18 +14,20 @@ use std::sync::Arc;
 use std::task::Waker;
 
 pub(crate) use self::life::run;
-use super::lane::Lane;
-use super::lease::Aside;
 use super::loss::Flight;
 use super::marks::Marks;
+use super::pool::Backends;
 use super::write_acks::WriteAcks;
 use crate::data::net::poller::PeerId;
 use crate::data::reply::{self, Reply};
+use crate::data::request::Lane;
+use crate::data::request::wait_queue::WaitQueue;
 use crate::data::request::{Outcome, Request};
 use crate::data::session::Session;
+use crate::data::session::local::Local;
+use crate::data::shared::Shared;
 use crate::data::shared::scripts::Name;
 use crate::data::stats::metrics::LinkMetrics;
-use crate::data::worker::{Local, Worker};
 use crate::route::BackendId;
 
 /// Bytes in the queue of one connection before sessions that fill it stop reading.
@@ -34,15 +36,15 @@ const QUEUE_BYTES_MAX: usize = 8 * 1024 * 1024;
 const QUEUE_LEN_MAX: usize = 64 * 1024;
 /// Requests for which an idle connection keeps room.
 const QUEUE_LEN_KEPT: usize = 256;
-/// At so many times these limits every session that would add to the queue stops reading.
+/// At this multiple of the limits, every session that would add to the queue stops reading.
 const QUEUE_FACTOR_MAX: usize = 4;
 
-/// Whether a connection is there.
+/// The state of the link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LinkState {
     /// Not dialled yet.
     Fresh,
-    /// Being dialled for the first time, since then.
+    /// Being dialled for the first time, since this time.
     Dialled(u64),
     /// Requests flow.
     Up,
@@ -53,34 +55,35 @@ pub(crate) enum LinkState {
 #[derive(Debug)]
 pub(crate) struct State {
     pub link: LinkState,
-    pub queue: VecDeque<Request>,
-    pub queue_bytes: usize,
-    /// What waits for a lease.
-    pub aside: Aside,
+    pub queue: WaitQueue,
+    /// Requests that wait for a lease, and later ones of the same sessions.
+    pub unleased: WaitQueue,
+    /// The ids of those sessions.
+    pub unleased_sessions: HashSet<u64>,
     pub flight: VecDeque<Flight>,
-    /// Bytes taken into the buffer of the link, and bytes that left it.
+    /// Bytes copied into the link's buffer, and bytes written from it.
     pub taken: u64,
     pub sent: u64,
     local: Rc<Local>,
-    /// Where the link is, as long as it is up.
+    /// The link, while it is up.
     peer_id: Option<PeerId>,
-    /// Why the link was lost, until the connection has taken it up.
+    /// Why the link was lost, until the connection's task has read it.
     ended: Option<String>,
     waker: Option<Waker>,
     pub woken: bool,
     pub waiters: Vec<Rc<Session>>,
     pub closing: bool,
-    /// Somebody would use it once it is up.
+    /// A session would use it once it is up.
     pub wanted: bool,
     pub kill: Option<Rc<str>>,
     pub stale_until: u64,
     /// Nothing more is sent until a reply comes.
     pub stalled: bool,
-    /// The link ends because a reply takes longer than it may.
+    /// The link is closed because a reply has timed out.
     pub overdue: bool,
-    /// The server did not take the password or the database, and will not.
+    /// The server has permanently refused the password or the database.
     pub refused: bool,
-    /// When the last reply came, or the first request in flight left.
+    /// When the last reply arrived, or the first request in flight was sent.
     pub progress_at: u64,
     /// When a silent link was last probed.
     pub probed_at: u64,
@@ -97,16 +100,16 @@ pub struct Conn {
     pub address: Arc<str>,
     /// The database.
     pub db: u16,
-    /// Which of several, and what is spoken on it.
+    /// Its number among parallel connections, and its protocol.
     pub lane: Lane,
-    /// What it shows of itself.
+    /// Its metrics.
     pub metrics: Arc<LinkMetrics>,
     pub(crate) state: RefCell<State>,
-    /// Scripts on their way to the server, for requests that call them.
-    pub(crate) bringing: Rc<RefCell<HashSet<Name>>>,
-    /// What its writes wait for beside its replies, with `proxy_write_ack`.
+    /// Scripts that are being loaded for requests that call them.
+    pub(crate) loading_scripts: Rc<RefCell<HashSet<Name>>>,
+    /// The `WAIT` rounds of its server, with a numeric `proxy_write_ack`.
     pub(crate) acks: OnceCell<Rc<WriteAcks>>,
-    /// The same with an in-sync set.
+    /// Its writes that wait for the in-sync set.
     pub(crate) marks: Marks,
     /// It is the connection for `WAIT`, and has no requests of clients.
     pub(crate) is_for_acks: bool,
@@ -122,9 +125,9 @@ impl Conn {
     ) -> Self {
         let state = State {
             link: LinkState::Fresh,
-            queue: VecDeque::new(),
-            queue_bytes: 0,
-            aside: Aside::default(),
+            queue: WaitQueue::default(),
+            unleased: WaitQueue::default(),
+            unleased_sessions: HashSet::new(),
             flight: VecDeque::new(),
             taken: 0,
             sent: 0,
@@ -152,39 +155,39 @@ impl Conn {
             db,
             lane,
             state: RefCell::new(state),
-            bringing: Rc::default(),
+            loading_scripts: Rc::default(),
             acks: OnceCell::new(),
             marks: Marks::new(),
             is_for_acks: false,
         }
     }
 
-    /// Whether a replica may be read over it.
+    /// Returns true if a replica may be read over it.
     pub fn is_readable(&self, now: u64) -> bool {
         let state = self.state.borrow();
         state.link == LinkState::Up && state.stale_until <= now
     }
 
-    /// Whether the link is up.
+    /// Returns true if the link is up.
     pub fn is_up(&self) -> bool {
         self.state.borrow().link == LinkState::Up
     }
 
-    /// Whether the link was lost or refused, and has not come back.
+    /// Returns true if the link was lost or refused, and has not come back.
     pub fn is_down(&self) -> bool {
         matches!(self.state.borrow().link, LinkState::Down(..))
     }
 
-    /// Whether nothing is queued or in flight.
+    /// Returns true if nothing is queued or in flight.
     pub fn is_quiet(&self) -> bool {
         let state = self.state.borrow();
         state.queue.is_empty()
             && state.flight.is_empty()
-            && state.aside.is_empty()
+            && state.unleased.is_empty()
             && self.marks.len() == 0
     }
 
-    /// Gives back the memory of long queues.
+    /// Frees the memory of long queues.
     pub fn trim(&self) {
         let mut state = self.state.borrow_mut();
         state.queue.shrink_to(QUEUE_LEN_KEPT);
@@ -195,47 +198,61 @@ impl Conn {
         }
     }
 
-    /// Requests that have not left.
+    /// Returns the number of requests that have not been sent.
     pub fn queued(&self) -> usize {
         let state = self.state.borrow();
-        state.queue.len() + state.aside.len()
+        state.queue.len() + state.unleased.len()
     }
 
-    /// Whether a session may not add to the queue; it is woken when that has changed. A full queue
-    /// stops those that have much under way already; the others go on, so that a backend that
-    /// hangs does not keep them from the rest.
+    /// Returns true if a session may not add to the queue; it is woken when that changes. A full
+    /// queue stops only sessions with many pending requests, so that a hung backend does not keep
+    /// the others from healthy backends.
     pub fn is_full(&self, session: &Rc<Session>) -> bool {
         let mut state = self.state.borrow_mut();
         let is_own = session.waits_for_much() || state.is_filled(QUEUE_FACTOR_MAX);
         if !(state.is_filled(1) && is_own || state.is_hold_full()) {
             return false;
         }
-        if !state.waiters.iter().any(|one| Rc::ptr_eq(one, session)) {
-            state.waiters.push(session.clone());
-        }
+        state.add_waiter(session);
         // The limit may have been reached by others, before anything dialled this one.
         state.want();
         true
     }
 
+    /// Returns true if sessions may use it. One for RESP3 is useless once a server lacks RESP3.
+    pub(crate) fn is_useful(&self, shared: &Shared) -> bool {
+        !self.lane.is_resp3() || shared.accepts_resp3()
+    }
+
+    /// Dials, and returns true while the first dial lasts. The session is woken when it ends.
+    pub(crate) fn awaits_first_dial(&self, session: &Rc<Session>) -> bool {
+        let mut state = self.state.borrow_mut();
+        state.want();
+        let is_fresh = matches!(state.link, LinkState::Fresh | LinkState::Dialled(_));
+        if is_fresh {
+            state.add_waiter(session);
+        }
+        is_fresh
+    }
+
     /// Queues a request.
-    pub fn push(&self, worker: &Worker, request: Request) {
+    pub fn push(&self, backends: &Backends, request: Request) {
         let mut state = self.state.borrow_mut();
         if let LinkState::Down(since, reason) = &state.link {
-            let down = worker.local.now().saturating_sub(*since);
-            if down > worker.shared.hold.hope_micros() {
+            let down = backends.local.now().saturating_sub(*since);
+            if down > backends.shared.hold.hope_micros() {
                 let reply = Reply::Shared(reply::backend_failure(reason));
                 drop(state);
                 return request.finish(reply, Outcome::Failed);
             }
         }
         if state.waits_for_server() {
-            worker.local.held.add(request.raw.len());
+            backends.local.held.add(request.raw.len());
         }
         state.enqueue(request);
     }
 
-    /// Does not read from it for a while: it said that its data is not what it should be.
+    /// Suspends reads from this replica, which has reported that its data is stale.
     pub fn mark_stale(&self, until: u64) {
         self.state.borrow_mut().stale_until = until;
     }
@@ -263,9 +280,15 @@ impl Conn {
 }
 
 impl State {
-    /// Whether the queue waits for a server that is gone, or was not reached yet.
+    /// Returns true if the queue waits for a server that is down, or not yet connected.
     pub(crate) const fn waits_for_server(&self) -> bool {
         !matches!(self.link, LinkState::Up)
+    }
+
+    fn add_waiter(&mut self, session: &Rc<Session>) {
+        if !self.waiters.iter().any(|one| Rc::ptr_eq(one, session)) {
+            self.waiters.push(session.clone());
+        }
     }
 
     fn want(&mut self) {
@@ -275,19 +298,19 @@ impl State {
         }
     }
 
-    /// Whether requests for servers that are gone have all the memory that they may have.
+    /// Returns true if the requests for unreachable servers have reached `ha_hold_bytes`.
     fn is_hold_full(&self) -> bool {
         let limit = self.local.settings.ha_hold_bytes.as_usize();
         self.waits_for_server() && self.local.held.is_full(limit)
     }
 
-    /// Whether the queue has reached `factor` times its limits.
+    /// Returns true if the queue has reached `factor` times its limits.
     fn is_filled(&self, factor: usize) -> bool {
-        let len = self.queue.len() + self.aside.len();
-        self.queue_bytes >= QUEUE_BYTES_MAX * factor || len >= QUEUE_LEN_MAX * factor
+        let len = self.queue.len() + self.unleased.len();
+        self.queued_bytes() >= QUEUE_BYTES_MAX * factor || len >= QUEUE_LEN_MAX * factor
     }
 
-    /// Gives the link a turn, or the connection when there is no link.
+    /// Schedules the link, or wakes the connection's task if there is no link.
     pub(crate) fn wake(&mut self) {
         if !std::mem::replace(&mut self.woken, true) {
             match (self.peer_id, &self.waker) {
@@ -298,13 +321,13 @@ impl State {
         }
     }
 
-    /// Whether the link has something to write.
+    /// Returns true if the link has something to write.
     pub(crate) fn has_more(&self) -> bool {
         !self.queue.is_empty() && !self.stalled && !self.local.worker_fence.is_up()
     }
 
-    /// Gives the link a turn for what was queued while nothing might leave.
-    pub(crate) fn go_on(&mut self) {
+    /// Schedules the link for what was queued behind the stall fence.
+    pub(crate) fn resume(&mut self) {
         if !self.queue.is_empty() {
             self.wake();
         }
@@ -331,33 +354,29 @@ impl State {
         self.wake();
     }
 
-    /// Puts a request at the end of the queue.
+    /// Appends a request to the queue.
+    #[inline]
     pub(crate) fn enqueue(&mut self, request: Request) {
-        self.queue_bytes += request.raw.len();
-        self.queue.push_back(request);
+        self.queue.push(request);
         self.wake();
     }
 
-    /// Puts a request that is older than all others at the head of the queue.
-    pub(crate) fn enqueue_first(&mut self, request: Request) {
-        self.queue_bytes += request.raw.len();
-        self.queue.push_front(request);
+    /// Returns the size of the requests that have not been sent.
+    pub(crate) const fn queued_bytes(&self) -> usize {
+        self.queue.bytes() + self.unleased.bytes()
     }
 
-    /// Takes the oldest request.
-    pub(crate) fn dequeue(&mut self) -> Option<Request> {
-        let request = self.queue.pop_front()?;
-        self.queue_bytes -= request.raw.len();
-        if self.queue.is_empty() {
-            // The next one takes the first place again, which the processor still has at hand.
-            self.queue.clear();
-        }
-        Some(request)
+    /// Iterates over all requests, in flight or not.
+    pub(crate) fn requests(&self) -> impl Iterator<Item = &Request> {
+        let in_flight = self.flight.iter().filter_map(|it| it.request.as_ref());
+        in_flight
+            .chain(self.unleased.iter())
+            .chain(self.queue.iter())
     }
 
-    /// Takes the oldest request in flight, which is answered.
+    /// Removes the oldest request in flight, whose reply has arrived.
     #[inline]
-    pub(crate) fn land(&mut self) -> Option<Flight> {
+    pub(crate) fn pop_flight(&mut self) -> Option<Flight> {
         let flight = self.flight.pop_front();
         if self.flight.is_empty() {
             self.flight.clear();
@@ -372,34 +391,26 @@ impl State {
         }
     }
 
-    /// Removes the queued requests that `take` names, in order.
+    /// Removes the queued requests for which `take` holds, and returns them in order.
     pub(crate) fn take_queue(&mut self, take: impl Fn(&Request) -> bool) -> Vec<Request> {
-        self.take_back();
-        if !self.queue.iter().any(&take) {
-            return Vec::new();
+        self.release_unleased();
+        let taken = self.queue.take_if(take);
+        if !taken.is_empty() {
+            self.wake_waiters();
         }
-        let mut taken = Vec::new();
-        for request in std::mem::take(&mut self.queue) {
-            if take(&request) {
-                self.queue_bytes -= request.raw.len();
-                taken.push(request);
-            } else {
-                self.queue.push_back(request);
-            }
-        }
-        self.wake_waiters();
         taken
     }
 
-    /// Lets sessions read on when half of the queue is free.
+    /// Wakes the blocked sessions once half of the queue is free.
     pub(crate) fn wake_waiters(&mut self) {
-        let roomy = self.queue_bytes < QUEUE_BYTES_MAX / 2 && self.queue.len() < QUEUE_LEN_MAX / 2;
+        let roomy =
+            self.queued_bytes() < QUEUE_BYTES_MAX / 2 && self.queue.len() < QUEUE_LEN_MAX / 2;
         if roomy {
             self.wake_all_waiters();
         }
     }
 
-    /// Lets sessions look again at where their requests go.
+    /// Wakes all blocked sessions, so that they route their requests again.
     pub(crate) fn wake_all_waiters(&mut self) {
         for session in self.waiters.drain(..) {
             session.wake();

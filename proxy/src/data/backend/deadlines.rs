@@ -6,9 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::conn::{Conn, LinkState, State};
+use super::pool::Backends;
 use crate::data::reply::{self, Reply};
 use crate::data::request::{Outcome, Request};
-use crate::data::worker::Worker;
 
 /// With requests in flight and no reply for so long, no more is sent: the server is busy, and then
 /// sending more gains nothing, or frozen, and then what was not sent can go to the next master.
@@ -26,33 +26,33 @@ pub(super) const PROBE: Bytes = Bytes::from_static(b"*1\r\n$4\r\nPING\r\n");
 
 impl Conn {
     /// Looks at the deadlines of this connection.
-    pub fn sweep(&self, worker: &Rc<Worker>) {
-        self.show(worker);
+    pub fn sweep(&self, backends: &Rc<Backends>) {
+        self.show(backends);
         if self.is_up() {
-            self.sweep_link(worker);
-            self.sweep_unleased(worker);
+            self.sweep_link(backends);
+            self.sweep_unleased(backends);
         } else {
-            self.sweep_queue(worker);
+            self.sweep_queue(backends);
         }
     }
 
     /// Returns true if a reply is overdue. `WAIT` is not expected to answer before its timeout.
-    fn is_silent(&self, worker: &Worker, state: &State) -> bool {
-        let quiet = Duration::from_micros(worker.local.now().saturating_sub(state.progress_at));
+    fn is_silent(&self, backends: &Backends, state: &State) -> bool {
+        let quiet = Duration::from_micros(backends.local.now().saturating_sub(state.progress_at));
         let expected = if self.is_for_acks {
-            worker.settings().proxy_write_ack_timeout.duration()
+            backends.settings().proxy_write_ack_timeout.duration()
         } else {
             Duration::ZERO
         };
         !state.flight.is_empty() && quiet > expected + SILENCE_MAX
     }
 
-    fn show(&self, worker: &Worker) {
+    fn show(&self, backends: &Backends) {
         let state = self.state.borrow();
         let metrics = &self.metrics;
-        let is_silent = self.is_silent(worker, &state);
+        let is_silent = self.is_silent(backends, &state);
         metrics.set_failure(match &state.link {
-            LinkState::Down(_, reason) if self.is_useful(worker) => Some(&**reason),
+            LinkState::Down(_, reason) if self.is_useful(&backends.shared) => Some(&**reason),
             LinkState::Up if is_silent => Some("requests are not answered"),
             LinkState::Fresh | LinkState::Dialled(_) | LinkState::Up | LinkState::Down(..) => None,
         });
@@ -61,19 +61,19 @@ impl Conn {
         metrics.in_flight.set(state.flight.len() as u64);
     }
 
-    fn sweep_link(&self, worker: &Rc<Worker>) {
+    fn sweep_link(&self, backends: &Rc<Backends>) {
         let micros = |span: Duration| span.as_micros() as u64;
-        let settings = worker.settings();
+        let settings = backends.settings();
         let receive = micros(settings.backend_recv_timeout.duration());
         let send = micros(settings.backend_send_timeout.duration());
         let ping = micros(settings.backend_ping_period.duration());
-        let now = worker.local.now();
+        let now = backends.local.now();
         let mut state = self.state.borrow_mut();
         let quiet = now.saturating_sub(state.progress_at);
         if state.flight.is_empty() {
             if ping > 0 && quiet > ping.max(micros(PROBE_PERIOD_MIN)) {
                 state.progress_at = now;
-                state.enqueue(Request::unasked(PROBE, now));
+                state.enqueue(Request::internal(PROBE, now));
             }
             return;
         }
@@ -81,14 +81,14 @@ impl Conn {
         let unsent = state.sent < state.taken;
         let is_stuck = send > 0 && unsent && quiet > send;
         let is_late = is_stuck || (receive > 0 && quiet > receive);
-        let is_mute = quiet > micros(REPLICA_QUIET_MAX) && !worker.is_master(self.backend);
+        let is_mute = quiet > micros(REPLICA_QUIET_MAX) && !backends.is_master(self.backend);
         if is_late || is_mute {
             state.overdue = is_late;
             state.kill = Some(Rc::from("i/o timeout"));
             state.wake();
         } else if !unsent
             && now.saturating_sub(state.probed_at) > micros(SILENCE_MAX)
-            && self.is_silent(worker, &state)
+            && self.is_silent(backends, &state)
         {
             // A peer that has dropped the connection unnoticed resets it only when it gets data.
             state.probed_at = now;
@@ -97,14 +97,14 @@ impl Conn {
         }
     }
 
-    fn sweep_queue(&self, worker: &Rc<Worker>) {
-        let now = worker.local.now();
+    fn sweep_queue(&self, backends: &Rc<Backends>) {
+        let now = backends.local.now();
         let mut state = self.state.borrow_mut();
         // A request may be old when it gets here: a worker is busy with a huge one for a while.
         let (reason, from, limit): (Rc<str>, u64, u64) = match &state.link {
-            LinkState::Down(_, reason) => (reason.clone(), 0, worker.hold()),
+            LinkState::Down(_, reason) => (reason.clone(), 0, backends.hold()),
             LinkState::Dialled(since) => {
-                let limit = worker.hold().max(FIRST_DIAL_MAX.as_micros() as u64);
+                let limit = backends.hold().max(FIRST_DIAL_MAX.as_micros() as u64);
                 (Rc::from("no connection yet"), *since, limit)
             }
             LinkState::Fresh | LinkState::Up => return,

@@ -14,23 +14,21 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::conn::Conn;
-use super::retry;
-use crate::data::client::listen::keepalive;
+use super::pool::Backends;
+use super::{retry, scripts};
 use crate::data::net::socket;
 use crate::data::net::stream::Stream;
-use crate::data::routing::broadcast;
-use crate::data::worker::Worker;
 use crate::settings::Settings;
 
 /// How long a dial and its handshake may take.
 const DIAL_MAX: Duration = Duration::from_secs(5);
 /// How often a server that takes no scripts yet is asked whether it does.
-const BRING_EVERY: Duration = Duration::from_secs(1);
+const LOAD_RETRY: Duration = Duration::from_secs(1);
 
 /// Dials, authenticates, agrees on the protocol, selects the database and brings the server the
 /// scripts of clients; `false` when it cannot take them yet.
-pub(crate) async fn open(worker: &Worker, conn: &Conn) -> Result<(Stream, bool), String> {
-    let opened = tokio::time::timeout(DIAL_MAX, dial(worker, conn)).await;
+pub(crate) async fn open(backends: &Backends, conn: &Conn) -> Result<(Stream, bool), String> {
+    let opened = tokio::time::timeout(DIAL_MAX, dial(backends, conn)).await;
     match opened {
         Ok(Ok((stream, has_scripts))) => {
             let stream = stream.into_std().map_err(|error| error.to_string())?;
@@ -71,18 +69,24 @@ fn handshake(settings: &Settings, conn: &Conn) -> (Vec<Step>, Vec<u8>) {
     (steps, out)
 }
 
-async fn dial(worker: &Worker, conn: &Conn) -> Result<(TcpStream, bool), String> {
-    let mut stream = connect(&conn.address, worker.settings())
+async fn dial(backends: &Backends, conn: &Conn) -> Result<(TcpStream, bool), String> {
+    let mut stream = connect(&conn.address, backends.settings())
         .await
         .map_err(say)?;
-    let (steps, asked) = handshake(worker.settings(), conn);
+    let (steps, asked) = handshake(backends.settings(), conn);
     stream.write_all(&asked).await.map_err(say)?;
     let mut buf = BytesMut::new();
     for step in steps {
         let reply = read_reply(&mut stream, &mut buf).await?;
         if step == Step::Hello && retry::lacks_resp3(&reply) {
             let text = String::from_utf8_lossy(&reply);
-            worker.decline_resp3(&conn.address, text.trim());
+            if backends.shared.decline_resp3() {
+                tracing::warn!(
+                    backend = %conn.address,
+                    reason = text.trim(),
+                    "a server does not support HELLO 3: RESP2 only until the proxy restarts"
+                );
+            }
             return Err(
                 "the server does not support HELLO 3, the client must use RESP2".to_owned(),
             );
@@ -106,10 +110,10 @@ async fn dial(worker: &Worker, conn: &Conn) -> Result<(TcpStream, bool), String>
             );
         }
         if step == Step::Hello {
-            worker.shared.knows_resp3.store(true, Ordering::Relaxed);
+            backends.shared.knows_resp3.store(true, Ordering::Relaxed);
         }
     }
-    let has_scripts = bring_scripts(worker, &mut stream, &mut buf).await?;
+    let has_scripts = load_scripts(backends, &mut stream, &mut buf).await?;
     Ok((stream, has_scripts))
 }
 
@@ -120,12 +124,12 @@ fn say(error: io::Error) -> String {
 /// Loads those scripts of clients that the server lacks; `false` when it cannot take them yet. One
 /// that it has is not loaded again: before Redis 7 a server writes each `SCRIPT LOAD` to its
 /// replicas and its append-only file, and a new master has many connections opened at once.
-async fn bring_scripts(
-    worker: &Worker,
+async fn load_scripts(
+    backends: &Backends,
     stream: &mut TcpStream,
     buf: &mut BytesMut,
 ) -> Result<bool, String> {
-    let scripts = worker.shared.scripts.all();
+    let scripts = backends.shared.scripts.all();
     if scripts.is_empty() {
         return Ok(true);
     }
@@ -140,9 +144,7 @@ async fn bring_scripts(
         return Ok(retry::is_final(&reply));
     };
     let lacking = scripts.iter().zip(found).filter(|(_, has)| !has);
-    let loads: Vec<Vec<u8>> = lacking
-        .map(|((_, text), _)| broadcast::load(text))
-        .collect();
+    let loads: Vec<Vec<u8>> = lacking.map(|((_, text), _)| scripts::load(text)).collect();
     stream.write_all(&loads.concat()).await.map_err(say)?;
     for _ in loads {
         read_reply(stream, buf).await?;
@@ -157,10 +159,10 @@ fn flags(found: &Value) -> Option<Vec<bool>> {
 
 /// Brings the scripts to a server that could not take them when its link was opened, because it
 /// was loading its data for instance, over a connection of its own.
-pub(crate) async fn bring_scripts_late(worker: &Worker, conn: &Conn) -> Infallible {
+pub(crate) async fn load_scripts_late(backends: &Backends, conn: &Conn) -> Infallible {
     loop {
-        tokio::time::sleep(BRING_EVERY).await;
-        let dialled = tokio::time::timeout(DIAL_MAX, dial(worker, conn)).await;
+        tokio::time::sleep(LOAD_RETRY).await;
+        let dialled = tokio::time::timeout(DIAL_MAX, dial(backends, conn)).await;
         let has_scripts = matches!(&dialled, Ok(Ok((_, true))));
         drop(dialled);
         if has_scripts {
@@ -192,6 +194,6 @@ pub(crate) async fn connect(address: &str, settings: &Settings) -> io::Result<Tc
     }
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
-    keepalive(&stream, settings.backend_keepalive_period.duration())?;
+    socket::keepalive(&stream, settings.backend_keepalive_period.duration())?;
     Ok(stream)
 }

@@ -1,19 +1,19 @@
-//! What waits for the lease of a master, while reads go on.
+//! What waits for the lease of a master, while reads continue.
 //!
 //! A write without a lease is put aside when its turn comes, and with it what its session sent
 //! after it: clients rely on the order of their requests. Reads are put aside too if the slot table
 //! is outdated, or with `ha_read_lease`.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::HashSet;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use codis_core::command::Access;
 
 use super::conn::{Conn, State};
+use super::pool::Backends;
 use crate::data::reply::{self, Reply};
-use crate::data::request::{Origin, Outcome, Request};
-use crate::data::worker::Worker;
+use crate::data::request::{Outcome, Request};
 use crate::route::{BackendId, WriteLease};
 
 /// Why a write had no lease, for its client.
@@ -41,123 +41,86 @@ impl Permit {
         match self {
             Self::All => false,
             Self::Reads => needs_lease(request),
-            Self::Nothing => !is_own(request),
+            Self::Nothing => !request.is_internal(),
         }
     }
 
     /// Returns true if a reply that arrives now must not reach the client.
     #[inline]
     pub(crate) fn forbids_reply(self, request: &Request) -> bool {
-        request.access == Access::Write || (self == Self::Nothing && !is_own(request))
+        request.access == Access::Write || (self == Self::Nothing && !request.is_internal())
     }
 }
 
-/// Requests that were put aside, oldest first.
-#[derive(Debug, Default)]
-pub(crate) struct Aside {
-    requests: VecDeque<Request>,
-    /// The sessions that they are of.
-    sessions: HashSet<u64>,
-}
-
-impl Aside {
-    pub fn is_empty(&self) -> bool {
-        self.requests.is_empty()
-    }
-
-    pub fn len(&self) -> usize {
-        self.requests.len()
-    }
-
-    pub fn iter(&self) -> impl Iterator<Item = &Request> {
-        self.requests.iter()
-    }
-
-    fn concerns(&self, request: &Request, permit: Permit) -> bool {
-        let session = request.session().map(|session| session.id);
-        permit.forbids(request) || session.is_some_and(|id| self.sessions.contains(&id))
-    }
-
-    fn push(&mut self, request: Request) {
-        self.sessions.extend(request.session().map(|it| it.id));
-        self.requests.push_back(request);
-    }
-}
-
-/// Whether a request of a client may change data.
+/// Returns true if a request of a client may change data.
 pub(crate) fn needs_lease(request: &Request) -> bool {
-    request.access == Access::Write && !is_own(request)
-}
-
-fn is_own(request: &Request) -> bool {
-    matches!(
-        request.origin,
-        Origin::Probe | Origin::Script(_) | Origin::WriteAck(..)
-    )
+    request.access == Access::Write && !request.is_internal()
 }
 
 impl State {
     /// The next request that may leave.
     #[inline]
     pub(crate) fn take_next(&mut self, permit: Permit) -> Option<Request> {
-        if permit == Permit::All && self.aside.is_empty() {
-            return self.dequeue();
+        if permit == Permit::All && self.unleased.is_empty() {
+            return self.queue.pop();
         }
-        self.take_around(permit)
+        self.take_permitted(permit)
     }
 
     #[cold]
-    fn take_around(&mut self, permit: Permit) -> Option<Request> {
+    fn take_permitted(&mut self, permit: Permit) -> Option<Request> {
         if permit == Permit::All {
-            self.take_back();
-            return self.dequeue();
+            self.release_unleased();
+            return self.queue.pop();
         }
-        while let Some(request) = self.dequeue() {
-            if !self.aside.concerns(&request, permit) {
+        while let Some(request) = self.queue.pop() {
+            let session = request.session().map(|session| session.id);
+            let is_behind = session.is_some_and(|id| self.unleased_sessions.contains(&id));
+            if !permit.forbids(&request) && !is_behind {
                 return Some(request);
             }
-            // It fills the queue as before.
-            self.queue_bytes += request.raw.len();
-            self.aside.push(request);
+            self.unleased_sessions.extend(session);
+            self.unleased.push(request);
         }
         None
     }
 
     /// Puts what was put aside back to the head of the queue, and wakes the link: nothing else
     /// looks at the queue of a link that is up.
-    pub(crate) fn take_back(&mut self) {
-        if self.aside.is_empty() {
+    pub(crate) fn release_unleased(&mut self) {
+        if self.unleased.is_empty() {
             return;
         }
-        let aside = std::mem::take(&mut self.aside);
-        for request in aside.requests.into_iter().rev() {
-            self.queue.push_front(request);
-        }
+        self.queue.prepend(std::mem::take(&mut self.unleased));
+        self.unleased_sessions = HashSet::new();
         self.wake();
     }
 }
 
 impl Conn {
     /// Fails requests that have waited too long for their lease, and releases those behind them.
-    pub(crate) fn sweep_unleased(&self, worker: &Worker) {
+    pub(crate) fn sweep_unleased(&self, backends: &Backends) {
         let mut state = self.state.borrow_mut();
-        if state.aside.is_empty() {
+        if state.unleased.is_empty() {
             return;
         }
-        let (now, limit) = (worker.local.now(), worker.lease_wait(self.backend));
-        let permit = worker.permit(self.backend);
+        let (now, limit) = (backends.local.now(), backends.lease_wait(self.backend));
+        let permit = backends.permit(self.backend);
         let late = state.take_queue(|request| {
             permit.forbids(request) && now.saturating_sub(request.since) > limit
         });
         drop(state);
         for request in late {
-            request.finish(Reply::Shared(worker.refusal(self.backend)), Outcome::Failed);
+            request.finish(
+                Reply::Shared(backends.refusal(self.backend)),
+                Outcome::Failed,
+            );
         }
     }
 }
 
-impl Worker {
-    /// Whether writes may leave for a backend.
+impl Backends {
+    /// Returns true if writes may leave for a backend.
     #[inline]
     pub(crate) fn may_write(&self, backend: BackendId) -> bool {
         let table = self.table.borrow();
@@ -244,7 +207,7 @@ impl Worker {
         }
     }
 
-    /// Whether a backend replaced another master less than a hold ago.
+    /// Returns true if a backend replaced another master less than a hold ago.
     pub(crate) fn is_new(&self, backend: BackendId) -> bool {
         let table = self.table.borrow();
         let lease = table.lease(backend);
@@ -267,8 +230,8 @@ impl Worker {
         for conn in self.conns() {
             conn.confirm_marked(self);
             let mut state = conn.state.borrow_mut();
-            if !state.aside.is_empty() && self.may_write(conn.backend) {
-                state.take_back();
+            if !state.unleased.is_empty() && self.may_write(conn.backend) {
+                state.release_unleased();
             }
         }
     }
@@ -277,22 +240,20 @@ impl Worker {
 /// Answers a request whose lease ended before its reply came: another server may be master by now,
 /// without it. An error promises nothing, and stays what it is.
 #[cold]
-pub(crate) fn answer_too_late(worker: &Worker, request: Request, reply: &[u8]) {
+pub(crate) fn answer_too_late(backends: &Backends, request: Request, reply: &[u8]) {
     const LATE: &str = "the lease ended before the reply came";
     if reply.first() == Some(&b'-') {
         return request.finish(Reply::Slice(reply), Outcome::Answered);
     }
-    if matches!(request.origin, Origin::WriteAck(..)) {
-        // The writes of this round share its fate.
+    if request.is_internal() {
+        // For a `WAIT` round, this fails the writes that it covers.
         let reply = Reply::Shared(reply::error(&format!("ERR {LATE}")));
         return request.finish(reply, Outcome::Answered);
     }
     if request.access != Access::Write {
         return request.finish(Reply::Shared(reply::backend_failure(LATE)), Outcome::Failed);
     }
-    if needs_lease(&request) {
-        worker.local.counters().unknown.add(1);
-    }
+    backends.local.counters().unknown.add(1);
     let reply = Reply::Shared(reply::outcome_unknown(LATE));
     request.finish(reply, Outcome::Failed);
 }

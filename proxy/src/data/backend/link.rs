@@ -10,33 +10,32 @@ use super::conn::{Conn, LinkState, State};
 use super::deadlines::PROBE;
 use super::lease::{self, Permit};
 use super::loss::Flight;
+use super::pool::Backends;
 use super::retry;
-use crate::data::client::io::Next;
 use crate::data::net::buffer;
 use crate::data::net::outgoing::{Outgoing, SHARE_BYTES_MIN};
+use crate::data::net::peers::{Next, Peer};
 use crate::data::net::poller::Ready;
 use crate::data::net::stream::Stream;
 use crate::data::reply::Reply;
 use crate::data::request::{Outcome, Request};
 use crate::data::stats::metrics::Refusal;
-use crate::data::worker::Worker;
-use crate::data::worker::drive::Peer;
 
-/// Bytes that are always gathered for one write before the socket is tried.
+/// The least number of bytes that one write may collect.
 const GATHER_BYTES_MIN: usize = 4 * 1024;
 /// Reads in one turn.
 const READS_PER_TURN: usize = 4;
-/// What a reply may be: more than a request, since an answer may be larger than any question, and
-/// closing the connection would punish the requests behind it.
+/// The limits of a reply. They exceed those of a request, because closing the connection would fail
+/// the requests behind it.
 const REPLY_LIMITS: Limits = Limits {
     array_len_max: u32::MAX as usize,
     bulk_bytes_max: u32::MAX as usize,
-    // A status or an error: those of servers are short, a script can make longer ones.
+    // Status and error lines of servers are short, but a script can return longer ones.
     inline_bytes_max: 1024 * 1024,
     depth_max: 1024 * 1024,
 };
-/// A reply is copied if it is less than this part of the read buffer: a client that does not read
-/// it would keep all of the buffer in memory.
+/// A reply below this fraction of the read buffer is copied. Otherwise a client that does not read
+/// it would keep the whole buffer in memory.
 const SHARE_PART: usize = 8;
 /// A fresh read buffer; it grows up to `backend_recv_bufsize`.
 const READ_BYTES_MIN: usize = 32 * 1024;
@@ -44,28 +43,32 @@ const READ_BYTES_MIN: usize = 32 * 1024;
 /// The socket's half of a connection.
 #[derive(Debug)]
 pub(crate) struct Link {
-    worker: Rc<Worker>,
+    backends: Rc<Backends>,
     conn: Rc<Conn>,
     stream: Stream,
     buf: BytesMut,
     scanner: ReplyScanner,
     out: Outgoing,
-    /// Why nothing can be written any more. What the server has answered is still read.
+    /// Why writing has failed. The remaining replies are still read.
     broken: Option<io::Error>,
     read_bytes: usize,
     readable: bool,
-    /// The peer has closed: whatever is left to read comes to an end.
+    /// The server has closed, so reading will reach the end of the stream.
     ended: bool,
     writable: bool,
     /// Why the link is lost.
     reason: String,
 }
 
-/// Serves the connection until the link is lost, and says why.
-pub(crate) async fn serve(worker: &Rc<Worker>, conn: &Rc<Conn>, stream: Stream) -> String {
-    let read_max = worker.settings().backend_recv_bufsize.as_usize().max(4096);
+/// Serves the connection until the link is lost, and returns the reason.
+pub(crate) async fn serve(backends: &Rc<Backends>, conn: &Rc<Conn>, stream: Stream) -> String {
+    let read_max = backends
+        .settings()
+        .backend_recv_bufsize
+        .as_usize()
+        .max(4096);
     let link = Link {
-        worker: worker.clone(),
+        backends: backends.clone(),
         conn: conn.clone(),
         stream,
         buf: BytesMut::new(),
@@ -84,30 +87,14 @@ pub(crate) async fn serve(worker: &Rc<Worker>, conn: &Rc<Conn>, stream: Stream) 
     }
 }
 
-impl Link {
-    fn start(self) -> io::Result<()> {
-        let (worker, conn) = (self.worker.clone(), self.conn.clone());
-        let mut peers = worker.peers.borrow_mut();
-        let id = peers.insert(None);
-        if let Err(error) = worker.poller.add(&self.stream, id) {
-            peers.remove(id);
-            return Err(error);
-        }
-        peers[id] = Some(Peer::Link(Box::new(self)));
-        drop(peers);
-        let mut state = conn.state.borrow_mut();
-        if matches!(state.link, LinkState::Down(..)) {
-            tracing::info!(backend = %conn.address, db = conn.db, "backend link is back");
-        }
-        state.begin_link(id, worker.local.now());
-        drop(state);
-        conn.show_acks(&worker, None);
-        Ok(())
+impl Peer for Link {
+    fn socket(&self) -> &Stream {
+        &self.stream
     }
 
-    /// Runs until there is nothing to do. An event only reads: what is to be written has its turn
-    /// when all that is ready has been gathered.
-    pub fn turn(&mut self, ready: Ready) -> Next {
+    /// An event only reads. Writing waits for a turn at the end of the round, when all requests
+    /// that were ready have been queued.
+    fn turn(&mut self, ready: Ready) -> Next {
         self.readable |= ready.readable;
         self.writable |= ready.writable;
         self.ended |= ready.ended;
@@ -135,9 +122,28 @@ impl Link {
         }
     }
 
+    fn end(self: Box<Self>, _: Next) {
+        self.conn.state.borrow_mut().end_link(self.reason);
+    }
+}
+
+impl Link {
+    fn start(self) -> io::Result<()> {
+        let (backends, conn) = (self.backends.clone(), self.conn.clone());
+        let id = backends.local.peers.add(Box::new(self))?;
+        let mut state = conn.state.borrow_mut();
+        if matches!(state.link, LinkState::Down(..)) {
+            tracing::info!(backend = %conn.address, db = conn.db, "backend link is back");
+        }
+        state.begin_link(id, backends.local.now());
+        drop(state);
+        conn.show_acks(&backends, None);
+        Ok(())
+    }
+
     fn serve(&mut self, is_event: bool) -> io::Result<()> {
         if self.readable {
-            self.read_on()?;
+            self.read_replies()?;
         }
         if !is_event || !self.out.is_empty() {
             self.write();
@@ -154,28 +160,23 @@ impl Link {
         Ok(())
     }
 
-    /// The link is lost.
-    pub fn end(self) {
-        self.conn.state.borrow_mut().end_link(self.reason);
-    }
-
-    /// Takes requests from the queue into the buffer.
+    /// Moves requests from the queue into the buffer.
     fn gather(&mut self) {
-        let settings = self.worker.settings();
+        let settings = self.backends.settings();
         let max = settings.backend_max_pipeline.max(1);
         let gathered = settings.backend_send_bufsize.as_usize();
         let gathered_max = gathered.max(GATHER_BYTES_MIN);
-        if self.worker.local.worker_fence.is_up() {
+        if self.backends.local.worker_fence.is_up() {
             return;
         }
-        let permit = self.worker.permit(self.conn.backend);
-        self.conn.follow_set(&self.worker);
+        let permit = self.backends.permit(self.conn.backend);
+        self.conn.follow_set(&self.backends);
         let mut has_write = false;
         let mut state = self.conn.state.borrow_mut();
         let state = &mut *state;
-        let now = self.worker.local.now();
+        let now = self.backends.local.now();
         if std::mem::take(&mut state.is_probe_due) {
-            launch(&mut self.out, state, Request::unasked(PROBE, now), now);
+            launch(&mut self.out, state, Request::internal(PROBE, now), now);
         }
         while !state.stalled && self.out.len() < gathered_max && state.flight.len() < max {
             let Some(request) = state.take_next(permit) else {
@@ -188,7 +189,7 @@ impl Link {
         }
         if let Some(mark) = self.conn.marks.next(has_write, state.taken) {
             self.out.copy(&mark);
-            fly(state, None, mark.len(), now);
+            track(state, None, mark.len(), now);
         }
         if !state.waiters.is_empty() {
             state.wake_waiters();
@@ -209,7 +210,7 @@ impl Link {
         }
     }
 
-    fn read_on(&mut self) -> io::Result<()> {
+    fn read_replies(&mut self) -> io::Result<()> {
         let mut replied = false;
         for _ in 0..READS_PER_TURN {
             if !self.readable {
@@ -218,8 +219,8 @@ impl Link {
             replied |= self.read()?;
         }
         if replied {
-            self.conn.confirm_marked(&self.worker);
-            self.worker.check_drained();
+            self.conn.confirm_marked(&self.backends);
+            self.backends.check_drained();
         }
         if self.readable {
             self.conn.state.borrow_mut().wake();
@@ -227,7 +228,7 @@ impl Link {
         Ok(())
     }
 
-    /// Gives whether anything was read.
+    /// Returns true if anything was read.
     fn read(&mut self) -> io::Result<bool> {
         let spare = self.buf.capacity() - self.buf.len();
         if spare < self.read_bytes / 4 {
@@ -242,27 +243,27 @@ impl Link {
             }
             Some(0) => return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "EOF")),
             Some(n) if n == spare => {
-                let max = self.worker.settings().backend_recv_bufsize.as_usize();
+                let max = self.backends.settings().backend_recv_bufsize.as_usize();
                 self.read_bytes = (self.read_bytes * 2).min(max.max(self.read_bytes));
             }
-            // What comes from now on is another event; the end was one already.
+            // Later data causes another event, but the end of the stream has had its event.
             Some(_) => self.readable = self.ended,
         }
         {
             let mut state = self.conn.state.borrow_mut();
-            state.progress_at = self.worker.local.now();
+            state.progress_at = self.backends.local.now();
             state.stalled = false;
         }
         self.replies()?;
         Ok(true)
     }
 
-    /// Hands out every complete reply in the buffer.
+    /// Delivers every complete reply in the buffer.
     fn replies(&mut self) -> io::Result<()> {
         let mut at = 0;
         let mut replies = 0;
-        let (permit, mut awaits_write) = self.worker.write_state(self.conn.backend);
-        self.conn.follow_set(&self.worker);
+        let (permit, mut awaits_write) = self.backends.write_state(self.conn.backend);
+        self.conn.follow_set(&self.backends);
         loop {
             let scanned = self.scanner.scan(&self.buf[at..]);
             let Some(len) = scanned.map_err(io::Error::other)? else {
@@ -275,7 +276,7 @@ impl Link {
                 continue;
             }
             replies += 1;
-            let flight = self.conn.state.borrow_mut().land();
+            let flight = self.conn.state.borrow_mut().pop_flight();
             let Some(mut flight) = flight else {
                 return Err(io::Error::other(
                     "the server sent a reply without a request",
@@ -285,17 +286,17 @@ impl Link {
                 && self.buf[at] != b'-'
                 && flight.request.as_ref().is_some_and(lease::needs_lease)
             {
-                self.worker.note_write(self.conn.backend);
+                self.backends.note_write(self.conn.backend);
                 awaits_write = false;
             }
-            // A write that waits for an in-sync set is judged by the lease of that moment.
+            // For a write that waits for an in-sync set, the lease at its release counts.
             let waits = |it: &Request| self.conn.marks.concerns(it, &self.buf[at..]);
             if permit != Permit::All
                 && let Some(request) = flight
                     .request
                     .take_if(|it| permit.forbids_reply(it) && !waits(it))
             {
-                lease::answer_too_late(&self.worker, request, &self.buf[at..at + len]);
+                lease::answer_too_late(&self.backends, request, &self.buf[at..at + len]);
             }
             if flight.request.is_some() {
                 if len >= SHARE_BYTES_MIN.max(self.read_bytes / SHARE_PART) {
@@ -303,11 +304,16 @@ impl Link {
                     at = 0;
                     let shared = self.buf.split_to(len).freeze();
                     buffer::release(&mut self.buf, len);
-                    answer(&self.worker, &self.conn, &mut flight, Reply::Shared(shared));
+                    answer(
+                        &self.backends,
+                        &self.conn,
+                        &mut flight,
+                        Reply::Shared(shared),
+                    );
                     continue;
                 }
                 let reply = Reply::Slice(&self.buf[at..at + len]);
-                answer(&self.worker, &self.conn, &mut flight, reply);
+                answer(&self.backends, &self.conn, &mut flight, reply);
             }
             at += len;
         }
@@ -327,12 +333,12 @@ fn launch(out: &mut Outgoing, state: &mut State, request: Request, now: u64) {
     } else {
         out.push(&request.raw.to_bytes());
     }
-    fly(state, Some(request), len, now);
+    track(state, Some(request), len, now);
 }
 
 /// Notes that `len` bytes in the buffer await a reply. Without a request the reply is dropped.
 #[inline]
-fn fly(state: &mut State, request: Option<Request>, len: usize, now: u64) {
+fn track(state: &mut State, request: Option<Request>, len: usize, now: u64) {
     if state.flight.is_empty() {
         state.progress_at = now;
     }
@@ -343,24 +349,25 @@ fn fly(state: &mut State, request: Option<Request>, len: usize, now: u64) {
     });
 }
 
-/// Delivers a reply, unless it says that the server did not run the request because of its role or
-/// for want of a script: then the request is tried again elsewhere or later.
-fn answer(worker: &Rc<Worker>, conn: &Conn, flight: &mut Flight, reply: Reply<'_>) {
+/// Delivers a reply. If the server did not run the request because of its role or a missing script,
+/// the request is retried instead, elsewhere or later.
+fn answer(backends: &Rc<Backends>, conn: &Conn, flight: &mut Flight, reply: Reply<'_>) {
     let Some(request) = &mut flight.request else {
         return;
     };
-    if reply.bytes().first() == Some(&b'-') && is_put_off(worker, conn, request, reply.bytes()) {
+    if reply.bytes().first() == Some(&b'-') && should_retry(backends, conn, request, reply.bytes())
+    {
         if let Some(request) = flight.request.take() {
-            worker.refuse(request, reply);
+            backends.refuse(request, reply);
         }
         return;
     }
-    if worker.has_refused() {
-        worker.keep_order(request);
+    if backends.has_refused() {
+        backends.keep_order(request);
     }
     if conn.marks.concerns(request, reply.bytes()) {
         if let Some(request) = flight.request.take() {
-            conn.keep_marked(worker, (request, flight.end), reply);
+            conn.keep_marked(backends, (request, flight.end), reply);
         }
         return;
     }
@@ -375,23 +382,27 @@ fn answer(worker: &Rc<Worker>, conn: &Conn, flight: &mut Flight, reply: Reply<'_
     request.finish_from(&conn.address, reply, Outcome::Answered);
 }
 
-/// Whether an error reply is not for the client yet.
+/// Returns true if the request is to be retried instead of failing with this error reply.
 #[cold]
-fn is_put_off(worker: &Worker, conn: &Conn, request: &mut Request, reply: &[u8]) -> bool {
+fn should_retry(backends: &Backends, conn: &Conn, request: &mut Request, reply: &[u8]) -> bool {
     if !request.is_routed() {
         return false;
     }
     if retry::is_not_executed(reply) {
-        let pause = worker.settings().backend_ping_period.duration().as_micros() as u64;
-        conn.mark_stale(worker.local.now() + pause.max(1_000_000));
+        let pause = backends
+            .settings()
+            .backend_ping_period
+            .duration()
+            .as_micros() as u64;
+        conn.mark_stale(backends.local.now() + pause.max(1_000_000));
         return true;
     }
-    // The replicas of a new master are still on their way to it.
-    if retry::lacks_replicas(reply) && worker.is_new(conn.backend) {
+    // The replicas of a new master are still connecting to it.
+    if retry::lacks_replicas(reply) && backends.is_new(conn.backend) {
         return true;
     }
     if let Some(refusal) = Refusal::of(reply) {
-        worker.note_refusal(&conn.address, refusal);
+        backends.note_refusal(&conn.address, refusal);
     }
-    retry::lacks_script(reply) && worker.bring_script(conn, request)
+    retry::lacks_script(reply) && backends.load_script(conn, request)
 }

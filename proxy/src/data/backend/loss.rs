@@ -5,10 +5,10 @@ use std::rc::Rc;
 use codis_core::command::Access;
 
 use super::conn::{Conn, LinkState};
+use super::pool::Backends;
 use super::retry::{self, Sent, Verdict};
 use crate::data::reply::{self, Reply};
 use crate::data::request::{Outcome, Request};
-use crate::data::worker::Worker;
 
 /// How often a request is sent again of which anything had left: a server that always closes the
 /// link on it must not lose the link for ever.
@@ -49,14 +49,14 @@ pub(crate) fn suspect(request: &Request, sent: Sent, stalled: bool) -> Sent {
 impl Conn {
     /// Resolves what was in flight when the link was lost. What may be sent again goes back to
     /// the head of the queue, or to another backend if this one is not the owner of its slots.
-    pub(crate) fn lost(&self, worker: &Rc<Worker>, reason: &str) {
-        let now = worker.local.now();
-        let is_replica = !worker.is_master(self.backend);
-        self.lose_marks(worker, reason);
+    pub(crate) fn lost(&self, backends: &Rc<Backends>, reason: &str) {
+        let now = backends.local.now();
+        let is_replica = !backends.is_master(self.backend);
+        self.lose_marks(backends, reason);
         let is_first;
         let (flights, sent, overdue) = {
             let mut state = self.state.borrow_mut();
-            state.take_back();
+            state.release_unleased();
             is_first = !matches!(state.link, LinkState::Down(..));
             let since = match state.link {
                 LinkState::Down(since, _) => since,
@@ -65,15 +65,13 @@ impl Conn {
             if state.link == LinkState::Up {
                 self.metrics.losses.add(1);
                 // Their hold starts now: until now they waited for a server that was there.
-                for request in &mut state.queue {
-                    request.since = now;
-                }
+                state.queue.restart_holds(now);
             }
             state.link = LinkState::Down(since, Rc::from(reason));
             (std::mem::take(&mut state.flight), state.sent, state.overdue)
         };
         if is_first && !is_replica {
-            worker.note_loss(self.backend);
+            backends.note_loss(self.backend);
         }
         // A replica is given up long before it could be taken for dead.
         let stalled = self.state.borrow().stalled && !is_replica;
@@ -92,26 +90,26 @@ impl Conn {
             }
             if let Some(request) = flight.request
                 && let reached = suspect(&request, reached, stalled)
-                && let Some(request) = give_up(worker, request, reached, reason)
+                && let Some(request) = give_up(backends, request, reached, reason)
             {
                 again.push(request);
             }
         }
-        self.requeue(worker, again, reason);
+        self.requeue(backends, again, reason);
     }
 
     /// Queues the requests that may be sent again, here or at their new backend, and fails those
     /// that cannot wait for a new link.
-    fn requeue(&self, worker: &Rc<Worker>, again: Vec<Request>, reason: &str) {
+    fn requeue(&self, backends: &Rc<Backends>, again: Vec<Request>, reason: &str) {
         let mut elsewhere = Vec::new();
         let hasty;
         {
             let mut state = self.state.borrow_mut();
-            hasty = state.take_queue(|request| !request.is_patient());
-            elsewhere.extend(state.take_queue(|r| !worker.is_owner(self, r)));
+            hasty = state.take_queue(|request| !request.is_patient);
+            elsewhere.extend(state.take_queue(|r| !backends.is_owner(self, r)));
             for request in again.into_iter().rev() {
-                if worker.is_owner(self, &request) {
-                    state.enqueue_first(request);
+                if backends.is_owner(self, &request) {
+                    state.queue.push_front(request);
                 } else {
                     elsewhere.push(request);
                 }
@@ -125,24 +123,24 @@ impl Conn {
         }
         elsewhere.sort_by_key(|request| request.ticket);
         for request in elsewhere {
-            worker.dispatch(request);
+            backends.reroute(request);
         }
     }
 }
 
-/// Applies the rule to a request whose connection cannot answer: gives it back if it is to be
+/// Applies the rule to a request whose connection cannot answer: returns it back if it is to be
 /// sent again, else tells its client.
 pub(crate) fn give_up(
-    worker: &Worker,
+    backends: &Backends,
     mut request: Request,
     sent: Sent,
     reason: &str,
 ) -> Option<Request> {
-    let counters = worker.local.counters();
+    let counters = backends.local.counters();
     let reply = match retry::on_loss(request.access, sent) {
         Verdict::Again if request.is_routed() && request.attempts < ATTEMPTS_MAX => {
             counters.retries.add(1);
-            request.since = worker.local.now();
+            request.since = backends.local.now();
             request.attempts += u8::from(sent != Sent::Nothing);
             return Some(request);
         }

@@ -21,12 +21,13 @@ use codis_core::in_sync::{InSyncSet, LATE_AFTER};
 use self::subscriber::Subscriber;
 use super::answered::{self, Answered};
 use super::conn::Conn;
+use super::pool::Backends;
 use crate::data::reply::Reply;
 use crate::data::request::{Outcome, Request};
-use crate::data::worker::Worker;
 use crate::route::{Table, WriteLease};
 
-/// Writes wait at least this long, however short `ha_hold` is: a hung member leaves by then.
+/// Writes wait at least this long, however short `ha_hold` is: by then a hung member has been
+/// removed from the set.
 const WAIT_MIN: Duration = Duration::from_secs(2);
 /// A mark: a position of 16 hex digits on a channel of 26 bytes.
 pub(super) type Mark = [u8; 73];
@@ -137,21 +138,21 @@ impl Marks {
 impl Conn {
     /// Adopts the set of the present epoch, once it is known. Returns false if no lease lasts.
     #[inline]
-    pub(crate) fn follow_set(&self, worker: &Worker) -> bool {
-        let table = worker.table.borrow();
+    pub(crate) fn follow_set(&self, backends: &Backends) -> bool {
+        let table = backends.table.borrow();
         let lease = table.lease(self.backend);
         // In this order: the set is stored before the lease begins.
-        let lasts = lease.is_none_or(|lease| lease.lasts(worker.local.now()));
+        let lasts = lease.is_none_or(|lease| lease.lasts(backends.local.now()));
         let set = lease.and_then(WriteLease::in_sync);
         let held = || self.marks.state.borrow().set.as_ref().map(Arc::as_ptr);
         if (set.is_some() || (lasts && self.marks.is_on.get())) && held() != set.map(Arc::as_ptr) {
-            self.adopt_set(worker, set.cloned());
+            self.adopt_set(backends, set.cloned());
         }
         lasts
     }
 
     #[cold]
-    fn adopt_set(&self, worker: &Worker, set: Option<Arc<InSyncSet>>) {
+    fn adopt_set(&self, backends: &Backends, set: Option<Arc<InSyncSet>>) {
         self.marks.is_on.set(set.is_some());
         let mut state = self.marks.state.borrow_mut();
         let members = set.as_ref().map_or(&[][..], |set| &set.members);
@@ -159,7 +160,7 @@ impl Conn {
             .subscribers
             .retain(|it| it.is_of(members) && !it.was_reported());
         // The time for a new member counts from now.
-        state.stalled_at = worker.local.now();
+        state.stalled_at = backends.local.now();
         let before = std::mem::replace(&mut state.set, set.clone());
         if set
             .zip(before)
@@ -167,45 +168,45 @@ impl Conn {
         {
             state.void_to = state.base + self.state.borrow().taken;
             drop(state);
-            self.give_up_marked(worker, |_| true, OTHER_MASTER);
+            self.give_up_marked(backends, |_| true, OTHER_MASTER);
         }
     }
 
     /// Keeps the reply to a write that ended at byte `end` of the link until all members have it.
     pub(crate) fn keep_marked(
         &self,
-        worker: &Worker,
+        backends: &Backends,
         (request, end): (Request, u64),
         reply: Reply<'_>,
     ) {
         let is_alone = || self.marks.state.borrow().confirmed() == u64::MAX;
         // The lease may belong to a new set.
-        let is_done = is_alone() && self.follow_set(worker) && is_alone();
+        let is_done = is_alone() && self.follow_set(backends) && is_alone();
         let mut state = self.marks.state.borrow_mut();
         let end = state.base + end;
         if is_done && end > state.void_to && self.acks.get().is_none() {
             drop(state);
             return request.finish_from(&self.address, reply, Outcome::Answered);
         }
-        let write = Answered::new(request, reply, worker.local.now());
+        let write = Answered::new(request, reply, backends.local.now());
         if end <= state.void_to {
             drop(state);
-            return write.give_up(&worker.local, &self.address, OTHER_MASTER);
+            return write.give_up(&backends.local, &self.address, OTHER_MASTER);
         }
         state.writes.push_back((end, write));
     }
 
-    /// Releases the replies that all members have confirmed, and asks for what the others lack.
+    /// Releases the replies that all members have confirmed, and sends a mark for the others.
     #[inline]
-    pub(crate) fn confirm_marked(self: &Rc<Self>, worker: &Rc<Worker>) {
-        if self.marks.len() > 0 && self.follow_set(worker) {
-            self.subscribe(worker);
-            self.release_marked(worker);
-            self.report_members(worker, false);
+    pub(crate) fn confirm_marked(self: &Rc<Self>, backends: &Rc<Backends>) {
+        if self.marks.len() > 0 && self.follow_set(backends) {
+            self.subscribe(backends);
+            self.release_marked(backends);
+            self.report_members(backends, false);
         }
     }
 
-    fn subscribe(self: &Rc<Self>, worker: &Rc<Worker>) {
+    fn subscribe(self: &Rc<Self>, backends: &Rc<Backends>) {
         let state = &mut *self.marks.state.borrow_mut();
         let members = state.set.as_ref().map_or(&[][..], |set| &set.members);
         if state.subscribers.len() < members.len() {
@@ -213,7 +214,7 @@ impl Conn {
                 if !state.subscribers.iter().any(|it| it.member() == member) {
                     state
                         .subscribers
-                        .push(Subscriber::start(worker, self, member));
+                        .push(Subscriber::start(backends, self, member));
                 }
             }
         }
@@ -224,12 +225,12 @@ impl Conn {
         }
     }
 
-    fn release_marked(&self, worker: &Worker) {
+    fn release_marked(&self, backends: &Backends) {
         let confirmed = self.marks.state.borrow().confirmed();
         // No reply is kept meanwhile: that needs a turn of this connection.
         let mut writes = std::mem::take(&mut self.marks.state.borrow_mut().writes);
         let count = writes.partition_point(|(end, _)| *end <= confirmed);
-        let (now, mut waited) = (worker.local.now(), 0);
+        let (now, mut waited) = (backends.local.now(), 0);
         // The proxy's own `proxy_write_ack` applies in addition.
         let counted = self.acks.get().filter(|acks| acks.is_on());
         for (_, write) in writes.drain(..count) {
@@ -241,17 +242,17 @@ impl Conn {
         }
         self.marks.state.borrow_mut().writes = writes;
         if count > 0 {
-            let counters = worker.local.counters();
+            let counters = backends.local.counters();
             counters.ack_writes.add(count as u64);
             counters.ack_micros.add(waited);
-            worker.ask_replicas();
-            worker.check_drained();
+            backends.ask_replicas();
+            backends.check_drained();
         }
     }
 
     /// Reports the members that delay the oldest write: those that cannot be subscribed to, and all
     /// of them if it `is_late`.
-    fn report_members(&self, worker: &Worker, is_late: bool) {
+    fn report_members(&self, backends: &Backends, is_late: bool) {
         let state = self.marks.state.borrow();
         let (Some(set), Some((end, _))) = (&state.set, state.writes.front()) else {
             return;
@@ -262,15 +263,15 @@ impl Conn {
             if let Some(index) = index.filter(|_| subscriber.report()) {
                 let (master, member) = (&self.address, &subscriber.member().addr);
                 tracing::warn!(%master, %member, "writes wait for a member of the in-sync set");
-                worker.note_late(self.backend, index);
+                backends.note_late(self.backend, index);
             }
         }
     }
 
-    /// Reports late members, and gives up the writes that have waited too long.
-    pub(crate) fn sweep_marked(self: &Rc<Self>, worker: &Rc<Worker>) {
-        self.confirm_marked(worker);
-        let now = worker.local.now();
+    /// Reports late members, and fails the writes that have waited too long.
+    pub(crate) fn sweep_marked(self: &Rc<Self>, backends: &Rc<Backends>) {
+        self.confirm_marked(backends);
+        let now = backends.local.now();
         let mut state = self.marks.state.borrow_mut();
         if self.state.borrow().stalled {
             state.stalled_at = now;
@@ -280,26 +281,26 @@ impl Conn {
         };
         let waited = now.saturating_sub(oldest.max(state.stalled_at));
         drop(state);
-        if waited > LATE_AFTER.as_micros() as u64 && self.follow_set(worker) {
-            self.report_members(worker, true);
+        if waited > LATE_AFTER.as_micros() as u64 && self.follow_set(backends) {
+            self.report_members(backends, true);
         }
-        let limit = worker.hold().max(WAIT_MIN.as_micros() as u64);
+        let limit = backends.hold().max(WAIT_MIN.as_micros() as u64);
         if now.saturating_sub(oldest) > limit {
             let is_over = |write: &Answered| now.saturating_sub(write.since) > limit;
-            let count = self.give_up_marked(worker, is_over, TIMED_OUT);
-            worker.local.counters().ack_failures.add(count as u64);
+            let count = self.give_up_marked(backends, is_over, TIMED_OUT);
+            backends.local.counters().ack_failures.add(count as u64);
         }
     }
 
     /// Fails the writes whose slots have another master in `next`.
-    pub(crate) fn change_marked_over(&self, worker: &Worker, next: &Table, reason: &str) {
+    pub(crate) fn change_marked_over(&self, backends: &Backends, next: &Table, reason: &str) {
         let is_cut = |write: &Answered| answered::is_cut(&write.request, self.backend, next);
-        self.give_up_marked(worker, is_cut, reason);
+        self.give_up_marked(backends, is_cut, reason);
     }
 
     /// The link is lost. A mark on the next one says nothing about the writes of this one.
-    pub(crate) fn lose_marks(&self, worker: &Worker, reason: &str) {
-        self.give_up_marked(worker, |_| true, reason);
+    pub(crate) fn lose_marks(&self, backends: &Backends, reason: &str) {
+        self.give_up_marked(backends, |_| true, reason);
         let (mut state, conn) = (self.marks.state.borrow_mut(), self.state.borrow());
         state.base += conn.taken;
         if conn.closing {
@@ -309,7 +310,7 @@ impl Conn {
 
     fn give_up_marked(
         &self,
-        worker: &Worker,
+        backends: &Backends,
         test: impl Fn(&Answered) -> bool,
         reason: &str,
     ) -> usize {
@@ -318,7 +319,7 @@ impl Conn {
         self.marks.state.borrow_mut().writes = kept;
         let count = lost.len();
         for (_, write) in lost {
-            write.give_up(&worker.local, &self.address, reason);
+            write.give_up(&backends.local, &self.address, reason);
         }
         count
     }

@@ -1,4 +1,4 @@
-//! Requests that a server refused because of its role or for want of a script: kept, and tried
+//! Requests that a server refused because of its role or for lack of a script: kept, and tried
 //! again.
 //!
 //! A master that was just demoted, or has just started, refuses what its successor, or itself a
@@ -15,10 +15,10 @@ use bytes::Bytes;
 use codis_core::slot::SlotId;
 use codis_core::time::Time;
 
+use super::pool::Backends;
 use crate::data::reply::Reply;
 use crate::data::request::{Outcome, Request};
 use crate::data::stats::metrics::Refusal;
-use crate::data::worker::Worker;
 
 /// Requests that one worker keeps.
 const REFUSED_MAX: usize = 65_536;
@@ -27,59 +27,39 @@ const REFUSED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// A request with the refusal that it got.
 #[derive(Debug)]
-struct Refused {
+pub(super) struct Refused {
     request: Request,
     reply: Bytes,
 }
 
 impl Refused {
-    fn give_back(self) {
+    fn deliver(self) {
         self.request
             .finish(Reply::Shared(self.reply), Outcome::Answered);
     }
 }
 
-/// What one worker keeps.
-#[derive(Debug, Default)]
-pub(crate) struct Waiting {
-    all: Vec<Refused>,
-    bytes: usize,
-}
-
-impl Waiting {
-    pub(crate) fn len(&self) -> usize {
-        self.all.len()
-    }
-
-    /// Takes out what `test` names, oldest first.
-    fn take(&mut self, test: impl Fn(&Request) -> bool) -> Vec<Refused> {
-        let all = std::mem::take(&mut self.all);
-        let (mut taken, kept): (Vec<_>, Vec<_>) = all.into_iter().partition(|r| test(&r.request));
-        self.all = kept;
-        for refused in &taken {
-            self.bytes -= refused.request.raw.len();
-        }
-        taken.sort_by_key(|refused| refused.request.ticket);
-        taken
+impl AsRef<Request> for Refused {
+    fn as_ref(&self) -> &Request {
+        &self.request
     }
 }
 
 /// The last request of each session and slot that may still run.
 type Last = HashMap<(u64, SlotId), u64>;
 
-impl Worker {
+impl Backends {
     /// Keeps a request that a server refused by role. When there is no room, or its hold is over,
     /// the refusal goes to the client.
     pub fn refuse(&self, request: Request, reply: Reply<'_>) {
         let mut waiting = self.refused.borrow_mut();
-        let full = waiting.all.len() >= REFUSED_MAX || waiting.bytes >= REFUSED_BYTES_MAX;
+        let full = waiting.len() >= REFUSED_MAX || waiting.bytes() >= REFUSED_BYTES_MAX;
         if full || self.is_overdue(&request) {
             drop(waiting);
             return request.finish(reply, Outcome::Answered);
         }
-        waiting.bytes += request.raw.len();
         let reply = reply.into_bytes();
-        waiting.all.push(Refused { request, reply });
+        waiting.push(Refused { request, reply });
     }
 
     /// Records for the status that a server has refused a write.
@@ -88,9 +68,9 @@ impl Worker {
         self.shared.refusals.note(address, refusal, now);
     }
 
-    /// Whether any request waits for a server that refused it by role.
+    /// Returns true if any request waits for a server that refused it by role.
     pub fn has_refused(&self) -> bool {
-        !self.refused.borrow().all.is_empty()
+        !self.refused.borrow().is_empty()
     }
 
     /// A later request of the same session for the same slot was run, so an earlier one that was
@@ -104,9 +84,9 @@ impl Worker {
                 && refused.session().is_some_and(|s| Rc::ptr_eq(s, session))
                 && refused.any_slot(|slot| run.any_slot(|other| other == slot))
         };
-        let late = self.refused.borrow_mut().take(overtaken);
+        let late = self.remove_refused(overtaken);
         for refused in late {
-            refused.give_back();
+            refused.deliver();
         }
     }
 
@@ -115,7 +95,7 @@ impl Worker {
         if !self.has_refused() {
             return Vec::new();
         }
-        let last = self.last_under_way();
+        let last = self.last_pending();
         let is_free = |request: &Request| {
             let Some(session) = request.session() else {
                 return true;
@@ -125,24 +105,21 @@ impl Worker {
                 last.is_some_and(|ticket| *ticket > request.ticket)
             })
         };
-        let taken = self.refused.borrow_mut().take(is_free);
+        let taken = self.remove_refused(is_free);
         taken.into_iter().map(|refused| refused.request).collect()
     }
 
     /// What the sessions with refused requests have in flight or queued.
-    fn last_under_way(&self) -> Last {
+    fn last_pending(&self) -> Last {
         let sessions: HashSet<u64> = self
             .refused
             .borrow()
-            .all
             .iter()
-            .filter_map(|refused| Some(refused.request.session()?.id))
+            .filter_map(|request| Some(request.session()?.id))
             .collect();
         let mut last = Last::new();
         for conn in self.conns() {
-            let state = conn.state.borrow();
-            let flights = state.flight.iter().filter_map(|f| f.request.as_ref());
-            for request in flights.chain(state.aside.iter()).chain(&state.queue) {
+            for request in conn.state.borrow().requests() {
                 let Some(session) = request.session().filter(|s| sessions.contains(&s.id)) else {
                     continue;
                 };
@@ -156,21 +133,30 @@ impl Worker {
         last
     }
 
-    pub(crate) fn sweep_refused(self: &Rc<Self>) {
+    /// Delivers the refusals whose hold is over, and retries the other requests.
+    pub(crate) fn sweep_refused(&self) {
         if !self.has_refused() {
             return;
         }
-        let over = self
-            .refused
-            .borrow_mut()
-            .take(|request| self.is_overdue(request) || request.is_moot());
-        for refused in over {
-            refused.give_back();
+        for refused in self.remove_refused(|it| self.is_overdue(it) || it.is_moot()) {
+            refused.deliver();
         }
         for request in self.take_refused() {
             self.local.counters().retries.add(1);
-            self.dispatch(request);
+            self.reroute(request);
         }
+    }
+
+    /// Returns the number of refused requests that wait.
+    pub(crate) fn refused_len(&self) -> usize {
+        self.refused.borrow().len()
+    }
+
+    /// Removes the requests for which `test` holds, and returns them by ticket.
+    fn remove_refused(&self, test: impl Fn(&Request) -> bool) -> Vec<Refused> {
+        let mut taken = self.refused.borrow_mut().take_if(test);
+        taken.sort_by_key(|refused| refused.request.ticket);
+        taken
     }
 
     fn is_overdue(&self, request: &Request) -> bool {

@@ -1,9 +1,9 @@
-//! Whether a request may be sent again: the rules of failover, without the plumbing.
+//! Decides whether a request may be retried: the rules of failover, without I/O.
 //!
-//! A client is promised three things. What was never sent is not lost, it waits for the new master.
-//! What only reads is asked again when the link broke, but not when the server was too slow: it
-//! would have the same work once more. What may have written is never sent twice: if its answer is
-//! lost, the client is told that the outcome is unknown.
+//! A client has three guarantees. A request that was never sent waits for the new master. A read is
+//! retried when the link broke, but not when the server was too slow, because that would repeat the
+//! work. A request that may have written is never sent twice: if its reply is lost, the client gets
+//! the error "outcome unknown".
 //!
 //! A slow read can block its master until the sentinels replace it, and would block the next one
 //! too. A server answers a whole batch at once and serves many connections, so the position of a
@@ -21,30 +21,30 @@ const CHEAP_READS: &str = "DBSIZE EXISTS EXPIRETIME GEODIST GEOHASH GEOPOS GET G
 /// How far a request got on a connection that is lost or no longer right.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sent {
-    /// Not a byte of it left.
+    /// No byte of it was sent.
     Nothing,
     /// The backend cannot have received all of it, so it cannot have run.
     Partly,
-    /// All of it left; no answer came.
+    /// It was sent, and no reply arrived.
     Whole,
-    /// All of it left, the server then fell silent, and this request may be the cause.
+    /// It was sent, the server then stopped answering, and this request may be the cause.
     Suspect,
-    /// All of it left, and the server took longer than an answer may take.
+    /// It was sent, and its reply timed out.
     Overdue,
 }
 
 /// What becomes of such a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It is sent again, as long as its hold lasts.
+    /// It is retried until its hold expires.
     Again,
-    /// The client gets the error that says so.
+    /// The client gets the error "outcome unknown".
     OutcomeUnknown,
     /// The client gets the error of the connection.
     Failed,
 }
 
-/// The verdict on a request whose connection cannot answer any more.
+/// Returns the verdict on a request whose connection can no longer answer.
 pub const fn on_loss(access: Access, sent: Sent) -> Verdict {
     match (access, sent) {
         (_, Sent::Nothing | Sent::Partly) | (Access::Read | Access::ReadMaster, Sent::Whole) => {
@@ -66,8 +66,8 @@ pub fn may_block(raw: &[u8]) -> bool {
     !CHEAP_READS.split(' ').any(is_named)
 }
 
-/// Whether an error reply proves that the server did not run the command because of its role or
-/// state, so that the same request may run elsewhere or later: the old master was demoted
+/// Returns true if an error reply proves that the server did not run the command because of its
+/// role or state, so that the same request may run elsewhere or later: the old master was demoted
 /// (`READONLY`), lost its own master (`MASTERDOWN`) or has just started (`LOADING`). The code alone
 /// proves nothing, since a script that has written may end with an error of its own making.
 pub fn is_not_executed(reply: &[u8]) -> bool {
@@ -82,7 +82,8 @@ pub fn is_not_executed(reply: &[u8]) -> bool {
     }
 }
 
-/// Whether an error reply says that a master did not run a write because it has too few replicas.
+/// Returns true if an error reply says that a master did not run a write because it has too few
+/// replicas.
 pub fn lacks_replicas(reply: &[u8]) -> bool {
     [
         &b"-NOREPLICAS Not enough good replicas to write.\r\n"[..],
@@ -91,24 +92,24 @@ pub fn lacks_replicas(reply: &[u8]) -> bool {
     .contains(&reply)
 }
 
-/// Whether a reply to `PING` shows that a server is there. Any does, an error too: a server whose
-/// disk is full still reads, and one that is busy or loads will answer. Only what a server says
-/// before it closes the connection does not.
+/// Returns true if a reply to `PING` shows that the server is alive. Errors count too: a server
+/// with a full disk still serves reads, and one that is busy or loading will answer. The exceptions
+/// are the errors after which a server closes the connection.
 pub fn is_alive(reply: &[u8]) -> bool {
     [&b"-ERR max number of clients"[..], b"-DENIED "]
         .iter()
         .all(|refusal| !reply.starts_with(refusal))
 }
 
-/// Whether an error reply to `AUTH` or `SELECT` will be the same a moment later: a wrong password,
-/// a database that is not there.
+/// Returns true if an error reply to `AUTH` or `SELECT` is permanent: a wrong password, or a
+/// database that does not exist.
 pub fn is_final(reply: &[u8]) -> bool {
     let passes = [&b"-BUSY "[..], b"-LOADING ", b"-MASTERDOWN "];
     is_alive(reply) && !passes.iter().any(|code| reply.starts_with(code))
 }
 
-/// Whether an error reply says that the server does not have the script that was called, so that
-/// nothing ran. A script that has written may end with an error that begins like this.
+/// Returns true if an error reply says that the server does not have the script that was called, so
+/// that nothing ran. A script that has written may end with an error that begins like this.
 pub fn lacks_script(reply: &[u8]) -> bool {
     [
         &b"-NOSCRIPT No matching script. Please use EVAL.\r\n"[..],
@@ -117,7 +118,8 @@ pub fn lacks_script(reply: &[u8]) -> bool {
     .contains(&reply)
 }
 
-/// Whether a reply to `HELLO 3` shows that the server never speaks RESP3, rather than not now.
+/// Returns true if a reply to `HELLO 3` shows that the server never speaks RESP3, rather than not
+/// now.
 pub fn lacks_resp3(reply: &[u8]) -> bool {
     [&b"-ERR unknown command"[..], b"-NOPROTO"]
         .iter()

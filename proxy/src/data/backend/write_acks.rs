@@ -1,13 +1,12 @@
 //! Writes that wait until replicas have them: the numeric values of `proxy_write_ack`.
 //!
 //! A server answers a write before its replicas have it. With `proxy_write_ack = N` the reply is
-//! kept here until `WAIT N` says that they do. `WAIT` blocks its connection, so each worker has one
-//! of its own to each server. `WAIT` also covers only what its own connection has written, so a
-//! `PUBLISH` goes ahead of it: the replicas get that behind everything that the server has answered
-//! before.
+//! kept here until `WAIT N` confirms the write. `WAIT` blocks its connection, so each worker has a
+//! separate one to each server. `WAIT` covers only the writes of its own connection, so a `PUBLISH`
+//! precedes it: the replicas receive that after everything that the server has answered.
 //!
-//! At the end of a wake-up one such round leaves for all replies that are kept. One is in progress
-//! at a time; the next one covers what has been answered meanwhile.
+//! At the end of a loop iteration, one such round is sent for all kept replies. Only one round is
+//! in flight at a time; the next one covers the replies that arrived meanwhile.
 //!
 //! A server that restarts has other data, and would confirm what it has lost. So the connections
 //! for requests open only while this one is open, and are closed together with it. Those that were
@@ -25,10 +24,11 @@ use tokio::sync::Notify;
 
 use super::answered::{self, Answered};
 use super::conn::Conn;
+use super::pool::Backends;
 use crate::data::reply::{self, Reply};
 use crate::data::request::raw::Raw;
-use crate::data::request::{Origin, Outcome, Request};
-use crate::data::worker::{Local, Worker};
+use crate::data::request::{Origin, Outcome, ReplyHandler, Request};
+use crate::data::session::local::Local;
 use crate::route::{BackendId, Table};
 
 /// A write that only replicas get: no key changes, and the append-only file has no entry.
@@ -43,6 +43,16 @@ pub enum Step {
     Wait,
 }
 
+/// Receives the reply to one request of a round.
+#[derive(Debug)]
+struct RoundStep(Rc<WriteAcks>, Step);
+
+impl ReplyHandler for RoundStep {
+    fn on_reply(&self, reply: &[u8], outcome: Outcome) {
+        self.0.handle_reply(self.1, reply, outcome);
+    }
+}
+
 #[derive(Debug, Default)]
 struct State {
     /// Oldest first.
@@ -50,9 +60,9 @@ struct State {
     /// How many of them the round in progress covers.
     asked: usize,
     in_round: bool,
-    /// What the server said to `PUBLISH` if that failed: `WAIT` then covers nothing.
+    /// The error of a failed `PUBLISH`, after which `WAIT` covers nothing.
     unmarked: Option<String>,
-    /// A round is to leave at the end of this wake-up.
+    /// A round starts at the end of this loop iteration.
     is_due: bool,
 }
 
@@ -63,10 +73,10 @@ pub struct WriteAcks {
     address: Rc<str>,
     local: Rc<Local>,
     mark: Raw,
-    /// `WAIT`, and for how many replicas. It changes between rounds only.
+    /// The number of replicas, and the `WAIT` for them. It changes only between rounds.
     wait: RefCell<(u16, Raw)>,
     is_open: Cell<bool>,
-    /// Replies wait: it was open since the setting was raised from 0.
+    /// Replies are kept: the connection has been open since the setting was raised from 0.
     is_on: Cell<bool>,
     /// A write has failed for lack of replicas since the last sweep.
     has_failed: Cell<bool>,
@@ -92,7 +102,7 @@ impl WriteAcks {
         }
     }
 
-    /// Whether the reply to a request has to wait. One that failed promises nothing.
+    /// Returns true if the reply to a request has to wait. An error reply never does.
     #[inline]
     pub(crate) fn concerns(&self, request: &Request, reply: &[u8]) -> bool {
         self.is_on.get() && answered::is_promise(request, reply)
@@ -118,7 +128,7 @@ impl WriteAcks {
         self.plan(&mut state);
     }
 
-    /// Has a round leave at the end of this wake-up, if none is in progress.
+    /// Schedules a round for the end of this loop iteration, unless one is in flight.
     fn plan(&self, state: &mut State) {
         if !state.in_round && !state.is_due && !state.writes.is_empty() {
             state.is_due = true;
@@ -126,8 +136,8 @@ impl WriteAcks {
         }
     }
 
-    /// Begins a round for all that is kept.
-    fn begin(self: &Rc<Self>, worker: &Worker, conn: &Conn) {
+    /// Starts a round for all kept replies.
+    fn begin(self: &Rc<Self>, backends: &Backends, conn: &Conn) {
         {
             let mut state = self.state.borrow_mut();
             state.is_due = false;
@@ -147,14 +157,15 @@ impl WriteAcks {
         for (step, raw) in [(Step::Mark, self.mark.clone()), (Step::Wait, wait)] {
             let request = Request {
                 raw,
-                origin: Origin::WriteAck(self.clone(), step),
-                ..Request::unasked(Bytes::new(), self.local.now())
+                origin: Origin::Internal(Some(Rc::new(RoundStep(self.clone(), step)))),
+                is_patient: false,
+                ..Request::internal(Bytes::new(), self.local.now())
             };
-            conn.push(worker, request);
+            conn.push(backends, request);
         }
     }
 
-    /// Takes the reply to a step of the round in progress.
+    /// Handles the reply to a step of the round in flight.
     pub(crate) fn handle_reply(&self, step: Step, reply: &[u8], outcome: Outcome) {
         let text = || String::from_utf8_lossy(reply.get(1..).unwrap_or_default()).into_owned();
         if outcome != Outcome::Answered {
@@ -210,7 +221,7 @@ impl WriteAcks {
         counters.ack_micros.add(waited);
     }
 
-    /// Replies wait for replicas no longer.
+    /// Stops waiting for replicas, and delivers the kept replies.
     fn turn_off(&self) {
         self.is_on.set(false);
         let kept = {
@@ -221,7 +232,7 @@ impl WriteAcks {
         self.confirm(kept);
     }
 
-    /// Gives back the memory of a long queue.
+    /// Frees the memory of a long queue.
     pub(super) fn trim(&self, kept: usize) {
         self.state.borrow_mut().writes.shrink_to(kept);
     }
@@ -232,7 +243,7 @@ impl WriteAcks {
         state.writes.drain(..count).collect()
     }
 
-    /// Tells a client that its write is on the master only.
+    /// Reports to a client that too few replicas have its write.
     fn too_few(&self, write: Answered) {
         let (counters, settings) = (self.local.counters(), &self.local.settings);
         let waited = self.local.now().saturating_sub(write.since);
@@ -248,7 +259,7 @@ impl WriteAcks {
         write.give_up(&self.local, &self.address, reason);
     }
 
-    /// Gives up the writes whose slots have another master in `next`.
+    /// Fails the writes whose slots have another master in `next`.
     pub(crate) fn change_over(&self, next: &Table, reason: &str) {
         self.give_up(
             |request| answered::is_cut(request, self.backend, next),
@@ -256,7 +267,7 @@ impl WriteAcks {
         );
     }
 
-    /// Gives up the writes that `test` names: their server is lost, or has another role.
+    /// Fails the writes for which `test` holds: their server is lost, or has another role.
     fn give_up(&self, test: impl Fn(&Request) -> bool, reason: &str) {
         let mut given_up = Vec::new();
         {
@@ -276,8 +287,8 @@ impl WriteAcks {
         }
     }
 
-    /// Fails what has waited for too long. The round that covers it may still be in progress: it
-    /// began later, or the server hangs.
+    /// Fails the writes that have timed out. Their round may still be in flight, because it started
+    /// later or the server hangs.
     fn sweep(&self) {
         let timeout = self.local.settings.proxy_write_ack_timeout.duration();
         let now = self.local.now();
@@ -298,7 +309,7 @@ impl WriteAcks {
         }
     }
 
-    /// Whether `test` holds for a write that waits.
+    /// Returns true if `test` holds for a write that waits.
     pub(crate) fn any(&self, test: impl FnMut(&Request) -> bool) -> bool {
         let state = self.state.borrow();
         state.writes.iter().map(|write| &write.request).any(test)
@@ -320,17 +331,17 @@ impl WriteAcks {
         Err("the connection for WAIT (proxy_write_ack) could not be opened".to_owned())
     }
 
-    /// The connection for `WAIT` is open.
+    /// Records that the connection for `WAIT` is open.
     pub(super) fn open(&self) {
         self.is_open.set(true);
         self.is_on.set(self.local.write_ack.get() > 0);
         self.changed.notify_waiters();
     }
 
-    /// It is lost, or could not be opened.
-    pub(super) fn lost(&self, worker: &Worker, reason: &str) {
+    /// Records that the connection for `WAIT` is lost, or could not be opened.
+    pub(super) fn lost(&self, backends: &Backends, reason: &str) {
         if self.is_open.replace(false) && self.is_on.get() {
-            for conn in worker.conns() {
+            for conn in backends.conns() {
                 if conn.backend == self.backend {
                     conn.kill(reason);
                 }
@@ -346,7 +357,7 @@ impl WriteAcks {
     }
 }
 
-/// `WAIT` for so many replicas.
+/// Returns the `WAIT` request for this many replicas.
 fn wait_for(replicas: u16, local: &Local) -> Raw {
     let timeout = local.settings.proxy_write_ack_timeout.duration();
     let timeout = timeout.as_millis().to_string();

@@ -7,47 +7,25 @@ use bytes::Bytes;
 use codis_core::command::{Args, Client};
 use codis_core::resp::Value;
 
-use crate::data::client::io::Io;
+use super::call::Call;
 use crate::data::reply;
-
-/// What a connection remembers for this command alone.
-#[derive(Debug)]
-pub(crate) struct Own {
-    /// When it began, in microseconds of the worker's clock.
-    born: u64,
-    library: Option<Box<Library>>,
-}
-
-impl Own {
-    pub(crate) const fn new(born: u64) -> Self {
-        let library = None;
-        Self { born, library }
-    }
-}
-
-/// What a client says of its library.
-#[derive(Debug, Default)]
-struct Library {
-    name: Vec<u8>,
-    version: Vec<u8>,
-}
 
 /// Bytes of a name, or of the name or version of a library.
 const NAME_BYTES_MAX: usize = 1024;
 
-impl Io {
+impl Call<'_> {
     /// A sub-command of `CLIENT`; `known` is whether it has the right number of arguments.
-    pub(crate) fn client(&mut self, part: Client, known: bool) -> Bytes {
+    pub(super) fn client_command(&mut self, part: Client, known: bool) -> Bytes {
         if !known {
             let part = self.arg_text(1).to_ascii_lowercase();
             return reply::wrong_arguments(&format!("client|{part}"));
         }
         match part {
-            Client::Id => reply::integer(self.session.id),
-            Client::GetName if self.session.name().is_empty() => {
-                Value::Null.to_bytes_as(self.session.protocol())
-            }
-            Client::GetName => reply::bulk(&self.session.name()),
+            Client::Id => reply::integer(self.env.client_id()),
+            Client::GetName => match &self.client.name {
+                Some(name) => reply::bulk(name),
+                None => self.encode(&Value::Null),
+            },
             Client::SetName => self.set_name(),
             Client::SetInfo => self.set_info(),
             Client::Info => self.verbatim(&self.line()),
@@ -61,12 +39,12 @@ impl Io {
         }
     }
 
-    fn set_name(&self) -> Bytes {
-        let name = self.get(2);
+    fn set_name(&mut self) -> Bytes {
+        let name = self.arg(2).unwrap_or_default();
         if !is_plain(name) {
             return bad_name();
         }
-        self.session.set_name(name);
+        self.client.set_name(name);
         reply::OK
     }
 
@@ -85,7 +63,7 @@ impl Io {
             ));
         }
         let value = value.to_vec();
-        let library = self.own.library.get_or_insert_default();
+        let library = self.client.library.get_or_insert_default();
         if is_version {
             library.version = value;
         } else {
@@ -107,7 +85,7 @@ impl Io {
         reply::error("ERR syntax error")
     }
 
-    /// `LIST [TYPE type | ID id ...]`, of which only the own connection is told.
+    /// `LIST [TYPE type | ID id ...]`, which lists only the client's own connection.
     fn list(&self) -> Bytes {
         let is = |index, word: &str| self.get(index).eq_ignore_ascii_case(word.as_bytes());
         let shown = if self.count() == 2 {
@@ -127,7 +105,7 @@ impl Io {
             let Some(ids) = ids.collect::<Option<Vec<u64>>>() else {
                 return reply::error("ERR Invalid client ID");
             };
-            ids.contains(&self.session.id)
+            ids.contains(&self.env.client_id())
         } else {
             return reply::error("ERR syntax error");
         };
@@ -138,31 +116,35 @@ impl Io {
     /// The members that Redis has, as far as they mean something here.
     fn line(&self) -> String {
         let shown = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let library = self.own.library.as_deref();
-        let address = self.stream.local_addr();
-        let now = self.worker.local.now();
-        let age = now.saturating_sub(self.own.born) / 1_000_000;
-        let buffer = self.buf.capacity();
+        let library = self.client.library.as_deref();
+        let connection = self.env.connection();
+        let address = connection.local_addr;
         let pairs = [
-            ("id", self.session.id.to_string()),
-            ("addr", self.session.peer()),
+            ("id", self.env.client_id().to_string()),
+            ("addr", connection.peer),
             (
                 "laddr",
                 address.map_or_else(String::new, |addr| addr.to_string()),
             ),
             ("fd", "-1".to_owned()),
-            ("name", shown(&self.session.name())),
-            ("age", age.to_string()),
+            (
+                "name",
+                shown(self.client.name.as_deref().unwrap_or_default()),
+            ),
+            ("age", connection.age_seconds.to_string()),
             ("idle", "0".to_owned()),
             ("flags", "N".to_owned()),
-            ("db", self.db.to_string()),
+            ("db", self.client.db.to_string()),
             ("sub", "0".to_owned()),
             ("psub", "0".to_owned()),
             ("ssub", "0".to_owned()),
             ("multi", "-1".to_owned()),
             ("watch", "0".to_owned()),
-            ("qbuf", self.buf.len().to_string()),
-            ("qbuf-free", (buffer - self.buf.len()).to_string()),
+            ("qbuf", connection.query_bytes.to_string()),
+            (
+                "qbuf-free",
+                (connection.query_capacity - connection.query_bytes).to_string(),
+            ),
             ("argv-mem", "0".to_owned()),
             ("multi-mem", "0".to_owned()),
             ("rbs", "0".to_owned()),
@@ -170,7 +152,7 @@ impl Io {
             ("obl", "0".to_owned()),
             ("oll", "0".to_owned()),
             ("omem", "0".to_owned()),
-            ("tot-mem", (buffer + size_of::<Self>()).to_string()),
+            ("tot-mem", connection.memory.to_string()),
             ("events", "r".to_owned()),
             (
                 "cmd",
@@ -178,7 +160,7 @@ impl Io {
             ),
             ("user", "default".to_owned()),
             ("redir", "-1".to_owned()),
-            ("resp", self.session.protocol().number().to_string()),
+            ("resp", self.client.protocol.number().to_string()),
             (
                 "lib-name",
                 library.map(|l| shown(&l.name)).unwrap_or_default(),
@@ -193,11 +175,11 @@ impl Io {
     }
 }
 
-/// Whether a name can stand in a line of `CLIENT LIST`.
-pub(crate) fn is_plain(name: &[u8]) -> bool {
+/// Returns true if a name can stand in a line of `CLIENT LIST`.
+pub(super) fn is_plain(name: &[u8]) -> bool {
     name.len() <= NAME_BYTES_MAX && name.iter().all(|byte| matches!(byte, b'!'..=b'~'))
 }
 
-pub(crate) fn bad_name() -> Bytes {
+pub(super) fn bad_name() -> Bytes {
     reply::error("ERR Client names cannot contain spaces, newlines or special characters.")
 }

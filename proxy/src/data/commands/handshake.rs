@@ -1,4 +1,4 @@
-//! How a client introduces itself: `AUTH`, `HELLO`, `RESET`.
+//! The handshake of a client: `AUTH`, `HELLO`, `RESET`.
 //!
 //! `AUTH password` answers in the words of Codis, everything newer in those of Redis. There is one
 //! user, `default`. Whatever form is used, a wrong password ends an earlier authentication.
@@ -6,8 +6,8 @@
 use bytes::Bytes;
 use codis_core::resp::{Protocol, Value};
 
+use super::call::Call;
 use super::client;
-use crate::data::client::io::Io;
 use crate::data::reply;
 
 /// Says that a client should speak as to a server of this version.
@@ -15,16 +15,16 @@ const SERVER_VERSION: &str = "7.0.0";
 
 const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
 
-impl Io {
+impl Call<'_> {
     /// `AUTH password` and `AUTH user password`.
-    pub(crate) fn auth(&mut self) -> Bytes {
+    pub(super) fn auth(&mut self) -> Bytes {
         match (self.arg(1), self.arg(2), self.arg(3)) {
             (Some(password), None, _) => {
-                if self.worker.settings().session_auth.is_empty() {
+                if self.settings().session_auth.is_empty() {
                     return reply::error("ERR Client sent AUTH, but no password is set");
                 }
-                self.authenticated = self.accepts(password);
-                if self.authenticated {
+                self.client.authenticated = self.accepts(password);
+                if self.client.authenticated {
                     reply::OK
                 } else {
                     reply::error("ERR invalid password")
@@ -37,7 +37,7 @@ impl Io {
 
     /// Returns true for the password of clients, and for the previous one if that is set.
     fn accepts(&self, password: &[u8]) -> bool {
-        let settings = self.worker.settings();
+        let settings = self.settings();
         let previous = settings.session_auth_previous.as_bytes();
         is_same(password, settings.session_auth.as_bytes())
             | (!previous.is_empty() && is_same(password, previous))
@@ -48,23 +48,23 @@ impl Io {
     fn authenticate(&mut self, index: usize) -> Result<(), Bytes> {
         let user = self.arg(index).unwrap_or_default();
         let password = self.arg(index + 1).unwrap_or_default();
-        let is_open = self.worker.settings().session_auth.is_empty();
+        let is_open = self.settings().session_auth.is_empty();
         let right = is_open || self.accepts(password);
         if user == b"default" && right {
-            self.authenticated = true;
+            self.client.authenticated = true;
             return Ok(());
         }
-        self.authenticated = is_open;
+        self.client.authenticated = is_open;
         Err(reply::error(WRONG_PASSWORD))
     }
 
     /// `HELLO [2|3 [AUTH user password] [SETNAME name]]`.
-    pub(crate) fn hello(&mut self) -> Bytes {
-        let mut protocol = self.session.protocol();
+    pub(super) fn hello(&mut self) -> Bytes {
+        let mut protocol = self.client.protocol;
         if let Some(version) = self.arg(1) {
             match std::str::from_utf8(version).map(str::parse::<i64>) {
                 Ok(Ok(number)) => match Protocol::from_number(number) {
-                    Some(Protocol::Resp3) if !self.worker.takes_resp3() => {
+                    Some(Protocol::Resp3) if !self.env.shared().accepts_resp3() => {
                         return reply::NO_PROTO;
                     }
                     Some(asked) => protocol = asked,
@@ -99,7 +99,7 @@ impl Io {
         {
             return refusal;
         }
-        if !self.authenticated {
+        if !self.client.authenticated {
             return reply::error(
                 "NOAUTH HELLO must be called with the client already authenticated, otherwise the \
                  HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client \
@@ -107,20 +107,21 @@ impl Io {
             );
         }
         if let Some(name) = name {
-            self.session.set_name(self.arg(name).unwrap_or_default());
+            let name = self.arg(name).unwrap_or_default();
+            self.client.set_name(name);
         }
-        self.session.set_protocol(protocol);
+        self.client.protocol = protocol;
         self.hello_reply()
     }
 
     fn hello_reply(&self) -> Bytes {
-        let protocol = self.session.protocol();
+        let protocol = self.client.protocol;
         let text = |text: &'static str| Value::bulk(text);
         let pairs = [
             ("server", text("redis")),
             ("version", text(SERVER_VERSION)),
             ("proto", Value::Integer(protocol.number())),
-            ("id", Value::Integer(self.session.id as i64)),
+            ("id", Value::Integer(self.env.client_id() as i64)),
             ("mode", text("standalone")),
             ("role", text("master")),
             ("modules", Value::array([])),
@@ -129,17 +130,17 @@ impl Io {
         Value::Map(pairs.into()).to_bytes_as(protocol)
     }
 
-    /// The connection is as it was when it was new.
-    pub(crate) fn reset(&mut self) -> Bytes {
-        self.db = 0;
-        self.authenticated = self.worker.settings().session_auth.is_empty();
-        self.session.set_name(b"");
-        self.session.set_protocol(Protocol::default());
+    /// Restores the state of a new connection.
+    pub(super) fn reset(&mut self) -> Bytes {
+        self.client.db = 0;
+        self.client.authenticated = self.settings().session_auth.is_empty();
+        self.client.set_name(b"");
+        self.client.protocol = Protocol::default();
         Bytes::from_static(b"+RESET\r\n")
     }
 }
 
-/// Compares without telling by its time how much is right.
+/// Compares in a time that does not depend on the content.
 fn is_same(given: &[u8], wanted: &[u8]) -> bool {
     let differences = given.iter().zip(wanted).map(|(a, b)| a ^ b);
     given.len() == wanted.len() && differences.fold(0, |all, bits| all | bits) == 0

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use codis_core::resp::{write_array, write_bulk, write_integer, write_simple};
 
-use crate::data::client::io::Io;
+use super::call::Call;
 use crate::data::reply;
 use crate::data::stats::slow::{self, Entry};
 
@@ -21,13 +21,13 @@ const HELP: [&str; 9] = [
     "HELP",
 ];
 
-impl Io {
+impl Call<'_> {
     /// `SLOWLOG GET [n] | LEN | RESET | HELP`.
-    pub(crate) fn slowlog(&self) -> Bytes {
+    pub(super) fn slowlog(&self) -> Bytes {
         let Some(part) = self.arg(1) else {
             return reply::wrong_arguments("SLOWLOG");
         };
-        let shared = &self.worker.shared;
+        let shared = self.env.shared();
         let is = |name: &str| part.eq_ignore_ascii_case(name.as_bytes());
         match (self.arg(2), self.arg(3)) {
             (count, None) if is("GET") => self.slowlog_get(count),
@@ -63,7 +63,7 @@ impl Io {
                 return reply::error("ERR value is not an integer or out of range");
             }
         };
-        let entries = slow::latest(self.worker.shared.slow(), count);
+        let entries = slow::latest(self.env.shared().slow(), count);
         let mut out = Vec::new();
         write_array(&mut out, entries.len());
         for entry in entries {

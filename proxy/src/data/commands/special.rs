@@ -1,118 +1,79 @@
-//! Commands that are sent to a server which no key names: by its address, by a slot, or any one.
+//! Commands whose server no key names: it is named by address or slot, or is any one, or all.
+//!
+//! The proxy answers a plain `PING` itself: the client asks whether the proxy is alive, and one
+//! backend says nothing about the others.
 
 use bytes::Bytes;
 use codis_core::addr::Addr;
-use codis_core::command::{Access, Args, Command, Special};
+use codis_core::command::{Access, Args, Command, Script, Special};
 use codis_core::resp::encode_command;
 use codis_core::slot::SlotId;
 
-use crate::data::client::io::Io;
-use crate::data::commands::Head;
-use crate::data::reply;
-use crate::data::request::Outcome;
-use crate::data::request::raw::Raw;
-use crate::route::Hold;
+use super::call::{Action, Call, Destination};
+use crate::data::reply::{self, Outcome};
+use crate::data::shared::scripts::SCRIPTS_BYTES_MAX;
 
-impl Io {
-    /// Gives `false`, and takes nothing, when there is no room for the request.
-    pub(crate) fn special(&mut self, head: Head, special: Special, command: Command) -> bool {
+impl Call<'_> {
+    pub(super) fn special(&self, special: Special, command: Command) -> Action {
         let words = self.count() - 1;
         match special {
-            Special::Ping if words == 0 => self.answer(head, reply::PONG, Outcome::Answered),
+            Special::Ping if words == 0 => Action::answer(reply::PONG),
             Special::Ping if words == 1 && !self.names_server(1) => {
-                let echo = reply::bulk(self.get(1));
-                self.answer(head, echo, Outcome::Answered);
+                Action::answer(reply::bulk(self.get(1)))
             }
             Special::Info if words == 1 && self.get(1).eq_ignore_ascii_case(b"proxy") => {
-                let text = self.worker.shared.info.text();
-                self.answer(head, self.verbatim(&text), Outcome::Answered);
+                Action::answer(self.verbatim(&self.env.shared().info.text()))
             }
             Special::Info if words == 0 || !self.names_server(1) => {
-                return self.ask_a_master(head);
+                Action::Send(Access::ReadMaster, Destination::AnyMaster)
             }
-            Special::SlotsInfo if words != 1 => {
-                let reply = reply::wrong_arguments("SLOTSINFO");
-                self.answer(head, reply, Outcome::Answered);
-            }
-            Special::Ping | Special::Info | Special::SlotsInfo => {
-                return self.send_to_address(head);
-            }
-            Special::SlotsScan => return self.slots_scan(head),
-            Special::Script(script) => return self.run_everywhere(head, script, command),
+            Special::SlotsInfo if words != 1 => Action::answer(reply::wrong_arguments("SLOTSINFO")),
+            Special::Ping | Special::Info | Special::SlotsInfo => self.send_to_address(command),
+            Special::SlotsScan if words < 2 => Action::answer(reply::wrong_arguments("SLOTSSCAN")),
+            Special::SlotsScan => match self.slot_arg(1) {
+                Ok(slot) => Action::Forward(command.access(), slot),
+                Err(error) => Action::answer(error),
+            },
+            Special::Script(script) => self.script(script, command),
         }
-        true
     }
 
-    /// Whether an argument is the address of a server, or looks like one.
+    /// Returns true if an argument is the address of a server, or looks like one.
     fn names_server(&self, index: usize) -> bool {
-        let Ok(text) = std::str::from_utf8(self.get(index)) else {
-            return false;
-        };
-        is_address(text) || self.worker.table.borrow().find(text).is_some()
+        let text = std::str::from_utf8(self.get(index));
+        text.is_ok_and(|text| is_address(text) || self.env.table().find(text).is_some())
     }
 
-    /// Forwards a request about servers in general to the first master that can be reached: clients
-    /// take the proxy for one server, so they should not see another one each time.
-    fn ask_a_master(&mut self, mut head: Head) -> bool {
-        head.access = Access::ReadMaster;
-        let slot = self.slot_to_ask().unwrap_or_default();
-        self.forward_to(head, slot)
-    }
-
-    fn slot_to_ask(&self) -> Option<SlotId> {
-        let table = self.worker.table.borrow().clone();
-        let mut down = None;
-        SlotId::all().find(|slot| {
-            let route = table.route(*slot);
-            let master = route.master.filter(|_| route.hold == Hold::Open);
-            let Some(master) = master.filter(|master| down != Some(*master)) else {
-                return false;
-            };
-            let is_down = self.worker.conn(master, self.db, self.lane()).is_down();
-            down = is_down.then_some(master);
-            !is_down
-        })
-    }
-
-    /// Forwards a request to the backend that argument 1 names, without that argument.
-    fn send_to_address(&mut self, head: Head) -> bool {
+    /// Sends the request to the backend that argument 1 names, without that argument.
+    fn send_to_address(&self, command: Command) -> Action {
         let address = self.arg_text(1);
-        let found = self.worker.table.borrow().find(&address);
-        let Some(backend) = found else {
-            self.answer(head, reply::no_backend(&address), Outcome::Answered);
-            return true;
+        let Some(backend) = self.env.table().find(&address) else {
+            return Action::answer(reply::no_backend(&address));
         };
-        let conn = self.worker.conn(backend, self.db, self.lane());
-        if conn.is_full(&self.session) {
-            return false;
-        }
         let kept = (0..self.count()).filter(|index| *index != 1);
         let args: Vec<&[u8]> = kept.map(|index| self.get(index)).collect();
         let mut raw = Vec::new();
         encode_command(&mut raw, &args);
-        self.buf.advance(head.len);
-        let request = self.request(head, Raw::from(Bytes::from(raw)), None);
-        conn.push(&self.worker, request);
-        true
+        Action::Send(command.access(), Destination::Server(backend, raw.into()))
     }
 
-    fn slots_scan(&mut self, head: Head) -> bool {
-        if self.count() < 3 {
-            let reply = reply::wrong_arguments("SLOTSSCAN");
-            self.answer(head, reply, Outcome::Answered);
-            return true;
+    fn script(&self, script: Script, command: Command) -> Action {
+        if !command.takes(self.count()) {
+            let part = self.arg_text(1).to_ascii_lowercase();
+            return Action::answer(reply::wrong_arguments(&format!("script|{part}")));
         }
-        match self.slot_arg(1) {
-            Ok(slot) => self.forward_to(head, slot),
-            Err(reply) => {
-                self.answer(head, reply, Outcome::Answered);
-                true
+        let text = match script {
+            Script::Load if self.get(2).len() > SCRIPTS_BYTES_MAX => {
+                return Action::Reply(reply::SCRIPT_TOO_LARGE, Outcome::Refused);
             }
-        }
+            Script::Load => Bytes::copy_from_slice(self.get(2)),
+            Script::Exists | Script::Flush => Bytes::new(),
+        };
+        Action::Send(command.access(), Destination::AllMasters(script, text))
     }
 
-    /// Argument `index` as a slot, or the error for the client.
-    pub(crate) fn slot_arg(&self, index: usize) -> Result<SlotId, Bytes> {
+    /// Parses argument `index` as a slot. The error is the reply for the client.
+    pub(super) fn slot_arg(&self, index: usize) -> Result<SlotId, Bytes> {
         let text = self.arg_text(index);
         let failed = |why: &str| reply::error(&format!("ERR parse slotnum '{text}' failed, {why}"));
         let number: i64 = text.parse().map_err(|_| failed("invalid syntax"))?;
@@ -123,7 +84,7 @@ impl Io {
     }
 }
 
-/// Whether a word is meant as `host:port`; a time of day is not.
+/// Returns true if a word is meant as `host:port`; a time of day is not.
 fn is_address(text: &str) -> bool {
     let addr = text.parse::<Addr>();
     addr.is_ok_and(|addr| !addr.host().bytes().all(|byte| byte.is_ascii_digit()))
@@ -134,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_told_from_messages_and_sections() {
+    fn addresses_differ_from_messages_and_sections() {
         for text in ["127.0.0.1:1", "codis02:6380", "[::1]:6379"] {
             assert!(is_address(text), "{text}");
         }

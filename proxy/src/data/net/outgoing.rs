@@ -50,7 +50,7 @@ impl Outgoing {
         self.len
     }
 
-    /// Whether nothing waits.
+    /// Returns true if nothing waits.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -88,14 +88,14 @@ impl Outgoing {
         self.len = 0;
     }
 
-    /// Gives back the memory of large output. Nothing may wait.
+    /// Frees the memory of large output. Nothing may wait.
     pub fn trim(&mut self) {
         if self.spare.capacity() > TRIM_BYTES_MAX {
             self.spare = Vec::new();
         }
     }
 
-    /// Writes once. Gives the number of bytes that the socket took, at least one, or `None` when
+    /// Writes once. Returns the number of bytes that the socket took, at least one, or `None` when
     /// it is full.
     ///
     /// # Errors

@@ -1,8 +1,7 @@
-//! Which sockets of a worker are ready: an epoll of its own.
+//! The epoll of one worker.
 //!
-//! Sessions and links to backends do not wait in tasks. Their sockets are in this epoll, edge
-//! triggered, each registered once for its life, and [`crate::data::worker::drive`] hands every event straight
-//! to whom it belongs. The epoll itself is what one task of the runtime waits for.
+//! Sessions and links to backends do not wait in tasks. Their sockets are registered here once,
+//! edge-triggered, and one task of the runtime waits for the epoll itself.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -62,7 +61,7 @@ impl Poller {
         Ok(epoll::add(&self.0, socket, data, flags)?)
     }
 
-    /// Forgets a socket that goes on elsewhere.
+    /// Forgets a socket that continues elsewhere.
     pub fn remove(&self, socket: impl AsFd) {
         let _ = epoll::delete(&self.0, socket);
     }

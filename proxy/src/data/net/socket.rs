@@ -10,9 +10,10 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use rustix::net::SocketFlags;
-use socket2::{Domain, Protocol, SockAddr, Socket, Type};
+use socket2::{Domain, Protocol, SockAddr, SockRef, Socket, TcpKeepalive, Type};
 
 /// Connections that wait in the kernel for one listening socket.
 const BACKLOG: i32 = 1024;
@@ -112,7 +113,7 @@ impl Listener {
             .ok_or_else(|| io::Error::other("the socket has no address"))
     }
 
-    /// Whether accepted sockets carry packets instead of a stream.
+    /// Returns true if accepted sockets carry packets instead of a stream.
     ///
     /// # Errors
     /// The socket cannot be asked.
@@ -284,6 +285,15 @@ pub async fn dial_path(path: &str) -> io::Result<tokio::net::TcpStream> {
 /// The runtime cannot watch it.
 pub fn stream(fd: OwnedFd) -> io::Result<tokio::net::TcpStream> {
     tokio::net::TcpStream::from_std(std::net::TcpStream::from(fd))
+}
+
+/// Turns TCP keepalive on, unless the period is zero.
+pub(crate) fn keepalive(stream: &impl AsFd, period: Duration) -> io::Result<()> {
+    if period.is_zero() {
+        return Ok(());
+    }
+    let keepalive = TcpKeepalive::new().with_time(period).with_interval(period);
+    SockRef::from(stream).set_tcp_keepalive(&keepalive)
 }
 
 #[cfg(test)]

@@ -1,56 +1,141 @@
-//! `SCRIPT`: commands that every master runs, with one reply for all of them.
+//! `SCRIPT` commands, which every master runs, with one reply for all of them.
 //!
-//! A server that cannot be reached is no reason to keep a lock or a job queue from working with the
-//! others: it gets the scripts when it is back. Only `FLUSH` has to reach every master.
+//! One unreachable server must not keep a lock or a job queue from working with the others: it gets
+//! the scripts when it is back. Only `FLUSH` has to reach every master.
 
 use std::cell::RefCell;
-use std::collections::HashSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use codis_core::command::{Args, Command, Script};
-use codis_core::resp::{Limits, Value, encode_command};
+use codis_core::command::Script;
+use codis_core::resp::{Limits, Value};
 
+use super::dispatch::{Head, Rejection, Router, fail_removed};
 use crate::data::backend::conn::Conn;
-use crate::data::backend::lane::Lane;
-use crate::data::client::io::Io;
-use crate::data::commands::Head;
-use crate::data::reply::{self, Reply};
-use crate::data::request::{Origin, Outcome, Request};
+use crate::data::reply::{self, Outcome, Reply};
+use crate::data::request::{Caller, Composite, Origin, Request};
 use crate::data::session::Session;
-use crate::data::shared::scripts::{Name, SCRIPTS_BYTES_MAX};
-use crate::data::worker::{Shared, Worker};
-use crate::route::BackendId;
+use crate::data::shared::Shared;
 
-/// A command that several servers run, and the place in its session that waits for one reply.
+/// An admitted broadcast that has not been sent yet.
 #[derive(Debug)]
-pub struct Everywhere {
-    /// Whose it is.
-    pub session: Rc<Session>,
-    place: u64,
+pub(crate) struct Recipients {
     script: Script,
-    /// It waits for servers that are down.
-    pub(crate) waits: bool,
-    /// What `LOAD` loads.
+    masters: Vec<Rc<Conn>>,
+    /// The requests wait for servers that are down.
+    is_patient: bool,
+}
+
+impl Recipients {
+    /// Admits a broadcast if every master that must run it has room.
+    pub fn admit(
+        router: &Router,
+        session: &Rc<Session>,
+        head: Head,
+        script: Script,
+    ) -> Result<Self, Rejection> {
+        let mut masters = router.backends.masters(head.db, head.lane);
+        let is_patient = script == Script::Flush || masters.iter().all(|conn| conn.is_down());
+        masters.retain(|conn| is_patient || !conn.is_down());
+        if masters.is_empty() {
+            return Err(Rejection::failed(reply::SLOT_NOT_READY));
+        }
+        if masters.iter().any(|conn| conn.is_full(session)) {
+            return Err(Rejection::NoRoom);
+        }
+        Ok(Self {
+            script,
+            masters,
+            is_patient,
+        })
+    }
+
+    /// Sends copies of an internal `request`. `text` is the script of a `LOAD`.
+    pub fn send(self, router: &Router, caller: Caller, request: &Request, text: Bytes) {
+        let backends = &router.backends;
+        if self.script == Script::Flush {
+            backends.shared.scripts.clear();
+        }
+        if self.script != Script::Exists {
+            // A replica may become the master. Its reply is dropped.
+            for replica in backends.live_replicas() {
+                replica.push(backends, request.clone());
+            }
+        }
+        let whole = Rc::new(Broadcast {
+            caller,
+            script: self.script,
+            text,
+            shared: backends.shared.clone(),
+            merged: RefCell::new(MergedReply {
+                open: self.masters.len(),
+                reply: None,
+                error: None,
+            }),
+        });
+        for master in self.masters {
+            let copy = Request {
+                origin: Origin::Composite(whole.clone(), 0),
+                is_patient: self.is_patient,
+                ..request.clone()
+            };
+            master.push(backends, copy);
+        }
+    }
+}
+
+/// A broadcast in progress.
+#[derive(Debug)]
+struct Broadcast {
+    caller: Caller,
+    script: Script,
     text: Bytes,
     shared: Arc<Shared>,
     merged: RefCell<MergedReply>,
 }
 
-/// What the servers have said so far.
+/// The replies so far.
 #[derive(Debug)]
 struct MergedReply {
-    /// Replies that lack.
+    /// The number of outstanding replies.
     open: usize,
     reply: Option<Bytes>,
-    /// The error of a server, or that of a connection if no server gave one.
+    /// The error of a server, or else that of a connection.
     error: Option<(Bytes, Outcome)>,
 }
 
-impl Everywhere {
-    /// Takes the reply of one server. Gives how long the command took when it was the last one.
-    pub(crate) fn answer(&self, reply: Reply<'_>, outcome: Outcome) -> Option<u64> {
+impl Composite for Broadcast {
+    fn session(&self) -> &Rc<Session> {
+        &self.caller.session
+    }
+
+    fn on_reply(
+        &self,
+        _: u32,
+        request: &Request,
+        backend: &str,
+        reply: Reply<'_>,
+        outcome: Outcome,
+    ) {
+        if let Some(took) = self.merge(reply, outcome) {
+            self.session()
+                .note_time(Some(took), request.since, &request.raw, backend);
+        }
+    }
+
+    fn dispatch(self: Rc<Self>, _: u32, request: Request) {
+        fail_removed(request);
+    }
+
+    fn is_routed(&self) -> bool {
+        false
+    }
+}
+
+impl Broadcast {
+    /// Adds the reply of one server. After the last one, returns how long the command took.
+    fn merge(&self, reply: Reply<'_>, outcome: Outcome) -> Option<u64> {
         let mut merged = self.merged.borrow_mut();
         let reply = reply.into_bytes();
         merged.open -= 1;
@@ -76,8 +161,8 @@ impl Everywhere {
             (_, Some(error)) => error,
             (_, None) => return None,
         };
-        self.session
-            .complete(self.place, Reply::Shared(reply), outcome)
+        self.session()
+            .complete(self.caller.place, Reply::Shared(reply), outcome)
     }
 
     fn join(&self, before: Option<Bytes>, reply: Bytes) -> Bytes {
@@ -108,160 +193,6 @@ fn both(one: &[u8], other: &[u8]) -> Option<Bytes> {
     Some(Value::array(both.into_iter().map(Value::Integer)).to_bytes())
 }
 
-impl Io {
-    /// Has every master run a sub-command of `SCRIPT`. Gives `false`, and takes nothing, when there
-    /// is no room for it.
-    pub(crate) fn run_everywhere(&mut self, head: Head, script: Script, command: Command) -> bool {
-        if !command.takes(self.count()) {
-            let part = self.arg_text(1).to_ascii_lowercase();
-            let reply = reply::wrong_arguments(&format!("script|{part}"));
-            self.answer(head, reply, Outcome::Answered);
-            return true;
-        }
-        if script == Script::Load && self.get(2).len() > SCRIPTS_BYTES_MAX {
-            self.answer(head, reply::SCRIPT_TOO_LARGE, Outcome::Refused);
-            return true;
-        }
-        let mut asked = self.worker.masters(self.db, self.lane());
-        let waits = script == Script::Flush || asked.iter().all(|conn| conn.is_down());
-        asked.retain(|conn| waits || !conn.is_down());
-        if asked.is_empty() {
-            self.answer(head, reply::SLOT_NOT_READY, Outcome::Failed);
-            return true;
-        }
-        if asked.iter().any(|conn| conn.is_full(&self.session)) {
-            return false;
-        }
-        let text = match script {
-            Script::Load => Bytes::copy_from_slice(self.get(2)),
-            Script::Exists | Script::Flush => Bytes::new(),
-        };
-        if script == Script::Flush {
-            self.worker.shared.scripts.clear();
-        }
-        let raw = self.take_raw(head.len);
-        let request = self.request(head, raw, None);
-        let Origin::Session(session, place) = request.origin.clone() else {
-            return true;
-        };
-        let merged = MergedReply {
-            open: asked.len(),
-            reply: None,
-            error: None,
-        };
-        let whole = Rc::new(Everywhere {
-            session,
-            place,
-            script,
-            waits,
-            text,
-            shared: self.worker.shared.clone(),
-            merged: merged.into(),
-        });
-        let of = |origin| Request {
-            origin,
-            ..request.clone()
-        };
-        if script != Script::Exists {
-            // One of them may be master next. Nobody waits for it.
-            for replica in self.worker.live_replicas() {
-                replica.push(&self.worker, of(Origin::Probe));
-            }
-        }
-        for conn in asked {
-            conn.push(&self.worker, of(Origin::Everywhere(whole.clone())));
-        }
-        true
-    }
-}
-
-impl Worker {
-    /// The connections to all masters, for a database and a lane.
-    fn masters(self: &Rc<Self>, db: u16, lane: Lane) -> Vec<Rc<Conn>> {
-        let table = self.table.borrow().clone();
-        let all = (0..table.addresses.len() as u32).map(BackendId);
-        let masters = all.filter(|backend| table.is_master(*backend));
-        masters
-            .map(|backend| self.conn(backend, db, lane))
-            .collect()
-    }
-
-    /// A connection that is up to each replica that has one.
-    fn live_replicas(&self) -> Vec<Rc<Conn>> {
-        let mut live = self.conns();
-        live.retain(|conn| conn.is_up() && !self.is_master(conn.backend));
-        live.dedup_by_key(|conn| conn.backend);
-        live
-    }
-
-    /// Connects to masters that were not used yet when there are scripts to bring them: another
-    /// proxy may have clients that call these. The first worker does it for all.
-    pub(crate) fn bring_scripts(self: &Rc<Self>) {
-        let is_first = std::ptr::eq(self.port(), &*self.shared.ports[0]);
-        if is_first && !self.shared.scripts.is_empty() {
-            for master in self.masters(0, Lane::default()) {
-                master.want();
-            }
-        }
-    }
-
-    /// Loads the script that a request calls on the server that lacks it, once for all that call
-    /// it. Gives `false` when it is not known, or was loaded there for this request already.
-    pub(crate) fn bring_script(&self, conn: &Conn, request: &mut Request) -> bool {
-        let called = called_script(&request.raw);
-        let script = called.and_then(|name| self.shared.scripts.find(name));
-        let Some((name, text)) = script.filter(|_| request.attempts == 0) else {
-            return false;
-        };
-        request.attempts += 1;
-        if conn.bringing.borrow_mut().insert(name) {
-            let bringing = Bringing {
-                name,
-                all: conn.bringing.clone(),
-            };
-            let load = Request {
-                origin: Origin::Script(bringing.into()),
-                ..Request::unasked(load(&text).into(), self.local.now())
-            };
-            conn.push(self, load);
-        }
-        true
-    }
-}
-
-/// A script on its way to a server, until that has answered or is lost.
-#[derive(Debug)]
-pub struct Bringing {
-    name: Name,
-    all: Rc<RefCell<HashSet<Name>>>,
-}
-
-impl Drop for Bringing {
-    fn drop(&mut self) {
-        self.all.borrow_mut().remove(&self.name);
-    }
-}
-
-/// The request that loads a script.
-pub(crate) fn load(text: &[u8]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(text.len() + 64);
-    encode_command(&mut out, &[&b"SCRIPT"[..], b"LOAD", text]);
-    out
-}
-
-/// The name that `EVALSHA` gives, in a request of the proxy's own writing or a client's.
-fn called_script(raw: &[u8]) -> Option<&[u8]> {
-    let mut scanner = codis_core::resp::RequestScanner::new(Limits::default());
-    scanner.scan(raw).ok()??;
-    let [command, name, ..] = scanner.args() else {
-        return None;
-    };
-    let command = &raw[command.clone()];
-    let calls = |name: &&[u8]| command.eq_ignore_ascii_case(name);
-    let calls = [&b"EVALSHA"[..], b"EVALSHA_RO"].iter().any(calls);
-    calls.then(|| &raw[name.clone()])
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -271,18 +202,5 @@ mod tests {
         let joined = both(b"*3\r\n:1\r\n:0\r\n:1\r\n", b"*3\r\n:1\r\n:1\r\n:0\r\n");
         assert_eq!(joined.unwrap(), "*3\r\n:1\r\n:0\r\n:0\r\n");
         assert_eq!(both(b"*1\r\n:1\r\n", b"+OK\r\n"), None);
-    }
-
-    #[test]
-    fn the_name_of_a_script_is_found_in_a_call() {
-        let called = |words: &[&str]| {
-            let mut raw = Vec::new();
-            encode_command(&mut raw, words);
-            called_script(&raw).map(<[u8]>::to_vec)
-        };
-        assert_eq!(called(&["evalsha", "ab", "0"]).unwrap(), b"ab");
-        assert_eq!(called(&["EVALSHA_RO", "ab", "0"]).unwrap(), b"ab");
-        assert_eq!(called(&["EVAL", "ab", "0"]), None);
-        assert_eq!(called(&["EVALSHA"]), None);
     }
 }

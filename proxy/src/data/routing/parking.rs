@@ -1,118 +1,92 @@
-//! What waits for a slot, and its limits in time and memory.
+//! Requests that wait for a slot, and their limits of time and memory.
 //!
-//! Requests of a held slot are parked until another table opens it. They and the requests of
-//! migrating slots ([`super::migrate`]) have one limit of memory, `slot_wait_max_bytes` shared out
-//! among the workers, and one of time, `slot_wait_timeout`. A request beyond the first is refused
-//! rather than kept out: its session goes on with requests for other slots.
+//! Requests for a held slot are parked until another table opens it. They share their limits with
+//! the requests for migrating slots ([`super::migrate`]): `slot_wait_max_bytes`, divided among the
+//! workers, and `slot_wait_timeout`. A request beyond the memory limit is refused instead of
+//! delayed, so that its session continues with requests for other slots.
 
-use std::collections::VecDeque;
+use std::rc::Rc;
 
 use bytes::Bytes;
 
-use crate::data::reply::{self, Reply};
+use super::dispatch::{Rejection, Router};
+use crate::data::reply::{self, Outcome, Reply};
+use crate::data::request::Request;
 use crate::data::request::raw::Raw;
-use crate::data::request::{Outcome, Request};
-use crate::data::worker::Worker;
 use crate::route::Table;
 
-/// What keeping a request takes beside its bytes: itself, its place in a queue and in its session.
+/// The memory of a waiting request besides its bytes: itself, and its places in queue and ring.
 const OVERHEAD_BYTES: usize = 256;
 
-/// A request of this size has most of its buffer for itself.
+/// A request of this size has most of its buffer to itself.
 const SHARED_BYTES_MIN: usize = 64 * 1024;
 
-/// What a request of so many bytes takes while it waits.
+/// Returns the memory that a request of `len` bytes takes while it waits.
 pub const fn weight(len: usize) -> usize {
     len + OVERHEAD_BYTES
 }
 
-/// The parked requests of a worker.
-#[derive(Debug, Default)]
-pub struct Parking {
-    all: VecDeque<Request>,
-    bytes: usize,
-}
-
-impl Parking {
-    /// How many there are.
-    pub fn len(&self) -> usize {
-        self.all.len()
-    }
-
-    /// Whether there are none.
-    pub fn is_empty(&self) -> bool {
-        self.all.is_empty()
-    }
-}
-
-impl Worker {
-    /// Whether one more request of `len` bytes may wait for a slot. Counts it if not.
-    pub fn admits(&self, len: usize) -> bool {
+impl Router {
+    /// Admits one more request of `len` bytes to wait for a slot.
+    pub(super) fn admit_waiting(&self, len: usize) -> Result<(), Rejection> {
         let (_, bytes) = self.slot_waiting();
-        let workers = self.shared.started().count().max(1);
-        let limit = self.settings().slot_wait_max_bytes.as_usize() / workers;
-        let fits = bytes + weight(len) <= limit;
-        if !fits {
+        let workers = self.local.shared.started().count().max(1);
+        let limit = self.local.settings.slot_wait_max_bytes.as_usize() / workers;
+        if bytes + weight(len) > limit {
             self.local.counters().slot_refusals.add(1);
+            return Err(Rejection::failed(reply::SLOT_WAIT_FULL));
         }
-        fits
+        Ok(())
     }
 
-    /// Requests that wait for a slot, and what they take.
+    /// Returns the number of requests that wait for a slot, and their memory.
     pub(crate) fn slot_waiting(&self) -> (usize, usize) {
         let (parked, queues) = (self.parked.borrow(), self.queues.borrow());
-        (parked.len() + queues.len(), parked.bytes + queues.bytes())
+        let parked_bytes = parked.bytes() + parked.len() * OVERHEAD_BYTES;
+        (parked.len() + queues.len(), parked_bytes + queues.bytes())
     }
 
-    /// Since when the oldest parked request waits.
+    /// Returns when the oldest parked request began to wait.
     pub(crate) fn parked_since(&self) -> Option<u64> {
-        self.parked
-            .borrow()
-            .all
-            .front()
-            .map(|request| request.since)
+        self.parked.borrow().front().map(|request| request.since)
     }
 
     /// Keeps a request until its slot is open.
-    pub fn park(&self, mut request: Request) {
-        // A small request shares a buffer with others; the buffer must not wait with it.
+    pub(super) fn park(&self, mut request: Request) {
+        // A small request shares a buffer with others, which must not stay allocated for it.
         if request.raw.len() < SHARED_BYTES_MIN {
             request.raw = Raw::from(Bytes::copy_from_slice(&request.raw));
         }
-        let mut parked = self.parked.borrow_mut();
-        parked.bytes += weight(request.raw.len());
-        parked.all.push_back(request);
+        self.parked.borrow_mut().push(request);
     }
 
-    /// Takes out what `test` names, in order.
-    fn take_parked(&self, test: impl Fn(&Request) -> bool) -> Vec<Request> {
-        let mut parked = self.parked.borrow_mut();
-        if !parked.all.iter().any(&test) {
-            return Vec::new();
-        }
-        let all = std::mem::take(&mut parked.all).into_iter();
-        let (taken, kept): (Vec<_>, Vec<_>) = all.partition(test);
-        parked.bytes = kept.iter().map(|request| weight(request.raw.len())).sum();
-        parked.all = kept.into();
-        taken
+    /// Removes the requests with a slot that `table` no longer holds.
+    pub(super) fn take_opened(&self, table: &Table) -> Vec<Request> {
+        let is_open = |slot| !table.route(slot).hold.is_held();
+        self.parked.borrow_mut().take_if(|it| it.any_slot(is_open))
     }
 
-    /// Takes out what does not wait any more for all of its slots.
-    pub(crate) fn take_opened(&self, table: &Table) -> Vec<Request> {
-        self.take_parked(|request| request.any_slot(|slot| !table.route(slot).hold.is_held()))
+    /// Returns how long a request may wait for a slot, in microseconds.
+    pub(super) fn wait_limit(&self) -> u64 {
+        self.local.settings.slot_wait_timeout.duration().as_micros() as u64
     }
 
-    /// Whether a request that waits since then has waited for too long.
-    pub(crate) fn is_late(&self, since: u64) -> bool {
-        let limit = self.settings().slot_wait_timeout.duration().as_micros() as u64;
-        self.local.now().saturating_sub(since) > limit
+    /// Returns true if a request that began to wait at `since` has waited for too long.
+    pub(super) fn is_late(&self, since: u64) -> bool {
+        self.local.now().saturating_sub(since) > self.wait_limit()
     }
 
-    pub(crate) fn sweep_parked(&self) {
-        drop(self.take_parked(Request::is_moot));
-        for request in self.take_parked(|request| self.is_late(request.since)) {
+    /// Fails the requests that have waited too long for a slot.
+    pub(crate) fn sweep(self: &Rc<Self>) {
+        let expired = {
+            let mut parked = self.parked.borrow_mut();
+            parked.take_if(Request::is_moot);
+            parked.take_expired(self.local.now(), self.wait_limit())
+        };
+        for request in expired {
             self.local.counters().slot_timeouts.add(1);
             request.finish(Reply::Shared(reply::SLOT_LOCKED), Outcome::Failed);
         }
+        self.sweep_queues();
     }
 }

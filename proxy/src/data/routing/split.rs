@@ -5,6 +5,8 @@
 //! before it was sent, the part itself is grouped again. The merged reply is in key order, and the
 //! error text of a backend reaches the client as the backend wrote it.
 
+pub(crate) mod command;
+
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -23,6 +25,17 @@ pub enum Kind {
     Set,
     /// `DEL`, `EXISTS`, `UNLINK`, `TOUCH`: integers, summed.
     Count,
+}
+
+impl From<codis_core::command::Split> for Kind {
+    fn from(split: codis_core::command::Split) -> Self {
+        use codis_core::command::Split::{Del, Exists, Mget, Mset, Touch, Unlink};
+        match split {
+            Mget => Self::Gather,
+            Mset => Self::Set,
+            Del | Unlink | Exists | Touch => Self::Count,
+        }
+    }
 }
 
 impl Kind {
@@ -55,8 +68,7 @@ pub struct Split {
 
 impl Split {
     /// A command in its raw form, with the places of its arguments, name included. All keys are in
-    /// part 0. Requests are limited to sizes that 32 bits hold, by
-    /// [`crate::data::session`].
+    /// part 0. The size of a request fits in 32 bits.
     pub fn new(kind: Kind, raw: Bytes, args: &[Range<usize>]) -> Self {
         let args: Box<[Range<u32>]> = args
             .iter()
@@ -102,7 +114,7 @@ impl Split {
         self.parts[part].keys.iter().map(|&key| self.slot(key))
     }
 
-    /// Whether a part has no more keys than `most`.
+    /// Returns true if a part has no more keys than `most`.
     pub fn is_few(&self, part: usize, most: usize) -> bool {
         self.parts[part].keys.len() <= most
     }
@@ -156,7 +168,7 @@ impl Split {
         Bytes::from(out)
     }
 
-    /// Drops the replies that are kept: nobody waits for the merged one any more.
+    /// Drops the replies that are kept: nothing waits for the merged one any more.
     pub fn forget(&mut self) {
         for reply in self.parts.iter_mut().flat_map(|part| &mut part.reply) {
             *reply = Bytes::new();
@@ -164,7 +176,7 @@ impl Split {
         self.kept_bytes = 0;
     }
 
-    /// Takes the reply of a part; gives the merged one when it was the last that lacked.
+    /// Takes the reply of a part; returns the merged one when it was the last that lacked.
     pub fn answer(&mut self, part: usize, reply: Bytes) -> Option<Bytes> {
         let slot = &mut self.parts[part].reply;
         if slot.is_some() {

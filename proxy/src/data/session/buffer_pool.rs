@@ -1,6 +1,6 @@
 //! Buffers that only busy sessions need, kept by the worker.
 //!
-//! Of ten thousand clients few have a request under way at any moment. What a session needs only
+//! Of ten thousand clients few have a request in progress at any moment. What a session needs only
 //! then it borrows from here, so that an idle one costs little more than its socket.
 
 use std::cell::RefCell;
@@ -21,7 +21,7 @@ const READ_ROOM_MIN: usize = 16 * 1024;
 /// A read buffer that has grown beyond this is not kept.
 const READ_KEPT_MAX: usize = 256 * 1024;
 
-/// What a session has under way.
+/// What a session has in progress.
 #[derive(Debug, Default)]
 pub struct Busy {
     /// Requests that wait for replies.

@@ -2,9 +2,9 @@
 
 use super::Session;
 use crate::data::session::memory;
-use crate::data::worker::Shared;
+use crate::data::shared::Shared;
 
-/// Requests under way, and their bytes, from which on a session counts as one that floods.
+/// Requests in progress, and their bytes, from which on a session counts as one that floods.
 const MUCH_LEN: usize = 256;
 const MUCH_BYTES: usize = 64 * 1024;
 
@@ -16,7 +16,7 @@ impl Session {
         }
     }
 
-    /// Whether its client has more under way than it needs to make progress.
+    /// Returns true if its client has more in progress than it needs to make progress.
     pub fn waits_for_much(&self) -> bool {
         let state = self.state.borrow();
         state
@@ -25,7 +25,8 @@ impl Session {
             .is_some_and(|busy| busy.ring.len() >= MUCH_LEN || busy.ring.bytes() >= MUCH_BYTES)
     }
 
-    /// Whether it has more under way, or keeps more replies, than a client needs that gets on.
+    /// Returns true if it has more in progress, or keeps more replies, than a client needs that
+    /// gets on.
     pub fn keeps_much(&self) -> bool {
         let state = self.state.borrow();
         state.busy.as_ref().is_some_and(|busy| {
@@ -52,15 +53,15 @@ impl Session {
         }
     }
 
-    /// Bytes of requests under way and of replies that have not left.
+    /// Bytes of requests in progress and of replies that have not left.
     pub fn buffered(&self) -> usize {
         let state = self.state.borrow();
         let busy = state.busy.as_ref();
         busy.map_or(0, |busy| busy.ring.bytes() + busy.reply_bytes())
     }
 
-    /// Whether it has to end because memory is short and it keeps too many replies for too long,
-    /// be it that its client does not read or that the first of them does not come.
+    /// Returns true if it has to end because memory is short and it keeps too many replies for too
+    /// long, be it that its client does not read or that the first of them does not come.
     pub fn overstays(&self, shared: &Shared) -> bool {
         let kept = self
             .state

@@ -3,7 +3,7 @@
 //! One session is limited by itself, but a thousand of them may each keep a large half of a
 //! request. What a session keeps is counted in steps, so a session of ordinary size never touches
 //! the counter that all share. At the limit it is the sessions with large requests or replies that
-//! are stopped or ended; the others go on.
+//! are stopped or ended; the others continue.
 //!
 //! Replies are what can come without end: a client may have asked for a lot before the size of a
 //! single reply was known, and it may not read, or the first of its replies may not come. So a
@@ -11,17 +11,11 @@
 //! sessions keep together. Somebody keeps more than the part as long as there is more than the
 //! limit, so there is always one to end.
 
-use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use codis_runtime::process;
-
-use crate::data::request::{Origin, Request};
-use crate::data::session::Session;
-use crate::data::worker::unsafe_memory;
-use crate::data::worker::{Shared, Worker};
+use crate::data::shared::Shared;
 
 /// The step in which sessions are counted. Below it they count nothing.
 const STEP_BYTES: usize = 64 * 1024;
@@ -34,10 +28,7 @@ const PATIENCE: [Duration; 3] = [
     Duration::ZERO,
 ];
 
-/// Memory that the process has taken since it last gave some back, before it is worth doing again.
-const GROWTH_BYTES_MIN: u64 = 32 * 1024 * 1024;
-
-/// Whether a session that kept `before` and keeps `after` has to count itself again.
+/// Returns true if a session that kept `before` and keeps `after` has to count itself again.
 pub(crate) const fn is_step(before: usize, after: usize) -> bool {
     before / STEP_BYTES != after / STEP_BYTES
 }
@@ -68,7 +59,7 @@ impl Share {
         self.told = now;
     }
 
-    /// Whether a session that keeps `bytes` is one of those that must not grow.
+    /// Returns true if a session that keeps `bytes` is one of those that must not grow.
     pub(crate) fn is_over(&self, bytes: usize) -> bool {
         bytes >= STEP_BYTES && self.shared.is_memory_full()
     }
@@ -81,7 +72,7 @@ impl Drop for Share {
 }
 
 impl Shared {
-    /// Whether the sessions together keep more than `session_max_buffered`.
+    /// Returns true if the sessions together keep more than `session_max_buffered`.
     pub fn is_memory_full(&self) -> bool {
         let max = self.settings.session_max_buffered.as_usize();
         max > 0 && self.buffered.load(Ordering::Relaxed) > max
@@ -100,46 +91,6 @@ impl Shared {
         }
         let eighths = (kept - max) / (max / 8).max(1);
         Some(PATIENCE[eighths.min(PATIENCE.len() - 1)])
-    }
-}
-
-impl Worker {
-    /// Gives back what a flood has left, once nothing is under way. The allocator does so only
-    /// while it is used, and a process that idles would keep gigabytes.
-    pub(crate) fn give_back_memory(&self) {
-        let resident = || process::Memory::now().resident;
-        let now = resident();
-        if now < self.resident.get() + GROWTH_BYTES_MIN {
-            self.resident.set(now.min(self.resident.get()));
-            return;
-        }
-        for conn in self.conns() {
-            conn.trim();
-        }
-        unsafe_memory::give_back();
-        self.resident.set(resident());
-    }
-
-    /// Drops what is kept of split commands of a session that has closed and whose other parts
-    /// are still under way; a server that hangs would keep it alive.
-    pub(crate) fn forget_parts(&self, session: &Rc<Session>) {
-        let forget = |request: &Request| {
-            if let Origin::Part(command, _) = &request.origin
-                && Rc::ptr_eq(&command.session, session)
-            {
-                command.split.borrow_mut().forget();
-            }
-        };
-        for conn in self.conns() {
-            let state = conn.state.borrow();
-            state
-                .queue
-                .iter()
-                .chain(state.aside.iter())
-                .for_each(forget);
-            let in_flight = state.flight.iter().filter_map(|f| f.request.as_ref());
-            in_flight.for_each(forget);
-        }
     }
 }
 

@@ -1,14 +1,13 @@
 //! Keeps the replies of one session in the order of its requests.
 //!
-//! Requests of a pipeline run on several backends and end in any order; a client must see their
-//! replies in the order it asked. Each request takes the next place in a ring; its reply is put
-//! there when it comes; what is complete at the head leaves. A reply that comes for the head
-//! itself needs no storage at all, which is the common case and the reason for [`Ring::is_head`].
-//! One that comes too early is copied to where others like it are, if it is small: replies of one
-//! server are early by the dozen whenever another one is slower.
+//! Requests of a pipeline run on several backends and finish in any order, but the client must get
+//! the replies in the order of its requests. Each request takes the next place in a ring, its reply
+//! is stored there, and complete replies leave at the head. A reply for the head needs no storage,
+//! which is the common case and the reason for [`Ring::is_head`]. Small early replies are copied
+//! into one buffer: whenever one server is slower, dozens of replies from another one are early.
 //!
-//! The ring also counts the bytes of the requests that wait and of the replies that are kept for
-//! them, so that the session knows when to stop reading, and when it keeps too much.
+//! The ring also counts the bytes of waiting requests and of stored replies, so that the session
+//! knows when to stop reading.
 
 use std::collections::VecDeque;
 
@@ -21,12 +20,12 @@ const KEPT_MAX: usize = 256;
 
 /// A reply that is shorter is copied when it has to wait.
 const COPY_BYTES_MAX: usize = 1024;
-/// Bytes of copied replies that one ring keeps; what comes beyond them is kept by itself.
+/// Bytes of copied replies that one ring keeps. Further replies are allocated separately.
 const EARLY_BYTES_MAX: usize = 64 * 1024;
 /// Memory for copied replies that an empty ring keeps.
 const EARLY_KEPT_MAX: usize = 4096;
 
-/// What a place remembers for the statistics.
+/// The metadata of a place, for the statistics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Meta {
     /// Index of the command's counters.
@@ -55,7 +54,7 @@ struct Early {
 
 #[derive(Debug)]
 enum Kept {
-    /// In [`Ring::early`], from there on, so many bytes.
+    /// An offset and a length in [`Ring::early`].
     Copied(u32, u32),
     Shared(Bytes),
 }
@@ -87,13 +86,13 @@ pub struct Ring {
 }
 
 impl Ring {
-    /// Makes an empty ring give its next place the number `head`.
+    /// Sets the number of the next place of an empty ring.
     pub fn start_at(&mut self, head: u64) {
         debug_assert!(self.places.is_empty(), "a ring in use");
         self.head = head;
     }
 
-    /// Gives back the memory of a long pipeline.
+    /// Frees the memory of a long pipeline.
     pub fn trim(&mut self) {
         self.places.shrink_to(KEPT_MAX);
         self.early.clear();
@@ -118,13 +117,13 @@ impl Ring {
         (self.head - number) as usize + self.places.len()
     }
 
-    /// Whether `number` is the oldest place.
+    /// Returns true if `number` is the oldest place.
     pub fn is_head(&self, number: u64) -> bool {
         number == self.head && !self.places.is_empty()
     }
 
-    /// Puts a reply into its place, and gives what the place remembers. A second reply for one
-    /// place, or one for a place that has left, is dropped: the first answer stands.
+    /// Stores a reply, and returns the metadata of its place. A second reply for a place, or one
+    /// for a place that was removed, is dropped.
     pub fn complete(&mut self, number: u64, done: Done<'_>) -> Option<Meta> {
         let index = usize::try_from(number.checked_sub(self.head)?).ok()?;
         let place = self.places.get_mut(index)?;
@@ -153,7 +152,7 @@ impl Ring {
         Some(place.meta)
     }
 
-    /// What a place remembers, as long as its request waits.
+    /// Returns the metadata of a place while its request waits.
     pub fn meta(&self, number: u64) -> Option<Meta> {
         let index = usize::try_from(number.checked_sub(self.head)?).ok()?;
         Some(self.places.get(index)?.meta)
@@ -187,7 +186,7 @@ impl Ring {
         self.places.len()
     }
 
-    /// Whether no request waits.
+    /// Returns true if no request waits.
     pub fn is_empty(&self) -> bool {
         self.places.is_empty()
     }

@@ -28,7 +28,7 @@ pub enum Reader {
 }
 
 impl Busy {
-    /// Whether more requests may be taken although many replies are unread.
+    /// Returns true if more requests may be taken although many replies are unread.
     #[cold]
     pub(super) fn may_keep_unread(&self, pipeline: usize) -> bool {
         self.reader == Reader::Absent && self.ring.since(self.read_to) < pipeline
@@ -37,7 +37,7 @@ impl Busy {
 
 impl Session {
     /// Looks whether the client reads, when the session takes no more requests. `unsent` tells what
-    /// the kernel has still to send. Gives whether to look again after [`PAUSE`].
+    /// the kernel has still to send. Returns whether to look again after [`PAUSE`].
     pub(in crate::data) fn watch_reader(&self, unsent: impl FnOnce() -> usize) -> bool {
         let mut state = self.state.borrow_mut();
         let Some(busy) = &mut state.busy else {

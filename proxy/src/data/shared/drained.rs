@@ -15,9 +15,9 @@ pub struct Drained {
 }
 
 impl Drained {
-    /// Tells which of the slots that the table of `version` holds are busy. Gives whether that is
+    /// Tells which of the slots that the table of `version` holds are busy. Returns whether that is
     /// news.
-    pub fn tell(&self, version: u64, busy: &SlotSet) -> bool {
+    pub fn report(&self, version: u64, busy: &SlotSet) -> bool {
         let mut news = self.version.load(Ordering::Relaxed) != version;
         for (known, word) in self.busy.iter().zip(busy.0) {
             news |= known.swap(word, Ordering::Relaxed) != word;
@@ -26,7 +26,7 @@ impl Drained {
         news
     }
 
-    /// Whether nothing of `slots` is in flight, held since the table of `version`.
+    /// Returns true if nothing of `slots` is in flight, held since the table of `version`.
     pub fn is_drained(&self, version: u64, slots: &SlotSet) -> bool {
         self.version.load(Ordering::Acquire) >= version && {
             let word = |word: &AtomicU64| word.load(Ordering::Relaxed);
@@ -44,12 +44,12 @@ mod tests {
         let drained = Drained::default();
         let (healthy, hung) = (SlotSet::from_iter([1]), SlotSet::from_iter([2]));
         assert!(!drained.is_drained(1, &healthy), "not told yet");
-        assert!(drained.tell(1, &hung));
+        assert!(drained.report(1, &hung));
         assert!(drained.is_drained(1, &healthy));
         assert!(!drained.is_drained(1, &hung));
         assert!(!drained.is_drained(2, &healthy));
-        assert!(!drained.tell(1, &hung));
-        assert!(drained.tell(2, &SlotSet::default()));
+        assert!(!drained.report(1, &hung));
+        assert!(drained.report(2, &SlotSet::default()));
         assert!(drained.is_drained(2, &hung));
     }
 }

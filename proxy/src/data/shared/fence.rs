@@ -1,10 +1,10 @@
-//! The stall fence: what a worker that stood still does before it goes on.
+//! The stall fence: what a worker that stood still does before it continues.
 //!
-//! A process that was stopped for seconds goes on with the routes of then. Meanwhile the dashboard
-//! may have moved slots without waiting for it, so a write by those routes would go to a server
-//! that the key has left. A worker therefore looks at its own clock on each wake-up. After a gap
-//! that only a stop explains it takes nothing from the queues of its links, until a dashboard says
-//! that the routes are current, or `ha_hold` passes, so that a proxy whose dashboard is gone
+//! A process that was stopped for seconds continues with the routes of then. Meanwhile the
+//! dashboard may have moved slots without waiting for it, so a write by those routes would go to a
+//! server that the key has left. A worker therefore looks at its own clock on each wake-up. After a
+//! gap that only a stop explains it takes nothing from the queues of its links, until a dashboard
+//! says that the routes are current, or `ha_hold` passes, so that a proxy whose dashboard is gone
 //! serves on. What is queued meanwhile follows each new table as always.
 //!
 //! A word that was sent before the stop, and lay in a buffer since, must not count:
@@ -15,11 +15,8 @@
 //! is left open: bytes that were gathered for one write before the stop leave after it.
 
 use std::cell::Cell;
-use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
-
-use crate::data::worker::Worker;
 
 /// A gap between two readings of a worker's clock that shows a stop. An idle worker wakes up once a
 /// second; a dashboard counts a proxy as stopped after 3 s without an answer.
@@ -83,7 +80,7 @@ pub struct WorkerFence {
 }
 
 impl WorkerFence {
-    /// Whether nothing may leave.
+    /// Returns true if nothing may leave.
     pub fn is_up(&self) -> bool {
         self.up.get()
     }
@@ -111,7 +108,7 @@ impl WorkerFence {
     }
 
     /// Ends it when it is due; tells of which stall it was, and whether by a dashboard's word.
-    fn fall(&self, fence: &Fence, now: u64) -> Option<(u64, bool)> {
+    pub fn fall(&self, fence: &Fence, now: u64) -> Option<(u64, bool)> {
         let (stall, until) = self.stall.get();
         let lifted = fence.is_lifted(stall);
         if !lifted && now < until {
@@ -124,30 +121,6 @@ impl WorkerFence {
             fence.expired.fetch_add(1, Ordering::Relaxed);
         }
         Some((stall, lifted))
-    }
-}
-
-impl Worker {
-    /// Lets requests leave again once a dashboard has spoken, or has not for too long.
-    pub(crate) fn check_fence(self: &Rc<Self>) {
-        let worker_fence = &self.local.worker_fence;
-        if !worker_fence.is_up() {
-            return;
-        }
-        let Some((stall, lifted)) = worker_fence.fall(&self.shared.fence, self.local.now()) else {
-            return;
-        };
-        if lifted {
-            tracing::info!(stall, "dashboard confirmed the routes");
-        } else {
-            tracing::warn!(
-                stall,
-                "dashboard did not confirm the routes within ha_hold; continuing with the old ones"
-            );
-        }
-        for conn in self.conns() {
-            conn.state.borrow_mut().go_on();
-        }
     }
 }
 

@@ -1,10 +1,9 @@
 //! The scripts that clients loaded, kept so that each server has them.
 //!
-//! A server keeps scripts in memory alone, and from version 7 on it does not pass them to its
-//! replicas. So one that restarts, joins, or becomes master lacks them. Each new connection to a
-//! server brings it all that are kept here ([`crate::data::backend::dial`]), and what is loaded
-//! later goes to every server ([`crate::data::routing::broadcast`]). Which name a script has is what the servers
-//! say.
+//! A server keeps scripts only in memory, and from version 7 on does not replicate them. So a
+//! server that restarts, joins, or becomes master lacks them. Each new connection to a server loads
+//! those that are kept here, and a later `SCRIPT LOAD` is sent to every server. The names of
+//! scripts come from the servers.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -99,7 +98,7 @@ impl Scripts {
         kept.all.iter().map(copy).collect()
     }
 
-    /// Whether there are none.
+    /// Returns true if there are none.
     pub fn is_empty(&self) -> bool {
         self.kept().all.is_empty()
     }

@@ -1,4 +1,4 @@
-//! Counters of one worker, read by whoever asks for statistics.
+//! Counters of one worker, which the control side reads.
 //!
 //! Only the worker writes them, so an increment is a load and a store and never a locked
 //! instruction; readers may see a value that is an instant old. A reset does not touch them: the
@@ -99,7 +99,7 @@ pub struct Counters {
     pub sessions: Counter,
     /// Requests that were sent again.
     pub retries: Counter,
-    /// Writes whose outcome the client was told is unknown.
+    /// Writes that failed with "outcome unknown".
     pub unknown: Counter,
     /// Requests that wait for a slot or for a server that refused them by role, now.
     pub waiting: Counter,
@@ -107,15 +107,15 @@ pub struct Counters {
     pub slot_waiting: Counter,
     /// What they take in memory, in bytes, now.
     pub slot_waiting_bytes: Counter,
-    /// Bytes that wait for a server that is gone, now.
+    /// Bytes that wait for an unreachable server, now.
     pub held_bytes: Counter,
     /// Microseconds that the oldest request has waited for a server, a slot or a lease, now.
     pub held_micros: Counter,
     /// Requests that waited for a slot until their time was over.
     pub slot_timeouts: Counter,
-    /// Requests that were not let to wait for a slot, for want of memory.
+    /// Requests that could not wait for a slot because of the memory limit.
     pub slot_refusals: Counter,
-    /// Orders to move the key of a request of a migrating slot.
+    /// Commands that migrate the key of a request.
     pub migrate_moves: Counter,
     /// Pauses of requests whose key was being moved, or could not be.
     pub migrate_waits: Counter,

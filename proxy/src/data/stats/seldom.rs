@@ -10,7 +10,7 @@ const PAUSE: Duration = Duration::from_secs(60);
 pub struct Seldom(Mutex<Option<Instant>>);
 
 impl Seldom {
-    /// Whether a line is due; then the next one is a minute later.
+    /// Returns true if a line is due; then the next one is a minute later.
     pub fn is_due(&self) -> bool {
         let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let is_due = last.is_none_or(|last| last.elapsed() >= PAUSE);

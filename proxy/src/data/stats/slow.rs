@@ -9,8 +9,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::data::session::Session;
-
 /// Arguments of a request that an entry shows; the last one says how many more there were.
 const ARGS_MAX: usize = 32;
 /// Bytes of an argument that an entry shows, before it says how many more there were.
@@ -99,28 +97,6 @@ impl SlowLog {
     }
 }
 
-impl Session {
-    /// Keeps a request in the slow log, if what it took belongs there. For one whose place was
-    /// gone, the time since it began to wait counts.
-    pub fn note_time(&self, took: Option<u64>, since: u64, raw: &[u8], backend: &str) {
-        let micros = took.unwrap_or_else(|| self.local.now().saturating_sub(since));
-        if self.local.is_slow(micros) {
-            self.note_slow(micros, raw, backend);
-        }
-    }
-
-    #[cold]
-    fn note_slow(&self, micros: u64, raw: &[u8], backend: &str) {
-        let request = SlowRequest {
-            micros,
-            client: &self.peer(),
-            name: &self.name(),
-            backend,
-        };
-        self.local.slow().add(raw, request);
-    }
-}
-
 /// The latest entries of all rings, newest first, `max` at the most.
 pub fn latest<'a>(rings: impl Iterator<Item = &'a SlowLog>, max: usize) -> Vec<Arc<Entry>> {
     let mut all = Vec::new();
@@ -144,7 +120,7 @@ pub fn len<'a>(rings: impl Iterator<Item = &'a SlowLog>) -> usize {
     all.min(len_max)
 }
 
-/// Forgets all entries; ids go on.
+/// Forgets all entries; ids continue.
 pub fn reset<'a>(rings: impl Iterator<Item = &'a SlowLog>) {
     for ring in rings {
         ring.entries().clear();

@@ -1,113 +1,148 @@
-//! Looking at every deadline of a worker.
+//! Checks every deadline of a worker.
 //!
-//! One pass every `SWEEP_PERIOD` over what waits costs less than a timer for each request, and
-//! no deadline in here needs more precision than that.
+//! One periodic pass over what waits costs less than a timer for each request, and no deadline
+//! needs more precision.
 
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::data::session::Session;
-use crate::data::worker::Worker;
+use codis_runtime::process;
 
-/// How often deadlines are looked at while anything is under way.
-const SWEEP_PERIOD: Duration = Duration::from_millis(50);
-/// How often they are while nothing is.
-const DOZE_PERIOD: Duration = Duration::from_secs(1);
-/// Sessions are looked at so many times within the shortest of their time limits.
-const LOOKS_PER_LIMIT: u32 = 10;
-/// The longest time between two looks at all sessions.
+use super::unsafe_memory;
+use crate::data::backend::conn::Conn;
+use crate::data::client::registry::Clients;
+use crate::settings::Settings;
+
+/// The period of sweeps while anything is in progress.
+const BUSY_PERIOD: Duration = Duration::from_millis(50);
+/// The period while nothing is.
+const IDLE_PERIOD: Duration = Duration::from_secs(1);
+/// Sessions are checked this often within the shortest of their timeouts.
+const CHECKS_PER_TIMEOUT: u32 = 10;
+/// The longest time between two checks of all sessions.
 const SESSIONS_PERIOD_MAX: Duration = Duration::from_secs(5);
+/// How much the process must have grown before freeing memory is worth it again.
+const GROWTH_BYTES_MIN: u64 = 32 * 1024 * 1024;
 
-impl Worker {
-    /// Looks at every deadline, again and again.
-    pub async fn sweep(self: Rc<Self>) {
-        let mut sessions_at = 0;
-        let sessions_period = self.sessions_period();
+/// See the module.
+pub(super) struct Sweeper {
+    clients: Rc<Clients>,
+    /// When the sessions are checked next.
+    sessions_at: u64,
+    /// The lowest resident memory of the process since memory was last freed.
+    resident: u64,
+}
+
+impl Sweeper {
+    pub const fn new(clients: Rc<Clients>) -> Self {
+        Self {
+            clients,
+            sessions_at: 0,
+            resident: 0,
+        }
+    }
+
+    /// Sweeps for as long as the worker lives.
+    pub async fn run(mut self) {
+        let local = self.clients.local.clone();
         loop {
-            if self.local.dozing.get() {
-                let stirred = self.local.stirred.notified();
-                let _ = tokio::time::timeout(DOZE_PERIOD, stirred).await;
+            if local.is_idle.get() {
+                let _ = tokio::time::timeout(IDLE_PERIOD, local.became_busy.notified()).await;
             } else {
-                tokio::time::sleep(SWEEP_PERIOD).await;
+                tokio::time::sleep(BUSY_PERIOD).await;
             }
-            self.local.tick();
-            self.check_fence();
-            self.sweep_refused();
-            self.sweep_parked();
-            self.sweep_queues();
-            self.end_resp3();
-            if self.local.now() >= sessions_at || self.shared.is_memory_full() {
-                sessions_at = self.local.now() + sessions_period;
-                self.sweep_sessions();
+            local.tick();
+            let is_idle = self.sweep();
+            if is_idle && local.is_idle.get() {
+                self.free_memory();
             }
-            let conns = self.conns();
-            let (mut links, mut unconfirmed) = (0, self.sweep_write_acks());
-            for conn in &conns {
-                conn.sweep(&self);
-                conn.sweep_marked(&self);
-                unconfirmed += conn.marks.len();
-                links += u64::from(conn.is_up());
-            }
-            self.count_held(&conns);
-            let counters = self.local.counters();
-            counters.links.set(links);
-            counters.ack_waiting.set(unconfirmed as u64);
-            let (slot_waiting, slot_waiting_bytes) = self.slot_waiting();
-            counters.slot_waiting.set(slot_waiting as u64);
-            counters.slot_waiting_bytes.set(slot_waiting_bytes as u64);
-            let waiting = slot_waiting + self.refused.borrow().len();
-            let queued: usize = conns
-                .iter()
-                .filter(|c| !c.is_up())
-                .map(|c| c.queued())
-                .sum();
-            counters.waiting.set((waiting + queued) as u64);
-            self.check_drained();
-            let full = self.shared.is_memory_full();
-            let held = self.local.worker_fence.is_up();
-            let busy = waiting > 0 || full || held || self.draining.get().is_some();
-            let dozes = !busy && conns.iter().all(|conn| conn.is_quiet());
-            if dozes && self.local.dozing.get() {
-                self.give_back_memory();
-            }
-            self.local.dozing.set(dozes);
+            local.is_idle.set(is_idle);
         }
     }
 
-    /// Microseconds between two looks at all sessions.
-    fn sessions_period(&self) -> u64 {
-        let settings = self.settings();
-        let limits = [
-            &settings.session_recv_timeout,
-            &settings.session_send_timeout,
-        ];
-        let set = limits.into_iter().map(|limit| limit.duration());
-        let shortest = set.filter(|limit| !limit.is_zero()).min();
-        let period = shortest.map_or(SESSIONS_PERIOD_MAX, |limit| limit / LOOKS_PER_LIMIT);
-        period.clamp(SWEEP_PERIOD, SESSIONS_PERIOD_MAX).as_micros() as u64
+    /// Returns true if nothing is in progress.
+    fn sweep(&mut self) -> bool {
+        let (local, router) = (&self.clients.local, &self.clients.router);
+        let backends = &router.backends;
+        backends.check_fence();
+        backends.sweep_refused();
+        router.sweep();
+        self.clients.close_resp3();
+        if local.now() >= self.sessions_at || local.shared.is_memory_full() {
+            self.sessions_at = local.now() + sessions_period(&local.settings);
+            self.clients.close_expired();
+        }
+        let conns = backends.conns();
+        let (mut links, mut unconfirmed) = (0, backends.sweep_write_acks());
+        for conn in &conns {
+            conn.sweep(backends);
+            conn.sweep_marked(backends);
+            unconfirmed += conn.marks.len();
+            links += u64::from(conn.is_up());
+        }
+        self.count_held(&conns);
+        let counters = local.counters();
+        counters.links.set(links);
+        counters.ack_waiting.set(unconfirmed as u64);
+        let (slot_waiting, slot_waiting_bytes) = router.slot_waiting();
+        counters.slot_waiting.set(slot_waiting as u64);
+        counters.slot_waiting_bytes.set(slot_waiting_bytes as u64);
+        let waiting = slot_waiting + backends.refused_len();
+        let down = conns.iter().filter(|conn| !conn.is_up());
+        let queued: usize = down.map(|conn| conn.queued()).sum();
+        counters.waiting.set((waiting + queued) as u64);
+        backends.check_drained();
+        let is_busy = waiting > 0
+            || local.shared.is_memory_full()
+            || local.worker_fence.is_up()
+            || backends.is_draining();
+        !is_busy && conns.iter().all(|conn| conn.is_quiet())
     }
 
-    fn sweep_sessions(&self) {
-        let settings = self.settings();
-        let recv = settings.session_recv_timeout.duration().as_micros() as u64;
-        let send = settings.session_send_timeout.duration().as_micros() as u64;
-        let full = self.shared.is_memory_full();
-        let is_late = |session: &Rc<Session>| {
-            let (read, unread) = session.idle();
-            let unread = unread.unwrap_or(0);
-            let overstays = || full && session.overstays(&self.shared);
-            (recv > 0 && read > recv) || (send > 0 && unread > send) || overstays()
-        };
-        let late: Vec<_> = self
-            .sessions
-            .borrow()
-            .values()
-            .filter(|s| is_late(s))
-            .cloned()
-            .collect();
-        for session in late {
-            tracing::debug!(session = session.id, "session timed out");
-            session.kill();
+    /// Counts the bytes that wait for a server, and how long the oldest request has waited.
+    fn count_held(&self, conns: &[Rc<Conn>]) {
+        let local = &self.clients.local;
+        let (mut bytes, mut oldest) = (0, self.clients.router.parked_since());
+        for conn in conns {
+            let state = conn.state.borrow();
+            if state.waits_for_server() {
+                bytes += state.queued_bytes();
+            }
+            let held = state.queue.front().filter(|_| state.waits_for_server());
+            let first = state.unleased.front().or(held);
+            oldest = oldest.into_iter().chain(first.map(|it| it.since)).min();
         }
+        local.held.set(bytes);
+        let waited = oldest.map_or(0, |since| local.now().saturating_sub(since));
+        local.counters().held_bytes.set(bytes as u64);
+        local.counters().held_micros.set(waited);
     }
+
+    /// Returns the memory of a past flood to the system. The allocator does that only while it is
+    /// used, so an idle process would keep gigabytes.
+    fn free_memory(&mut self) {
+        let resident = || process::Memory::now().resident;
+        let now = resident();
+        if now < self.resident + GROWTH_BYTES_MIN {
+            self.resident = now.min(self.resident);
+            return;
+        }
+        for conn in self.clients.router.backends.conns() {
+            conn.trim();
+        }
+        unsafe_memory::give_back();
+        self.resident = resident();
+    }
+}
+
+/// Returns the microseconds between two checks of all sessions.
+fn sessions_period(settings: &Settings) -> u64 {
+    let timeouts = [
+        &settings.session_recv_timeout,
+        &settings.session_send_timeout,
+    ];
+    let timeouts = timeouts.into_iter().map(|timeout| timeout.duration());
+    let shortest = timeouts.filter(|timeout| !timeout.is_zero()).min();
+    let period = shortest.map_or(SESSIONS_PERIOD_MAX, |it| it / CHECKS_PER_TIMEOUT);
+    period.clamp(BUSY_PERIOD, SESSIONS_PERIOD_MAX).as_micros() as u64
 }

@@ -9,7 +9,7 @@ unsafe extern "C" {
     fn mi_collect(force: bool);
 }
 
-/// Gives free memory of this thread, and what no thread uses, back to the system.
+/// Returns free memory of this thread, and what no thread uses, back to the system.
 pub fn give_back() {
     // SAFETY: it may be called at any time, from any thread.
     unsafe { mi_collect(true) };

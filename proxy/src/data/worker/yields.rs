@@ -30,7 +30,7 @@ pub struct Yields {
 
 impl Yields {
     /// Counts the events of a look, and returns whether to yield before the next one.
-    pub const fn after_look(&mut self, now: u64, events: usize) -> bool {
+    pub const fn after_poll(&mut self, now: u64, events: usize) -> bool {
         self.events += events as u64;
         let span = now.saturating_sub(self.began);
         if span >= WINDOW {
@@ -64,7 +64,7 @@ mod tests {
         let (end, mut waited) = (*now + 10_000_000, 0);
         while *now < end {
             *now += gap;
-            if yields.after_look(*now, 10) {
+            if yields.after_poll(*now, 10) {
                 yields.took(each);
                 (*now, waited) = (*now + each, waited + each);
             }

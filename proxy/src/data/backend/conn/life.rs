@@ -8,10 +8,10 @@ use std::time::Duration;
 use codis_core::backoff::Backoff;
 
 use super::{Conn, LinkState};
+use crate::data::backend::pool::Backends;
 use crate::data::backend::{dial, link};
 use crate::data::reply::{self, Reply};
 use crate::data::request::Outcome;
-use crate::data::worker::Worker;
 
 /// The first pause between two dials, and the longest one.
 const DIAL_PAUSE_MIN: Duration = Duration::from_millis(5);
@@ -20,58 +20,58 @@ const DIAL_PAUSE_MAX: Duration = Duration::from_millis(250);
 const GOOD_LINK_MIN: Duration = Duration::from_secs(1);
 
 /// Keeps a connection alive for as long as a slot refers to its backend.
-pub(crate) async fn run(worker: Rc<Worker>, conn: Rc<Conn>) {
-    let seed = worker.next_ticket() ^ (u64::from(conn.backend.0) << 32);
+pub(crate) async fn run(backends: Rc<Backends>, conn: Rc<Conn>) {
+    let seed = backends.local.next_ticket() ^ (u64::from(conn.backend.0) << 32);
     let mut backoff = Backoff::new(DIAL_PAUSE_MIN, DIAL_PAUSE_MAX, seed);
-    while wanted(&worker, &conn).await {
-        worker.local.tick();
-        let started = worker.local.now();
+    while wanted(&backends, &conn).await {
+        backends.local.tick();
+        let started = backends.local.now();
         conn.state.borrow_mut().dialled(started);
-        let mut opened = dial::open(&worker, &conn).await;
+        let mut opened = dial::open(&backends, &conn).await;
         if opened.is_ok()
             && let Err(reason) = conn.may_open().await
         {
             opened = Err(reason);
         }
         let reason = match opened {
-            Ok((stream, true)) => link::serve(&worker, &conn, stream).await,
+            Ok((stream, true)) => link::serve(&backends, &conn, stream).await,
             Ok((stream, false)) => tokio::select! {
-                reason = link::serve(&worker, &conn, stream) => reason,
-                never = dial::bring_scripts_late(&worker, &conn) => match never {},
+                reason = link::serve(&backends, &conn, stream) => reason,
+                never = dial::load_scripts_late(&backends, &conn) => match never {},
             },
             Err(reason) => reason,
         };
-        worker.local.tick();
-        let is_news = {
+        backends.local.tick();
+        let is_first_loss = {
             let state = conn.state.borrow();
             !state.closing && !matches!(state.link, LinkState::Down(..))
         };
-        if is_news {
+        if is_first_loss {
             tracing::warn!(backend = %conn.address, db = conn.db, reason, "backend link lost");
         }
-        conn.lost(&worker, &reason);
-        conn.show_acks(&worker, Some(&reason));
+        conn.lost(&backends, &reason);
+        conn.show_acks(&backends, Some(&reason));
         conn.state.borrow_mut().wake_waiters();
         let refused = std::mem::take(&mut conn.state.borrow_mut().refused);
-        if refused || !conn.is_useful(&worker) {
+        if refused || !conn.is_useful(&backends.shared) {
             conn.fail_queue(&reason);
         }
         if conn.state.borrow().closing {
             break;
         }
-        if worker.local.now() - started > GOOD_LINK_MIN.as_micros() as u64 {
+        if backends.local.now() - started > GOOD_LINK_MIN.as_micros() as u64 {
             backoff.reset();
         } else {
             tokio::time::sleep(backoff.next_delay()).await;
         }
     }
-    conn.show_acks(&worker, Some("closed"));
-    conn.lose_marks(&worker, "closed");
+    conn.show_acks(&backends, Some("closed"));
+    conn.lose_marks(&backends, "closed");
 }
 
 /// Waits until the connection is needed: a request waits, or the link has been lost and is to be
-/// found again. Gives `false` when it is closed.
-async fn wanted(worker: &Worker, conn: &Conn) -> bool {
+/// found again. Returns `false` when it is closed.
+async fn wanted(backends: &Backends, conn: &Conn) -> bool {
     poll_fn(|cx| {
         let mut state = conn.state.borrow_mut();
         state.woken = false;
@@ -80,7 +80,7 @@ async fn wanted(worker: &Worker, conn: &Conn) -> bool {
             return Poll::Ready(false);
         }
         let is_down = matches!(state.link, LinkState::Down(..));
-        let is_awaited = (is_down || state.wanted) && conn.is_useful(worker);
+        let is_awaited = (is_down || state.wanted) && conn.is_useful(&backends.shared);
         if is_awaited || !state.queue.is_empty() {
             return Poll::Ready(true);
         }
@@ -99,7 +99,7 @@ impl Conn {
         }
     }
 
-    /// Waits for the end of the link, and gives its reason.
+    /// Waits for the end of the link, and returns its reason.
     pub(crate) async fn link_lost(&self) -> String {
         poll_fn(|cx| {
             let mut state = self.state.borrow_mut();

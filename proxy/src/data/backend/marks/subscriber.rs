@@ -14,7 +14,7 @@ use tokio::task::AbortHandle;
 
 use crate::data::backend::conn::Conn;
 use crate::data::backend::dial::{connect, read_reply};
-use crate::data::worker::Worker;
+use crate::data::backend::pool::Backends;
 
 /// How long a subscription may take to open.
 const OPEN_MAX: Duration = Duration::from_secs(2);
@@ -38,14 +38,14 @@ struct Shared {
 }
 
 impl Subscriber {
-    pub fn start(worker: &Rc<Worker>, conn: &Rc<Conn>, member: &Member) -> Self {
+    pub fn start(backends: &Rc<Backends>, conn: &Rc<Conn>, member: &Member) -> Self {
         let shared = Rc::new(Shared {
             member: member.clone(),
             position: Cell::new(0),
             has_failed: Cell::new(false),
             was_reported: Cell::new(false),
         });
-        let task = tokio::task::spawn_local(run(worker.clone(), conn.clone(), shared.clone()));
+        let task = tokio::task::spawn_local(run(backends.clone(), conn.clone(), shared.clone()));
         let task = task.abort_handle();
         Self { shared, task }
     }
@@ -84,11 +84,11 @@ impl Drop for Subscriber {
     }
 }
 
-async fn run(worker: Rc<Worker>, conn: Rc<Conn>, shared: Rc<Shared>) {
+async fn run(backends: Rc<Backends>, conn: Rc<Conn>, shared: Rc<Shared>) {
     let member = &shared.member;
     loop {
         let mut buf = BytesMut::new();
-        let opened = open(&worker, &conn.marks.channel, member, &mut buf);
+        let opened = open(&backends, &conn.marks.channel, member, &mut buf);
         let opened = tokio::time::timeout(OPEN_MAX, opened).await;
         match opened.unwrap_or_else(|_| Err("i/o timeout".to_owned())) {
             Ok(stream) => {
@@ -97,15 +97,15 @@ async fn run(worker: Rc<Worker>, conn: Rc<Conn>, shared: Rc<Shared>) {
                 conn.marks.state.borrow_mut().is_due = true;
                 conn.state.borrow_mut().wake();
                 // A closed connection alone is no fault: `CLIENT KILL` does that too.
-                let Err(_closed) = receive(&worker, &conn, &shared, stream, buf).await;
+                let Err(_closed) = receive(&backends, &conn, &shared, stream, buf).await;
             }
             Err(reason) => {
                 if !shared.has_failed.replace(true) {
                     let member = &member.addr;
                     tracing::warn!(%member, reason, "cannot subscribe to a member of the set");
                 }
-                worker.local.tick();
-                conn.confirm_marked(&worker);
+                backends.local.tick();
+                conn.confirm_marked(&backends);
                 tokio::time::sleep(RETRY).await;
             }
         }
@@ -114,12 +114,12 @@ async fn run(worker: Rc<Worker>, conn: Rc<Conn>, shared: Rc<Shared>) {
 
 /// Subscribes at the member's address, if the member's process still runs there.
 async fn open(
-    worker: &Worker,
+    backends: &Backends,
     channel: &str,
     member: &Member,
     buf: &mut BytesMut,
 ) -> Result<TcpStream, String> {
-    let settings = worker.settings();
+    let settings = backends.settings();
     let stream = connect(&member.addr.to_string(), settings).await;
     let mut stream = stream.map_err(|error| error.to_string())?;
     let auth = ["AUTH", &settings.product_auth];
@@ -137,14 +137,14 @@ async fn open(
         }
         let is_member = |line: &str| line.strip_prefix("run_id:") == Some(&member.run_id);
         if *name == "INFO" && !reply.lines().any(is_member) {
-            return Err("it has restarted".to_owned());
+            return Err("the member has restarted".to_owned());
         }
     }
     Ok(stream)
 }
 
 async fn receive(
-    worker: &Rc<Worker>,
+    backends: &Rc<Backends>,
     conn: &Rc<Conn>,
     shared: &Shared,
     mut stream: TcpStream,
@@ -157,8 +157,8 @@ async fn receive(
         let message = read_reply(&mut stream, &mut buf).await?;
         let position = position(&message).unwrap_or(0);
         shared.position.set(position.max(shared.position.get()));
-        worker.local.tick();
-        conn.confirm_marked(worker);
+        backends.local.tick();
+        conn.confirm_marked(backends);
     }
 }
 

@@ -5,12 +5,12 @@ use std::rc::Rc;
 
 use super::WriteAcks;
 use crate::data::backend::conn::{Conn, LinkState};
-use crate::data::backend::lane::Lane;
+use crate::data::backend::pool::Backends;
+use crate::data::request::Lane;
 use crate::data::stats::metrics::Refusal;
-use crate::data::worker::Worker;
 use crate::route::BackendId;
 
-impl Worker {
+impl Backends {
     /// What waits for replicas of a backend; `None` when writes do not.
     pub(crate) fn write_acks(self: &Rc<Self>, backend: BackendId) -> Option<Rc<WriteAcks>> {
         if self.local.write_ack.get() == 0 {
@@ -29,11 +29,7 @@ impl Worker {
     }
 
     fn ack_conn(&self, backend: BackendId) -> Option<Rc<Conn>> {
-        let backends = self.backends.borrow();
-        backends
-            .get(backend.index())?
-            .get(Conn::PLACE_OF_ACKS)?
-            .clone()
+        self.existing(backend, Conn::PLACE_OF_ACKS)
     }
 
     /// Begins the rounds that are due.
@@ -55,8 +51,8 @@ impl Worker {
 
     /// What waits for replicas, of all servers.
     pub(crate) fn all_write_acks(&self) -> impl Iterator<Item = Rc<WriteAcks>> {
-        let backends = self.backends.borrow();
-        let conns = backends
+        let lanes = self.lanes.borrow();
+        let conns = lanes
             .iter()
             .filter_map(|lanes| lanes.get(Conn::PLACE_OF_ACKS)?.as_ref());
         let all: Vec<_> = conns.filter_map(|conn| conn.acks.get().cloned()).collect();
@@ -114,11 +110,11 @@ impl Conn {
     }
 
     /// Says whether the connection for `WAIT` is there, if this is the one.
-    pub(crate) fn show_acks(&self, worker: &Worker, lost: Option<&str>) {
+    pub(crate) fn show_acks(&self, backends: &Backends, lost: Option<&str>) {
         let acks = self.acks.get().filter(|_| self.is_for_acks);
         match (acks, lost) {
             (Some(acks), None) if self.state.borrow().link == LinkState::Up => acks.open(),
-            (Some(acks), Some(reason)) => acks.lost(worker, reason),
+            (Some(acks), Some(reason)) => acks.lost(backends, reason),
             (Some(_) | None, _) => {}
         }
     }

@@ -1,6 +1,6 @@
 //! What the owner that a slot migrates from says to the steps of a request: its replies, read.
 //!
-//! The texts of what fails are those of the original, behind `ERR handle request, `.
+//! The texts of what fails are those of Codis 3.2, behind `ERR handle request, `.
 
 /// What a reply to one step means.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,7 +13,7 @@ pub enum StepResult {
     Ran(usize),
     /// The server runs nothing that might write: it is out of memory, or cannot save.
     Full(String),
-    /// The server does not reach the new owner.
+    /// The server does not reach the target.
     Unreachable(String),
     /// Anything else.
     Failed(String),
@@ -101,7 +101,7 @@ enum Kind {
 }
 
 impl Kind {
-    /// As the original names it in errors.
+    /// As Codis 3.2 names it in errors.
     const fn name(self) -> &'static str {
         match self {
             Kind::Simple => "<string>",
@@ -136,7 +136,7 @@ fn line(reply: &[u8]) -> String {
     String::from_utf8_lossy(text).trim_end().to_owned()
 }
 
-/// The length of a value as the original counts it: of a bulk string, what it holds.
+/// The length of a value as Codis 3.2 counts it: of a bulk string, what it holds.
 fn value_len(reply: &[u8], first_line: &str) -> usize {
     match kind(reply) {
         Kind::Bulk => first_line.parse().unwrap_or(0),

@@ -9,13 +9,14 @@ use codis_core::command::Access;
 use codis_core::slot::SlotId;
 
 use super::machine::{Machine, Step};
+use super::queues::Event;
 use super::words::Words;
 use crate::data::reply::Reply;
 use crate::data::request::raw::Raw;
-use crate::data::request::{Origin, Outcome, Request};
+use crate::data::request::{Composite, Origin, Outcome, Request};
+use crate::data::routing::dispatch::Router;
 use crate::data::session::Session;
-use crate::data::worker::Worker;
-use crate::route::BackendId;
+use crate::route::{BackendId, Route};
 
 /// Requests of which session, for which slot.
 pub type QueueId = (u64, SlotId);
@@ -26,17 +27,17 @@ pub struct Job {
     pub queue: QueueId,
     /// Who waits.
     pub session: Rc<Session>,
-    /// The owner so far.
+    /// The source.
     pub source: BackendId,
-    /// The owner to be.
+    /// The target.
     pub target: BackendId,
     pub(super) machine: RefCell<Machine>,
     pub(super) words: Words,
-    /// Nothing of it is under way; it waits to be resumed.
+    /// Nothing of it is in progress; it waits to be resumed.
     pub(super) paused: Cell<bool>,
-    /// The request itself is under way, so its deadline is that of its connection.
+    /// The request itself is in progress, so its deadline is that of its connection.
     pub(super) running: Cell<bool>,
-    worker: Rc<Worker>,
+    router: Rc<Router>,
     /// Gone once it was answered or went another way.
     request: RefCell<Option<Request>>,
 }
@@ -53,7 +54,7 @@ impl fmt::Debug for Job {
 
 impl Job {
     pub(super) fn new(
-        worker: Rc<Worker>,
+        router: Rc<Router>,
         queue: QueueId,
         session: Rc<Session>,
         request: Request,
@@ -70,7 +71,7 @@ impl Job {
             words,
             paused: Cell::new(false),
             running: Cell::new(false),
-            worker,
+            router,
             request: Some(request).into(),
         })
     }
@@ -105,24 +106,56 @@ impl Job {
         };
         Some(Request {
             raw: Raw::from(self.words.encode(step, target)),
-            origin: Origin::Step(self.clone(), step),
-            since: self.worker.local.now(),
+            origin: Origin::Composite(Rc::new(JobStep(self.clone(), step)), 0),
+            since: self.router.local.now(),
             slot: Some(self.queue.1),
             access,
             ..request.clone()
         })
     }
+}
 
-    /// Takes the reply to a step.
-    pub fn handle_reply(self: Rc<Self>, step: Step, reply: Reply<'_>, outcome: Outcome) {
-        let reply = reply.into_bytes();
-        let worker = self.worker.clone();
-        worker.queue_event(super::queues::Event::Answered {
-            job: self,
-            step,
-            reply,
+/// One step of a job, while it is on a connection.
+#[derive(Debug)]
+struct JobStep(Rc<Job>, Step);
+
+impl Composite for JobStep {
+    fn session(&self) -> &Rc<Session> {
+        &self.0.session
+    }
+
+    fn on_reply(&self, _: u32, _: &Request, _: &str, reply: Reply<'_>, outcome: Outcome) {
+        let Self(job, step) = self;
+        job.router.queue_event(Event::Answered {
+            job: job.clone(),
+            step: *step,
+            reply: reply.into_bytes(),
             outcome,
         });
+    }
+
+    fn dispatch(self: Rc<Self>, _: u32, request: Request) {
+        let job = &self.0;
+        job.router
+            .queue_event(Event::Again(job.clone(), request.attempts));
+    }
+
+    /// A step is valid only while source and target are those for which it was made.
+    fn belongs_on(&self, route: &Route, backend: BackendId) -> bool {
+        let Self(job, step) = self;
+        let source = route.migration.map(|migration| migration.source);
+        let is_current = route.master == Some(job.target) && source == Some(job.source);
+        let runs_on = if *step == Step::Run {
+            job.target
+        } else {
+            job.source
+        };
+        is_current && runs_on == backend
+    }
+
+    /// The job has its final reply confirmed by itself.
+    fn acknowledges(&self) -> bool {
+        false
     }
 }
 

@@ -1,15 +1,16 @@
-//! One request of a migrating slot, as a machine: it says what to send, and takes the replies.
+//! The state machine of one request for a migrating slot: it returns what to send, and receives the
+//! replies.
 //!
-//! With the sync method each key is moved to the new owner, then the request runs there. With the
-//! semi-async method the request runs at the old owner, wrapped so that the server itself checks
-//! that the key is there and is not being moved; when the key is gone it runs at the new owner.
-//! The wrapper checks one key only, so a request with several keys has each of them moved, by a
-//! `SLOTSMGRTTAGONE` inside of a wrapper, and then runs at the new owner. Keys go one way, and
-//! nobody makes new ones at the old owner: what is gone there stays gone.
+//! With the sync method each key is migrated to the target, and then the request runs there. With
+//! the semi-async method the request runs at the source, wrapped so that the server checks that the
+//! key exists and is not migrating; if the key is gone, it runs at the target. The wrapper checks
+//! only one key. So for a request with several keys, each is migrated by a `SLOTSMGRTTAGONE` inside
+//! a wrapper, and the request then runs at the target. Keys move in one direction, and no proxy
+//! creates keys at the source, so a key that is gone there stays gone.
 //!
-//! A full server refuses the wrapper. What only reads is then sent as it is, followed by `EXISTS`:
-//! when the keys are still there behind the reply, they were there for it. A write needs to know
-//! only that no key is there.
+//! A full server refuses the wrapper. A read is then sent unwrapped, followed by `EXISTS`: if the
+//! keys still exist after the read, they existed during it. A write only needs to know that none of
+//! its keys is at the source.
 //!
 //! ```text
 //! Moving --all gone--> (run at the new owner)        Asking --gone--> (run at the new owner)
@@ -31,36 +32,36 @@ use bytes::Bytes;
 use super::answer::{self, StepResult};
 use crate::route::Method;
 
-/// The pause before the owner that does not reach the other one is asked again.
+/// The pause before a retry, if the source cannot reach the target.
 const UNREACHABLE_PAUSE: Duration = Duration::from_millis(100);
 /// Keys of one request that are being moved at a time.
 const MOVES_MAX: usize = 64;
 /// Attempts without a pause.
 const ATTEMPTS_AT_ONCE: u32 = 5;
-/// From this attempt on, and milliseconds of the longest pause.
+/// The first attempt with the longest pause, and that pause in milliseconds.
 const PAUSE_MILLIS_MAX: u32 = 20;
 
 /// Something to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// To the old owner: move key number n.
+    /// To the source: move key number n.
     Move(u32),
-    /// To the old owner: move key number n, unless it is being moved already.
+    /// To the source: move key number n, unless it is being moved already.
     MoveWrapped(u32),
-    /// To the old owner: run the request if its key is there.
+    /// To the source: run the request if its key is there.
     Wrap,
-    /// To the old owner: the request as it is.
+    /// To the source: the request as it is.
     Plain,
-    /// To the old owner: count the keys that are there.
+    /// To the source: count the keys that are there.
     Exists,
-    /// To the new owner: the request as it is.
+    /// To the target: the request as it is.
     Run,
 }
 
 /// What comes next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Replies are still to come.
+    /// Replies are outstanding.
     Wait,
     /// These are to be sent, in order.
     Send(Vec<Step>),
@@ -76,31 +77,31 @@ pub enum Next {
 enum Phase {
     /// Keys are being moved.
     Moving {
-        /// Keys whose turn has not come.
+        /// Keys that have not been sent yet.
         todo: VecDeque<u32>,
-        /// Replies that lack.
+        /// Outstanding replies.
         open: usize,
         /// Keys to be moved again.
         again: Vec<u32>,
         /// The refusal of a full server.
         full: Option<String>,
-        /// The old owner did not reach the new one.
+        /// The source did not reach the new one.
         unreachable: bool,
     },
-    /// The wrapped request is under way.
+    /// The wrapped request is in flight.
     Asking,
-    /// The old owner is full; the keys that are there are being counted.
+    /// The source is full; the keys that are there are being counted.
     Around {
         /// Its refusal.
         full: String,
         /// Its reply to the request as it is.
         reply: Option<Bytes>,
     },
-    /// To be asked again.
+    /// The wrapped request is to be retried.
     PausedAsking,
     /// These keys are to be moved.
     PausedMoving(VecDeque<u32>),
-    /// The request runs at the new owner, or is over.
+    /// The request runs at the target, or is over.
     Settled,
 }
 
@@ -116,7 +117,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// A request with `keys` different keys, that only `reads` or may write.
+    /// Creates the machine of a request with `keys` distinct keys, which only `reads` or may write.
     pub const fn new(method: Method, reads: bool, keys: u32) -> Self {
         Self {
             method,
@@ -128,7 +129,7 @@ impl Machine {
         }
     }
 
-    /// The first thing to do.
+    /// Returns the first action.
     pub fn begin(&mut self) -> Next {
         if self.keys == 0 {
             return self.run();
@@ -139,7 +140,7 @@ impl Machine {
         }
     }
 
-    /// Takes the reply to a step.
+    /// Handles the reply to a step.
     pub fn handle_reply(&mut self, step: Step, reply: Bytes) -> Next {
         match step {
             Step::Move(key) => self.moved(key, answer::moved(&reply)),
@@ -162,7 +163,7 @@ impl Machine {
         }
     }
 
-    /// Goes on after a pause.
+    /// Continues after a pause.
     pub fn resume(&mut self) -> Next {
         match std::mem::replace(&mut self.phase, Phase::Settled) {
             Phase::PausedAsking => self.ask(),
@@ -177,7 +178,7 @@ impl Machine {
         }
     }
 
-    /// What the request waited for last, as an error of the old owner.
+    /// Returns the last error of the source that made the request wait.
     pub fn hindrance(&self) -> Option<&str> {
         self.hindrance.as_deref()
     }
@@ -215,7 +216,7 @@ impl Machine {
         Next::Fail(text)
     }
 
-    /// Goes on as `paused` says, as soon as the number of attempts allows.
+    /// Continues in the state `paused`, after the pause for this attempt.
     fn retry(&mut self, paused: Phase, at_least: Duration) -> Next {
         let pause = pause(self.attempt).max(at_least);
         self.attempt += 1;
@@ -324,7 +325,7 @@ const fn move_step(method: Method, key: u32) -> Step {
     }
 }
 
-/// The pause before attempt number `n`, as the original paces it.
+/// Returns the pause before attempt `n`, which is that of Codis 3.2.
 const fn pause(n: u32) -> Duration {
     let millis = if n < ATTEMPTS_AT_ONCE {
         0

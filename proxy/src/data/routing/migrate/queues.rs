@@ -11,9 +11,10 @@ use bytes::Bytes;
 use super::job::{Job, QueueId, step_error};
 use super::machine::{Next, Step};
 use crate::data::reply::{self, Reply};
+use crate::data::request::wait_queue::WaitQueue;
 use crate::data::request::{Outcome, Request};
+use crate::data::routing::dispatch::Router;
 use crate::data::routing::parking::weight;
-use crate::data::worker::Worker;
 use crate::route::BackendId;
 
 /// Something that concerns a queue.
@@ -47,7 +48,7 @@ fn cost(request: &Request) -> usize {
 struct Queue {
     active: Option<Rc<Job>>,
     /// In the order of their tickets.
-    waiting: VecDeque<Request>,
+    waiting: WaitQueue,
 }
 
 /// All queues of a worker.
@@ -66,7 +67,7 @@ impl Queues {
         self.len
     }
 
-    /// Whether no request is in any queue.
+    /// Returns true if no request is in any queue.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -79,9 +80,7 @@ impl Queues {
     fn enter(&mut self, id: QueueId, request: Request) {
         self.len += 1;
         self.bytes += cost(&request);
-        let waiting = &mut self.by_id.entry(id).or_default().waiting;
-        let place = waiting.partition_point(|other| other.ticket <= request.ticket);
-        waiting.insert(place, request);
+        self.by_id.entry(id).or_default().waiting.insert(request);
     }
 
     fn leave(&mut self, request: &Request) {
@@ -90,7 +89,7 @@ impl Queues {
     }
 }
 
-impl Worker {
+impl Router {
     /// Takes a request of a migrating slot into its queue.
     pub fn migrate(self: &Rc<Self>, request: Request) {
         let mut slot = None;
@@ -142,7 +141,7 @@ impl Worker {
             if queue.active.is_some() {
                 return;
             }
-            let Some(request) = queue.waiting.pop_front() else {
+            let Some(request) = queue.waiting.pop() else {
                 queues.by_id.remove(&id);
                 return;
             };
@@ -154,7 +153,7 @@ impl Worker {
     /// Starts a request that has its turn, as its slot's route says now.
     fn begin(self: &Rc<Self>, id: QueueId, request: Request) {
         let route = {
-            let table = self.table.borrow();
+            let table = self.backends.table.borrow();
             let route = table.route(id.1);
             let migration = route.migration.filter(|_| !route.hold.is_held());
             route
@@ -170,7 +169,7 @@ impl Worker {
                 queues.by_id.entry(id).or_default().active = Some(job.clone());
                 drop(queues);
                 let next = job.machine.borrow_mut().begin();
-                return self.go_on(&job, next);
+                return self.proceed(&job, next);
             }
             (session, _) => {
                 self.queues.borrow_mut().leave(&request);
@@ -184,15 +183,15 @@ impl Worker {
         self.queue_event(Event::Turn(id));
     }
 
-    /// Whether the route is still the one that a job goes by.
+    /// Returns true if the route is still the one that a job goes by.
     fn is_current(&self, job: &Job) -> bool {
-        let table = self.table.borrow();
+        let table = self.backends.table.borrow();
         let route = table.route(job.queue.1);
         let source = route.migration.map(|migration| migration.source);
         !route.hold.is_held() && route.master == Some(job.target) && source == Some(job.source)
     }
 
-    fn go_on(self: &Rc<Self>, job: &Rc<Job>, next: Next) {
+    fn proceed(self: &Rc<Self>, job: &Rc<Job>, next: Next) {
         match next {
             Next::Wait => {}
             Next::Answer(reply) => self.end_at(job, job.source, reply),
@@ -213,18 +212,18 @@ impl Worker {
                 self.local.counters().migrate_waits.add(1);
                 job.paused.set(true);
                 job.running.set(false);
-                let (worker, job) = (self.clone(), job.clone());
+                let (router, job) = (self.clone(), job.clone());
                 tokio::task::spawn_local(async move {
                     tokio::time::sleep(pause).await;
-                    worker.local.tick();
-                    worker.queue_event(Event::Resume(job));
+                    router.local.tick();
+                    router.queue_event(Event::Resume(job));
                 });
             }
         }
     }
 
     fn push_step(self: &Rc<Self>, job: &Rc<Job>, step: Step) {
-        let target = self.table.borrow().address(job.target).clone();
+        let target = self.backends.table.borrow().address(job.target).clone();
         let Some(request) = job.request_of(step, &target) else {
             return;
         };
@@ -237,8 +236,8 @@ impl Worker {
             }
             Step::Wrap | Step::Plain | Step::Exists => job.source,
         };
-        let conn = self.conn(to, request.db, request.lane);
-        conn.push(self, request);
+        let conn = self.backends.conn(to, request.db, request.lane);
+        conn.push(&self.backends, request);
     }
 
     fn step_answered(self: &Rc<Self>, job: &Rc<Job>, step: Step, reply: Bytes, outcome: Outcome) {
@@ -250,7 +249,7 @@ impl Worker {
             (Step::Run, _) => self.end(job, reply, outcome),
             (_, Outcome::Answered) => {
                 let next = job.machine.borrow_mut().handle_reply(step, reply);
-                self.go_on(job, next);
+                self.proceed(job, next);
             }
             (_, Outcome::Refused | Outcome::Failed) => self.end(job, step_error(&reply), outcome),
         }
@@ -265,7 +264,7 @@ impl Worker {
             return self.drop_queue(job.queue);
         }
         let next = job.machine.borrow_mut().resume();
-        self.go_on(job, next);
+        self.proceed(job, next);
     }
 
     /// Takes a job off its queue.
@@ -288,21 +287,12 @@ impl Worker {
 
     /// A server has run the request. A write may have to wait for its replicas.
     fn end_at(self: &Rc<Self>, job: &Rc<Job>, server: BackendId, reply: Bytes) {
-        let acks = self.write_acks(server);
-        if acks.is_none() && !self.has_set(server) {
+        if !self.backends.confirms_writes(server) {
             return self.end(job, reply, Outcome::Answered);
         }
         if let Some(request) = self.detach(job) {
             self.queues.borrow_mut().leave(&request);
-            let conn = self.conn(server, request.db, request.lane);
-            if conn.marks.concerns(&request, &reply) {
-                let end = conn.state.borrow().taken;
-                conn.keep_marked(self, (request, end), Reply::Shared(reply));
-            } else if let Some(acks) = acks.filter(|it| it.concerns(&request, &reply)) {
-                acks.keep(request, Reply::Shared(reply));
-            } else {
-                request.finish(Reply::Shared(reply), Outcome::Answered);
-            }
+            self.backends.confirm(server, request, reply);
             self.queue_event(Event::Turn(job.queue));
         }
     }
@@ -322,12 +312,12 @@ impl Worker {
             return;
         };
         let active = queue.active.and_then(|job| job.retire());
-        for request in active.iter().chain(&queue.waiting) {
+        for request in active.iter().chain(queue.waiting.iter()) {
             queues.leave(request);
         }
     }
 
-    /// Takes out what has nothing under way, to be routed by another table.
+    /// Takes out what has nothing in progress, to be routed by another table.
     pub(in crate::data) fn take_queues(&self) -> Vec<Request> {
         let mut queues = self.queues.borrow_mut();
         let queues = &mut *queues;
@@ -336,7 +326,7 @@ impl Worker {
             if queue.active.as_ref().is_some_and(|job| job.paused.get()) {
                 out.extend(queue.active.take().and_then(|job| job.retire()));
             }
-            out.extend(std::mem::take(&mut queue.waiting));
+            out.extend(queue.waiting.take_if(|_| true));
         }
         queues.by_id.retain(|_, queue| queue.active.is_some());
         for request in &out {
@@ -367,11 +357,11 @@ impl Worker {
                 !job.running.get() && job.since().is_some_and(|since| self.is_late(since))
             };
             late_jobs.extend(job.filter(is_late).cloned());
-            let (over, kept): (Vec<_>, Vec<_>) = std::mem::take(&mut queue.waiting)
-                .into_iter()
-                .partition(|request| self.is_late(request.since));
-            queue.waiting = kept.into();
-            late.extend(over);
+            late.extend(
+                queue
+                    .waiting
+                    .take_expired(self.local.now(), self.wait_limit()),
+            );
         }
         for id in gone {
             self.drop_queue(id);

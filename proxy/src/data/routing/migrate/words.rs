@@ -8,7 +8,7 @@ use codis_core::resp::{Limits, RequestScanner, write_array, write_bulk};
 
 use super::machine::Step;
 
-/// Milliseconds that the old owner may take to reach the new one, as the original has it.
+/// Milliseconds that the source may take to reach the new one, as Codis 3.2 has it.
 const MOVE_MILLIS: &str = "3000";
 
 /// A request, taken apart.
@@ -46,7 +46,7 @@ impl Words {
         place.map_or(&[], |place| &self.raw[place])
     }
 
-    /// What a step sends, the new owner being at `target`.
+    /// What a step sends, the target being at `target`.
     pub fn encode(&self, step: Step, target: &str) -> Bytes {
         let (host, port) = target.rsplit_once(':').unwrap_or((target, ""));
         let host = host.trim_start_matches('[').trim_end_matches(']');

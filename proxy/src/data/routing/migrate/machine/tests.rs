@@ -240,7 +240,7 @@ proptest! {
                 Next::Wait => {}
                 Next::Answer(_) | Next::Fail(_) => break,
             }
-            // A mover under way leaves a key at most once, and only what is not being run.
+            // A mover in progress leaves a key at most once, and only what is not being run.
             if let Some((key, done)) = moves.next() && method == Method::SemiAsync {
                 if done && world.busy.remove(&key) {
                     world.here.remove(&key);

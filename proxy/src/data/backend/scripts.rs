@@ -1,0 +1,101 @@
+//! Loads the scripts of clients on servers that lack them.
+
+use std::cell::RefCell;
+use std::collections::HashSet;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use codis_core::resp::{Limits, encode_command};
+
+use super::conn::Conn;
+use super::pool::Backends;
+use crate::data::request::{Lane, Origin, Outcome, ReplyHandler, Request};
+use crate::data::shared::scripts::Name;
+
+impl Backends {
+    /// Connects to unused masters, which loads the scripts there: clients of another proxy may call
+    /// them. The first worker does this for all.
+    pub(super) fn spread_scripts(self: &Rc<Self>) {
+        let is_first = Arc::ptr_eq(&self.local.port, &self.shared.ports[0]);
+        if is_first && !self.shared.scripts.is_empty() {
+            for master in self.masters(0, Lane::default()) {
+                master.want();
+            }
+        }
+    }
+
+    /// Loads the script that a request calls, once for all requests that call it. Returns false if
+    /// the script is unknown, or was already loaded for this request.
+    pub(super) fn load_script(&self, conn: &Conn, request: &mut Request) -> bool {
+        let called = called_script(&request.raw);
+        let script = called.and_then(|name| self.shared.scripts.find(name));
+        let Some((name, text)) = script.filter(|_| request.attempts == 0) else {
+            return false;
+        };
+        request.attempts += 1;
+        if conn.loading_scripts.borrow_mut().insert(name) {
+            let all = conn.loading_scripts.clone();
+            let load = Request {
+                origin: Origin::Internal(Some(Rc::new(PendingLoad { name, all }))),
+                ..Request::internal(load(&text).into(), self.local.now())
+            };
+            conn.push(self, load);
+        }
+        true
+    }
+}
+
+/// Marks a script as being loaded for as long as its request exists.
+#[derive(Debug)]
+struct PendingLoad {
+    name: Name,
+    all: Rc<RefCell<HashSet<Name>>>,
+}
+
+impl ReplyHandler for PendingLoad {
+    fn on_reply(&self, _: &[u8], _: Outcome) {}
+}
+
+impl Drop for PendingLoad {
+    fn drop(&mut self) {
+        self.all.borrow_mut().remove(&self.name);
+    }
+}
+
+/// Returns the request that loads a script.
+pub(crate) fn load(text: &[u8]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(text.len() + 64);
+    encode_command(&mut out, &[&b"SCRIPT"[..], b"LOAD", text]);
+    out
+}
+
+/// Returns the name of the script that an `EVALSHA` request calls.
+fn called_script(raw: &[u8]) -> Option<&[u8]> {
+    let mut scanner = codis_core::resp::RequestScanner::new(Limits::default());
+    scanner.scan(raw).ok()??;
+    let [command, name, ..] = scanner.args() else {
+        return None;
+    };
+    let command = &raw[command.clone()];
+    let calls = |name: &&[u8]| command.eq_ignore_ascii_case(name);
+    let calls = [&b"EVALSHA"[..], b"EVALSHA_RO"].iter().any(calls);
+    calls.then(|| &raw[name.clone()])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_script_is_found_in_a_call() {
+        let called = |words: &[&str]| {
+            let mut raw = Vec::new();
+            encode_command(&mut raw, words);
+            called_script(&raw).map(<[u8]>::to_vec)
+        };
+        assert_eq!(called(&["evalsha", "ab", "0"]).unwrap(), b"ab");
+        assert_eq!(called(&["EVALSHA_RO", "ab", "0"]).unwrap(), b"ab");
+        assert_eq!(called(&["EVAL", "ab", "0"]), None);
+        assert_eq!(called(&["EVALSHA"]), None);
+    }
+}

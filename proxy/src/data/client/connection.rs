@@ -1,0 +1,236 @@
+//! The loop of one client connection.
+//!
+//! Each turn executes the requests that have been read, flushes the replies, and reads more while
+//! the session has room.
+
+use std::io;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::io::{Input, Io, MOVE_BYTES_MAX, REQUEST_BYTES_MAX, linger};
+use super::registry::Clients;
+use crate::data::commands::ClientState;
+use crate::data::net::peers::{Next, Peer};
+use crate::data::net::poller::Ready;
+use crate::data::net::stream::Stream;
+use crate::data::net::unsafe_io::unsent;
+use crate::data::reply::{self, Reply};
+use crate::data::session::memory::Share;
+use crate::data::session::unread;
+use crate::data::shared::Shared;
+use crate::data::stats::counters::COMMAND_BAD;
+
+/// The largest request of a client that has not authenticated.
+const UNAUTHENTICATED_BYTES_MAX: usize = 64 * 1024;
+/// Reads in one turn, so that one busy client does not starve the others.
+const READS_PER_TURN: usize = 4;
+
+/// Counts a client in [`Shared::alive`] until it is dropped.
+#[derive(Debug)]
+pub(super) struct Alive(pub Arc<Shared>);
+
+impl Drop for Alive {
+    fn drop(&mut self) {
+        self.0.alive.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+#[derive(Debug)]
+struct Client {
+    io: Io,
+    state: ClientState,
+    /// A complete request in the buffer waits for room elsewhere.
+    is_blocked: bool,
+    share: Share,
+    clients: Rc<Clients>,
+    alive: Alive,
+}
+
+/// Starts to serve a client.
+pub(super) fn start(
+    clients: &Rc<Clients>,
+    stream: Stream,
+    peer: Option<SocketAddr>,
+    alive: Alive,
+) -> io::Result<()> {
+    let (local, session) = (&clients.local, clients.new_session(peer));
+    let id = local.peers.add(Box::new(Client {
+        io: Io::new(clients.router.clone(), session.clone(), stream),
+        state: ClientState::new(&local.settings),
+        is_blocked: false,
+        share: Share::new(local.shared.clone()),
+        clients: clients.clone(),
+        alive,
+    }))?;
+    session.settle(id);
+    // Most clients have sent their first request by now.
+    session.wake();
+    clients.insert(session);
+    Ok(())
+}
+
+impl Peer for Client {
+    fn socket(&self) -> &Stream {
+        &self.io.stream
+    }
+
+    fn turn(&mut self, ready: Ready) -> Next {
+        self.io.session.begin_turn();
+        self.io.on_event(ready);
+        if self.io.session.is_killed() {
+            return Next::Close;
+        }
+        let next = self.serve().unwrap_or(Next::Close);
+        self.io.release_buffer();
+        let session = &self.io.session;
+        let replies = session.buffered();
+        self.share.set(self.io.buf.len() + replies);
+        session.end_turn();
+        if self.share.is_over(replies) && session.overstays(&session.local.shared) {
+            return Next::Close;
+        }
+        next
+    }
+
+    fn end(self: Box<Self>, next: Next) {
+        self.clients.remove(&self.io.session);
+        if next == Next::Linger {
+            self.clients.local.peers.poller.remove(&self.io.stream);
+            let (stream, alive) = (self.io.stream, self.alive);
+            tokio::task::spawn_local(async move {
+                linger(stream).await;
+                drop(alive);
+            });
+        }
+    }
+
+    fn is_partly_answered(&self) -> bool {
+        self.io.session.is_partly_answered()
+    }
+}
+
+impl Client {
+    fn serve(&mut self) -> io::Result<Next> {
+        let mut reads = READS_PER_TURN;
+        loop {
+            self.is_blocked = false;
+            let was_full = !self.io.buf.is_empty() && self.execute_buffered();
+            self.io.flush()?;
+            if self.is_finished() {
+                return Ok(if self.io.ended {
+                    Next::Close
+                } else {
+                    Next::Linger
+                });
+            }
+            if !self.has_room() {
+                self.watch_reader();
+                return Ok(Next::Wait);
+            }
+            if was_full {
+                continue;
+            }
+            if self.io.input != Input::Open || self.is_blocked {
+                return Ok(Next::Wait);
+            }
+            if !self.io.readable {
+                if !self.io.session.is_leaving() {
+                    return Ok(Next::Wait);
+                }
+                // At most a part of a request is left, and the rest has not arrived.
+                self.io.input = Input::Ended;
+                self.io.buf.clear();
+                continue;
+            }
+            if reads == 0 {
+                self.io.session.wants_more();
+                return Ok(Next::Wait);
+            }
+            reads -= 1;
+            self.io.read()?;
+        }
+    }
+
+    /// Checks whether the client reads its replies, which may take several turns.
+    #[cold]
+    fn watch_reader(&self) {
+        let unsent = || unsent(&self.io.stream).unwrap_or(0);
+        if self.io.session.watch_reader(unsent) {
+            let session = self.io.session.clone();
+            tokio::task::spawn_local(async move {
+                tokio::time::sleep(unread::PAUSE).await;
+                session.wake();
+            });
+        }
+    }
+
+    /// Executes the requests in the buffer. Returns true if it stopped because the session is full.
+    fn execute_buffered(&mut self) -> bool {
+        let mut executed = 0;
+        let mut is_full = false;
+        while self.io.input != Input::Refused && !self.io.buf.is_empty() {
+            if !self.has_room() {
+                is_full = true;
+                break;
+            }
+            match self.io.scanner.scan(&self.io.buf) {
+                Ok(Some(len)) => {
+                    if !self.io.execute(&mut self.state, len) {
+                        self.is_blocked = true;
+                        break;
+                    }
+                    self.io.scanner.reset();
+                    executed += 1;
+                }
+                Ok(None) if self.io.buf.len() > self.request_bytes_max() => {
+                    self.refuse("too big request");
+                }
+                Ok(None) if self.share.is_over(self.io.buf.len()) => {
+                    self.refuse("too many bytes of unfinished requests, see session_max_buffered");
+                }
+                Ok(None) => break,
+                Err(error) => self.refuse(&error.to_string()),
+            }
+        }
+        // Requests that wait for room may be resumed many times, so only few bytes are copied.
+        if !(is_full || self.is_blocked) || self.io.buf.len() <= MOVE_BYTES_MAX {
+            self.io.buf.thaw();
+        }
+        if executed > 0 {
+            self.io.session.local.counters().total.add(executed);
+        }
+        is_full
+    }
+
+    fn has_room(&self) -> bool {
+        let session = &self.io.session;
+        session.has_room() && !(session.keeps_much() && session.local.shared.is_memory_full())
+    }
+
+    const fn request_bytes_max(&self) -> usize {
+        if self.state.authenticated {
+            REQUEST_BYTES_MAX
+        } else {
+            UNAUTHENTICATED_BYTES_MAX
+        }
+    }
+
+    fn refuse(&mut self, reason: &str) {
+        self.io.input = Input::Refused;
+        let session = &self.io.session;
+        tracing::debug!(session = session.id, reason, "protocol error");
+        let place = session.open(COMMAND_BAD as u16, 0);
+        session.complete_last(place, Reply::Shared(reply::protocol_error(reason)));
+    }
+
+    fn is_finished(&self) -> bool {
+        let (session, input) = (&self.io.session, self.io.input);
+        if input == Input::Open && !session.has_ended() {
+            return false;
+        }
+        let is_answered = session.is_answered() && !self.is_blocked;
+        session.unread() == 0 && (session.has_ended() || (input == Input::Ended && is_answered))
+    }
+}

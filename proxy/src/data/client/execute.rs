@@ -1,0 +1,293 @@
+//! Carries out the [`Action`] that the command layer returns for a request.
+//!
+//! A request leaves the buffer only after it is admitted. One that has to wait stays there, and is
+//! interpreted again when the session is woken.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::{Bytes, BytesMut};
+use codis_core::resp::{Limits, Protocol, RequestScanner};
+use codis_core::slot::SlotId;
+
+use super::inbox::Inbox;
+use super::io::{Input, Io};
+use crate::data::commands::{
+    self, Action, Call, ClientState, Connection, Destination, Environment,
+};
+use crate::data::reply::{self, Outcome, Reply};
+use crate::data::request::raw::Raw;
+use crate::data::request::{Caller, Lane, Origin, Request};
+use crate::data::routing::broadcast::Recipients;
+use crate::data::routing::dispatch::{Head, Rejection};
+use crate::data::routing::split::command::SplitCommand;
+use crate::data::routing::split::{Kind, Split};
+use crate::data::routing::together::Together;
+use crate::data::shared::Shared;
+use crate::route::Table;
+
+impl Io {
+    /// Executes the scanned request of `len` bytes. Returns false if it has to wait.
+    pub fn execute(&mut self, client: &mut ClientState, len: usize) -> bool {
+        let places = self.scanner.args();
+        if places.is_empty() {
+            return self.execute_unnamed(client, len);
+        }
+        let (command, action) = commands::interpret(Call {
+            bytes: &self.buf,
+            places,
+            client,
+            env: self,
+        });
+        let lane = Lane {
+            number: self.lane,
+            protocol: client.protocol,
+        };
+        let db = client.db;
+        let head = |access| Head {
+            len,
+            access,
+            db,
+            lane,
+        };
+        let sent = match action {
+            Action::Forward(access, slot) => self.forward(command, head(access), slot),
+            Action::Send(access, destination) => self.send(command, head(access), destination),
+            Action::Reply(reply, outcome) => {
+                self.session.identify(client.name.clone(), client.protocol);
+                self.answer(command, len, reply, outcome);
+                Ok(())
+            }
+            Action::Wait => return false,
+            Action::Quit => {
+                self.quit(command);
+                Ok(())
+            }
+            Action::RejectHttp => {
+                self.reject_http();
+                Ok(())
+            }
+        };
+        match sent {
+            Ok(()) => {}
+            Err(Rejection::NoRoom) => return false,
+            Err(Rejection::Reply(reply, outcome)) => self.answer(command, len, reply, outcome),
+        }
+        true
+    }
+
+    /// Skips an empty line, or executes an inline command with quotes as a multi-bulk.
+    #[cold]
+    fn execute_unnamed(&mut self, client: &mut ClientState, len: usize) -> bool {
+        let Some(unquoted) = self.scanner.unquoted(&self.buf[..len]) else {
+            self.buf.advance(len);
+            return true;
+        };
+        let rest = std::mem::replace(&mut self.buf, Inbox::from(BytesMut::from(&unquoted[..])));
+        self.scanner.reset();
+        let scanned = self.scanner.scan(&self.buf);
+        let is_executed = matches!(scanned, Ok(Some(len)) if self.execute(client, len));
+        self.buf = rest;
+        if is_executed {
+            self.buf.advance(len);
+        } else {
+            // It is scanned again when there is room.
+            self.scanner.reset();
+        }
+        is_executed
+    }
+
+    /// Removes the request from the buffer and answers it.
+    fn answer(&mut self, command: u16, len: usize, reply: Bytes, outcome: Outcome) {
+        let local = &self.router.local;
+        let logged = local.is_slow(0).then(|| self.encode_args());
+        self.buf.advance(len);
+        // Its bytes count although it keeps none: they share a buffer with waiting requests.
+        let place = self.session.open(command, len);
+        let took = self.session.complete(place, Reply::Shared(reply), outcome);
+        if let Some(raw) = logged {
+            self.session.note_time(took, local.now(), &raw, "");
+        }
+    }
+
+    fn quit(&mut self, command: u16) {
+        let place = self.session.open(command, 0);
+        self.input = Input::Refused;
+        self.session.complete_last(place, Reply::Shared(reply::OK));
+    }
+
+    #[cold]
+    fn reject_http(&mut self) {
+        if self.shared().browsers.is_due() {
+            tracing::warn!(
+                client = self.session.peer(),
+                "HTTP request (POST or Host:) on the port for Redis clients: possible attack \
+                 through a browser, connection closed"
+            );
+        }
+        self.input = Input::Refused;
+        self.buf.clear();
+        self.session.kill();
+        self.session.wants_more();
+    }
+
+    /// Takes the next place in the session's ring.
+    #[inline]
+    fn open(&self, command: u16, head: Head) -> Caller {
+        Caller {
+            place: self.session.open(command, head.len),
+            session: self.session.clone(),
+        }
+    }
+
+    #[inline]
+    fn request(&self, head: Head, raw: Raw, origin: Origin, slot: Option<SlotId>) -> Request {
+        let local = &self.router.local;
+        Request {
+            raw,
+            origin,
+            ticket: local.next_ticket(),
+            since: local.now(),
+            slot,
+            db: head.db,
+            lane: head.lane,
+            access: head.access,
+            attempts: 0,
+            is_patient: true,
+        }
+    }
+
+    #[inline(always)]
+    fn forward(&mut self, command: u16, head: Head, slot: SlotId) -> Result<(), Rejection> {
+        let conn = self.router.admit(&self.session, head, slot)?;
+        let raw = self.take_raw(head.len);
+        let origin = Origin::Client(self.open(command, head));
+        let request = self.request(head, raw, origin, Some(slot));
+        match conn {
+            Some(conn) => conn.push(&self.router.backends, request),
+            None => self.router.dispatch(request),
+        }
+        Ok(())
+    }
+
+    #[inline(never)]
+    fn send(&mut self, command: u16, head: Head, to: Destination) -> Result<(), Rejection> {
+        match to {
+            Destination::Split(kind) => self.send_split(command, head, kind),
+            Destination::Together(slots) => self.send_together(command, head, slots),
+            Destination::AnyMaster => {
+                self.forward(command, head, self.router.slot_of_any_master(head))
+            }
+            Destination::AllMasters(script, text) => {
+                let recipients = Recipients::admit(&self.router, &self.session, head, script)?;
+                let raw = self.take_raw(head.len);
+                let request = self.request(head, raw, Origin::Internal(None), None);
+                recipients.send(&self.router, self.open(command, head), &request, text);
+                Ok(())
+            }
+            Destination::Server(backend, raw) => {
+                let conn = self.router.admit_at(&self.session, head, backend)?;
+                self.buf.advance(head.len);
+                let origin = Origin::Client(self.open(command, head));
+                conn.push(
+                    &self.router.backends,
+                    self.request(head, raw.into(), origin, None),
+                );
+                Ok(())
+            }
+        }
+    }
+
+    fn send_split(&mut self, command: u16, head: Head, kind: Kind) -> Result<(), Rejection> {
+        let keys = self.args().skip(1).step_by(kind.stride());
+        SplitCommand::admit(&self.router, &self.session, head, keys.map(SlotId::of_key))?;
+        let raw = self.take_raw(head.len);
+        let split = if self.scanner.is_verbatim() {
+            Split::new(kind, raw.to_bytes(), self.scanner.args())
+        } else {
+            Split::new(kind, raw.to_bytes(), &places(&raw))
+        };
+        let origin = SplitCommand::origin(self.router.clone(), self.open(command, head), split);
+        self.router.dispatch(self.request(head, raw, origin, None));
+        Ok(())
+    }
+
+    fn send_together(
+        &mut self,
+        command: u16,
+        head: Head,
+        slots: Vec<SlotId>,
+    ) -> Result<(), Rejection> {
+        Together::admit(&self.router, &self.session, head, &slots)?;
+        if self.shared().crossing.is_due() {
+            let name = String::from_utf8_lossy(self.args().next().unwrap_or_default());
+            tracing::warn!(
+                command = &*name,
+                client = self.session.peer(),
+                "request with keys in several slots: it fails once they are on several servers, \
+                 so give the keys a common {{tag}}"
+            );
+        }
+        self.router.local.counters().crossing.add(1);
+        let raw = self.take_raw(head.len);
+        let origin = Together::origin(self.router.clone(), self.open(command, head), slots);
+        self.router.dispatch(self.request(head, raw, origin, None));
+        Ok(())
+    }
+}
+
+impl Environment for Io {
+    fn shared(&self) -> &Shared {
+        &self.router.local.shared
+    }
+
+    fn table(&self) -> Arc<Table> {
+        self.router.backends.table.borrow().clone()
+    }
+
+    fn client_id(&self) -> u64 {
+        self.session.id
+    }
+
+    fn connection(&self) -> Connection {
+        Connection {
+            peer: self.session.peer(),
+            local_addr: self.stream.local_addr(),
+            age_seconds: self.router.local.now().saturating_sub(self.connected_at) / 1_000_000,
+            query_bytes: self.buf.len(),
+            query_capacity: self.buf.capacity(),
+            memory: self.buf.capacity() + size_of::<Self>(),
+        }
+    }
+
+    fn is_answered(&self) -> bool {
+        self.session.is_answered()
+    }
+
+    /// The first call dials a master with RESP3. The session is woken when that has ended.
+    fn is_probing_resp3(&self) -> bool {
+        let shared = self.shared();
+        if !shared.accepts_resp3() || shared.knows_resp3.load(Ordering::Relaxed) {
+            return false;
+        }
+        let lane = Lane {
+            protocol: Protocol::Resp3,
+            ..Lane::default()
+        };
+        let master = self.table().routes.iter().find_map(|route| route.master);
+        master.is_some_and(|master| {
+            let conn = self.router.backends.conn(master, 0, lane);
+            conn.awaits_first_dial(&self.session)
+        })
+    }
+}
+
+/// Returns where the arguments are in a request that the proxy has encoded.
+fn places(raw: &[u8]) -> Vec<Range<usize>> {
+    let mut scanner = RequestScanner::new(Limits::default());
+    match scanner.scan(raw) {
+        Ok(Some(_)) => scanner.args().to_vec(),
+        Ok(None) | Err(_) => Vec::new(),
+    }
+}

@@ -1,0 +1,104 @@
+//! The sessions of one worker, and their timeouts.
+
+use std::cell::{Cell, RefCell};
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use crate::data::routing::dispatch::Router;
+use crate::data::session::Session;
+use crate::data::session::local::Local;
+
+/// A session that has read nothing for this long is not in the middle of a request.
+const QUIET_MIN: Duration = Duration::from_millis(500);
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Clients {
+    pub local: Rc<Local>,
+    pub router: Rc<Router>,
+    /// True once no more clients are accepted.
+    pub closing: watch::Sender<bool>,
+    /// The number of refused clients that are about to be closed.
+    pub(super) lingering: Cell<usize>,
+    sessions: RefCell<HashMap<u64, Rc<Session>>>,
+    last_id: Cell<u64>,
+    has_closed_resp3: Cell<bool>,
+}
+
+impl Clients {
+    /// Creates the registry of worker number `index`.
+    pub fn new(router: Rc<Router>, index: usize) -> Self {
+        Self {
+            local: router.local.clone(),
+            router,
+            closing: watch::Sender::new(false),
+            lingering: Cell::new(0),
+            sessions: RefCell::default(),
+            last_id: Cell::new((index as u64) << 48),
+            has_closed_resp3: Cell::new(false),
+        }
+    }
+
+    /// Creates a session with an id that is unique in the process.
+    pub(super) fn new_session(&self, peer: Option<SocketAddr>) -> Rc<Session> {
+        self.last_id.set(self.last_id.get() + 1);
+        Rc::new(Session::new(self.last_id.get(), peer, self.local.clone()))
+    }
+
+    pub(super) fn insert(&self, session: Rc<Session>) {
+        self.sessions.borrow_mut().insert(session.id, session);
+    }
+
+    pub(super) fn remove(&self, session: &Rc<Session>) {
+        if session.close() {
+            self.router.backends.discard_replies(session);
+        }
+        self.sessions.borrow_mut().remove(&session.id);
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.sessions.borrow().is_empty()
+    }
+
+    /// Closes the RESP3 sessions once a server turns out not to support RESP3. When their clients
+    /// reconnect, `HELLO 3` is refused.
+    pub fn close_resp3(&self) {
+        if self.local.shared.lacks_resp3() && !self.has_closed_resp3.replace(true) {
+            let sessions = self.sessions.borrow();
+            sessions
+                .values()
+                .filter(|it| it.is_resp3())
+                .for_each(|it| it.kill());
+        }
+    }
+
+    /// Closes the sessions that lose nothing by it. New and busy ones are still served.
+    pub fn close_quiet(&self) {
+        for session in self.sessions.borrow().values() {
+            let (read, _) = session.idle();
+            if read >= QUIET_MIN.as_micros() as u64 {
+                session.leave();
+            }
+        }
+    }
+
+    /// Closes the sessions that have timed out, or keep too many replies while memory is short.
+    pub fn close_expired(&self) {
+        let (settings, shared) = (&self.local.settings, &self.local.shared);
+        let recv = settings.session_recv_timeout.duration().as_micros() as u64;
+        let send = settings.session_send_timeout.duration().as_micros() as u64;
+        let is_full = shared.is_memory_full();
+        for session in self.sessions.borrow().values() {
+            let (read, unread) = session.idle();
+            let timed_out = (recv > 0 && read > recv) || (send > 0 && unread.unwrap_or(0) > send);
+            if timed_out || (is_full && session.overstays(shared)) {
+                tracing::debug!(session = session.id, "session timed out");
+                session.kill();
+            }
+        }
+    }
+}

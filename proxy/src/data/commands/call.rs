@@ -1,0 +1,164 @@
+//! What a command receives, and what it returns.
+
+use std::net::SocketAddr;
+use std::ops::Range;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use codis_core::command::{Access, Args, Script};
+use codis_core::resp::{Protocol, Value};
+use codis_core::slot::SlotId;
+
+use crate::data::reply::Outcome;
+use crate::data::routing::split::Kind;
+use crate::data::shared::Shared;
+use crate::route::{BackendId, Table};
+use crate::settings::Settings;
+
+/// What is to happen with a request.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    /// The proxy answers it.
+    Reply(Bytes, Outcome),
+    /// It goes unchanged to the server of a slot.
+    Forward(Access, SlotId),
+    /// It goes to servers in another way.
+    Send(Access, Destination),
+    /// It stays in the buffer, and is interpreted again when the session is woken.
+    Wait,
+    /// The session replies `+OK` and closes.
+    Quit,
+    /// A browser sent it. The session closes without a reply, because commands may follow.
+    RejectHttp,
+}
+
+impl Action {
+    pub(super) const fn answer(reply: Bytes) -> Self {
+        Self::Reply(reply, Outcome::Answered)
+    }
+}
+
+/// Where a request goes that is not simply for one slot.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Destination {
+    /// Each key goes to its server.
+    Split(Kind),
+    /// To the one server that has all of these slots.
+    Together(Vec<SlotId>),
+    /// To the first master that is reachable.
+    AnyMaster,
+    /// To every master, with the text of the script if it is a `SCRIPT LOAD`.
+    AllMasters(Script, Bytes),
+    /// This request replaces it, and goes to this server.
+    Server(BackendId, Bytes),
+}
+
+/// What the commands of one client have set.
+#[derive(Debug, Default)]
+pub(crate) struct ClientState {
+    pub db: u16,
+    pub protocol: Protocol,
+    pub authenticated: bool,
+    pub name: Option<Rc<[u8]>>,
+    pub library: Option<Box<Library>>,
+}
+
+impl ClientState {
+    /// Returns the state of a new connection.
+    pub fn new(settings: &Settings) -> Self {
+        Self {
+            authenticated: settings.session_auth.is_empty(),
+            ..Self::default()
+        }
+    }
+
+    /// Sets the name. An empty one removes it.
+    pub(super) fn set_name(&mut self, name: &[u8]) {
+        self.name = (!name.is_empty()).then(|| Rc::from(name));
+    }
+}
+
+/// What `CLIENT SETINFO` has set.
+#[derive(Debug, Default)]
+pub(crate) struct Library {
+    pub name: Vec<u8>,
+    pub version: Vec<u8>,
+}
+
+/// A description of a client's connection, for `CLIENT INFO`.
+#[derive(Debug, Default)]
+pub(crate) struct Connection {
+    pub peer: String,
+    pub local_addr: Option<SocketAddr>,
+    pub age_seconds: u64,
+    pub query_bytes: usize,
+    pub query_capacity: usize,
+    pub memory: usize,
+}
+
+/// What a command may ask about its connection and the proxy.
+pub(crate) trait Environment {
+    fn shared(&self) -> &Shared;
+
+    /// Returns the routes of this worker.
+    fn table(&self) -> Arc<Table>;
+
+    fn client_id(&self) -> u64;
+
+    fn connection(&self) -> Connection;
+
+    /// Returns true if all earlier requests of the client have their replies.
+    fn is_answered(&self) -> bool;
+
+    /// Returns true while the proxy is finding out whether the servers support RESP3.
+    fn is_probing_resp3(&self) -> bool;
+}
+
+/// One request, and the state of its client.
+pub(crate) struct Call<'a> {
+    /// The bytes that `places` refer to.
+    pub bytes: &'a [u8],
+    /// Where the arguments are, name first.
+    pub places: &'a [Range<usize>],
+    pub client: &'a mut ClientState,
+    pub env: &'a dyn Environment,
+}
+
+impl Args for Call<'_> {
+    #[inline]
+    fn count(&self) -> usize {
+        self.places.len()
+    }
+
+    #[inline]
+    fn get(&self, index: usize) -> &[u8] {
+        self.arg(index).unwrap_or_default()
+    }
+}
+
+impl<'a> Call<'a> {
+    #[inline]
+    pub(super) fn arg(&self, index: usize) -> Option<&'a [u8]> {
+        Some(&self.bytes[self.places.get(index)?.clone()])
+    }
+
+    /// Returns an argument as text for an error.
+    pub(super) fn arg_text(&self, index: usize) -> String {
+        String::from_utf8_lossy(self.get(index)).into_owned()
+    }
+
+    pub(super) fn settings(&self) -> &'a Settings {
+        &self.env.shared().settings
+    }
+
+    /// Encodes a reply in the client's protocol.
+    pub(super) fn encode(&self, value: &Value) -> Bytes {
+        value.to_bytes_as(self.client.protocol)
+    }
+
+    /// Encodes a text for people, which RESP3 marks as such.
+    pub(super) fn verbatim(&self, text: &str) -> Bytes {
+        self.encode(&Value::verbatim(Bytes::copy_from_slice(text.as_bytes())))
+    }
+}
