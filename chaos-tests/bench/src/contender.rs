@@ -4,10 +4,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use codis_cluster::process::Plan;
 use codis_core::addr::Addr;
 use codis_core::api::Slot;
 use codis_core::slot::SLOTS;
-use codis_harness::process::Plan;
 use codis_harness::programs::on_path;
 
 /// One that answers the load.

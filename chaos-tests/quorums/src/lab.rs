@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use codis_cluster::process::{Plan, Process};
 use codis_core::addr::Addr;
-use codis_harness::process::{Plan, Process};
 use codis_harness::query;
 
 use super::breed::{Breed, Breeds};

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
+use codis_cluster::process::{Plan, Process};
 use codis_cluster::{Options, hosts};
 use codis_core::write_ack::WriteAck;
-use codis_harness::process::{Plan, Process};
 use codis_harness::progress::Progress;
 use codis_harness::state;
 use codis_harness::table::table;

@@ -16,10 +16,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::Context as _;
-use codis_harness::process::Plan;
 use codis_harness::programs::on_path;
 
 use crate::layout::{Host, Net};
+use crate::process::Plan;
 use disk::Disk;
 use network::Network;
 

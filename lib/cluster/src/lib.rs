@@ -12,8 +12,10 @@ pub mod layout;
 pub mod plans;
 pub mod ports;
 pub mod preflight;
+pub mod process;
 mod ready;
 mod service;
+mod unsafe_spawn;
 mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +26,6 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use codis_core::addr::Addr;
 use codis_core::records::Term;
-use codis_harness::process::{self, Process, Stopped};
 use codis_harness::programs::Programs;
 use codis_harness::progress::Progress;
 use codis_harness::state;
@@ -33,6 +34,7 @@ use crate::control::{Control, Who};
 use crate::hosts::Hosts;
 use crate::layout::{Layout, Member, Net, Role};
 use crate::plans::{Planner, Settings};
+use crate::process::{Process, Stopped};
 
 pub use views::{Masters, Opinion, Views, disagreements};
 

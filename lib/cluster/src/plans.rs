@@ -15,12 +15,12 @@ use std::time::Duration;
 
 use codis_core::lex::quote;
 use codis_core::write_ack::WriteAck;
-use codis_harness::process::Plan;
 use codis_harness::programs::Programs;
 
 use crate::conf::{Rendering, files};
 use crate::hosts;
 use crate::layout::{Layout, Member, PRODUCT, Role};
+use crate::process::Plan;
 
 /// The variable that tells the scripts where to write.
 pub const SCRIPT_LOG: &str = "CODIS_SCRIPT_LOG";

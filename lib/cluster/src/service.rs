@@ -3,11 +3,11 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use codis_harness::process::describe;
 
 use crate::Cluster;
 use crate::hosts::Hosts;
 use crate::layout::{Host, Member};
+use crate::process::describe;
 
 impl Cluster {
     /// Restarts each process `delay` after it was seen to have ended, unless it is disabled or its

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use codis_cluster::layout::{Layout, Member, Net};
 use codis_cluster::plans::{Planner, Settings};
+use codis_cluster::process::{Plan, Process, Stopped};
 use codis_core::addr::Addr;
-use codis_harness::process::{Plan, Process, Stopped};
 use codis_harness::programs::{self, Programs};
 use codis_harness::query;
 
