@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use codis_cluster::process::{Plan, Process};
+use codis_cluster::process::Process;
+use codis_cluster::spec::Spec;
 use codis_core::addr::Addr;
 use codis_harness::query;
 
@@ -47,7 +48,7 @@ pub struct Entrant {
 impl Entrant {
     /// The process; a direct server has none.
     pub fn pid(&self) -> Option<u32> {
-        self.process.as_ref().map(Process::id)
+        self.process.as_ref().map(Process::pid)
     }
 
     /// The last lines of its log.
@@ -79,8 +80,11 @@ impl Arena {
         };
         for port in SERVER_PORTS {
             let addr = Addr::new(arena.host.as_str(), port);
-            let process = Process::start(redis(&arena.programs.redis, &addr, dir)?)?;
-            arena.servers.push(process);
+            let home = dir.join(format!("redis-{port}"));
+            let server = Spec::server(&arena.programs.redis, home, &addr);
+            arena
+                .servers
+                .push(server.in_memory().unprotected().start()?);
             arena.addrs.push(addr);
         }
         for (server, addr) in arena.servers.iter_mut().zip(&arena.addrs) {
@@ -103,7 +107,7 @@ impl Arena {
 
     /// The processes of the servers.
     pub fn server_pids(&self) -> Vec<u32> {
-        self.servers.iter().map(Process::id).collect()
+        self.servers.iter().map(Process::pid).collect()
     }
 
     /// Starts a contender in front of the servers; ready when it answers a GET of `work`.
@@ -123,7 +127,7 @@ impl Arena {
                 process: None,
             });
         };
-        let mut process = Process::start(plan).with_context(|| contender.name())?;
+        let mut process = plan.start().with_context(|| contender.name())?;
         let up = answers(&mut process, &addr, &["GET", &work.key(0)]).await;
         up.with_context(|| contender.name())?;
         Ok(Entrant {
@@ -140,25 +144,6 @@ fn own_host() -> String {
     format!("127.78.{}.{}", pid / 250 % 250, 1 + pid % 250)
 }
 
-fn redis(program: &Path, addr: &Addr, dir: &Path) -> anyhow::Result<Plan> {
-    let dir = dir.join(format!("redis-{}", addr.port()));
-    std::fs::create_dir_all(&dir)?;
-    let port = addr.port().to_string();
-    let words = ["--bind", addr.host(), "--port", &port, "--save", ""];
-    let more = ["--appendonly", "no", "--protected-mode", "no"];
-    Ok(Plan {
-        program: program.to_owned(),
-        args: words
-            .iter()
-            .chain(&more)
-            .map(|word| (*word).to_owned())
-            .collect(),
-        env: Vec::new(),
-        log: dir.join("log"),
-        dir,
-    })
-}
-
 /// Waits until the process answers `words` with something else than an error or null.
 async fn answers(process: &mut Process, addr: &Addr, words: &[&str]) -> anyhow::Result<()> {
     let deadline = Instant::now() + START_MAX;
@@ -168,7 +153,7 @@ async fn answers(process: &mut Process, addr: &Addr, words: &[&str]) -> anyhow::
             Ok(_) => return Ok(()),
             Err(error) => error.to_string(),
         };
-        if process.ended().is_some() || Instant::now() >= deadline {
+        if process.status().is_some() || Instant::now() >= deadline {
             let log = process.log_tail(10);
             anyhow::bail!("{addr} does not answer: {answer}; its log ends:\n{log}");
         }

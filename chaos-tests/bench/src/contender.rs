@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use codis_cluster::process::Plan;
+use codis_cluster::spec::Spec;
 use codis_core::addr::Addr;
 use codis_core::api::Slot;
 use codis_core::slot::SLOTS;
@@ -119,13 +120,15 @@ impl Contender {
         servers: &[Addr],
         dir: &Path,
     ) -> anyhow::Result<Option<Plan>> {
+        let ours =
+            |program: &PathBuf, workers| ours(program, addr, servers, workers, dir).map(Some);
         let (program, args) = match self {
-            Self::Ours(workers) => (&programs.proxy, ours(addr, servers, workers, dir)?),
+            Self::Ours(workers) => return ours(&programs.proxy, workers),
             Self::Baseline(workers) => {
                 let program = programs.baseline.as_ref();
                 let program =
                     program.context("no other build of codis-proxy given: add --baseline")?;
-                (program, ours(addr, servers, workers, dir)?)
+                return ours(program, workers);
             }
             Self::Twemproxy => (&programs.nutcracker, twemproxy(addr, servers, dir)?),
             Self::Haproxy => (&programs.haproxy, haproxy(addr, &servers[0], dir)?),
@@ -141,12 +144,13 @@ impl Contender {
     }
 }
 
-fn ours(addr: &Addr, servers: &[Addr], workers: u16, dir: &Path) -> anyhow::Result<Vec<String>> {
-    let admin = Addr::new(addr.host(), addr.port() + 1);
-    let config = format!(
-        "product_name = \"bench\"\nproto_type = \"tcp4\"\nproxy_addr = \"{addr}\"\n\
-         admin_addr = \"{admin}\"\nproxy_max_clients = 15000\n"
-    );
+fn ours(
+    program: &Path,
+    addr: &Addr,
+    servers: &[Addr],
+    workers: u16,
+    dir: &Path,
+) -> anyhow::Result<Plan> {
     let slots = (0..SLOTS as u16).map(|id| {
         let server = usize::from(id) % servers.len();
         Slot {
@@ -157,14 +161,14 @@ fn ours(addr: &Addr, servers: &[Addr], workers: u16, dir: &Path) -> anyhow::Resu
         }
     });
     let slots: Vec<_> = slots.collect();
-    let config = write(&dir.join("proxy.toml"), &config)?;
     let slots = write(&dir.join("slots.json"), &serde_json::to_string(&slots)?)?;
-    Ok(vec![
-        format!("--config={config}"),
-        format!("--fillslots={slots}"),
-        format!("--ncpu={workers}"),
-        "--log-level=WARN".to_owned(),
-    ])
+    let admin = Addr::new(addr.host(), addr.port() + 1);
+    let proxy = Spec::proxy(program, dir, "bench", addr, admin)
+        .set_number("proxy_max_clients", 15_000)
+        .arg(format!("--fillslots={slots}"))
+        .arg(format!("--ncpu={workers}"))
+        .arg("--log-level=WARN");
+    Ok(proxy.plan()?)
 }
 
 fn twemproxy(addr: &Addr, servers: &[Addr], dir: &Path) -> anyhow::Result<Vec<String>> {

@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use codis_cluster::process::{Plan, Process};
+use codis_cluster::process::Process;
+use codis_cluster::spec::Spec as Daemon;
 use codis_core::addr::Addr;
 use codis_harness::query;
 
@@ -48,6 +49,8 @@ pub struct Lab {
     pub servers: Vec<Member>,
     /// The sentinels.
     pub sentinels: Vec<Member>,
+    /// The environment of the sentinels.
+    env: Vec<(String, String)>,
     dir: tempdir::Dir,
 }
 
@@ -62,38 +65,52 @@ pub struct Member {
     pub process: Process,
 }
 
+impl Member {
+    pub(super) fn start(addr: Addr, breed: Breed, daemon: &Daemon) -> anyhow::Result<Self> {
+        let process = daemon.start().with_context(|| format!("start {addr}"))?;
+        Ok(Self {
+            addr,
+            breed,
+            process,
+        })
+    }
+}
+
 impl Lab {
-    /// Starts everything below `parent` and waits until every sentinel knows everybody.
+    /// Starts everything below `parent` and waits until each sentinel has found all the others.
     ///
     /// # Errors
     /// A program is missing, does not start, or the quorum is not complete within a minute.
     pub async fn start(breeds: &Breeds, spec: &Spec, parent: &Path) -> anyhow::Result<Self> {
         let dir = tempdir::Dir::below(parent, &spec.net)?;
+        let addr = |host: usize, port| Addr::new(format!("{}.{host}", spec.net), port);
+        let master = addr(1, SERVER_PORT);
         let mut servers = Vec::new();
         for number in 0..=spec.replicas {
-            let addr = Addr::new(format!("{}.{}", spec.net, number + 1), SERVER_PORT);
-            let master = servers.first().map(|member: &Member| member.addr.clone());
-            let process = start_server(breeds, dir.path(), &addr, master.as_ref())?;
-            servers.push(Member {
-                addr,
-                breed: Breed::Redis70,
-                process,
-            });
+            let addr = addr(number + 1, SERVER_PORT);
+            let home = dir.path().join(format!("server-{}", addr.host()));
+            let mut server = Daemon::server(breeds.redis_server(), home, &addr)
+                .unprotected()
+                .in_memory()
+                .announced()
+                .sync_at_once();
+            if addr != master {
+                server = server.set("replicaof", format!("{} {SERVER_PORT}", master.host()));
+            }
+            servers.push(Member::start(addr, Breed::Redis70, &server)?);
         }
         let mut sentinels = Vec::new();
-        for (number, breed) in spec.sentinels.iter().enumerate() {
-            let addr = Addr::new(format!("{}.{}", spec.net, number + 101), SENTINEL_PORT);
-            let text = sentinel_config(spec, &addr, &servers[0].addr);
-            let process = start_sentinel(breeds, *breed, dir.path(), &addr, &text, &spec.env)?;
-            sentinels.push(Member {
-                addr,
-                breed: *breed,
-                process,
-            });
+        for (number, &breed) in spec.sentinels.iter().enumerate() {
+            let addr = addr(number + 101, SENTINEL_PORT);
+            let sentinel = sentinel(breeds, breed, dir.path(), &addr)?
+                .monitor(NAME, &master, spec.quorum, spec.down_after)
+                .lines(&spec.lines);
+            sentinels.push(Member::start(addr, breed, &with_env(sentinel, &spec.env))?);
         }
         let mut lab = Self {
             servers,
             sentinels,
+            env: spec.env.clone(),
             dir,
         };
         if let Err(error) = lab.wait_until_complete().await {
@@ -108,9 +125,7 @@ impl Lab {
     /// # Errors
     /// It does not start.
     pub fn restart_server(&mut self, index: usize) -> anyhow::Result<()> {
-        let member = &mut self.servers[index];
-        member.process = Process::start(member.process.plan().clone())?;
-        Ok(())
+        Ok(self.servers[index].process.restart()?)
     }
 
     /// Keeps the files when the lab ends.
@@ -128,18 +143,13 @@ impl Lab {
         index: usize,
         breed: Breed,
     ) -> anyhow::Result<()> {
-        let (program, words) = breeds.sentinel(breed)?;
-        let member = &mut self.sentinels[index];
-        let mut plan = member.process.plan().clone();
-        plan.program = program;
-        plan.args.truncate(1);
-        plan.args.extend(words.iter().map(|&word| word.to_owned()));
-        member.process = Process::start(plan)?;
-        member.breed = breed;
+        let addr = self.sentinels[index].addr.clone();
+        let sentinel = sentinel(breeds, breed, self.dir.path(), &addr)?.keep_config();
+        self.sentinels[index] = Member::start(addr, breed, &with_env(sentinel, &self.env))?;
         Ok(())
     }
 
-    /// Waits until every sentinel knows everybody, and all replicas are in sync.
+    /// Waits until each sentinel has found all the others, and all replicas are in sync.
     ///
     /// # Errors
     /// It is not so within a minute.
@@ -213,87 +223,25 @@ async fn all_in_sync(sentinel: &Addr, replicas: usize) -> bool {
     rows.iter().filter(ok).count() == replicas
 }
 
-fn start_server(
-    breeds: &Breeds,
-    dir: &Path,
-    addr: &Addr,
-    master: Option<&Addr>,
-) -> anyhow::Result<Process> {
-    let home = dir.join(format!("server-{}", addr.host()));
-    std::fs::create_dir_all(&home)?;
-    let mut text = format!(
-        "bind {host}\nport {port}\nprotected-mode no\ndir {dir}\nsave \"\"\n\
-         replica-announce-ip {host}\nrepl-diskless-sync-delay 0\n",
-        host = addr.host(),
-        port = addr.port(),
-        dir = home.display(),
-    );
-    if let Some(master) = master {
-        text += &format!("replicaof {} {}\n", master.host(), master.port());
-    }
-    start(
-        breeds.redis_server(),
-        &home,
-        ("redis.conf", &text),
-        &[],
-        &[],
-    )
-}
-
-fn sentinel_config(spec: &Spec, addr: &Addr, master: &Addr) -> String {
-    // The order and the words that Redis 3.2 knows too.
-    format!(
-        "bind {host}\nport {port}\nprotected-mode no\nsentinel announce-ip {host}\n\
-         sentinel monitor {NAME} {} {} {}\nsentinel down-after-milliseconds {NAME} {}\n{}",
-        master.host(),
-        master.port(),
-        spec.quorum,
-        spec.down_after.as_millis(),
-        spec.lines,
-        host = addr.host(),
-        port = addr.port(),
-    )
-}
-
-/// Starts a sentinel in a folder of its own below `dir`; `text` is its config without `dir`.
-pub(super) fn start_sentinel(
+/// A sentinel that monitors nothing yet, in a folder of its own below `dir`.
+pub(super) fn sentinel(
     breeds: &Breeds,
     breed: Breed,
     dir: &Path,
     addr: &Addr,
-    text: &str,
-    env: &[(String, String)],
-) -> anyhow::Result<Process> {
+) -> anyhow::Result<Daemon> {
     let (program, words) = breeds.sentinel(breed)?;
     let home = dir.join(format!("sentinel-{}", addr.host()));
-    std::fs::create_dir_all(&home)?;
-    let text = format!("dir {}\n{text}", home.display());
-    start(&program, &home, ("sentinel.conf", &text), words, env)
+    let sentinel = Daemon::sentinel(program, home, addr);
+    Ok(sentinel.unprotected().announced().args(words))
 }
 
-fn start(
-    program: &Path,
-    home: &Path,
-    (file, text): (&str, &str),
-    words: &[&str],
-    env: &[(String, String)],
-) -> anyhow::Result<Process> {
-    let config = home.join(file);
-    std::fs::write(&config, text)?;
-    let mut args = vec![config.display().to_string()];
-    args.extend(words.iter().map(|&word| word.to_owned()));
-    let plan = Plan {
-        program: program.to_owned(),
-        args,
-        dir: home.to_owned(),
-        env: env.to_vec(),
-        log: home.join("log"),
-    };
-    let shown = program.display().to_string();
-    Process::start(plan).with_context(|| format!("start {shown}"))
+fn with_env(daemon: Daemon, env: &[(String, String)]) -> Daemon {
+    env.iter()
+        .fold(daemon, |daemon, (name, value)| daemon.env(name, value))
 }
 
-/// A directory that goes with its lab.
+/// A directory that is removed with its lab.
 mod tempdir {
     use std::path::{Path, PathBuf};
 

@@ -98,7 +98,9 @@ pub async fn run(
 
 async fn step(lab: &mut Lab, breeds: &Breeds, index: usize, to: Breed) -> anyhow::Result<Step> {
     let before = answered(async || words_of(lab, index).await).await?;
-    lab.sentinels[index].process.stop(Instant::now() + STOP_MAX);
+    lab.sentinels[index]
+        .process
+        .stop_by(Instant::now() + STOP_MAX);
     lab.replace_sentinel(breeds, index, to)?;
     lab.wait_until_complete().await?;
     let after = answered(async || words_of(lab, index).await).await?;

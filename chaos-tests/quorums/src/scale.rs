@@ -1,7 +1,7 @@
 //! Three sentinels that watch hundreds of masters: what each costs, and how long it takes until all
 //! of many masters that die at once are replaced.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use super::breed::{Breed, Breeds};
 use super::fleet::Fleet;
-use super::lab::{Member, start_sentinel};
+use super::lab::{self, Member};
 
 const SENTINELS: usize = 3;
 const SENTINEL_PORT: u16 = 26379;
@@ -156,22 +156,12 @@ fn start(
     let mut sentinels = Vec::new();
     for number in 1..=SENTINELS {
         let host = format!("{}.{}.255.{number}", plan.net.0, plan.net.1);
-        let mut text = format!(
-            "bind {host}\nport {SENTINEL_PORT}\nprotected-mode no\nsentinel announce-ip {host}\n"
-        );
-        for (pair, master) in fleet.masters().enumerate() {
-            let (name, down_after) = (name(pair), plan.down_after.as_millis());
-            let (host, port) = (master.host(), master.port());
-            writeln!(text, "sentinel monitor {name} {host} {port} 2")?;
-            writeln!(text, "sentinel down-after-milliseconds {name} {down_after}")?;
-        }
         let addr = Addr::new(host, SENTINEL_PORT);
-        let process = start_sentinel(breeds, breed, state, &addr, &text, &[])?;
-        sentinels.push(Member {
-            addr,
-            breed,
-            process,
-        });
+        let mut spec = lab::sentinel(breeds, breed, state, &addr)?;
+        for (pair, master) in fleet.masters().enumerate() {
+            spec = spec.monitor(&name(pair), master, 2, plan.down_after);
+        }
+        sentinels.push(Member::start(addr, breed, &spec)?);
     }
     Ok(sentinels)
 }
@@ -242,14 +232,14 @@ async fn wait_until_replaced(sentinels: &[Member], fleet: &Fleet, plan: &Plan) -
 fn cpu(sentinels: &[Member]) -> anyhow::Result<Vec<f64>> {
     sentinels
         .iter()
-        .map(|it| usage::cpu_seconds(it.process.id()))
+        .map(|it| usage::cpu_seconds(it.process.pid()))
         .collect()
 }
 
 fn memory(sentinels: &[Member], field: &str) -> anyhow::Result<Vec<f64>> {
     sentinels
         .iter()
-        .map(|it| usage::memory_mib(it.process.id(), field))
+        .map(|it| usage::memory_mib(it.process.pid(), field))
         .collect()
 }
 

@@ -194,9 +194,9 @@ async fn failover(watch: &mut Watch, begin: Instant) -> anyhow::Result<(Vec<Dura
 async fn check(lab: &mut Lab) -> anyhow::Result<()> {
     for sentinel in &mut lab.sentinels {
         let addr = &sentinel.addr;
-        anyhow::ensure!(sentinel.process.ended().is_none(), "{addr} has ended");
+        anyhow::ensure!(sentinel.process.status().is_none(), "{addr} has ended");
         query::pings(addr).await.with_context(|| addr.to_string())?;
-        let log = std::fs::read_to_string(&sentinel.process.plan().log)?;
+        let log = sentinel.process.log();
         let panic = log.lines().find(|line| line.contains("PANIC"));
         anyhow::ensure!(panic.is_none(), "{addr}: {}", panic.unwrap_or_default());
     }
@@ -231,7 +231,7 @@ fn raise_descriptors(wanted: u64) -> anyhow::Result<()> {
 fn memory(sentinels: &[Member], field: &str) -> anyhow::Result<Vec<f64>> {
     sentinels
         .iter()
-        .map(|it| usage::memory_mib(it.process.id(), field))
+        .map(|it| usage::memory_mib(it.process.pid(), field))
         .collect()
 }
 

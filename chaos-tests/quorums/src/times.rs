@@ -198,7 +198,7 @@ async fn trial(
     let master = &mut lab.servers[0].process;
     let fault = Instant::now();
     match case.fault {
-        Fault::Kill => drop(master.kill()),
+        Fault::Kill => master.kill(),
         Fault::Stop => master.freeze(),
     }
     let since = |at: Instant| at.duration_since(fault).as_secs_f64() * 1000.0;

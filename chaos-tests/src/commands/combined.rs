@@ -139,7 +139,7 @@ impl Selection {
                 running.push((run, process));
             }
             tokio::time::sleep(Duration::from_millis(500)).await;
-            for (mut run, process) in running.extract_if(.., |it| it.1.ended().is_some()) {
+            for (mut run, process) in running.extract_if(.., |it| it.1.status().is_some()) {
                 run.collect(&process, keep)?;
                 progress.line(format!("[{}/{total}] {run}", runs.len() + 1));
                 runs.push(run);
@@ -192,7 +192,7 @@ impl Run {
             env: Vec::new(),
             log: self.state.join("drill.log"),
         };
-        Process::start(hosts::isolated(plan)).context("start unshare")
+        hosts::isolated(plan).start().context("start unshare")
     }
 
     fn collect(&mut self, process: &Process, keep: bool) -> anyhow::Result<()> {

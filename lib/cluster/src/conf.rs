@@ -1,7 +1,7 @@
-//! Renders a process's config file from the one that operators get, in `conf/`.
+//! Renders the config file of a process, from nothing or from the shipped one in `conf/`.
 //!
-//! The rule is small enough to foresee the result: a setting replaces the line of its key, or is
-//! appended when no line has it. Comments and the order of the file stay.
+//! A setting replaces the line of its key, or is appended if no line has that key. Comments and
+//! the order of the file are preserved.
 
 /// The files in `conf/`.
 pub mod files {
@@ -28,11 +28,15 @@ enum Form {
     Toml,
 }
 
-/// A config file in the making.
+/// A config file under construction.
 #[derive(Clone, Debug)]
 pub struct Rendering {
     form: Form,
-    lines: Vec<String>,
+    base: String,
+    /// Keys and their lines.
+    settings: Vec<(String, String)>,
+    /// Lines that follow all settings, unchanged.
+    appended: Vec<String>,
 }
 
 impl Rendering {
@@ -49,8 +53,17 @@ impl Rendering {
     fn new(form: Form, text: &str) -> Self {
         Self {
             form,
-            lines: text.lines().map(str::to_owned).collect(),
+            base: text.to_owned(),
+            settings: Vec::new(),
+            appended: Vec::new(),
         }
+    }
+
+    /// Applies the same settings to another file.
+    #[must_use]
+    pub fn with_base(mut self, text: &str) -> Self {
+        text.clone_into(&mut self.base);
+        self
     }
 
     /// Sets `key`, which may be of several words, to `value`; in TOML the value is text.
@@ -78,19 +91,36 @@ impl Rendering {
         self.put(key, format!("{key} = {value}"))
     }
 
-    fn put(mut self, key: &str, line: String) -> Self {
-        match self.lines.iter().position(|line| self.has_key(line, key)) {
-            Some(index) => self.lines[index] = line,
-            None => self.lines.push(line),
-        }
+    /// Removes an earlier setting of `key`; a line of the base file stays.
+    #[must_use]
+    pub fn unset(mut self, key: &str) -> Self {
+        self.settings.retain(|(known, _)| known != key);
         self
     }
 
-    /// The whole file.
+    /// Appends lines as they are, even if they repeat a key.
+    #[must_use]
+    pub fn append(mut self, lines: &str) -> Self {
+        self.appended.extend(lines.lines().map(str::to_owned));
+        self
+    }
+
+    fn put(mut self, key: &str, line: String) -> Self {
+        self.settings.push((key.to_owned(), line));
+        self
+    }
+
+    /// Returns the whole file.
     pub fn text(&self) -> String {
-        let mut text = self.lines.join("\n");
-        text.push('\n');
-        text
+        let mut lines: Vec<&str> = self.base.lines().collect();
+        for (key, line) in &self.settings {
+            match lines.iter().position(|line| self.has_key(line, key)) {
+                Some(index) => lines[index] = line,
+                None => lines.push(line),
+            }
+        }
+        lines.extend(self.appended.iter().map(String::as_str));
+        lines.join("\n") + "\n"
     }
 
     fn has_key(&self, line: &str, key: &str) -> bool {
@@ -123,6 +153,17 @@ mod tests {
             done.text(),
             "# port of it\nport 2\nsentinel a 3\nsentinel ab 2\ndir /x\n"
         );
+    }
+
+    #[test]
+    fn settings_apply_to_a_later_base_and_appended_lines_come_last() {
+        let done = Rendering::words("")
+            .append("port 3")
+            .set("port", 2)
+            .set("dir", "/x")
+            .unset("dir")
+            .with_base("dir ./\nport 1\n");
+        assert_eq!(done.text(), "dir ./\nport 2\nport 3\n");
     }
 
     #[test]

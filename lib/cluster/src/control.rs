@@ -192,8 +192,8 @@ impl Control {
         done.map(drop)
     }
 
-    /// Calls one dashboard after the other until one is able to answer, and gives what that one, or
-    /// the last, said.
+    /// Calls one dashboard after the other until one is able to answer, and returns that one's
+    /// reply, or else the last error.
     async fn first<T>(&self, call: impl AsyncFn(&str) -> Answer<T>) -> Answer<T> {
         let mut answer = Err(ClientError::Url("no dashboard".to_owned()));
         for addr in &self.dashboards {
@@ -206,7 +206,7 @@ impl Control {
     }
 }
 
-/// Whether the call surely changed nothing, because nobody took it.
+/// Whether the call surely changed nothing, because no dashboard accepted it.
 fn is_unable(error: &ClientError) -> bool {
     let idle = |text: &str| text.starts_with("topom is not online");
     error.is_unsent() || matches!(error, ClientError::Remote(text) if idle(text))

@@ -1,8 +1,11 @@
-//! A cluster of real processes on one net.
+//! Configures, starts and stops real processes, for `make up`, drills, benchmarks and tests.
 //!
-//! Starting is idempotent: whatever the state directory already holds is found and kept, and only
-//! what is missing is configured. A start that fails, or is dropped half-way, stops everything that
-//! it started.
+//! A [`spec::Spec`] describes one daemon, a [`process::Process`] runs it, and a [`probe::Probe`]
+//! checks that it is ready. [`Cluster`] builds the six-host cluster from these, and [`testing`] has
+//! the shortcuts for tests.
+//!
+//! Starting a cluster is idempotent: the contents of the state directory are kept, and only what is
+//! missing is configured. A start that fails or is cancelled stops everything that it started.
 
 pub mod conf;
 mod configure;
@@ -12,9 +15,12 @@ pub mod layout;
 pub mod plans;
 pub mod ports;
 pub mod preflight;
+pub mod probe;
 pub mod process;
 mod ready;
 mod service;
+pub mod spec;
+pub mod testing;
 mod unsafe_spawn;
 mod views;
 
@@ -54,7 +60,7 @@ pub struct Options {
     pub settings: Settings,
 }
 
-/// A process that ended without being told to.
+/// A process that exited unexpectedly.
 #[derive(Debug)]
 pub struct Ended {
     /// Which.
@@ -221,8 +227,8 @@ impl Cluster {
             .with_context(|| format!("no process of this cluster has the address {addr}"))
     }
 
-    /// `kill -9` of the server at `addr`. Gives the moment from which no request can be on its way
-    /// to it.
+    /// `kill -9` of the server at `addr`. Returns the instant from which no request can reach
+    /// it.
     ///
     /// # Errors
     /// No process of this cluster has that address.
@@ -236,7 +242,7 @@ impl Cluster {
     /// # Errors
     /// It still runs, or cannot be started.
     pub fn restart(&mut self, addr: &Addr) -> anyhow::Result<()> {
-        if self.process(addr)?.ended().is_none() {
+        if self.process(addr)?.status().is_none() {
             anyhow::bail!("the process of {addr} is still running");
         }
         let member = self.layout.at(addr).cloned();
@@ -244,17 +250,17 @@ impl Cluster {
         self.start(&member)
     }
 
-    /// Processes that ended without being told to.
+    /// Returns the processes that exited unexpectedly.
     pub fn ended(&mut self) -> Vec<Ended> {
         let processes = &mut self.processes;
-        let look = |member: &Member| {
-            let status = processes.get_mut(&member.name())?.ended()?;
+        let check = |member: &Member| {
+            let status = processes.get_mut(&member.name())?.status()?;
             Some(Ended {
                 member: member.clone(),
                 status,
             })
         };
-        self.layout.members.iter().filter_map(look).collect()
+        self.layout.members.iter().filter_map(check).collect()
     }
 
     /// Waits until every part names the same masters, all servers follow them, and nothing is
@@ -280,8 +286,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until the sentinels have given every proxy leave to write to every group. An older
-    /// program among them knows nothing of that, so this is no condition.
+    /// Waits until the sentinels have granted every proxy a lease for every group. Older versions
+    /// have no leases, so reaching `limit` is not an error.
     pub async fn wait_for_leases(&self, limit: Duration) {
         let deadline = Instant::now() + limit;
         while Instant::now() < deadline && !self.has_leases().await {
@@ -325,7 +331,7 @@ impl Cluster {
                 continue;
             };
             self.progress.step(format!("stopping {}", member.name()));
-            if process.stop(deadline) == Stopped::Forced {
+            if process.stop_by(deadline) == Stopped::Forced {
                 self.progress.line(format!(
                     "{} did not stop in time and was killed",
                     member.name()
@@ -358,10 +364,10 @@ impl Cluster {
     fn start(&mut self, member: &Member) -> anyhow::Result<()> {
         let start = || {
             let plan = self.planner.plan(member)?;
-            Process::start(match &self.hosts {
-                Some(hosts) => hosts.on(member.host, plan),
-                None => plan,
-            })
+            match &self.hosts {
+                Some(hosts) => hosts.on(member.host, plan).start(),
+                None => plan.start(),
+            }
         };
         let process = start().with_context(|| format!("start {}", member.name()))?;
         self.processes.insert(member.name(), process);
@@ -373,7 +379,7 @@ impl Cluster {
         for member in members {
             progress.step(format!("waiting for {}", member.name()));
             loop {
-                let Err(error) = ready::check(&self.control, member).await else {
+                let Err(error) = ready::check(self, member).await else {
                     break;
                 };
                 self.must_run(member)?;
@@ -395,9 +401,9 @@ impl Cluster {
         let Some(process) = self.processes.get_mut(&name) else {
             return Ok(());
         };
-        if let Some(status) = process.ended() {
+        if let Some(status) = process.status() {
             let how = process::describe(status);
-            let log = process.plan().log.display();
+            let log = process.log_path().display();
             anyhow::bail!(
                 "{name} ended ({how}); last lines of {log}:\n{}",
                 process.log_tail(10)
@@ -407,7 +413,7 @@ impl Cluster {
     }
 }
 
-/// Addresses are in the memory of servers and sentinels, so a state directory stays on its net.
+/// Servers and sentinels store addresses, so a state directory stays on its net.
 fn keep_net(state: &Path, net: Net) -> anyhow::Result<()> {
     let (file, wanted) = (state.join("net"), net.to_string());
     match std::fs::read_to_string(&file) {

@@ -1,7 +1,7 @@
 //! How each member of the layout is started: its directory, config file, arguments and log.
 //!
-//! Servers and sentinels rewrite their own config, and what they wrote is their memory (whom they
-//! follow, votes, epochs), so their file is rendered once and then left alone. Proxies and
+//! Servers and sentinels rewrite their own config, and it holds their state (their master,
+//! votes, epochs), so their file is rendered once and then left alone. Proxies and
 //! dashboards never write theirs, so it is rendered at each start.
 //!
 //! On an isolated net the members start as the units in `conf/systemd` start them: config files are
@@ -10,19 +10,19 @@
 use std::fs;
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
-use codis_core::lex::quote;
 use codis_core::write_ack::WriteAck;
 use codis_harness::programs::Programs;
 
-use crate::conf::{Rendering, files};
+use crate::conf::files;
 use crate::hosts;
 use crate::layout::{Layout, Member, PRODUCT, Role};
 use crate::process::Plan;
+use crate::spec::Spec;
 
-/// The variable that tells the scripts where to write.
+/// The variable that names the log file of the scripts.
 pub const SCRIPT_LOG: &str = "CODIS_SCRIPT_LOG";
 
 /// What may differ between two clusters.
@@ -30,7 +30,7 @@ pub const SCRIPT_LOG: &str = "CODIS_SCRIPT_LOG";
 pub struct Settings {
     /// Time without an answer after which a server counts as down.
     pub down_after: Duration,
-    /// After how long a failover that does not get on is given up. Isolated hosts keep the
+    /// Time after which a stalled failover is aborted. Isolated hosts keep the
     /// shipped value.
     pub failover_timeout: Duration,
     /// Lease of the leader: how long a dashboard leads without an answer from the coordinator.
@@ -56,7 +56,7 @@ impl Default for Settings {
     }
 }
 
-/// Writes what members need and says how to start them.
+/// Writes the files of members and plans their start.
 #[derive(Clone, Debug)]
 pub struct Planner {
     layout: Layout,
@@ -124,176 +124,99 @@ impl Planner {
         Ok(())
     }
 
-    /// Writes the config file of `member` and says how to start it.
+    /// Writes the config file of `member` and returns how to start it.
     ///
     /// # Errors
     /// The state directory cannot be written.
     pub fn plan(&self, member: &Member) -> io::Result<Plan> {
-        let dir = self.dir(member);
-        fs::create_dir_all(&dir)?;
-        let mut env = Vec::new();
-        let mut program = member.role.program();
-        let is_isolated = self.layout.net.is_isolated();
-        if is_isolated {
+        if self.layout.net.is_isolated() {
             // On a full disk this fails, and the process has to cope.
             let _full = fs::create_dir_all(self.data_dir(member));
         }
-        let args = match member.role {
-            Role::Redis { .. } if is_isolated => {
-                program = "codis-server-start";
-                env = self.server_env();
-                let rendered = Rendering::words(files::SERVER)
-                    .set("bind", member.addr.host())
-                    .set("port", member.addr.port());
-                self.with_state_dir(member, write_once(&dir.join("server.conf"), &rendered)?)
-            }
-            Role::Sentinel if is_isolated => {
-                let rendered = Rendering::words(files::SENTINEL).set("bind", member.addr.host());
-                self.with_state_dir(member, write_once(&dir.join("sentinel.conf"), &rendered)?)
-            }
-            Role::Redis { .. } => {
-                let rendered = self.redis(member, &dir);
-                vec![write_once(&dir.join("redis.conf"), &rendered)?]
-            }
-            Role::Sentinel => {
-                env.push((SCRIPT_LOG.to_owned(), text(&self.script_log(member))));
-                vec![write_once(
-                    &dir.join("sentinel.conf"),
-                    &sentinel(member, &dir),
-                )?]
-            }
-            Role::Proxy => vec![
-                config_flag(write(&dir.join("proxy.toml"), &self.proxy(member))?),
-                format!("--dashboard={}", self.layout.dashboard_list()),
-            ],
-            Role::Dashboard => {
-                let rendered = self.dashboard(member);
-                vec![config_flag(write(&dir.join("dashboard.toml"), &rendered)?)]
-            }
-            Role::FrontEnd => {
-                let store = text(&self.state.join("coordinator"));
-                vec![
-                    format!("--listen={}", member.addr),
-                    format!("--filesystem={store}"),
-                ]
-            }
+        self.spec(member).plan()
+    }
+
+    /// Returns the settings and arguments of `member`.
+    pub fn spec(&self, member: &Member) -> Spec {
+        let (dir, addr) = (self.dir(member), &member.addr);
+        let program = self.programs.file(member.role.program());
+        let is_isolated = self.layout.net.is_isolated();
+        let spec = match member.role {
+            Role::Redis { .. } if is_isolated => self.started_server(member).keep_config(),
+            Role::Redis { .. } => Spec::server(program, dir, addr)
+                .announced()
+                .set("replica-announce-port", addr.port())
+                .keep_config(),
+            Role::Sentinel if is_isolated => Spec::sentinel(program, dir, addr)
+                .unset("dir")
+                .state_dir(&self.data_dir(member))
+                .keep_config(),
+            Role::Sentinel => Spec::sentinel(program, dir, addr)
+                .announced()
+                .set("sentinel announce-port", addr.port())
+                .set("# codis-ha metrics-bind", member.admin.host())
+                .set("# codis-ha metrics-port", member.admin.port())
+                .set("sentinel deny-scripts-reconfig", "no")
+                .env(SCRIPT_LOG, self.script_log(member).display())
+                .keep_config(),
+            Role::Proxy => self.proxy(program, member),
+            Role::Dashboard => self.dashboard(program, member),
+            Role::FrontEnd => Spec::front_end(program, dir, addr)
+                .arg(format!("--filesystem={}", self.coordinator().display())),
         };
-        Ok(Plan {
-            program: self.programs.file(program),
-            args,
-            log: self.log(member),
-            env,
-            dir,
-        })
+        spec.shipped()
     }
 
-    fn with_state_dir(&self, member: &Member, config: String) -> Vec<String> {
-        let dir = text(&self.data_dir(member));
-        vec![config, "--state-dir".to_owned(), dir]
-    }
-
-    fn server_env(&self) -> Vec<(String, String)> {
+    fn started_server(&self, member: &Member) -> Spec {
         let sentinels = self.layout.sentinels();
         let sentinels: Vec<_> = sentinels.map(|it| it.addr.to_string()).collect();
-        let server = text(&self.programs.redis_server);
-        vec![
-            ("CODIS_SENTINELS".to_owned(), sentinels.join(",")),
-            ("CODIS_SERVER_PROGRAM".to_owned(), server),
-        ]
+        let program = self.programs.file("codis-server-start");
+        Spec::server_start(program, self.dir(member), &member.addr)
+            .state_dir(&self.data_dir(member))
+            .env("CODIS_SENTINELS", sentinels.join(","))
+            .env("CODIS_SERVER_PROGRAM", self.programs.redis_server.display())
     }
 
-    fn proxy(&self, member: &Member) -> Rendering {
-        let mut rendering = Rendering::toml(files::PROXY)
-            .set("product_name", PRODUCT)
-            .set("admin_addr", &member.admin)
-            .set("proxy_addr", &member.addr);
+    fn proxy(&self, program: PathBuf, member: &Member) -> Spec {
+        let dir = self.dir(member);
+        let mut spec = Spec::proxy(program, dir, PRODUCT, &member.addr, &member.admin)
+            .arg(format!("--dashboard={}", self.layout.dashboard_list()));
         if self.layout.net.is_isolated() {
             let cache = self.data_dir(member).join("proxy.routes");
-            rendering = rendering.set("ha_cache", text(&cache));
+            spec = spec.set("ha_cache", cache.display());
         }
         if self.settings.has_read_lease {
-            rendering = rendering.set_flag("ha_read_lease", true);
+            spec = spec.set_flag("ha_read_lease", true);
         }
-        rendering
+        spec
+    }
+
+    fn dashboard(&self, program: PathBuf, member: &Member) -> Spec {
+        let quorum = self.layout.sentinels().count() / 2 + 1;
+        let spec = Spec::dashboard(program, self.dir(member), PRODUCT, &member.addr)
+            .coordinator("filesystem", self.coordinator().display())
+            .set_duration("leader_lease", self.settings.leader_lease)
+            .set_number("sentinel_quorum", quorum)
+            .set_duration("sentinel_down_after", self.settings.down_after);
+        let spec = match self.settings.write_ack {
+            WriteAck::Replicas(count) => spec.set_number("proxy_write_ack", count.into()),
+            WriteAck::Sync => spec.set("proxy_write_ack", WriteAck::Sync),
+        };
+        if self.layout.net.is_isolated() {
+            return spec;
+        }
+        let (notify, reconfig) = (self.script("notify.sh"), self.script("client-reconfig.sh"));
+        spec.set_duration("sentinel_failover_timeout", self.settings.failover_timeout)
+            .set("sentinel_notification_script", notify.display())
+            .set("sentinel_client_reconfig_script", reconfig.display())
+    }
+
+    fn coordinator(&self) -> PathBuf {
+        self.state.join("coordinator")
     }
 
     fn script(&self, name: &str) -> PathBuf {
         self.state.join("scripts").join(name)
-    }
-
-    fn redis(&self, member: &Member, dir: &Path) -> Rendering {
-        Rendering::words(files::REDIS)
-            .set("bind", member.addr.host())
-            .set("port", member.addr.port())
-            .set("replica-announce-ip", member.addr.host())
-            .set("replica-announce-port", member.addr.port())
-            .set("dir", quote(&text(dir)))
-    }
-
-    fn dashboard(&self, member: &Member) -> Rendering {
-        let millis = |span: Duration| format!("{}ms", span.as_millis());
-        let quorum = self.layout.sentinels().count() / 2 + 1;
-        let rendering = Rendering::toml(files::DASHBOARD)
-            .set("product_name", PRODUCT)
-            .set("admin_addr", &member.addr)
-            .set("coordinator_name", "filesystem")
-            .set("coordinator_addr", text(&self.state.join("coordinator")))
-            .set("leader_lease", millis(self.settings.leader_lease))
-            .set_number("sentinel_quorum", quorum)
-            .set("sentinel_down_after", millis(self.settings.down_after));
-        let rendering = match self.settings.write_ack {
-            WriteAck::Replicas(count) => rendering.set_number("proxy_write_ack", count.into()),
-            WriteAck::Sync => rendering.set("proxy_write_ack", WriteAck::Sync),
-        };
-        if self.layout.net.is_isolated() {
-            return rendering;
-        }
-        rendering
-            .set(
-                "sentinel_failover_timeout",
-                millis(self.settings.failover_timeout),
-            )
-            .set(
-                "sentinel_notification_script",
-                text(&self.script("notify.sh")),
-            )
-            .set(
-                "sentinel_client_reconfig_script",
-                text(&self.script("client-reconfig.sh")),
-            )
-    }
-}
-
-fn sentinel(member: &Member, dir: &Path) -> Rendering {
-    Rendering::words(files::SENTINEL)
-        .set("bind", member.addr.host())
-        .set("port", member.addr.port())
-        .set("dir", quote(&text(dir)))
-        .set("sentinel announce-ip", member.addr.host())
-        .set("sentinel announce-port", member.addr.port())
-        .set("# codis-ha metrics-bind", member.admin.host())
-        .set("# codis-ha metrics-port", member.admin.port())
-        .set("sentinel deny-scripts-reconfig", "no")
-}
-
-fn config_flag(file: String) -> String {
-    format!("--config={file}")
-}
-
-fn text(path: &Path) -> String {
-    path.to_string_lossy().into_owned()
-}
-
-fn write(file: &Path, rendering: &Rendering) -> io::Result<String> {
-    fs::write(file, rendering.text())?;
-    Ok(text(file))
-}
-
-fn write_once(file: &Path, rendering: &Rendering) -> io::Result<String> {
-    if file.exists() {
-        Ok(text(file))
-    } else {
-        write(file, rendering)
     }
 }
 

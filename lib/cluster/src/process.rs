@@ -1,23 +1,25 @@
-//! One child process: started into a log file, stopped by its own id and never by name.
+//! A child process that writes to a log file and is signalled by its id, never by name.
 //!
-//! A child that has ended stays a zombie until this handle reaps it, so its id cannot be given to
-//! a stranger while a signal may still be sent to it.
+//! A child that has exited stays a zombie until this handle reaps it, so the kernel cannot reuse
+//! its id while a signal may still be sent to it.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::FileExt as _;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use rustix::process::{
-    Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, waitid,
-};
+pub use rustix::process::Signal;
+use rustix::process::{Pid, WaitId, WaitIdOptions, kill_process, kill_process_group, waitid};
 
 use crate::unsafe_spawn;
 
-/// How often a wait looks again.
-const POLL: Duration = Duration::from_millis(5);
+/// The interval at which waits poll.
+pub(crate) const POLL: Duration = Duration::from_millis(5);
+/// Lines of a log that are printed when a test fails.
+const SHOWN_MAX: usize = 150;
 
 /// How to start a process.
 #[derive(Clone, Debug)]
@@ -30,8 +32,41 @@ pub struct Plan {
     pub dir: PathBuf,
     /// Variables added to its environment.
     pub env: Vec<(String, String)>,
-    /// Takes standard output and standard error.
+    /// Receives standard output and standard error.
     pub log: PathBuf,
+}
+
+impl Plan {
+    /// Returns the command, without a redirection to the log.
+    pub fn command(&self) -> Command {
+        let mut command = Command::new(&self.program);
+        command
+            .args(&self.args)
+            .current_dir(&self.dir)
+            .envs(self.env.iter().cloned());
+        command
+    }
+
+    /// Starts the process in its own process group, so that Ctrl-C on a terminal does not reach it.
+    /// The kernel kills it when the calling thread ends.
+    ///
+    /// # Errors
+    /// The log cannot be opened or the program cannot be run.
+    pub fn start(&self) -> io::Result<Process> {
+        let mut command = self.command();
+        command.process_group(0);
+        unsafe_spawn::die_with_parent(&mut command);
+        Process::spawn(command, &self.log, Group::Own)
+    }
+}
+
+/// The process group of a child.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Group {
+    /// Its own, which is killed when the child exits.
+    Own,
+    /// That of the test that started it, which the test runner kills after a timeout.
+    Test,
 }
 
 /// How a process ended.
@@ -41,179 +76,199 @@ pub enum Stopped {
     Orderly(ExitStatus),
     /// By SIGKILL after the deadline.
     Forced,
-    /// It had ended before.
+    /// It had already exited.
     Already(ExitStatus),
 }
 
-/// A running child, or one that has ended and was not asked for yet.
-///
-/// Dropping the handle kills the process and whatever is left of its group.
+/// A child process. Dropping the handle kills it.
 #[derive(Debug)]
 pub struct Process {
-    plan: Plan,
+    command: Box<Command>,
     child: Child,
-    ended: Option<ExitStatus>,
-    frozen: bool,
+    group: Group,
+    log_path: PathBuf,
+    /// Keeps the log readable after its directory is removed.
+    log: File,
+    status: Option<ExitStatus>,
+    is_frozen: bool,
 }
 
 impl Process {
-    /// Starts the process in a group of its own, so that Ctrl-C on a terminal does not reach it.
-    ///
-    /// # Errors
-    /// The log cannot be opened or the program cannot be run.
-    pub fn start(plan: Plan) -> io::Result<Self> {
-        let log = open_log(&plan.log)?;
-        let mut command = Command::new(&plan.program);
-        command
-            .args(&plan.args)
-            .current_dir(&plan.dir)
-            .envs(plan.env.iter().cloned())
+    pub(crate) fn spawn(mut command: Command, log_path: &Path, group: Group) -> io::Result<Self> {
+        if let Some(dir) = log_path.parent() {
+            fs::create_dir_all(dir)?;
+        }
+        let mut options = File::options();
+        let log = options
+            .create(true)
+            .read(true)
+            .append(true)
+            .open(log_path)?;
+        let child = command
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
-            .stderr(log)
-            .process_group(0);
-        unsafe_spawn::die_with_parent(&mut command);
-        let child = command.spawn()?;
+            .stderr(log.try_clone()?)
+            .spawn()?;
         Ok(Self {
-            plan,
+            command: Box::new(command),
             child,
-            ended: None,
-            frozen: false,
+            group,
+            log_path: log_path.to_owned(),
+            log,
+            status: None,
+            is_frozen: false,
         })
     }
 
-    /// The operating system's id.
-    pub fn id(&self) -> u32 {
+    /// Kills the process if it runs, and starts the same command again on the same files.
+    ///
+    /// # Errors
+    /// The program cannot be run.
+    pub fn restart(&mut self) -> io::Result<()> {
+        self.kill();
+        self.child = self.command.spawn()?;
+        self.status = None;
+        Ok(())
+    }
+
+    /// Returns the process id.
+    pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// What was started.
-    pub const fn plan(&self) -> &Plan {
-        &self.plan
-    }
-
-    /// The end of the process, if it came.
-    pub fn ended(&mut self) -> Option<ExitStatus> {
-        if self.ended.is_none() && self.is_zombie() {
+    /// Returns the exit status if the process has exited.
+    pub fn status(&mut self) -> Option<ExitStatus> {
+        if self.status.is_none() && self.is_zombie() {
             self.reap();
         }
-        self.ended
+        self.status
     }
 
-    /// `kill -9`; returns when the process is gone and its sockets are closed.
-    pub fn kill(&mut self) -> Stopped {
-        if let Some(status) = self.ended() {
-            return Stopped::Already(status);
+    /// Sends SIGKILL, and returns when the process is gone and its sockets are closed.
+    pub fn kill(&mut self) {
+        if self.status.is_none() {
+            self.signal(Signal::KILL);
+            self.reap();
         }
-        self.signal(Signal::KILL);
-        self.reap();
-        Stopped::Forced
     }
 
-    /// SIGSTOP: the process keeps its sockets and answers nothing from the return of this on: a
-    /// thread of it may serve for a moment after the signal was sent.
+    /// Sends a signal to the process alone; see [`signal`].
+    ///
+    /// # Panics
+    /// The process has been reaped.
+    pub fn signal(&self, signal: Signal) {
+        assert!(self.status.is_none(), "{:?} has exited", self.command);
+        self::signal(&self.child, signal);
+    }
+
+    /// Sends SIGSTOP: the process keeps its sockets and does not reply.
     pub fn freeze(&mut self) {
-        if self.ended().is_none() {
+        if self.status().is_none() {
             self.signal(Signal::STOP);
-            let seen = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
-            let _stands_or_gone = self.pid().map(|pid| waitid(WaitId::Pid(pid), seen));
-            self.frozen = true;
+            self.is_frozen = true;
         }
     }
 
-    /// SIGCONT.
+    /// Sends SIGCONT if the process is frozen.
     pub fn thaw(&mut self) {
-        if self.frozen && self.ended().is_none() {
+        if self.is_frozen && self.status().is_none() {
             self.signal(Signal::CONT);
         }
-        self.frozen = false;
+        self.is_frozen = false;
     }
 
-    /// Asks the process to end, without a wait.
+    /// Sends SIGTERM and does not wait.
     pub fn terminate(&mut self) {
         self.thaw();
-        if self.ended().is_none() {
+        if self.status().is_none() {
             self.signal(Signal::TERM);
         }
     }
 
-    /// Asks the process to end, and kills it when it has not by `deadline`.
-    pub fn stop(&mut self, deadline: Instant) -> Stopped {
-        if let Some(status) = self.ended() {
+    /// Sends SIGTERM, and kills the process if it has not exited by `deadline`.
+    pub fn stop_by(&mut self, deadline: Instant) -> Stopped {
+        if let Some(status) = self.status() {
             return Stopped::Already(status);
         }
         self.terminate();
-        loop {
-            if let Some(status) = self.ended() {
-                return Stopped::Orderly(status);
-            }
-            if Instant::now() >= deadline {
-                return self.kill();
-            }
+        if let Some(status) = self.wait_until(deadline) {
+            return Stopped::Orderly(status);
+        }
+        self.kill();
+        Stopped::Forced
+    }
+
+    /// Blocks until the process exits or `deadline` passes.
+    pub(crate) fn wait_until(&mut self, deadline: Instant) -> Option<ExitStatus> {
+        while self.status().is_none() && Instant::now() < deadline {
             std::thread::sleep(POLL);
         }
+        self.status
     }
 
-    /// The last lines of the log, for messages.
-    pub fn log_tail(&self, lines: usize) -> String {
-        tail(&self.plan.log, lines)
+    /// Returns the path of the log.
+    pub fn log_path(&self) -> &Path {
+        &self.log_path
     }
 
-    fn pid(&self) -> Option<Pid> {
-        i32::try_from(self.child.id()).ok().and_then(Pid::from_raw)
-    }
-
-    /// Sends to the child alone; it has not been reaped, so the id is still its own.
-    fn signal(&self, signal: Signal) {
-        if let Some(pid) = self.pid() {
-            let _gone = kill_process(pid, signal);
+    /// Returns the whole log, including the output of earlier processes that used the same file.
+    pub fn log(&self) -> String {
+        let (mut text, mut chunk) = (Vec::new(), vec![0; 1 << 16]);
+        while let Ok(count @ 1..) = self.log.read_at(&mut chunk, text.len() as u64) {
+            text.extend_from_slice(&chunk[..count]);
         }
+        String::from_utf8_lossy(&text).into_owned()
+    }
+
+    /// Returns the last lines of the log.
+    pub fn log_tail(&self, lines: usize) -> String {
+        let log = self.log();
+        let all: Vec<_> = log.lines().collect();
+        all[all.len().saturating_sub(lines)..].join("\n")
     }
 
     fn is_zombie(&self) -> bool {
-        let look = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
-        self.pid()
-            .is_some_and(|pid| matches!(waitid(WaitId::Pid(pid), look), Ok(Some(_)) | Err(_)))
+        let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        let pid = Pid::from_child(&self.child);
+        matches!(waitid(WaitId::Pid(pid), peek), Ok(Some(_)) | Err(_))
     }
 
-    /// Ends what is left of the group (scripts of a sentinel) while the id is surely ours, then
-    /// collects the child.
+    /// Kills the rest of the child's own group (the scripts of a sentinel) while the id cannot be
+    /// reused, then reaps the child.
     fn reap(&mut self) {
-        let wait_only = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
-        if let Some(pid) = self.pid() {
-            let _ended = waitid(WaitId::Pid(pid), wait_only);
+        if self.group == Group::Own {
+            let pid = Pid::from_child(&self.child);
+            let keep_zombie = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+            let _exited = waitid(WaitId::Pid(pid), keep_zombie);
             let _gone = kill_process_group(pid, Signal::KILL);
         }
-        let lost = ExitStatus::from_raw(0);
-        self.ended = Some(self.child.wait().unwrap_or(lost));
-        self.frozen = false;
+        let unknown = ExitStatus::from_raw(0);
+        self.status = Some(self.child.wait().unwrap_or(unknown));
+        self.is_frozen = false;
     }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
-        if self.ended.is_none() {
-            self.kill();
+        self.kill();
+        if self.group == Group::Test && std::thread::panicking() {
+            let (path, tail) = (self.log_path.display(), self.log_tail(SHOWN_MAX));
+            eprintln!("---- {path}\n{tail}");
         }
     }
 }
 
-fn open_log(path: &Path) -> io::Result<File> {
-    if let Some(dir) = path.parent() {
-        fs::create_dir_all(dir)?;
+/// Sends a signal to a child that has not been reaped. After SIGSTOP it returns only when all
+/// threads of the child have stopped: until then one of them may still serve a request.
+pub fn signal(child: &Child, signal: Signal) {
+    let pid = Pid::from_child(child);
+    if kill_process(pid, signal).is_ok() && signal == Signal::STOP {
+        let peek = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        let _stopped_or_exited = waitid(WaitId::Pid(pid), peek);
     }
-    OpenOptions::new().create(true).append(true).open(path)
 }
 
-/// The last `lines` lines of a text file; empty when it cannot be read.
-pub fn tail(path: &Path, lines: usize) -> String {
-    let text = fs::read(path).unwrap_or_default();
-    let text = String::from_utf8_lossy(&text);
-    let all: Vec<_> = text.lines().collect();
-    all[all.len().saturating_sub(lines)..].join("\n")
-}
-
-/// What an exit status means, in words.
+/// Describes an exit status in words.
 pub fn describe(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
         (Some(code), _) => format!("exit code {code}"),
@@ -240,10 +295,10 @@ mod tests {
         Instant::now() + Duration::from_secs(10)
     }
 
-    fn wait_for(what: &str, mut is_so: impl FnMut() -> bool) {
+    fn wait_for(what: &str, mut holds: impl FnMut() -> bool) {
         let deadline = soon();
-        while !is_so() {
-            assert!(Instant::now() < deadline, "not so in time: {what}");
+        while !holds() {
+            assert!(Instant::now() < deadline, "timed out: {what}");
             std::thread::sleep(POLL);
         }
     }
@@ -251,9 +306,9 @@ mod tests {
     #[test]
     fn output_goes_to_the_log_and_the_end_is_seen() {
         let dir = tempfile::tempdir().unwrap();
-        let mut child = Process::start(plan(dir.path(), "echo $WORD; exit 3")).unwrap();
-        wait_for("the end", || child.ended().is_some());
-        assert_eq!(describe(child.ended().unwrap()), "exit code 3");
+        let mut child = plan(dir.path(), "echo $WORD; exit 3").start().unwrap();
+        wait_for("the end", || child.status().holdsme());
+        assert_eq!(describe(child.status().unwrap()), "exit code 3");
         assert_eq!(child.log_tail(5), "hello");
     }
 
@@ -261,10 +316,10 @@ mod tests {
     fn what_ignores_sigterm_is_killed_at_the_deadline_with_its_children() {
         let dir = tempfile::tempdir().unwrap();
         let script = "trap '' TERM; sleep 600 & echo $!; wait; wait";
-        let mut child = Process::start(plan(dir.path(), script)).unwrap();
+        let mut child = plan(dir.path(), script).start().unwrap();
         wait_for("the child's child", || !child.log_tail(1).is_empty());
         let below = child.log_tail(1);
-        assert_eq!(child.stop(Instant::now()), Stopped::Forced);
+        assert_eq!(child.stop_by(Instant::now()), Stopped::Forced);
         let proc = PathBuf::from(format!("/proc/{below}/stat"));
         wait_for("the group's end", || {
             fs::read_to_string(&proc).map_or(true, |stat| stat.contains(") Z "))
@@ -272,14 +327,25 @@ mod tests {
     }
 
     #[test]
+    fn a_restart_runs_the_same_command_and_appends_to_the_log() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut child = plan(dir.path(), "echo $WORD").start().unwrap();
+        wait_for("the first exit", || child.status().is_some());
+        child.restart().unwrap();
+        wait_for("the second exit", || child.status().is_some());
+        drop(dir);
+        assert_eq!(child.log(), "hello\nhello\n");
+    }
+
+    #[test]
     fn a_frozen_process_still_stops() {
         let dir = tempfile::tempdir().unwrap();
-        let mut child = Process::start(plan(dir.path(), "exec sleep 600")).unwrap();
+        let mut child = plan(dir.path(), "exec sleep 600").start().unwrap();
         child.freeze();
-        let stat = PathBuf::from(format!("/proc/{}/stat", child.id()));
+        let stat = PathBuf::from(format!("/proc/{}/stat", child.pid()));
         wait_for("the stop", || {
             fs::read_to_string(&stat).unwrap().contains(") T ")
         });
-        assert!(matches!(child.stop(soon()), Stopped::Orderly(_)));
+        assert!(matches!(child.stop_by(soon()), Stopped::Orderly(_)));
     }
 }

@@ -1,20 +1,20 @@
-//! When a freshly started process can be talked to.
+//! When a member of a cluster is ready to be configured.
 
 use std::time::Duration;
 
-use codis_harness::query;
-
-use crate::control::Control;
+use crate::Cluster;
 use crate::layout::{Member, PRODUCT, Role};
 
 /// How long all processes together may take; a server may have data to load.
 pub const READY_MAX: Duration = Duration::from_secs(60);
 
-/// Asks `member` whether it is up.
-pub async fn check(control: &Control, member: &Member) -> anyhow::Result<()> {
+/// Checks `member` once.
+pub async fn check(cluster: &Cluster, member: &Member) -> anyhow::Result<()> {
+    let control = cluster.control();
     match member.role {
-        Role::Redis { .. } | Role::Sentinel => query::pings(&member.addr).await?,
-        Role::Proxy => drop(control.proxy_model(&member.admin).await?),
+        Role::Redis { .. } | Role::Sentinel | Role::Proxy => {
+            cluster.planner().spec(member).probe().check().await?;
+        }
         // It answers before it leads, and before it knows who does.
         Role::Dashboard => {
             let who = control.who(&member.addr).await?;

@@ -1,7 +1,7 @@
 //! The one unsafe step of starting a process: a hook that runs in the child before its program.
 //!
 //! The hook asks the kernel to kill the child when the thread that started it ends, so that a
-//! harness which is itself killed leaves nothing behind. Callers therefore start processes from a
+//! parent which is itself killed leaves nothing behind. Callers therefore start processes from a
 //! thread that lives as long as the cluster: the main thread, or that of a test.
 
 #![allow(

@@ -83,7 +83,7 @@ async fn a_clock_that_jumps_does_nothing() {
     assert!(took < 5 * DOWN_AFTER, "{took:?}");
     query::ask(&new, &["SET", NAME, "1"]).await.unwrap();
     // The jump reached the program: its log says so.
-    let log = std::fs::read_to_string(&lab.sentinels[0].process.plan().log).unwrap();
+    let log = lab.sentinels[0].process.log();
     let hour = |line: &str| line.split([' ', ':']).nth(5).map(str::to_owned);
     let (first, last) = (log.lines().next().unwrap(), log.lines().last().unwrap());
     assert_ne!(hour(first), hour(last), "{first}\n{last}");
