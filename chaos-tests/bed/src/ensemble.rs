@@ -1,18 +1,17 @@
-//! Three servers of ZooKeeper that elect a leader, with roads between them that a test may close.
+//! Three servers of ZooKeeper that elect a leader, with links between them that a test may cut.
 
 use std::fmt::Write as _;
-use std::fs::File;
-use std::process::{Child, Stdio};
 use std::time::Instant;
 
 use tempfile::TempDir;
 
+use crate::process::Process;
 use crate::stores::{START_MAX, TICK_MILLIS, host, java, next_port, zookeeper_mode};
 
 /// How many servers there are.
 pub const SERVERS: usize = 3;
-/// How many ticks a server goes on without a word from its leader: ten seconds, so that there is
-/// time to look at one that is cut off.
+/// How many ticks a server waits for a message from its leader: ten seconds, so that there is
+/// time to inspect one that is cut off.
 const PATIENCE_TICKS: u32 = 10_000 / TICK_MILLIS;
 
 /// The servers, killed when this is dropped.
@@ -25,7 +24,7 @@ struct Server {
     client: u16,
     /// For its followers, and for votes.
     peers: [u16; 2],
-    child: Option<Child>,
+    process: Option<Process>,
     dir: TempDir,
 }
 
@@ -36,7 +35,7 @@ impl Ensemble {
             host: host(),
             client: next_port(),
             peers: [next_port(), next_port()],
-            child: None,
+            process: None,
             dir: tempfile::tempdir().unwrap(),
         };
         Self {
@@ -56,9 +55,9 @@ impl Ensemble {
         format!("{host}:{client}")
     }
 
-    /// Starts all and waits until they serve. `road` gives the host and the two ports at which the
+    /// Starts all and waits until they serve. `route` returns the host and the two ports at which the
     /// first server finds the second one.
-    pub fn start(&mut self, road: impl Fn(usize, usize) -> (String, [u16; 2])) {
+    pub fn start(&mut self, route: impl Fn(usize, usize) -> (String, [u16; 2])) {
         for from in 0..SERVERS {
             let mut settings = format!(
                 "tickTime={TICK_MILLIS}\ninitLimit={PATIENCE_TICKS}\nsyncLimit={PATIENCE_TICKS}\n\
@@ -68,14 +67,14 @@ impl Ensemble {
             );
             for to in 0..SERVERS {
                 let own = || (self.servers[to].host.clone(), self.servers[to].peers);
-                let (host, [peers, votes]) = if to == from { own() } else { road(from, to) };
+                let (host, [peers, votes]) = if to == from { own() } else { route(from, to) };
                 writeln!(settings, "server.{}={host}:{peers}:{votes}", to + 1).unwrap();
             }
             self.servers[from].start(from + 1, &settings);
         }
         let deadline = Instant::now() + START_MAX;
         while !(0..SERVERS).all(|server| zookeeper_mode(&self.addr(server)).is_some()) {
-            assert!(Instant::now() < deadline, "{}", self.servers[0].log());
+            assert!(Instant::now() < deadline, "ZooKeeper does not start");
             std::thread::sleep(std::time::Duration::from_millis(20));
         }
     }
@@ -96,27 +95,8 @@ impl Server {
         std::fs::create_dir(dir.join("data")).unwrap();
         std::fs::write(dir.join("data/myid"), id.to_string()).unwrap();
         std::fs::write(dir.join("zoo.cfg"), settings).unwrap();
-        let log = File::create(dir.join("log")).unwrap();
-        let child = java("org.apache.zookeeper.server.quorum.QuorumPeerMain")
-            .current_dir(dir)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().unwrap())
-            .stderr(log)
-            .spawn()
-            .unwrap();
-        self.child = Some(child);
-    }
-
-    fn log(&self) -> String {
-        std::fs::read_to_string(self.dir.path().join("log")).unwrap_or_default()
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        let mut command = java("org.apache.zookeeper.server.quorum.QuorumPeerMain");
+        command.current_dir(dir);
+        self.process = Some(Process::start(command, &dir.join("log")));
     }
 }

@@ -1,131 +1,20 @@
-//! Processes that end with the test.
+//! Processes that end with the test, their ports, and where their programs are.
 
 use std::fs::File;
 use std::net::TcpListener;
-use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
 
+pub use codis_cluster::probe::Probe;
+pub use codis_cluster::process::{Process, Signal, signal};
+pub use codis_cluster::spec::Spec;
+use codis_core::addr::Addr;
 use rustix::fs::{FlockOperation, flock};
-pub use rustix::process::Signal;
-use rustix::process::{Pid, WaitId, WaitIdOptions, getuid, kill_process, waitid};
+use rustix::process::getuid;
 
-use crate::wait::WAIT_MAX;
-
-const POLL: Duration = Duration::from_millis(10);
-/// Lines of a log that are shown when a test fails.
-const SHOWN_MAX: usize = 150;
-
-/// A child process, killed when dropped.
-pub struct Process {
-    child: Child,
-    log: PathBuf,
-    /// The log stays readable when its directory is dropped first.
-    file: File,
-}
-
-impl Process {
-    pub fn start(mut command: Command, log: &Path) -> Self {
-        let file = File::options().create(true).append(true).open(log).unwrap();
-        command
-            .stdin(Stdio::null())
-            .stdout(file.try_clone().unwrap())
-            .stderr(file);
-        let shown = format!("{command:?}");
-        let child = command
-            .spawn()
-            .unwrap_or_else(|error| panic!("start {shown}: {error}"));
-        Self {
-            child,
-            log: log.to_owned(),
-            file: File::open(log).unwrap(),
-        }
-    }
-
-    pub fn signal(&self, signal: Signal) {
-        self::signal(&self.child, signal);
-    }
-
-    pub fn pid(&self) -> u32 {
-        self.child.id()
-    }
-
-    /// Kills it as a power cut would.
-    pub fn kill(&mut self) {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
-    }
-
-    /// How it ended, if it has.
-    pub fn status(&mut self) -> Option<ExitStatus> {
-        self.child.try_wait().unwrap()
-    }
-
-    /// Waits for its end.
-    pub async fn ended(&mut self) -> ExitStatus {
-        let begun = Instant::now();
-        loop {
-            if let Some(status) = self.status() {
-                return status;
-            }
-            assert!(begun.elapsed() < WAIT_MAX, "it goes on:\n{}", self.log());
-            tokio::time::sleep(POLL).await;
-        }
-    }
-
-    /// The same for a test that is not async.
-    pub fn wait(&mut self) -> ExitStatus {
-        let begun = Instant::now();
-        loop {
-            if let Some(status) = self.status() {
-                return status;
-            }
-            assert!(begun.elapsed() < WAIT_MAX, "it goes on:\n{}", self.log());
-            std::thread::sleep(POLL);
-        }
-    }
-
-    /// SIGTERM, and how it ended.
-    pub fn stop(&mut self) -> ExitStatus {
-        self.signal(Signal::TERM);
-        self.wait()
-    }
-
-    /// What it wrote.
-    pub fn log(&self) -> String {
-        let log = std::fs::read(format!("/proc/self/fd/{}", self.file.as_raw_fd()));
-        let log = log.unwrap_or_default();
-        String::from_utf8_lossy(&log).into_owned()
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-        if std::thread::panicking() {
-            let log = self.log();
-            let tail: Vec<&str> = log.lines().rev().take(SHOWN_MAX).collect();
-            let tail: Vec<&str> = tail.into_iter().rev().collect();
-            eprintln!("---- {}\n{}", self.log.display(), tail.join("\n"));
-        }
-    }
-}
-
-/// Sends a signal to a child of this process. After SIGSTOP it returns when the child stands: a
-/// thread of it may go on for a moment after the signal was sent, and serve a call that the test
-/// believes to wait.
-pub fn signal(child: &Child, signal: Signal) {
-    let pid = Pid::from_child(child);
-    kill_process(pid, signal).unwrap();
-    if signal == Signal::STOP {
-        // Reported once all threads stand; nothing is reaped.
-        let seen = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
-        waitid(WaitId::Pid(pid), seen).unwrap();
-    }
+/// The address of `port` on 127.0.0.1.
+pub fn local(port: u16) -> Addr {
+    Addr::new("127.0.0.1", port)
 }
 
 /// A port of this host that no process listens on.
@@ -138,9 +27,8 @@ pub fn free_port() -> u16 {
     }
 }
 
-/// Test processes run side by side, and what a port is for binds it later. So they share a counter,
-/// and none gets a port that another one has just got. Higher ports are those that the kernel picks
-/// for connections.
+/// Test processes run in parallel and bind their ports only later, so they share a counter. The
+/// range ends below the ports that the kernel picks for connections.
 fn next_port() -> u16 {
     const PORTS: std::ops::Range<u16> = 10_000..32_000;
     let counter = format!("/tmp/codis-test-ports-{}", getuid().as_raw());
@@ -166,7 +54,7 @@ pub fn fetched(path: &str) -> PathBuf {
     test.ancestors().nth(3).unwrap().join(path)
 }
 
-/// The server of another version that `scripts/peers` fetched. Without it the test says so loudly.
+/// The server of another version that `scripts/peers` fetched. Prints a warning if it is missing.
 pub fn peer(name: &str) -> Option<PathBuf> {
     let found = fetched("peers").join(name).join("server").canonicalize();
     if found.is_err() {

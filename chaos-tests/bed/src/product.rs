@@ -4,11 +4,12 @@
 mod asking;
 mod findings;
 mod leading;
+mod specs;
 mod variants;
 
 pub use crate::dark::{Hang, Net, Remote, Shim};
 pub use crate::http::{Answer, call, call_with, figure};
-pub use crate::process::{Process, free_port, neighbour, peer};
+pub use crate::process::{Probe, Process, Spec, free_port, neighbour, peer};
 pub use crate::redis::call as redis_call;
 pub use crate::wait::{until, until_within};
 pub use leading::{leads, until_leads, who};
@@ -24,8 +25,8 @@ use tempfile::TempDir;
 /// The product of all tests.
 pub const PRODUCT: &str = "demo";
 
-/// After how much silence sentinels take a server for dead, in milliseconds. A busy machine may be
-/// silent for a while, and nobody may be failed over for that.
+/// `down-after` of the sentinels, in milliseconds: long enough that a busy machine does not cause a
+/// failover.
 pub const DOWN_AFTER_MILLIS: u32 = 3000;
 
 /// A directory for everything that a test starts.
@@ -86,70 +87,40 @@ impl Bed {
 
     /// A dashboard that may have to wait for its lock.
     pub fn dashboard_offline(&self, ip: &str, port: u16, flags: &[&str]) -> Dashboard {
-        let store = self.path("store");
-        let store = format!(
-            "coordinator_name = \"filesystem\"\ncoordinator_addr = \"{}\"\n",
-            store.display()
-        );
-        self.dashboard_on(ip, port, &store, flags)
+        let spec = self.usual_dashboard(ip, port).lines(&self.settings);
+        Dashboard::launch(&spec.args(flags), &self.product)
     }
 
-    /// A dashboard with these settings, which say where its records are.
+    /// A dashboard with these lines in its file, which name its coordinator.
     pub fn dashboard_on(&self, ip: &str, port: u16, lines: &str, flags: &[&str]) -> Dashboard {
-        let config = self.path(&format!("dashboard-{port}.toml"));
-        let text = format!(
-            "{lines}product_name = \"{}\"\n\
-             admin_addr = \"{ip}:{port}\"\n\
-             sentinel_down_after = \"{DOWN_AFTER_MILLIS}ms\"\n\
-             sentinel_failover_timeout = \"10s\"\n{}",
-            self.product, self.settings
-        );
-        std::fs::write(&config, text).unwrap();
-        let mut command = std::process::Command::new(neighbour("codis-dashboard"));
-        command.arg("-c").arg(config).args(flags);
-        // Where the tests of crashes say what goes wrong; see `codis_runtime::fault`.
-        command.env("CODIS_FAULT_POINTS", self.fault(port));
-        let log = self.path(&format!("dashboard-{port}.log"));
-        Dashboard {
-            process: Process::start(command, &log),
-            addr: format!("{ip}:{port}"),
-            port,
-            product: self.product.clone(),
-        }
+        let spec = self
+            .usual_dashboard(ip, port)
+            .unset("coordinator_name")
+            .unset("coordinator_addr")
+            .lines(lines)
+            .lines(&self.settings);
+        Dashboard::launch(&spec.args(flags), &self.product)
     }
 
-    /// The file that says what goes wrong in the dashboard on `port`, and in no other.
+    fn usual_dashboard(&self, ip: &str, port: u16) -> Spec {
+        self.dashboard_spec(ip, port)
+            .set("sentinel_down_after", format!("{DOWN_AFTER_MILLIS}ms"))
+            .set("sentinel_failover_timeout", "10s")
+            .env("CODIS_FAULT_POINTS", self.fault(port).display())
+    }
+
+    /// The file that injects faults into the dashboard on `port`; see `codis_runtime::fault`.
     pub fn fault(&self, port: u16) -> PathBuf {
         self.path(&format!("fault-{port}"))
     }
 
     /// A real Redis server, answering.
     pub async fn redis(&self) -> Redis {
-        let port = free_port();
-        let dir = self.path(&format!("redis-{port}"));
-        std::fs::create_dir_all(&dir).unwrap();
-        let text = format!(
-            "bind 127.0.0.1\nport {port}\ndir {}\nsave \"\"\nappendonly no\n\
-             repl-diskless-sync-delay 0\n\
-             repl-ping-replica-period 1\n",
-            dir.display()
-        );
-        std::fs::write(dir.join("redis.conf"), text).unwrap();
-        let mut command = std::process::Command::new("redis-server");
-        command.arg(dir.join("redis.conf"));
-        let redis = Redis {
-            process: Process::start(command, &dir.join("log")),
-            addr: format!("127.0.0.1:{port}"),
-        };
-        until(
-            "redis-server answers (is it installed? scripts/setup)",
-            async || redis.call(&["PING"]).await.is_ok(),
-        )
-        .await;
-        redis
+        let spec = self.redis_spec(free_port()).sync_at_once();
+        Redis::up(&spec.set("repl-ping-replica-period", 1)).await
     }
 
-    /// A master with replicas that are in step.
+    /// A master with replicas that are in sync.
     pub async fn replicated(&self, replicas: usize) -> Vec<Redis> {
         let mut servers = vec![self.redis().await];
         for _ in 0..replicas {
@@ -159,7 +130,7 @@ impl Bed {
             servers.push(replica);
         }
         for replica in &servers[1..] {
-            until("replica is in step", async || {
+            until("replica is in sync", async || {
                 replica.info("master_link_status").await.as_deref() == Some("up")
             })
             .await;
@@ -169,27 +140,7 @@ impl Bed {
 
     /// A sentinel from `binary`, `codis-sentinel` or `redis-sentinel`.
     pub async fn sentinel(&self, binary: &Path) -> Redis {
-        let port = free_port();
-        let dir = self.path(&format!("sentinel-{port}"));
-        std::fs::create_dir_all(&dir).unwrap();
-        let config = dir.join("sentinel.conf");
-        let text = format!(
-            "bind 127.0.0.1\nport {port}\ndir {}\nprotected-mode no\n",
-            dir.display()
-        );
-        std::fs::write(&config, text).unwrap();
-        let mut command = std::process::Command::new(binary);
-        command.arg(config).current_dir(&dir);
-        let addr = format!("127.0.0.1:{port}");
-        let sentinel = Redis {
-            process: Process::start(command, &dir.join("log")),
-            addr,
-        };
-        until("sentinel answers", async || {
-            sentinel.call(&["PING"]).await.is_ok()
-        })
-        .await;
-        sentinel
+        Redis::up(&self.sentinel_spec(binary, free_port())).await
     }
 
     /// Three sentinels from `binary` that know each other, and in group 1 so many replicas.
@@ -208,7 +159,7 @@ impl Bed {
             let has = |fields: &MasterFields, name: &str, value: &str| {
                 fields.get(name).is_some_and(|held| held == value)
             };
-            let in_step = |stats: &SentinelStats| {
+            let in_sync = |stats: &SentinelStats| {
                 !stats.sentinel.is_empty()
                     && stats.sentinel.iter().all(|(name, monitored)| {
                         let slaves = &monitored.slaves;
@@ -219,13 +170,13 @@ impl Bed {
             };
             !section.model.out_of_sync
                 && section.stats.len() == 3
-                && section.stats.values().all(in_step)
+                && section.stats.values().all(in_sync)
         })
         .await;
         sentinels
     }
 
-    /// A real proxy; gives its admin address and its client address.
+    /// A real proxy; returns its admin address and its client address.
     pub async fn proxy(&self) -> (Process, String, String) {
         let (admin, data) = (free_port(), free_port());
         let process = self.proxy_at(admin, data, &[]).await;
@@ -238,25 +189,8 @@ impl Bed {
 
     /// A real proxy on these ports, answering.
     pub async fn proxy_at(&self, admin: u16, data: u16, flags: &[&str]) -> Process {
-        let config = self.path(&format!("proxy-{admin}.toml"));
-        let text = format!(
-            "product_name = \"{}\"\nadmin_addr = \"127.0.0.1:{admin}\"\n\
-             proto_type = \"tcp4\"\n\
-             proxy_addr = \"127.0.0.1:{data}\"\n\
-             slot_wait_timeout = \"60s\"\n{}",
-            self.product, self.proxy_settings
-        );
-        std::fs::write(&config, text).unwrap();
-        let mut command = std::process::Command::new(neighbour("codis-proxy"));
-        command.arg("-c").arg(config).args(flags);
-        let process = Process::start(command, &self.path(&format!("proxy-{admin}.log")));
-        let addr = format!("127.0.0.1:{admin}");
-        until("proxy answers", async || {
-            let answer = call(&addr, "GET", "/api/proxy/model", "").await;
-            answer.is_ok_and(|answer| answer.status == 200)
-        })
-        .await;
-        process
+        let spec = self.proxy_spec(admin, data).args(flags);
+        spec.set("slot_wait_timeout", "60s").up().await
     }
 }
 
@@ -266,20 +200,31 @@ pub struct Dashboard {
     pub addr: String,
     pub port: u16,
     pub product: String,
+    probe: Probe,
 }
 
 impl Dashboard {
+    /// Starts a dashboard of `product`, and does not wait for it.
+    pub fn launch(spec: &Spec, product: &str) -> Self {
+        let addr = spec.probe().addr().to_owned();
+        Self {
+            process: spec.launch(),
+            port: port_of(&addr),
+            addr,
+            product: product.to_owned(),
+            probe: spec.probe().clone(),
+        }
+    }
+
     /// Waits until it has its records.
     pub async fn online(&self) {
         until("dashboard is online", async || {
-            call(&self.addr, "GET", "/ready", "")
-                .await
-                .is_ok_and(|answer| answer.status == 200)
+            self.probe.check().await.is_ok()
         })
         .await;
     }
 
-    /// A change that must be refused; gives the cause.
+    /// A change that must be refused; returns the cause.
     pub async fn refused(&self, path: &str) -> String {
         let answer = self.try_put(path, "").await;
         assert_eq!(answer.status, 800, "{path}: {}", answer.body);
@@ -298,8 +243,8 @@ impl Dashboard {
     /// The newest entries of one kind in the audit log, the oldest of them first.
     pub async fn audit(&self, kind: &str) -> Vec<serde_json::Value> {
         let path = format!("/api/topom/audit/{}/1000", xauth::dashboard(&self.product));
-        let told = self.get(&path).await;
-        let entries = told.as_array().unwrap().iter();
+        let log = self.get(&path).await;
+        let entries = log.as_array().unwrap().iter();
         entries
             .filter(|entry| entry["kind"] == kind)
             .cloned()
@@ -334,17 +279,21 @@ impl Dashboard {
         }
     }
 
-    /// Gives a range of slots to a group, or tries.
+    /// Tries to assign a range of slots to a group.
     pub async fn assign(&self, slots: std::ops::RangeInclusive<u16>, group: u32) -> Answer {
         self.try_put("slots/assign/X", &mappings(slots, group))
             .await
     }
 }
 
-/// The body of a call that gives slots to a group.
+/// The body of a call that assigns slots to a group.
 fn mappings(slots: std::ops::RangeInclusive<u16>, group: u32) -> String {
     let slots = slots.map(|id| serde_json::json!({ "id": id, "group_id": group }));
     serde_json::Value::Array(slots.collect()).to_string()
+}
+
+fn port_of(addr: &str) -> u16 {
+    addr.rsplit(':').next().unwrap().parse().unwrap()
 }
 
 fn secret(product: &str, path: &str) -> String {
@@ -361,6 +310,24 @@ pub struct Redis {
 }
 
 impl Redis {
+    /// Starts a server or sentinel, and waits until it replies.
+    pub async fn up(spec: &Spec) -> Self {
+        Self {
+            process: spec.up().await,
+            addr: spec.probe().addr().to_owned(),
+        }
+    }
+
+    pub fn port(&self) -> u16 {
+        port_of(&self.addr)
+    }
+
+    /// Whether it replicates `master` over a link that is up.
+    pub async fn follows(&self, master: &Self) -> bool {
+        self.info("master_port").await == Some(master.port().to_string())
+            && self.info("master_link_status").await.as_deref() == Some("up")
+    }
+
     pub async fn call(&self, words: &[&str]) -> redis::RedisResult<redis::Value> {
         redis_call(&self.addr, words).await
     }

@@ -2,15 +2,14 @@
 //!
 //! Servers listen on a loopback address that is this process's own, on ports that no package uses.
 
-use std::fs::File;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::process::Signal;
+use crate::process::{Process, Signal};
 use tempfile::TempDir;
 
 /// How long a server may take to start on a busy machine.
@@ -48,7 +47,7 @@ pub struct Store {
     /// More arguments of etcd.
     args: Vec<String>,
     scheme: &'static str,
-    child: Option<Child>,
+    process: Option<Process>,
     dir: TempDir,
 }
 
@@ -74,7 +73,7 @@ impl Store {
             peer_port: next_port(),
             args: Vec::new(),
             scheme: "http",
-            child: None,
+            process: None,
             dir: tempfile::tempdir().unwrap(),
         }
     }
@@ -84,8 +83,8 @@ impl Store {
         format!("http://{}:{}", self.host, self.peer_port)
     }
 
-    /// Starts a planned server of etcd as the second one of the cluster of `first`, which has been
-    /// told of it.
+    /// Starts a planned server of etcd as the second one of the cluster of `first`, which already
+    /// lists it as a member.
     pub fn join(&mut self, first: &Self) {
         let both = format!("t={},second={}", first.peer_url(), self.peer_url());
         self.args = vec![
@@ -116,51 +115,37 @@ impl Store {
 
     /// Kills the server as `kill -9` does; its data stays.
     pub fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        self.process = None;
     }
 
     pub fn signal(&self, signal: Signal) {
-        crate::process::signal(self.child.as_ref().unwrap(), signal);
+        self.process.as_ref().unwrap().signal(signal);
     }
 
-    /// Starts the server again, with the same address and data.
+    /// Restarts the server with the same address and data.
     pub fn restart(&mut self) {
         self.kill();
-        let log = File::create(self.dir.path().join("log")).unwrap();
         let mut command = match self.kind {
             Kind::Etcd => self.etcd(),
             Kind::ZooKeeper => self.zookeeper(),
         };
-        let child = command
-            .current_dir(self.dir.path())
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().unwrap())
-            .stderr(log)
-            .spawn()
-            .unwrap_or_else(|error| panic!("{:?}: {error} (scripts/setup)", self.kind));
-        self.child = Some(child);
+        command.current_dir(self.dir.path());
+        let mut process = Process::start(command, &self.dir.path().join("log"));
         let deadline = Instant::now() + START_MAX;
         while !self.is_serving() {
-            let ended = self.child.as_mut().unwrap().try_wait().unwrap();
-            let late = Instant::now() > deadline;
-            assert!(ended.is_none() && !late, "{:?}: {}", self.kind, self.log());
+            let is_starting = process.status().is_none() && Instant::now() <= deadline;
+            assert!(is_starting, "{:?} does not start", self.kind);
             std::thread::sleep(Duration::from_millis(20));
         }
+        self.process = Some(process);
     }
 
-    /// ZooKeeper listens before it serves, and says which by a word of four letters.
+    /// ZooKeeper listens before it serves; its command `srvr` shows the difference.
     fn is_serving(&self) -> bool {
         match self.kind {
             Kind::Etcd => TcpStream::connect(self.addr()).is_ok(),
             Kind::ZooKeeper => zookeeper_mode(&self.addr()).is_some(),
         }
-    }
-
-    fn log(&self) -> String {
-        std::fs::read_to_string(self.dir.path().join("log")).unwrap_or_default()
     }
 
     fn etcd(&self) -> Command {
@@ -211,22 +196,16 @@ pub(crate) fn java(main: &str) -> Command {
     command
 }
 
-/// Whether the server at `addr` is `standalone`, `leader` or `follower`; nothing when it does not
+/// Whether the server at `addr` is `standalone`, `leader` or `follower`; `None` if it does not
 /// serve.
 pub(crate) fn zookeeper_mode(addr: &str) -> Option<String> {
     let mut stream = TcpStream::connect(addr).ok()?;
-    // A server that is still starting may take the word and say nothing.
+    // A server that is still starting may accept the command and never reply.
     let limit = Some(Duration::from_secs(1));
     stream.set_read_timeout(limit).unwrap();
-    let mut told = String::new();
+    let mut reply = String::new();
     stream.write_all(b"srvr").ok()?;
-    stream.read_to_string(&mut told).ok()?;
-    let mode = told.lines().find_map(|line| line.strip_prefix("Mode: "))?;
+    stream.read_to_string(&mut reply).ok()?;
+    let mode = reply.lines().find_map(|line| line.strip_prefix("Mode: "))?;
     Some(mode.trim().to_owned())
-}
-
-impl Drop for Store {
-    fn drop(&mut self) {
-        self.kill();
-    }
 }

@@ -3,14 +3,14 @@
 use std::future::Future;
 use std::time::{Duration, Instant};
 
-/// How long a condition may take to come true on a busy machine, when time is not what is tested.
-pub const WAIT_MAX: Duration = Duration::from_secs(150);
-/// How long to wait between two looks, at least and at most. A look that costs time, such as one at
-/// the whole state of a dashboard, is repeated less often: it takes processors from what is tested.
+pub use codis_cluster::testing::WAIT_MAX;
+
+/// The shortest and longest pause between two checks. An expensive check, such as reading the whole
+/// state of a dashboard, is repeated less often: it takes CPU time from what is tested.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 
-/// Waits for a condition; gives how long that took.
+/// Waits for a condition; returns how long that took.
 pub async fn until(what: &str, condition: impl AsyncFnMut() -> bool) -> Duration {
     until_within(WAIT_MAX, what, condition).await
 }
@@ -23,17 +23,17 @@ pub async fn until_within(
 ) -> Duration {
     let begun = Instant::now();
     loop {
-        let look = Instant::now();
+        let check = Instant::now();
         if condition().await {
             return begun.elapsed();
         }
         assert!(begun.elapsed() < limit, "not within {limit:?}: {what}");
-        let pause = (look.elapsed() * 4).clamp(PAUSE_MIN, PAUSE_MAX);
+        let pause = (check.elapsed() * 4).clamp(PAUSE_MIN, PAUSE_MAX);
         tokio::time::sleep(pause).await;
     }
 }
 
-/// Waits until `condition` gives a value.
+/// Waits until `condition` returns a value.
 pub async fn eventually<T, F: Future<Output = Option<T>>>(
     what: &str,
     mut condition: impl FnMut() -> F,

@@ -123,8 +123,7 @@ async fn proxies_confirm_writes_as_the_product_says() {
     let path = format!("proxy/create/X/{}", original.addr);
     dashboard.put(&path).await;
     assert!(original.started(), "although it does not know the setting");
-    let log = bed.path(&format!("dashboard-{}.log", dashboard.port));
-    let log = std::fs::read_to_string(log).unwrap();
+    let log = dashboard.process.log();
     assert!(log.contains("does not take over proxy_write_ack"), "{log}");
     dashboard.process.kill();
     let _dashboard = bed.dashboard_with("proxy_write_ack = 2").await;

@@ -1,96 +1,48 @@
 //! Servers, sentinels and dashboards that differ from the usual ones.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use super::{Bed, DOWN_AFTER_MILLIS, Dashboard, PRODUCT, Process, Redis, free_port, until};
+use super::{Bed, Dashboard, PRODUCT, Probe, Redis, free_port, neighbour};
 
 impl Bed {
-    /// A Redis server with these lines in its file, answering anything at all.
+    /// A Redis server with these lines in its file.
     pub async fn redis_with(&self, lines: &str) -> Redis {
-        let port = free_port();
-        let dir = self.path(&format!("redis-{port}"));
-        std::fs::create_dir_all(&dir).unwrap();
-        let text = format!(
-            "bind 127.0.0.1\nport {port}\ndir {}\nsave \"\"\nappendonly no\n{lines}",
-            dir.display()
-        );
-        std::fs::write(dir.join("redis.conf"), text).unwrap();
-        let mut command = Command::new("redis-server");
-        command.arg(dir.join("redis.conf"));
-        self.answering(command, port).await
+        Redis::up(&self.redis_spec(free_port()).lines(lines)).await
     }
 
     /// A Redis server that has no config file.
     pub async fn redis_without_file(&self, flags: &str) -> Redis {
-        let port = free_port();
-        let mut command = Command::new("redis-server");
-        command
-            .current_dir(self.path(""))
-            .args(["--port", &port.to_string(), "--save", ""])
-            .args(flags.split_whitespace());
-        self.answering(command, port).await
+        let spec = self.redis_spec(free_port()).without_file();
+        Redis::up(&spec.args(flags.split_whitespace())).await
     }
 
-    async fn answering(&self, command: Command, port: u16) -> Redis {
-        let redis = Redis {
-            process: Process::start(command, &self.path(&format!("redis-{port}.log"))),
-            addr: format!("127.0.0.1:{port}"),
-        };
-        until("redis-server answers", async || {
-            match redis.call(&["PING"]).await {
-                Ok(_) => true,
-                Err(error) => error.code() == Some("NOAUTH"),
-            }
-        })
-        .await;
-        redis
-    }
-
-    /// Starts a server of [`Bed::redis`] that was killed, with its file as it left it.
+    /// Restarts a server that was killed, on the files that it left.
     pub async fn redis_again(&self, redis: &mut Redis) {
-        let dir = self.redis_dir(redis);
-        let mut command = Command::new("redis-server");
-        command.arg(dir.join("redis.conf"));
-        redis.process = Process::start(command, &dir.join("log"));
-        until("redis-server answers again", async || {
-            redis.call(&["PING"]).await.is_ok()
-        })
-        .await;
+        redis.process.restart().unwrap();
+        redis.process.ready(&Probe::ping(&redis.addr)).await;
     }
 
-    /// Where a server of [`Bed::redis`] keeps its files.
+    /// Where a server keeps its files.
     pub fn redis_dir(&self, redis: &Redis) -> PathBuf {
-        let port = redis.addr.rsplit(':').next().unwrap();
-        self.path(&format!("redis-{port}"))
+        self.path(&format!("redis-{}", redis.port()))
     }
 
-    /// Starts a sentinel that was killed, with an empty file.
+    /// A sentinel of ours that requires `password`.
+    pub async fn sentinel_with_password(&self, password: &str) -> Redis {
+        let spec = self.sentinel_spec(&neighbour("codis-sentinel"), free_port());
+        Redis::up(&spec.set("requirepass", password)).await
+    }
+
+    /// Restarts a sentinel that was killed, without its state.
     pub async fn restart_sentinel(&self, sentinel: &mut Redis, binary: &Path) {
-        let port = sentinel.addr.rsplit(':').next().unwrap();
-        let dir = self.path(&format!("sentinel-{port}"));
-        std::fs::remove_dir_all(&dir).unwrap();
-        std::fs::create_dir_all(&dir).unwrap();
-        let config = dir.join("sentinel.conf");
-        let text = format!(
-            "bind 127.0.0.1\nport {port}\ndir {}\nprotected-mode no\n",
-            dir.display()
-        );
-        std::fs::write(&config, text).unwrap();
+        std::fs::remove_dir_all(self.path(&format!("sentinel-{}", sentinel.port()))).unwrap();
         self.sentinel_again(sentinel, binary).await;
     }
 
-    /// Starts a sentinel that was killed, with its file as it left it.
+    /// Restarts a sentinel that was killed, on the files that it left.
     pub async fn sentinel_again(&self, sentinel: &mut Redis, binary: &Path) {
-        let port = sentinel.addr.rsplit(':').next().unwrap();
-        let dir = self.path(&format!("sentinel-{port}"));
-        let mut command = Command::new(binary);
-        command.arg(dir.join("sentinel.conf")).current_dir(&dir);
-        sentinel.process = Process::start(command, &dir.join("log"));
-        until("sentinel answers again", async || {
-            sentinel.call(&["PING"]).await.is_ok()
-        })
-        .await;
+        let spec = self.sentinel_spec(binary, sentinel.port());
+        sentinel.process = spec.keep_config().up().await;
     }
 
     /// A dashboard with these settings besides the usual ones, online.
@@ -104,25 +56,9 @@ impl Bed {
     }
 
     async fn dashboard_as(&self, product: &str, settings: &str) -> Dashboard {
-        let port = free_port();
-        let config = self.path(&format!("dashboard-{port}.toml"));
-        let text = format!(
-            "coordinator_name = \"filesystem\"\ncoordinator_addr = \"{}\"\n\
-             product_name = \"{product}\"\nadmin_addr = \"127.0.0.1:{port}\"\n\
-             sentinel_down_after = \"{DOWN_AFTER_MILLIS}ms\"\n\
-             sentinel_failover_timeout = \"10s\"\n{settings}",
-            self.path("store").display()
-        );
-        std::fs::write(&config, text).unwrap();
-        let mut command = Command::new(super::neighbour("codis-dashboard"));
-        command.arg("-c").arg(config);
-        let log = self.path(&format!("dashboard-{port}.log"));
-        let dashboard = Dashboard {
-            process: Process::start(command, &log),
-            addr: format!("127.0.0.1:{port}"),
-            port,
-            product: product.to_owned(),
-        };
+        let spec = self.usual_dashboard("127.0.0.1", free_port());
+        let spec = spec.set("product_name", product).lines(settings);
+        let dashboard = Dashboard::launch(&spec, product);
         dashboard.online().await;
         dashboard
     }
