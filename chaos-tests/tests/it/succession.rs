@@ -1,95 +1,55 @@
-//! One group whose masters are replaced by everybody in turn: an operator, our sentinels, stock
+//! One group whose masters are replaced by each decider in turn: an operator, our sentinels, stock
 //! ones, codis-ha. After each change of who decides, the master is killed, and a client that
-//! writes through the proxy goes on within seconds.
+//! writes through the proxy continues within seconds.
 
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use codis_bed::process::{Process, free_port, neighbour};
+use codis_bed::process::{Process, free_port, local, neighbour};
+use codis_bed::product::{Bed, Redis};
 use codis_bed::{http, redis as bed_redis, wait};
 use codis_core::api::Stats;
-use tempfile::TempDir;
 
-const PRODUCT: &str = "mixed";
 const DOWN_AFTER: Duration = Duration::from_secs(2);
 /// How long clients may wait for a new master: the time until it counts as down, an election, and
 /// what a busy machine adds. Stock sentinels ask once a second and wait at random; codis-ha looks
 /// once a second and wants three failed polls.
 const FOLLOWED_MAX: Duration = Duration::from_secs(45);
 
-struct Server {
-    addr: String,
-    process: Process,
-}
-
 struct Cluster {
-    dir: TempDir,
-    servers: Vec<Server>,
+    servers: Vec<Redis>,
     admin: String,
     proxy: String,
-    /// Dashboard, proxy and whoever decides now.
+    /// The dashboard, the proxy, and codis-ha while it decides.
     running: Vec<Process>,
-}
-
-fn local() -> String {
-    format!("127.0.0.1:{}", free_port())
+    bed: Bed,
 }
 
 fn port(addr: &str) -> &str {
     addr.rsplit(':').next().unwrap()
 }
 
-fn server(addr: &str, dir: &Path) -> Process {
-    let folder = dir.join(port(addr));
-    std::fs::create_dir_all(&folder).unwrap();
-    let mut command = Command::new("redis-server");
-    command.args([
-        "--port",
-        port(addr),
-        "--bind",
-        "127.0.0.1",
-        "--appendonly",
-        "yes",
-    ]);
-    command
-        .args(["--repl-diskless-sync-delay", "0"])
-        .current_dir(&folder);
-    Process::start(command, &folder.join("log"))
-}
-
 impl Cluster {
     async fn start() -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let (admin, proxy, proxy_admin) = (local(), local(), local());
-        let settings = format!(
-            "coordinator_name = \"filesystem\"\ncoordinator_addr = \"{}\"\n\
-             product_name = \"{PRODUCT}\"\nadmin_addr = \"{admin}\"\n\
-             sentinel_down_after = \"{}s\"\nsentinel_failover_timeout = \"10s\"\n",
-            dir.path().join("records").display(),
-            DOWN_AFTER.as_secs(),
-        );
-        std::fs::write(dir.path().join("dashboard.toml"), settings).unwrap();
-        let settings = format!(
-            "product_name = \"{PRODUCT}\"\nproxy_addr = \"{proxy}\"\n\
-             admin_addr = \"{proxy_admin}\"\n"
-        );
-        std::fs::write(dir.path().join("proxy.toml"), settings).unwrap();
+        let bed = Bed::new();
+        let [admin, proxy, proxy_admin] = [free_port(), free_port(), free_port()];
+        let dashboard = bed
+            .dashboard_spec("127.0.0.1", admin)
+            .set_duration("sentinel_down_after", DOWN_AFTER)
+            .set("sentinel_failover_timeout", "10s");
+        let running = vec![
+            dashboard.up().await,
+            bed.proxy_spec(proxy_admin, proxy).up().await,
+        ];
         let mut cluster = Self {
-            dir,
             servers: Vec::new(),
-            admin,
-            proxy,
-            running: Vec::new(),
+            admin: local(admin).to_string(),
+            proxy: local(proxy).to_string(),
+            running,
+            bed,
         };
-        cluster.run("codis-dashboard", &["-c", "dashboard.toml"]);
-        cluster.run("codis-proxy", &["-c", "proxy.toml"]);
-        wait::until("the dashboard leads", async || {
-            let answer = http::call(&cluster.admin, "GET", "/ready", "").await;
-            answer.is_ok_and(|answer| answer.status == 200)
-        })
-        .await;
-        cluster.fill(&proxy_admin).await;
+        cluster.fill(&local(proxy_admin).to_string()).await;
         cluster
     }
 
@@ -97,17 +57,16 @@ impl Cluster {
     async fn fill(&mut self, proxy_admin: &str) {
         self.admin(&["--create-group", "--gid=1"]);
         for _ in 0..3 {
-            let addr = local();
-            let process = server(&addr, self.dir.path());
-            wait::until("a server answers", async || {
-                bed_redis::call(&addr, &["PING"]).await.is_ok()
-            })
-            .await;
+            // Without a config file, a server restarts as a master.
+            let spec = self.bed.redis_spec(free_port()).without_file();
+            let spec = spec.unset("save").set("appendonly", "yes").sync_at_once();
+            let server = Redis::up(&spec).await;
+            let addr = &server.addr;
             self.admin(&["--group-add", "--gid=1", &format!("--addr={addr}")]);
             if !self.servers.is_empty() {
                 self.admin(&["--sync-action", "--create", &format!("--addr={addr}")]);
             }
-            self.servers.push(Server { addr, process });
+            self.servers.push(server);
         }
         self.admin(&[
             "--slots-assign",
@@ -122,8 +81,8 @@ impl Cluster {
 
     fn run(&mut self, program: &str, flags: &[&str]) {
         let mut command = Command::new(neighbour(program));
-        command.args(flags).current_dir(self.dir.path());
-        let log = self.dir.path().join(format!("{program}.log"));
+        command.args(flags);
+        let log = self.bed.path(&format!("{program}.log"));
         self.running.push(Process::start(command, &log));
     }
 
@@ -174,7 +133,7 @@ impl Cluster {
         written.is_ok()
     }
 
-    /// Kills the master, waits until a client can write again, and starts it anew.
+    /// Kills the master, waits until a client can write again, and restarts it.
     async fn survives(&mut self, who: &str) {
         let old = self.master().await;
         let index = self
@@ -191,26 +150,15 @@ impl Cluster {
             self.master().await != old
         })
         .await;
-        self.servers[index].process = server(&old, self.dir.path());
+        self.servers[index].process.restart().unwrap();
         self.all_follow().await;
     }
 
-    /// Three sentinels in place of whoever decided so far.
+    /// Three sentinels that take over the failovers.
     async fn sentinels(&mut self, program: &Path) -> Vec<(String, Process)> {
         let mut sentinels = Vec::new();
         for _ in 0..3 {
-            let addr = local();
-            let folder = self.dir.path().join(port(&addr));
-            std::fs::create_dir(&folder).unwrap();
-            let settings = format!("port {}\nbind 127.0.0.1\nprotected-mode no\n", port(&addr));
-            std::fs::write(folder.join("sentinel.conf"), settings).unwrap();
-            let mut command = Command::new(program);
-            command.arg("sentinel.conf").current_dir(&folder);
-            let process = Process::start(command, &folder.join("log"));
-            wait::until("a sentinel answers", async || {
-                bed_redis::call(&addr, &["PING"]).await.is_ok()
-            })
-            .await;
+            let Redis { addr, process } = self.bed.sentinel(program).await;
             self.admin(&["--sentinel-add", &format!("--addr={addr}")]);
             sentinels.push((addr, process));
         }

@@ -1,9 +1,9 @@
 //! The dashboard under test, as a process on a store of its own.
 
-use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use codis_bed::process::{Process, Spec, free_port, local};
 use codis_core::model::{Group, GroupServer, SlotMapping};
 use codis_core::{json, paths, xauth};
 use codis_runtime::http::Client;
@@ -17,7 +17,7 @@ pub const PRODUCT: &str = "scale";
 
 /// A running dashboard.
 pub struct Dashboard {
-    child: Child,
+    process: Process,
     addr: String,
     client: Client,
     _dir: tempfile::TempDir,
@@ -33,28 +33,14 @@ impl Dashboard {
         let dir = tempfile::tempdir()?;
         let store = dir.path().join("store").display().to_string();
         write(&store, scale, servers, proxies).await?;
-        let port = std::net::TcpListener::bind("127.0.0.1:0")?
-            .local_addr()?
-            .port();
-        let addr = format!("127.0.0.1:{port}");
-        let config = dir.path().join("dashboard.toml");
-        let text = format!(
-            "coordinator_name = \"filesystem\"\ncoordinator_addr = \"{store}\"\n\
-             product_name = \"{PRODUCT}\"\nadmin_addr = \"{addr}\"\n"
-        );
-        std::fs::write(&config, text)?;
-        let log = std::fs::File::create(dir.path().join("log"))?;
-        let child = Command::new(&scale.dashboard)
-            .arg("-c")
-            .arg(&config)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()
-            .context("start the dashboard")?;
+        let addr = local(free_port()).to_string();
+        let program = std::path::absolute(&scale.dashboard)?;
+        let process = Spec::dashboard(program, dir.path(), PRODUCT, &addr)
+            .coordinator("filesystem", store)
+            .launch();
         let limit = Duration::from_secs(30);
         let dashboard = Self {
-            child,
+            process,
             addr,
             client: Client::new(Duration::from_secs(1), limit),
             _dir: dir,
@@ -80,7 +66,7 @@ impl Dashboard {
 
     /// The processor time that it has used.
     pub fn cpu(&self) -> anyhow::Result<Duration> {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id()))?;
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.process.pid()))?;
         // Behind the name, which may hold anything, come the fields from the third on.
         let (_, fields) = stat.rsplit_once(") ").context("read /proc/PID/stat")?;
         let fields: Vec<&str> = fields.split(' ').collect();
@@ -92,21 +78,13 @@ impl Dashboard {
 
     /// The bytes of it that are in memory.
     pub fn resident(&self) -> anyhow::Result<u64> {
-        let statm = std::fs::read_to_string(format!("/proc/{}/statm", self.child.id()))?;
+        let statm = std::fs::read_to_string(format!("/proc/{}/statm", self.process.pid()))?;
         let pages: u64 = statm
             .split(' ')
             .nth(1)
             .context("read /proc/PID/statm")?
             .parse()?;
         Ok(pages * rustix::param::page_size() as u64)
-    }
-}
-
-impl Drop for Dashboard {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

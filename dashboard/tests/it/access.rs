@@ -31,18 +31,11 @@ async fn rebound(addr: &str, method: &str, path: &str, site: &str) -> u16 {
 }
 
 async fn fe(bed: &Bed, list: &Path, password: &str) -> (Process, String) {
-    let addr = format!("127.0.0.1:{}", free_port());
-    let mut command = Command::new(neighbour("codis-fe"));
-    command
-        .arg(format!("--listen={addr}"))
+    let spec = bed
+        .front_end_spec(free_port())
         .arg(format!("--dashboard-list={}", list.display()))
         .env("CODIS_ADMIN_AUTH", password);
-    let process = Process::start(command, &bed.path("fe.log"));
-    until("the front end answers", async || {
-        call(&addr, "GET", "/live", "").await.is_ok()
-    })
-    .await;
-    (process, addr)
+    (spec.up().await, spec.probe().addr().to_owned())
 }
 
 fn write_list(bed: &Bed, dashboard: &str) -> std::path::PathBuf {
@@ -150,16 +143,7 @@ async fn known(addr: &str, method: &str, path: &str) -> Answer {
 }
 
 fn proxy(bed: &Bed, admin: u16, data: u16, flag: &str) -> Process {
-    let config = bed.path("proxy.toml");
-    let text = format!(
-        "product_name = \"{PRODUCT}\"\nadmin_addr = \"127.0.0.1:{admin}\"\nproto_type = \"tcp4\"\n\
-         proxy_addr = \"127.0.0.1:{data}\"\n{}",
-        bed.proxy_settings
-    );
-    std::fs::write(&config, text).unwrap();
-    let mut command = Command::new(neighbour("codis-proxy"));
-    command.arg("-c").arg(config).arg(flag);
-    Process::start(command, &bed.path("proxy.log"))
+    bed.proxy_spec(admin, data).arg(flag).launch()
 }
 
 /// Runs the command line; gives what it said.

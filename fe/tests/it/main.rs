@@ -12,12 +12,11 @@ mod still;
 mod users;
 
 use std::path::Path;
-use std::process::Command;
 
 use codis_core::xauth;
 use serde_json::json;
 
-use codis_bed::product::{Answer, Bed, PRODUCT, Process, call, free_port, neighbour, until};
+use codis_bed::product::{Answer, Bed, PRODUCT, Process, call, free_port, until};
 use codis_bed::stores::{Kind, Store};
 
 /// A front end process.
@@ -29,17 +28,11 @@ struct Fe {
 impl Fe {
     /// A front end that answers.
     async fn start(bed: &Bed, flags: &[&str]) -> Self {
-        let port = free_port();
-        let addr = format!("127.0.0.1:{port}");
-        let mut command = Command::new(env!("CARGO_BIN_EXE_codis-fe"));
-        command.arg(format!("--listen={addr}")).args(flags);
-        let process = Process::start(command, &bed.path(&format!("fe-{port}.log")));
-        let fe = Self { process, addr };
-        until("the front end answers", async || {
-            call(&fe.addr, "GET", "/live", "").await.is_ok()
-        })
-        .await;
-        fe
+        let spec = bed.front_end_spec(free_port()).args(flags);
+        Self {
+            process: spec.up().await,
+            addr: spec.probe().addr().to_owned(),
+        }
     }
 
     /// One that reads its products from `file`.
@@ -138,17 +131,8 @@ async fn a_list_that_cannot_be_read_keeps_the_last_one() {
 async fn on_a_coordinator(bed: &Bed, store: (&str, &str), flags: &[&str]) {
     let fe = Fe::start(bed, flags).await;
     assert_eq!(fe.names().await, Vec::<String>::new());
-    let port = free_port();
-    let config = bed.path("dashboard.toml");
-    let (name, addr) = store;
-    let text = format!(
-        "coordinator_name = \"{name}\"\ncoordinator_addr = \"{addr}\"\n\
-         product_name = \"{PRODUCT}\"\nadmin_addr = \"127.0.0.1:{port}\"\n"
-    );
-    std::fs::write(&config, text).unwrap();
-    let mut command = Command::new(neighbour("codis-dashboard"));
-    command.arg("-c").arg(config);
-    let _dashboard = Process::start(command, &bed.path("dashboard.log"));
+    let spec = bed.dashboard_spec("127.0.0.1", free_port());
+    let _dashboard = spec.coordinator(store.0, store.1).launch();
     let stats = format!(
         "/api/topom/stats/{}?forward={PRODUCT}",
         xauth::dashboard(PRODUCT)

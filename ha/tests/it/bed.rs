@@ -1,123 +1,76 @@
 //! A product without sentinels, and a codis-ha that watches it.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
-use codis_bed::http::call;
-use codis_bed::process::{Process, free_port, neighbour};
+use codis_bed::process::{Process, free_port, local, neighbour};
+pub use codis_bed::product::Redis;
+use codis_bed::product::{self, Dashboard, PRODUCT};
+use codis_bed::wait::eventually;
 pub use codis_bed::wait::until;
 use codis_core::api::Stats;
-use codis_core::xauth;
-use tempfile::TempDir;
-
-const PRODUCT: &str = "demo";
 
 /// Everything that a test starts.
 pub struct Bed {
-    dir: TempDir,
-    pub dashboard: Process,
-    port: u16,
+    pub dashboard: Dashboard,
+    files: product::Bed,
 }
 
 impl Bed {
     /// An empty product with a dashboard.
     pub async fn new() -> Self {
-        let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
-        let config = format!(
-            "coordinator_name = \"filesystem\"\ncoordinator_addr = \"{}\"\n\
-             product_name = \"{PRODUCT}\"\nadmin_addr = \"127.0.0.1:{port}\"\n",
-            dir.path().join("store").display()
-        );
-        std::fs::write(dir.path().join("dashboard.toml"), config).unwrap();
-        let dashboard = Self::start_dashboard(&dir);
-        let bed = Self {
-            dir,
-            dashboard,
-            port,
-        };
-        bed.online().await;
-        bed
-    }
-
-    fn start_dashboard(dir: &TempDir) -> Process {
-        let mut command = Command::new(neighbour("codis-dashboard"));
-        command.arg("-c").arg(dir.path().join("dashboard.toml"));
-        Process::start(command, &dir.path().join("dashboard.log"))
+        let files = product::Bed::new();
+        let spec = files.dashboard_spec("127.0.0.1", free_port());
+        let dashboard = Dashboard::launch(&spec, PRODUCT);
+        dashboard.online().await;
+        Self { dashboard, files }
     }
 
     /// Kills the dashboard and starts it again.
     pub async fn restart_dashboard(&mut self) {
-        self.dashboard.kill();
-        self.dashboard = Self::start_dashboard(&self.dir);
-        self.online().await;
-    }
-
-    async fn online(&self) {
-        until("the dashboard is online", async || {
-            let ready = call(&self.addr(), "GET", "/ready", "").await;
-            ready.is_ok_and(|answer| answer.status == 200)
-        })
-        .await;
+        self.dashboard.process.restart().unwrap();
+        self.dashboard.online().await;
     }
 
     pub fn addr(&self) -> String {
-        format!("127.0.0.1:{}", self.port)
+        self.dashboard.addr.clone()
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
-        self.dir.path().join(name)
+        self.files.path(name)
     }
 
     /// A change that must succeed; `X` stands for the secret.
     pub async fn put(&self, path: &str) {
-        let secret = format!("/{}", xauth::dashboard(PRODUCT));
-        let path = format!("/api/topom/{}", path.replacen("/X", &secret, 1));
-        let answer = call(&self.addr(), "PUT", &path, "").await.unwrap();
-        assert_eq!(answer.status, 200, "{path}: {}", answer.body);
+        self.dashboard.put(path).await;
     }
 
     pub async fn stats(&self) -> Stats {
-        let answer = call(&self.addr(), "GET", "/topom/stats", "").await.unwrap();
-        Stats::decode(answer.body.as_bytes()).unwrap()
+        self.dashboard.stats().await
     }
 
-    /// What the audit log tells of this call, once it has ended.
+    /// The entry of this call in the audit log, once the call has ended.
     pub async fn audited(&self, what: &str) -> serde_json::Value {
-        let path = format!("/api/topom/audit/{}/1000", xauth::dashboard(PRODUCT));
-        let found = async || {
-            let answer = call(&self.addr(), "GET", &path, "").await.unwrap();
-            let entries: Vec<serde_json::Value> = serde_json::from_str(&answer.body).unwrap();
-            let is = |e: &serde_json::Value| e["kind"] == "call" && e["what"] == what;
-            entries.into_iter().find(is)
-        };
-        until("the call is in the audit log", async || {
-            found().await.is_some()
+        eventually("the call is in the audit log", || async {
+            let calls = self.dashboard.audit("call").await;
+            calls.into_iter().find(|entry| entry["what"] == what)
         })
-        .await;
-        found().await.unwrap()
+        .await
     }
 
     /// The servers of group 1 in order.
     pub async fn order(&self) -> Vec<String> {
-        let groups = self.stats().await.group.models;
-        let group = groups.into_iter().find(|group| group.id == 1).unwrap();
-        group
-            .servers
-            .into_iter()
-            .map(|server| server.addr)
-            .collect()
+        self.dashboard.order(1).await
     }
 
-    /// Group 1 of a master with one replica that is in step; both are known to the dashboard.
+    /// Group 1 of a master with one replica that is in sync; both are known to the dashboard.
     pub async fn pair(&self) -> [Redis; 2] {
-        let (master, replica) = (self.redis().await, self.redis().await);
-        self.put("group/create/X/1").await;
-        for server in [&master, &replica] {
-            self.put(&format!("group/add/X/1/{}", server.addr)).await;
-        }
+        let pair = [self.redis().await, self.redis().await];
+        self.dashboard.fill_group(1, &pair).await;
+        let [master, replica] = pair;
         self.put(&format!("group/action/create/X/{}", replica.addr))
             .await;
-        until("the replica is in step", async || {
+        until("the replica is in sync", async || {
             let stats = self.stats().await.group.stats;
             let field = |name: &str| stats.get(&replica.addr)?.stats.get(name).cloned();
             field("master_link_status").as_deref() == Some("up")
@@ -137,41 +90,23 @@ impl Bed {
 
     /// The same with these lines in its file.
     pub async fn redis_with(&self, port: u16, lines: &str) -> Redis {
-        Redis::start(self.dir.path(), port, &format!("save \"\"\n{lines}")).await
+        Redis::up(&self.files.redis_spec(port).sync_at_once().lines(lines)).await
     }
 
-    /// Waits for a sentinel on `port`; gives its address.
-    pub async fn sentinel_at(&self, port: u16) -> String {
-        let addr = format!("127.0.0.1:{port}");
-        until("the sentinel answers", async || {
-            tokio::net::TcpStream::connect(&addr).await.is_ok()
-        })
-        .await;
-        addr
+    /// A sentinel of ours.
+    pub async fn sentinel(&self) -> Redis {
+        self.files.sentinel(&neighbour("codis-sentinel")).await
     }
 
     /// A real proxy that is online.
     pub async fn proxy(&self) -> Process {
-        let (admin, data) = (free_port(), free_port());
-        let config = self.path("proxy.toml");
-        let text = format!(
-            "product_name = \"{PRODUCT}\"\nadmin_addr = \"127.0.0.1:{admin}\"\n\
-             proto_type = \"tcp4\"\nproxy_addr = \"127.0.0.1:{data}\"\n"
-        );
-        std::fs::write(&config, text).unwrap();
-        let mut command = Command::new(neighbour("codis-proxy"));
-        command.arg("-c").arg(config);
-        let process = Process::start(command, &self.path("proxy.log"));
-        let admin = format!("127.0.0.1:{admin}");
-        until("the proxy answers", async || {
-            call(&admin, "GET", "/proxy/model", "").await.is_ok()
-        })
-        .await;
-        self.put(&format!("proxy/create/X/{admin}")).await;
+        let admin = free_port();
+        let process = self.files.proxy_spec(admin, free_port()).up().await;
+        self.put(&format!("proxy/create/X/{}", local(admin))).await;
         process
     }
 
-    /// A codis-ha that looks each second.
+    /// A codis-ha that polls each second.
     pub fn ha(&self, flags: &[&str]) -> Process {
         let mut command = Command::new(env!("CARGO_BIN_EXE_codis-ha"));
         command.arg(format!("--dashboard={}", self.addr()));
@@ -188,7 +123,7 @@ pub async fn says(ha: &Process, text: &str) {
     .await;
 }
 
-/// Waits until codis-ha has looked at so many lines of a kind from now on.
+/// Waits until codis-ha has logged `line` so many more times.
 pub async fn sees(ha: &Process, line: &str, times: usize) {
     let seen = || ha.log().matches(line).count();
     let before = seen();
@@ -196,58 +131,4 @@ pub async fn sees(ha: &Process, line: &str, times: usize) {
         seen() >= before + times
     })
     .await;
-}
-
-/// A Redis server.
-pub struct Redis {
-    pub process: Process,
-    pub addr: String,
-    pub port: u16,
-}
-
-impl Redis {
-    /// Starts one that keeps its files in a directory of its own below `dir`.
-    pub async fn start(dir: &Path, port: u16, lines: &str) -> Self {
-        let dir = dir.join(format!("redis-{port}"));
-        std::fs::create_dir_all(&dir).unwrap();
-        let text = format!(
-            "bind 127.0.0.1\nport {port}\ndir {}\nrepl-diskless-sync-delay 0\n{lines}",
-            dir.display()
-        );
-        std::fs::write(dir.join("redis.conf"), text).unwrap();
-        let redis = Self::run(&dir, port);
-        until(
-            "redis-server answers (is it installed? scripts/setup)",
-            async || redis.call(&["PING"]).await.is_ok(),
-        )
-        .await;
-        redis
-    }
-
-    /// Starts what is in `dir`, with the settings that it has there, and does not wait.
-    pub fn run(dir: &Path, port: u16) -> Self {
-        let mut command = Command::new("redis-server");
-        command.arg(dir.join("redis.conf"));
-        Self {
-            process: Process::start(command, &dir.join("log")),
-            addr: format!("127.0.0.1:{port}"),
-            port,
-        }
-    }
-
-    /// One command on a connection of its own.
-    pub async fn call(&self, words: &[&str]) -> redis::RedisResult<redis::Value> {
-        codis_bed::redis::call(&self.addr, words).await
-    }
-
-    /// One field of `INFO`.
-    pub async fn info(&self, field: &str) -> Option<String> {
-        codis_bed::redis::info(&self.addr, field).await
-    }
-
-    /// Whether it follows `master` with a link that is up.
-    pub async fn follows(&self, master: &Self) -> bool {
-        self.info("master_port").await == Some(master.port.to_string())
-            && self.info("master_link_status").await.as_deref() == Some("up")
-    }
 }

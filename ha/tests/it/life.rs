@@ -3,7 +3,7 @@
 use rustix::process::Signal;
 
 use crate::bed::{Bed, says, sees, until};
-use codis_bed::process::{free_port, neighbour};
+use codis_bed::process::free_port;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_master_is_replaced_and_follows_when_it_returns() {
@@ -28,7 +28,7 @@ async fn a_killed_master_is_replaced_and_follows_when_it_returns() {
     assert!(agent.starts_with("codis-ha/"), "{promoted}");
     let kept = replica.call(&["GET", "k"]).await.unwrap();
     assert_eq!(kept, redis::Value::BulkString(b"v".to_vec()));
-    let returned = bed.redis_at(master.port).await;
+    let returned = bed.redis_at(master.port()).await;
     until("the old master follows", async || {
         returned.follows(&replica).await
     })
@@ -62,7 +62,7 @@ async fn a_replica_that_cannot_be_ordered_is_passed_over() {
     let lines = format!(
         "replicaof 127.0.0.1 {}\nreplica-priority 1\nrename-command SLAVEOF \"\"\n\
          rename-command REPLICAOF \"\"\n",
-        master.port
+        master.port()
     );
     let preferred = bed.redis_with(free_port(), &lines).await;
     until("it follows", async || preferred.follows(&master).await).await;
@@ -100,16 +100,9 @@ async fn an_old_master_with_data_follows_because_it_was_seen_before() {
 async fn nothing_is_done_for_a_product_with_sentinels() {
     let bed = Bed::new().await;
     let [mut master, replica] = bed.pair().await;
-    let (port, config) = (free_port(), bed.path("sentinel.conf"));
-    let text = format!("bind 127.0.0.1\nport {port}\nprotected-mode no\n");
-    std::fs::write(&config, text).unwrap();
-    let mut command = std::process::Command::new(neighbour("codis-sentinel"));
-    command.arg(&config).current_dir(bed.path(""));
-    let log = bed.path("sentinel.log");
-    let _sentinel = codis_bed::process::Process::start(command, &log);
-    let sentinel = bed.sentinel_at(port).await;
+    let sentinel = bed.sentinel().await;
     // One of a quorum of two decides nothing: whatever happens would be our doing.
-    bed.put(&format!("sentinels/add/X/{sentinel}")).await;
+    bed.put(&format!("sentinels/add/X/{}", sentinel.addr)).await;
     let ha = bed.ha(&[]);
     sees(&ha, &format!("[ ] group-1 [0] {}", master.addr), 2).await;
     master.process.kill();
@@ -146,10 +139,10 @@ async fn a_proxy_and_a_replica_that_hang_stay() {
 async fn a_dashboard_that_restarts_is_waited_for() {
     let mut bed = Bed::new().await;
     let [mut master, replica] = bed.pair().await;
-    bed.dashboard.signal(Signal::STOP);
+    bed.dashboard.process.signal(Signal::STOP);
     let ha = bed.ha(&[]);
     says(&ha, "cannot read the dashboard").await;
-    bed.dashboard.signal(Signal::CONT);
+    bed.dashboard.process.signal(Signal::CONT);
     for _ in 0..3 {
         sees(&ha, &format!("[ ] group-1 [0] {}", master.addr), 1).await;
         bed.restart_dashboard().await;

@@ -5,9 +5,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use codis_bed::process::{Process, Signal, free_port};
+use codis_bed::product;
 use codis_bed::stores::{Kind, Store};
 use redis::Value;
-use tempfile::TempDir;
 use zookeeper_client::Client;
 
 use crate::bed::{Redis, until};
@@ -18,41 +18,36 @@ const SESSION_OVER: Duration = Duration::from_secs(3);
 
 /// A set in ZooKeeper, and the directory from which its watchdogs are started.
 struct Bed {
-    dir: TempDir,
+    files: product::Bed,
     store: Store,
 }
 
 impl Bed {
     fn new() -> Self {
-        let (dir, store) = (tempfile::tempdir().unwrap(), Store::start(Kind::ZooKeeper));
+        let (files, store) = (product::Bed::new(), Store::start(Kind::ZooKeeper));
         let settings = format!(
             "# zookeeper servers\nzkServersList = {}\nlogLevel = DEBUG\n\
              logFile = ./zoo-watchdog.log\nserverDownAfter = 1s\nsessionTimeout = 1s\n",
             store.addr()
         );
-        std::fs::write(dir.path().join("zoo-watchdog.conf"), settings).unwrap();
-        Self { dir, store }
+        std::fs::write(files.path("zoo-watchdog.conf"), settings).unwrap();
+        Self { files, store }
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.dir.path().join(name)
+        self.files.path(name)
     }
 
     async fn redis(&self, lines: &str) -> Redis {
-        let lines = format!("save \"\"\n{lines}");
-        Redis::start(self.dir.path(), free_port(), &lines).await
-    }
-
-    /// Starts a killed server again, with the settings that it was left with.
-    fn run_again(&self, server: &Redis) -> Redis {
-        Redis::run(&self.path(&format!("redis-{}", server.port)), server.port)
+        let spec = self.files.redis_spec(free_port());
+        Redis::up(&spec.sync_at_once().lines(lines)).await
     }
 
     /// A master with a key, and a replica that has it.
     async fn pair(&self) -> [Redis; 2] {
         let master = self.redis("").await;
         let replica = self
-            .redis(&format!("replicaof 127.0.0.1 {}\n", master.port))
+            .redis(&format!("replicaof 127.0.0.1 {}\n", master.port()))
             .await;
         master.call(&["SET", "k", "v"]).await.unwrap();
         until("the replica has the key", async || has_key(&replica).await).await;
@@ -61,7 +56,7 @@ impl Bed {
 
     fn command(&self) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_codis-ha"));
-        command.current_dir(self.dir.path());
+        command.current_dir(self.path(""));
         command.args(["-f", "zoo-watchdog.conf"]);
         command
     }
@@ -74,7 +69,7 @@ impl Bed {
     }
 
     fn log(&self) -> String {
-        let files = std::fs::read_dir(self.dir.path()).unwrap().flatten();
+        let files = std::fs::read_dir(self.path("")).unwrap().flatten();
         let is_log = |name: &str| name.starts_with("zoo-watchdog.log.");
         let logs = files.filter(|file| is_log(file.file_name().to_str().unwrap()));
         logs.map(|file| std::fs::read_to_string(file.path()).unwrap())
@@ -188,7 +183,7 @@ async fn the_next_server_leads_when_one_dies_and_the_old_one_follows() {
     bed.settles(&[&second]).await;
     assert!(has_key(&second).await);
     // Empty, and with the settings of a master.
-    let first = bed.run_again(&first);
+    first.process.restart().unwrap();
     bed.settles(&[&second, &first]).await;
     assert!(has_key(&first).await);
 
@@ -230,7 +225,7 @@ async fn a_master_that_restarts_empty_does_not_empty_its_replica() {
     // The replica is entered in the record after it was seen in step.
     says_in_log(&bed, "record written", 2).await;
     first.process.kill();
-    let first = bed.run_again(&first);
+    first.process.restart().unwrap();
     bed.settles(&[&second, &first]).await;
     assert!(has_key(&second).await && has_key(&first).await);
 }

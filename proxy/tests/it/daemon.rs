@@ -2,10 +2,10 @@
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
-use codis_bed::process::Signal;
+use codis_bed::process::{Process, Signal, Spec};
 use codis_core::api::Slot;
 use codis_core::{model, xauth};
 use codis_runtime::http;
@@ -33,11 +33,12 @@ impl Place {
     }
 
     pub fn write_settings(&self, more: &str) {
-        let text = format!(
-            "product_name = \"t\"\nproxy_addr = \"{}\"\nadmin_addr = \"{}\"\n{more}\n",
-            self.addr, self.admin
-        );
-        std::fs::write(self.path("proxy.toml"), text).unwrap();
+        self.spec().lines(more).plan().unwrap();
+    }
+
+    fn spec(&self) -> Spec {
+        let program = env!("CARGO_BIN_EXE_codis-proxy");
+        Spec::proxy(program, self.dir.path(), "t", &self.addr, &self.admin)
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -51,12 +52,7 @@ impl Place {
 
     /// The command that starts a proxy here.
     pub fn command(&self, args: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_codis-proxy"));
-        command
-            .current_dir(self.dir.path())
-            .arg("--config=proxy.toml")
-            .args(args)
-            .stdout(Stdio::null());
+        let mut command = self.spec().args(args).command();
         if !args.iter().any(|arg| arg.starts_with("--ncpu")) {
             command.arg("--ncpu=2");
         }
@@ -67,7 +63,7 @@ impl Place {
         Daemon::of(self.command(args), &self.path("err.log"))
     }
 
-    /// What the processes of this place have said.
+    /// The output of the processes of this place.
     pub fn said(&self) -> String {
         std::fs::read_to_string(self.path("err.log")).unwrap_or_default()
     }
@@ -90,7 +86,7 @@ impl Place {
         wait_for("the proxy serves", || self.is_served());
     }
 
-    /// The status of an admin route, or 0 when nobody answers.
+    /// The status of an admin route, or 0 without a reply.
     pub fn status(&self, path: &str) -> u16 {
         let ask = || {
             let mut stream = std::net::TcpStream::connect(&self.admin)?;
@@ -133,48 +129,42 @@ impl Place {
     }
 }
 
-/// A process, killed when the test ends early.
-pub struct Daemon(pub Child);
+/// A proxy process, killed when dropped.
+pub struct Daemon(pub Process);
 
 impl Daemon {
-    pub fn of(mut command: Command, errors: &Path) -> Self {
-        let errors = std::fs::File::options()
-            .create(true)
-            .append(true)
-            .open(errors);
-        command.stderr(errors.unwrap());
-        Self(command.spawn().unwrap())
+    pub fn of(command: Command, log: &Path) -> Self {
+        Self(Process::start(command, log))
     }
 
     pub fn signal(&self, signal: Signal) {
-        codis_bed::process::signal(&self.0, signal);
+        self.0.signal(signal);
     }
 
-    /// The exit code, once it has ended.
+    /// Waits for the exit code.
     pub fn wait(&mut self) -> Option<i32> {
-        let mut code = None;
-        wait_for("the process ends", || {
-            code = self.0.try_wait().unwrap();
-            code.is_some()
-        });
-        code.and_then(|status| status.code())
+        wait_for("the process ends", || !self.is_running());
+        self.0.wait().code()
     }
 
     pub fn is_running(&mut self) -> bool {
-        self.0.try_wait().unwrap().is_none()
+        self.0.status().is_none()
     }
 
+    /// Memory that the process has in use now.
     pub fn resident_mib(&self) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.0.id())).unwrap();
-        let line = status.lines().find(|l| l.starts_with("VmRSS:")).unwrap();
+        self.status_mib("VmRSS:")
+    }
+
+    /// The most memory that the process has had in use.
+    pub fn peak_mib(&self) -> u64 {
+        self.status_mib("VmHWM:")
+    }
+
+    fn status_mib(&self, field: &str) -> u64 {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.0.pid())).unwrap();
+        let line = status.lines().find(|l| l.starts_with(field)).unwrap();
         let kib: u64 = line.split_whitespace().nth(1).unwrap().parse().unwrap();
         kib / 1024
-    }
-}
-
-impl Drop for Daemon {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }

@@ -1,6 +1,6 @@
 //! Clients find proxies by their records in real coordinators.
 
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use codis_bed::process::Signal;
@@ -8,7 +8,7 @@ use codis_coordinator::Shared;
 use codis_core::model::Proxy as Model;
 use codis_runtime::http;
 
-use super::harness::free_port;
+use super::daemon::{Daemon, Place};
 use super::stores::{Kind, Store};
 
 /// How long anything may take: sessions of some seconds end meanwhile, on a busy machine.
@@ -18,68 +18,40 @@ const OVER: Duration = Duration::from_secs(4);
 
 /// A proxy of its own process that registers.
 struct Proxy {
-    child: Option<Child>,
-    admin: String,
-    dir: tempfile::TempDir,
+    daemon: Option<Daemon>,
+    place: Place,
 }
 
 impl Proxy {
     /// Starts a proxy that goes online without a dashboard and without an owner of any slot.
     fn start(jodis: &str) -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let admin = format!("127.0.0.1:{}", free_port());
-        let own = format!(
-            "product_name = \"t\"\nproxy_addr = \"127.0.0.1:{}\"\nadmin_addr = \"{admin}\"\n",
-            free_port()
-        );
-        std::fs::write(dir.path().join("proxy.toml"), own + jodis).unwrap();
-        std::fs::write(dir.path().join("slots.json"), "[]").unwrap();
+        let place = Place::new(jodis);
+        place.write_slots(&[]);
         let mut proxy = Self {
-            child: None,
-            admin,
-            dir,
+            daemon: None,
+            place,
         };
         proxy.run();
         proxy
     }
 
     fn run(&mut self) {
-        self.run_with(&["--fillslots=slots.json"]);
+        self.run_with("--fillslots=slots.json");
     }
 
-    fn run_with(&mut self, args: &[&str]) {
-        let child = Command::new(env!("CARGO_BIN_EXE_codis-proxy"))
-            .current_dir(self.dir.path())
-            .args(["-c", "proxy.toml", "--ncpu=1"])
-            .args(args)
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn();
-        self.child = Some(child.unwrap());
+    fn run_with(&mut self, flag: &str) {
+        self.daemon = Some(self.place.start(&["--ncpu=1", flag]));
     }
 
     fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        self.daemon = None;
     }
 
-    /// Stops it in order; gives how long that took.
+    /// Stops it with SIGTERM; returns how long that took.
     fn stop(&mut self) -> Duration {
-        let mut child = self.child.take().unwrap();
         let began = Instant::now();
-        let pid = child.id().to_string();
-        let sent = Command::new("kill").args(["-TERM", &pid]).status();
-        assert!(sent.unwrap().success());
-        assert!(child.wait().unwrap().success());
+        assert!(self.daemon.take().unwrap().0.stop().success());
         began.elapsed()
-    }
-}
-
-impl Drop for Proxy {
-    fn drop(&mut self) {
-        self.kill();
     }
 }
 
@@ -114,7 +86,7 @@ impl Look {
     /// Who the proxy says it is, once it answers.
     fn model(&self, proxy: &Proxy) -> Model {
         let client = http::Client::new(Duration::from_secs(1), Duration::from_secs(5));
-        let ask = || client.get::<Model>(&proxy.admin, "/proxy/model");
+        let ask = || client.get::<Model>(&proxy.place.admin, "/proxy/model");
         wait(|| self.runtime.block_on(ask()).ok())
     }
 
@@ -245,9 +217,9 @@ fn a_successor_has_the_record() {
         let mut first = Proxy::start(&(settings(&store, "3s") + handover));
         let (path, _) = look.registered(&first);
         let old = look.record(&path).unwrap();
-        let mut predecessor = first.child.take().unwrap();
-        first.run_with(&["--takeover"]);
-        wait(|| predecessor.try_wait().unwrap());
+        let mut predecessor = first.daemon.take().unwrap();
+        first.run_with("--takeover");
+        wait(|| predecessor.0.status());
         look.registered(&first);
         assert_ne!(look.record(&path).unwrap(), old);
         std::thread::sleep(OVER);

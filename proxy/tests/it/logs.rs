@@ -1,22 +1,12 @@
 //! Log files and their level while the process runs.
 
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
 
 use codis_core::xauth;
 
-use super::harness::{free_port, wait_for};
+use super::daemon::Place;
+use super::harness::wait_for;
 use super::http::ask;
-
-/// The process, killed when the test ends.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 /// The name of the one log file, and its text.
 fn log(dir: &Path) -> (String, String) {
@@ -34,22 +24,9 @@ fn log(dir: &Path) -> (String, String) {
 /// the calls that do it is not in there.
 #[test]
 fn the_log_is_a_daily_file_whose_level_can_be_changed() {
-    let dir = tempfile::tempdir().unwrap();
-    let (admin, proxy) = (free_port(), free_port());
-    let config = format!(
-        "product_name = \"t\"\nproxy_addr = \"127.0.0.1:{proxy}\"\n\
-         admin_addr = \"127.0.0.1:{admin}\"\n"
-    );
-    std::fs::write(dir.path().join("proxy.toml"), config).unwrap();
-    let child = Command::new(env!("CARGO_BIN_EXE_codis-proxy"))
-        .current_dir(dir.path())
-        .args(["-c", "proxy.toml", "-l", "logs/p.log", "--ncpu=1"])
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
-    let _running = Running(child);
-    let admin = format!("127.0.0.1:{admin}");
+    let place = Place::new("");
+    let _running = place.start(&["-l", "logs/p.log", "--ncpu=1"]);
+    let admin = place.admin.clone();
     wait_for("the admin API answers", || {
         std::net::TcpStream::connect(&admin).is_ok()
     });
@@ -63,7 +40,7 @@ fn the_log_is_a_daily_file_whose_level_can_be_changed() {
             "{what}"
         );
     };
-    let logs = dir.path().join("logs");
+    let logs = place.path("logs");
     let seen = |text: &str| wait_for(text, || log(&logs).1.contains(text));
 
     put("forcegc/X");

@@ -1,9 +1,10 @@
 //! The binary: flags, signals, exit codes.
 
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output};
 use std::time::Duration;
 
-use super::harness::{Client, Server, Text, free_port, spread, wait_for};
+use super::daemon::{Daemon, Place};
+use super::harness::{Client, Server, Text, spread};
 use codis_bed::process::Signal;
 
 fn binary() -> Command {
@@ -14,11 +15,11 @@ fn run(args: &[&str]) -> Output {
     binary().args(args).output().unwrap()
 }
 
-/// A proxy as a process of its own, killed when the test ends early.
+/// A proxy as a process of its own that serves these slots.
 pub struct Process {
-    child: Child,
+    daemon: Daemon,
     pub addr: String,
-    dir: tempfile::TempDir,
+    place: Place,
 }
 
 impl Process {
@@ -28,68 +29,29 @@ impl Process {
 
     /// With more lines for its `proxy.toml`.
     pub fn start_with(slots: &[codis_core::api::Slot], more: &str) -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let addr = format!("127.0.0.1:{}", free_port());
-        let config = format!(
-            "product_name = \"t\"\nproxy_addr = \"{addr}\"\nadmin_addr = \"127.0.0.1:{}\"\n\
-             {more}\n",
-            free_port()
-        );
-        std::fs::write(dir.path().join("proxy.toml"), config).unwrap();
-        std::fs::write(
-            dir.path().join("slots.json"),
-            serde_json::to_vec(slots).unwrap(),
-        )
-        .unwrap();
-        let child = binary()
-            .current_dir(dir.path())
-            .args(["--config=proxy.toml", "--fillslots=slots.json", "--ncpu=2"])
-            .args([
-                "--log=p.log",
-                "--pidfile=p.pid",
-                "--max-ncpu=4",
-                "--log-level=DEBUG",
-            ])
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        let process = Self { child, addr, dir };
-        wait_for("the proxy serves", || {
-            std::net::TcpStream::connect(&process.addr).is_ok_and(|_| {
-                let mut client = Client::connect(&process.addr);
-                client.text(&["PING"]) == "PONG"
-            })
-        });
-        process
+        let place = Place::new(more);
+        place.write_slots(slots);
+        let daemon = place.start(&[
+            "--fillslots=slots.json",
+            "--log=p.log",
+            "--pidfile=p.pid",
+            "--max-ncpu=4",
+            "--log-level=DEBUG",
+        ]);
+        place.wait_served();
+        Self {
+            daemon,
+            addr: place.addr.clone(),
+            place,
+        }
     }
 
-    /// Memory that the process has in use now.
     pub fn resident_mib(&self) -> u64 {
-        self.status_mib("VmRSS:")
+        self.daemon.resident_mib()
     }
 
-    /// The most memory that the process has had in use.
     pub fn peak_mib(&self) -> u64 {
-        self.status_mib("VmHWM:")
-    }
-
-    fn status_mib(&self, what: &str) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
-        let line = status.lines().find(|l| l.starts_with(what)).unwrap();
-        let kib: u64 = line.split_whitespace().nth(1).unwrap().parse().unwrap();
-        kib / 1024
-    }
-
-    fn signal(&self, signal: Signal) {
-        codis_bed::process::signal(&self.child, signal);
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.daemon.peak_mib()
     }
 }
 
@@ -119,7 +81,7 @@ fn information_is_printed_and_mistakes_exit_with_one() {
 fn a_port_in_use_is_said() {
     let server = Server::start(&[]);
     let process = Process::start(&spread(&[&server], 0));
-    let config = process.dir.path().join("proxy.toml");
+    let config = process.place.path("proxy.toml");
     let second = run(&[&format!("--config={}", config.display()), "--ncpu=2"]);
     assert_eq!(second.status.code(), Some(1));
     let told = String::from_utf8_lossy(&second.stderr).into_owned();
@@ -133,8 +95,8 @@ fn a_port_in_use_is_said() {
 fn sigterm_lets_requests_in_flight_end() {
     let server = Server::start(&[]);
     let mut process = Process::start(&spread(&[&server], 0));
-    let pid = std::fs::read_to_string(process.dir.path().join("p.pid")).unwrap();
-    assert_eq!(pid, process.child.id().to_string());
+    let pid = std::fs::read_to_string(process.place.path("p.pid")).unwrap();
+    assert_eq!(pid, process.daemon.0.pid().to_string());
     let mut client = Client::connect(&process.addr);
     assert_eq!(client.text(&["SET", "k", "v"]), "OK");
     let mut idle = Client::connect(&process.addr);
@@ -142,14 +104,14 @@ fn sigterm_lets_requests_in_flight_end() {
     server.signal(Signal::STOP);
     client.send(&["APPEND", "k", "w"]);
     assert!(client.is_silent_for(Duration::from_millis(200)));
-    process.signal(Signal::TERM);
+    process.daemon.signal(Signal::TERM);
     assert!(idle.try_read().is_none(), "idle sessions end at once");
     assert!(client.is_silent_for(Duration::from_millis(200)));
     server.signal(Signal::CONT);
     assert_eq!(client.read().text(), "2");
     assert!(client.try_read().is_none());
-    assert!(process.child.wait().unwrap().success());
-    assert!(!process.dir.path().join("p.pid").exists());
+    assert_eq!(process.daemon.wait(), Some(0));
+    assert!(!process.place.path("p.pid").exists());
 }
 
 /// What will not change by waiting is said at once.

@@ -2,12 +2,12 @@
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::process::{Child, Command, Stdio};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use codis_bed::process::{self, Signal};
+use codis_bed::process::{Process, Signal, Spec, local, neighbour};
 use codis_core::model;
 use codis_core::resp::{
     Limits, Value, encode_command, write_array, write_bulk, write_integer, write_simple,
@@ -18,7 +18,7 @@ use super::harness::{Fixture, Server, Text, free_port, settings, slot, wait_for}
 /// A sentinel, by default a stock one.
 pub struct Sentinel {
     pub port: u16,
-    child: Child,
+    process: Process,
     _dir: tempfile::TempDir,
 }
 
@@ -29,54 +29,34 @@ impl Sentinel {
 
     /// With more lines in its file.
     pub fn start_with(name: &str, master: &Server, more: &str) -> Self {
-        Self::run(Command::new("redis-sentinel"), name, master, more)
+        Self::run("redis-sentinel".into(), name, master, more)
     }
 
     /// The same, one of ours.
     pub fn start_ours(name: &str, master: &Server, more: &str) -> Self {
-        let command = Command::new(process::neighbour("codis-sentinel"));
-        Self::run(command, name, master, more)
+        Self::run(neighbour("codis-sentinel"), name, master, more)
     }
 
-    fn run(mut command: Command, name: &str, master: &Server, more: &str) -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let (port, file) = (free_port(), dir.path().join("sentinel.conf"));
-        let text = format!(
-            "bind 127.0.0.1\nport {port}\ndir {}\nsentinel monitor {name} 127.0.0.1 {} 2\n\
-             sentinel down-after-milliseconds {name} 2000\nsentinel failover-timeout {name} 5000\n\
-             {more}\n",
-            dir.path().display(),
-            master.port
-        );
-        std::fs::write(&file, text).unwrap();
-        let child = command
-            .arg(&file)
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("redis-sentinel must be installed (scripts/setup)");
+    fn run(program: PathBuf, name: &str, master: &Server, more: &str) -> Self {
+        let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
+        let process = Spec::sentinel(program, dir.path(), &local(port))
+            .monitor(name, &local(master.port), 2, Duration::from_secs(2))
+            .lines(&format!("sentinel failover-timeout {name} 5000"))
+            .lines(more)
+            .launch();
         Self {
             port,
-            child,
+            process,
             _dir: dir,
         }
     }
-}
 
-impl Sentinel {
     pub fn addr(&self) -> String {
-        format!("127.0.0.1:{}", self.port)
+        local(self.port).to_string()
     }
 
     pub fn signal(&self, signal: Signal) {
-        process::signal(&self.child, signal);
-    }
-}
-
-impl Drop for Sentinel {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.process.signal(signal);
     }
 }
 

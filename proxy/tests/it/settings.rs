@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output};
 
+use codis_bed::process::Process;
 use codis_proxy::settings::Settings;
 
 use super::harness::{free_port, wait_for};
@@ -12,16 +13,6 @@ use super::harness::{free_port, wait_for};
 /// Keys that Codis 3.0 wrote, one of a fork, and one with a typo, below a comment in GBK.
 const OLD: &[u8] = b"# \xbc\xaf\xc8\xba\nbackend_ping_period = 5\nsession_max_timeout = 1800\n\
     session_max_bufsize = 131072\nzk = \"127.0.0.1:2181\"\nsession_aut = \"x\"\n";
-
-/// A proxy that is killed when the test ends.
-struct Proxy(Child);
-
-impl Drop for Proxy {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 fn command(dir: &Path, flags: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_codis-proxy"));
@@ -52,13 +43,10 @@ fn a_proxy_reads_over_keys_of_other_versions_and_leaves_the_pid_file_of_another(
     let terminal = dir.path().join("terminal");
     // A host without a network cannot say by itself where others reach all of its addresses.
     let host = format!("--host-admin=127.0.0.1:{admin}");
-    let mut running = command(dir.path(), &["--log=p.log", "--pidfile=p.pid", &host]);
-    running
-        .stdout(Stdio::null())
-        .stderr(std::fs::File::create(&terminal).unwrap());
-    let running = Proxy(running.spawn().unwrap());
+    let running = command(dir.path(), &["--log=p.log", "--pidfile=p.pid", &host]);
+    let running = Process::start(running, &terminal);
     let held = || std::fs::read_to_string(dir.path().join("p.pid")).unwrap_or_default();
-    let pid = running.0.id().to_string();
+    let pid = running.pid().to_string();
     wait_for("the proxy serves", || held() == pid);
     TcpStream::connect(("127.0.0.1", admin)).unwrap();
     let told = std::fs::read_to_string(&terminal).unwrap();

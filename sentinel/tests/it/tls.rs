@@ -7,7 +7,7 @@ use codis_bed::process::Signal;
 use tempfile::TempDir;
 
 use crate::support::{
-    Certs, Kind, Process, Sentinel, field, free_port, own_host, show, start, wait_for,
+    self, Certs, Kind, Process, Sentinel, field, free_port, own_host, show, start, wait_for,
 };
 
 /// The TLS port of every sentinel: each has an address of its own.
@@ -26,17 +26,12 @@ impl Server {
         let host = own_host();
         let port = free_port(&host);
         let dir = tempfile::tempdir().unwrap();
-        let config = dir.path().join("redis.conf");
-        let text = format!(
-            "bind {host}\nport 0\ntls-port {port}\nprotected-mode no\nsave \"\"\ndir {}\n\
-             replica-announce-ip {host}\nrepl-diskless-sync-delay 0\n{}{lines}",
-            dir.path().display(),
-            certs.lines()
-        );
-        std::fs::write(&config, text).unwrap();
-        let path = config.to_str().unwrap();
-        let log = dir.path().join("log");
-        let process = start(Path::new("redis-server"), &[path], &log);
+        let process = support::Server::spec(Path::new("redis-server"), dir.path(), &host, port)
+            .set("port", 0)
+            .set("tls-port", port)
+            .lines(&certs.lines())
+            .lines(lines)
+            .launch();
         wait_for("a server answers", || {
             certs.cli(&host, port, "PING") == "PONG"
         });

@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
-use codis_bed::process::{Process, free_port, neighbour};
+use codis_bed::process::{Process, Spec, free_port, local, neighbour};
 use codis_bed::redis::{call, info};
 use codis_bed::wait::{eventually, until};
 use redis::Value;
@@ -72,7 +73,7 @@ impl Server {
         self.process = Some(Process::start(self.command(), &log));
     }
 
-    /// Runs the program; gives the role in the first answer of the server.
+    /// Runs the program; returns the role in the first answer of the server.
     pub async fn start(&mut self) -> String {
         self.launch();
         self.first_role().await
@@ -123,39 +124,26 @@ impl Server {
 
 /// A sentinel with its files.
 pub struct Sentinel {
+    process: Process,
     dir: TempDir,
-    program: PathBuf,
     pub port: u16,
-    process: Option<Process>,
 }
 
 impl Sentinel {
     /// Starts one that monitors `master`, with these lines in its file.
     pub fn start(program: &Path, master: &Server, quorum: usize, lines: &str) -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let (port, at) = (free_port(), dir.path().display());
-        let text = format!(
-            "bind 127.0.0.1\nport {port}\ndir {at}\n{lines}\n\
-             sentinel monitor {GROUP} 127.0.0.1 {} {quorum}\n\
-             sentinel down-after-milliseconds {GROUP} 1000\n\
-             sentinel failover-timeout {GROUP} 5000\n",
-            master.port
-        );
-        std::fs::write(dir.path().join("sentinel.conf"), text).unwrap();
-        let mut sentinel = Self {
-            dir,
-            program: program.to_owned(),
-            port,
-            process: None,
-        };
-        sentinel.run();
-        sentinel
+        let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
+        let process = Spec::sentinel(program, dir.path(), &local(port))
+            .lines(lines)
+            .monitor(GROUP, &local(master.port), quorum, Duration::from_secs(1))
+            .lines(&format!("sentinel failover-timeout {GROUP} 5000"))
+            .launch();
+        Self { process, dir, port }
     }
 
+    /// Restarts it after it was killed.
     pub fn run(&mut self) {
-        let mut command = Command::new(&self.program);
-        command.arg(self.dir.path().join("sentinel.conf"));
-        self.process = Some(Process::start(command, &self.dir.path().join("log")));
+        self.process.restart().unwrap();
     }
 
     /// Its file, which holds its state.
@@ -164,11 +152,11 @@ impl Sentinel {
     }
 
     pub fn kill(&mut self) {
-        self.process.take().unwrap().kill();
+        self.process.kill();
     }
 
     pub fn addr(&self) -> String {
-        format!("127.0.0.1:{}", self.port)
+        local(self.port).to_string()
     }
 }
 

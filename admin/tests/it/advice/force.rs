@@ -1,12 +1,9 @@
 //! `--promote-server --force`, where the sentinels refuse to promote a replica that lacks data.
 
 use std::io::Write as _;
-use std::process::Command;
 
 use codis_bed::process::Signal;
-use codis_bed::product::{
-    Bed, Dashboard, Process, Redis, figure, free_port, neighbour, redis_call, until,
-};
+use codis_bed::product::{Bed, Dashboard, Process, Redis, figure, neighbour, redis_call, until};
 use codis_core::slot::SlotId;
 
 use super::operator::{
@@ -184,15 +181,9 @@ async fn cut_off_proxy(bed: &mut Bed, board: &Dashboard) -> RelayedProxy {
 async fn sentinels_with_password(bed: &Bed, board: &Dashboard) -> Vec<Process> {
     let mut sentinels = Vec::new();
     for _ in 0..3 {
-        let port = free_port();
-        let dir = bed.path(&format!("sentinel-{port}"));
-        std::fs::create_dir(&dir).unwrap();
-        let config = format!("bind 127.0.0.1\nport {port}\nrequirepass secret\n");
-        std::fs::write(dir.join("sentinel.conf"), config).unwrap();
-        let mut command = Command::new(neighbour("codis-sentinel"));
-        command.arg(dir.join("sentinel.conf")).current_dir(&dir);
-        sentinels.push(Process::start(command, &dir.join("log")));
-        let add = format!("sentinels/add/X/127.0.0.1:{port}");
+        let sentinel = bed.sentinel_with_password("secret").await;
+        let add = format!("sentinels/add/X/{}", sentinel.addr);
+        sentinels.push(sentinel.process);
         until("the sentinel is added", async || {
             board.try_put(&add, "").await.status == 200
         })

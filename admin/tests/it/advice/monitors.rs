@@ -1,8 +1,6 @@
 //! Advice about sentinels that are lost, reject a password, or disagree with the dashboard.
 
-use std::process::Command;
-
-use codis_bed::product::{Bed, Process, Redis, free_port, neighbour, redis_call, until};
+use codis_bed::product::{Bed, Redis, free_port, neighbour, until};
 
 use super::operator::{
     attempt, commands, follow_finding, notes_with, refused, run, shown, until_figure, until_writes,
@@ -96,24 +94,6 @@ async fn findings_show_what_a_sentinel_sees() {
     assert!(master.contains("s_down"), "{master}");
 }
 
-async fn sentinel_with_password(bed: &Bed, password: &str) -> Redis {
-    let port = free_port();
-    let dir = bed.path(&format!("sentinel-{port}"));
-    std::fs::create_dir(&dir).unwrap();
-    let config = format!("bind 127.0.0.1\nport {port}\nrequirepass {password}\n");
-    std::fs::write(dir.join("sentinel.conf"), config).unwrap();
-    let mut command = Command::new(neighbour("codis-sentinel"));
-    command.arg(dir.join("sentinel.conf")).current_dir(&dir);
-    let process = Process::start(command, &dir.join("log"));
-    let addr = format!("127.0.0.1:{port}");
-    until("the sentinel asks for its password", async || {
-        let answer = redis_call(&addr, &["PING"]).await;
-        answer.is_err_and(|error| error.code() == Some("NOAUTH"))
-    })
-    .await;
-    Redis { process, addr }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn the_settings_that_are_advised_for_a_rejected_password_work() {
     let mut bed = Bed::with_settings("sentinel_auth_pass = \"secret\"\n");
@@ -122,10 +102,10 @@ async fn the_settings_that_are_advised_for_a_rejected_password_work() {
     board.fill_group(1, &servers).await;
     board.give(0..=1023, 1).await;
     let add = |it: &Redis| format!("codis-admin --sentinel-add --addr={}", it.addr);
-    let wrong = sentinel_with_password(&bed, "typo").await;
+    let wrong = bed.sentinel_with_password("typo").await;
     let advice = "set its requirepass to sentinel_auth_pass";
     refused(&board, &add(&wrong), advice);
-    let sentinel = sentinel_with_password(&bed, "secret").await;
+    let sentinel = bed.sentinel_with_password("secret").await;
     run(&board, &add(&sentinel), &[]);
 
     let ports = (free_port(), free_port());

@@ -1,9 +1,8 @@
 //! Advice about sentinels: missing ones, wrong monitors, failing scripts and disks.
 
 use std::os::unix::fs::PermissionsExt as _;
-use std::process::Command;
 
-use codis_bed::product::{Bed, Process, Redis, free_port, neighbour, until};
+use codis_bed::product::{Bed, Redis, free_port, neighbour, until};
 
 use super::operator::{
     advised, attempt, follow_alert, follow_finding, notes_with, run, until_gone,
@@ -160,7 +159,7 @@ async fn advice_about_a_sentinel_that_monitors_the_replica_works() {
 async fn alerts_about_scripts_and_the_disk_of_a_sentinel_show_the_cause() {
     let bed = Bed::new();
     let (board, server, port) = (bed.dashboard().await, bed.redis().await, free_port());
-    let mut config = format!("bind 127.0.0.1\nport {port}\n");
+    let mut config = String::new();
     for (name, code) in [("retries", 1), ("fails", 2)] {
         let script = bed.path(name);
         std::fs::write(&script, format!("#!/bin/sh\nexit {code}\n")).unwrap();
@@ -169,20 +168,11 @@ async fn alerts_about_scripts_and_the_disk_of_a_sentinel_show_the_cause() {
         config += &format!("sentinel monitor {name} {master} 2\n");
         config += &format!("sentinel notification-script {name} {script}\n");
     }
-    let (file, state, log) = (
-        bed.path("sentinel.conf"),
-        bed.path("state"),
-        bed.path("log"),
-    );
-    std::fs::write(&file, config).unwrap();
+    let (state, log) = (bed.path("state"), bed.path("log"));
     std::fs::create_dir(&state).unwrap();
-    let mut command = Command::new(neighbour("codis-sentinel"));
-    command.arg(file).arg("--state-dir").arg(&state);
-    command.arg("--logfile").arg(&log).current_dir(bed.path(""));
-    let sentinel = Redis {
-        process: Process::start(command, &bed.path("stderr")),
-        addr: format!("127.0.0.1:{port}"),
-    };
+    let spec = bed.sentinel_spec(&neighbour("codis-sentinel"), port);
+    let spec = spec.lines(&config).state_dir(&state);
+    let sentinel = Redis::up(&spec.arg("--logfile").arg(log.display())).await;
     let has_logged = |text| std::fs::read_to_string(&log).is_ok_and(|log| log.contains(text));
     until("a script fails", async || has_logged("-script-error")).await;
     let (port, folder) = (port.to_string(), bed.path(""));

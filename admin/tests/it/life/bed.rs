@@ -2,29 +2,21 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::process::{Command, Output};
+use std::process::Output;
 
 use codis_admin::actions::{ACTIONS, Action};
 use codis_admin::cli;
-use codis_bed::process::{Process, free_port, neighbour};
+use codis_bed::process::{Process, free_port, local, neighbour};
+pub use codis_bed::product::PRODUCT;
+use codis_bed::product::{Bed, Dashboard, Redis};
 pub use codis_bed::redis::{call, info};
 pub use codis_bed::wait::until;
 use codis_coordinator::Shared;
 use codis_core::model::Group;
 use codis_core::{json, paths};
 use serde_json::Value;
-use tempfile::TempDir;
 
 use crate::tool::{admin, admin_with, refusal, stderr, stdout};
-
-/// The product.
-pub const PRODUCT: &str = "demo";
-
-/// A process and where it listens.
-pub struct Peer {
-    pub process: Process,
-    pub addr: String,
-}
 
 /// A proxy.
 pub struct ProxyPeer {
@@ -37,42 +29,40 @@ pub struct ProxyPeer {
 
 /// A cluster under test.
 pub struct Life {
-    dir: TempDir,
-    /// The option that names the coordinator.
-    store_option: String,
-    settings: String,
+    bed: Bed,
+    /// The name and the address of the coordinator.
+    store: (&'static str, String),
     /// The store, as the test looks at it.
     pub records: Shared,
     /// The dashboard, the one that leads if there are two.
-    pub board: Peer,
+    pub board: Dashboard,
     /// One that stands by. With it, the tool gets both addresses from its environment, and asks
     /// this one first.
-    pub standby: Option<Peer>,
+    pub standby: Option<Dashboard>,
     /// Servers: three for the groups, and one that joins later.
-    pub servers: Vec<Peer>,
+    pub servers: Vec<Redis>,
     /// Proxies, in the order in which they joined.
     pub proxies: Vec<ProxyPeer>,
     /// Sentinels.
-    pub sentinels: Vec<Peer>,
+    pub sentinels: Vec<Redis>,
     /// Which patterns were used.
     used: RefCell<BTreeSet<String>>,
 }
 
 impl Life {
-    /// A dashboard on an empty store, and servers that belong to nobody yet.
+    /// A dashboard on an empty store, and servers that are in no group yet.
     pub async fn begin(name: &'static str, addr: String) -> Self {
-        let dir = tempfile::tempdir().unwrap();
+        let bed = Bed::new();
         let records = codis_coordinator::open(name, &addr, "").await.unwrap();
-        let settings = format!(
-            "coordinator_name = \"{name}\"\ncoordinator_addr = \"{addr}\"\n\
-             product_name = \"{PRODUCT}\"\nsentinel_down_after = \"10s\"\n"
-        );
-        let board = dashboard(&dir, &settings);
-        let servers = (0..4).map(|_| redis(&dir)).collect();
+        let store = (name, addr);
+        let board = dashboard(&bed, &store);
+        let mut servers = Vec::new();
+        for _ in 0..4 {
+            servers.push(bed.redis().await);
+        }
         let life = Self {
-            store_option: format!("--{name}={addr}"),
-            dir,
-            settings,
+            bed,
+            store,
             records,
             board,
             standby: None,
@@ -82,19 +72,12 @@ impl Life {
             used: RefCell::default(),
         };
         life.board_leads().await;
-        for server in &life.servers {
-            until(
-                "redis-server answers (is it installed? scripts/setup)",
-                async || call(&server.addr, &["PING"]).await.is_ok(),
-            )
-            .await;
-        }
         life
     }
 
     /// Starts a dashboard that stands by.
     pub async fn stand_by(&mut self) {
-        let standby = dashboard(&self.dir, &self.settings);
+        let standby = dashboard(&self.bed, &self.store);
         until("the other dashboard stands by", async || {
             let option = format!("--dashboard={}", standby.addr);
             admin(&[&option, "--slots-status"]).status.success()
@@ -116,7 +99,7 @@ impl Life {
 
     /// Starts another dashboard in place of the one that is gone.
     pub async fn another_board(&mut self) {
-        self.board = dashboard(&self.dir, &self.settings);
+        self.board = dashboard(&self.bed, &self.store);
         self.board_leads().await;
     }
 
@@ -130,56 +113,23 @@ impl Life {
 
     /// Starts a proxy that knows of no dashboard.
     pub async fn proxy(&mut self) {
-        let (admin_port, data_port) = (free_port(), free_port());
-        let admin_addr = format!("127.0.0.1:{admin_port}");
-        let data = format!("127.0.0.1:{data_port}");
-        let text = format!(
-            "product_name = \"{PRODUCT}\"\nadmin_addr = \"{admin_addr}\"\n\
-             proto_type = \"tcp4\"\nproxy_addr = \"{data}\"\n"
-        );
-        let config = self.dir.path().join(format!("proxy-{admin_port}.toml"));
-        std::fs::write(&config, text).unwrap();
-        let mut command = Command::new(neighbour("codis-proxy"));
-        command.arg("-c").arg(config);
-        let log = self.dir.path().join(format!("proxy-{admin_port}.log"));
-        let proxy = ProxyPeer {
-            process: Process::start(command, &log),
-            admin: admin_addr,
-            data,
-        };
-        until("the proxy answers", async || {
-            let option = format!("--proxy={}", proxy.admin);
-            admin(&[&option, "model"]).status.success()
-        })
-        .await;
-        self.proxies.push(proxy);
+        let (admin, data) = (free_port(), free_port());
+        self.proxies.push(ProxyPeer {
+            process: self.bed.proxy_spec(admin, data).up().await,
+            admin: local(admin).to_string(),
+            data: local(data).to_string(),
+        });
     }
 
     /// Starts a sentinel.
     pub async fn sentinel(&mut self) {
-        let port = free_port();
-        let dir = self.dir.path().join(format!("sentinel-{port}"));
-        std::fs::create_dir_all(&dir).unwrap();
-        let config = dir.join("sentinel.conf");
-        let shown = dir.display();
-        let text = format!("bind 127.0.0.1\nport {port}\ndir {shown}\nprotected-mode no\n");
-        std::fs::write(&config, text).unwrap();
-        let mut command = Command::new(neighbour("codis-sentinel"));
-        command.arg(config).current_dir(&dir);
-        let sentinel = Peer {
-            process: Process::start(command, &dir.join("log")),
-            addr: format!("127.0.0.1:{port}"),
-        };
-        until("the sentinel answers", async || {
-            call(&sentinel.addr, &["PING"]).await.is_ok()
-        })
-        .await;
+        let sentinel = self.bed.sentinel(&neighbour("codis-sentinel")).await;
         self.sentinels.push(sentinel);
     }
 
     /// A path for a file of the test.
     pub fn file(&self, name: &str) -> String {
-        self.dir.path().join(name).display().to_string()
+        self.bed.path(name).display().to_string()
     }
 
     /// Runs the tool on the dashboard, or on both.
@@ -195,7 +145,8 @@ impl Life {
 
     /// Runs the tool on the store.
     pub fn on_store(&self, words: &[&str]) -> Output {
-        self.run(&self.store_option, words)
+        let (name, addr) = &self.store;
+        self.run(&format!("--{name}={addr}"), words)
     }
 
     /// Runs the tool on a proxy.
@@ -340,34 +291,9 @@ fn routes(slots: &Value) -> Vec<(u64, Value, Value, bool)> {
     routes
 }
 
-fn dashboard(dir: &TempDir, settings: &str) -> Peer {
-    let port = free_port();
-    let config = dir.path().join(format!("dashboard-{port}.toml"));
-    let text = format!("{settings}admin_addr = \"127.0.0.1:{port}\"\n");
-    std::fs::write(&config, text).unwrap();
-    let mut command = Command::new(neighbour("codis-dashboard"));
-    command.arg("-c").arg(config);
-    let log = dir.path().join(format!("dashboard-{port}.log"));
-    Peer {
-        process: Process::start(command, &log),
-        addr: format!("127.0.0.1:{port}"),
-    }
-}
-
-fn redis(dir: &TempDir) -> Peer {
-    let port = free_port();
-    let dir = dir.path().join(format!("redis-{port}"));
-    std::fs::create_dir_all(&dir).unwrap();
-    let text = format!(
-        "bind 127.0.0.1\nport {port}\ndir {}\nsave \"\"\nappendonly no\n\
-         repl-diskless-sync-delay 0\nrepl-ping-replica-period 1\n",
-        dir.display()
-    );
-    std::fs::write(dir.join("redis.conf"), text).unwrap();
-    let mut command = Command::new("redis-server");
-    command.arg(dir.join("redis.conf"));
-    Peer {
-        process: Process::start(command, &dir.join("log")),
-        addr: format!("127.0.0.1:{port}"),
-    }
+/// Starts a dashboard on this coordinator.
+fn dashboard(bed: &Bed, (name, addr): &(&str, String)) -> Dashboard {
+    let spec = bed.dashboard_spec("127.0.0.1", free_port());
+    let spec = spec.coordinator(name, addr);
+    Dashboard::launch(&spec.set("sentinel_down_after", "10s"), PRODUCT)
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use codis_bed::http;
-use codis_bed::process::{Process, free_port, neighbour};
+use codis_bed::process::{Process, Spec, free_port, local, neighbour};
 use codis_bed::stores::{Kind, Store};
 use codis_bed::wait;
 use codis_core::addr::Addr;
@@ -25,21 +25,11 @@ fn records(release: &str, store: &str, folder: &Path) -> BTreeMap<String, String
 
 /// A dashboard of today on `store`, once it leads.
 async fn dashboard(store: &str, addr: &str, folder: &Path) -> (Process, String) {
-    let admin = format!("127.0.0.1:{}", free_port());
-    let settings = format!(
-        "coordinator_name = \"{store}\"\ncoordinator_addr = \"{addr}\"\n\
-         product_name = \"{PRODUCT}\"\nadmin_addr = \"{admin}\"\naudit_log = \"audit.log\"\n"
-    );
-    std::fs::write(folder.join("dashboard.toml"), settings).unwrap();
-    let mut command = Command::new(neighbour("codis-dashboard"));
-    command.args(["-c", "dashboard.toml"]).current_dir(folder);
-    let process = Process::start(command, &folder.join("dashboard.out"));
-    wait::until("it leads", async || {
-        let asked = http::call(&admin, "GET", "/ready", "").await;
-        asked.is_ok_and(|answer| answer.status == 200)
-    })
-    .await;
-    (process, admin)
+    let admin = local(free_port()).to_string();
+    let spec = Spec::dashboard(neighbour("codis-dashboard"), folder, PRODUCT, &admin)
+        .coordinator(store, addr)
+        .set("audit_log", "audit.log");
+    (spec.up().await, admin)
 }
 
 /// The records that a dashboard shows, in the form of the recorded ones.
@@ -190,20 +180,16 @@ async fn sentinel_opens(release: &str, name: &str, files: &[&str], flags: &[&str
 async fn routes_of_a_proxy_open() {
     for release in RELEASES {
         let dir = tempfile::tempdir().unwrap();
-        let [admin, port] = [free_port(), free_port()].map(|port| format!("127.0.0.1:{port}"));
-        let settings = format!(
-            "product_name = \"{PRODUCT}\"\nadmin_addr = \"{admin}\"\nproxy_addr = \"{port}\"\n\
-         ha_cache = \"proxy.routes\"\nha_cache_alone = true\n"
-        );
-        std::fs::write(dir.path().join("proxy.toml"), settings).unwrap();
+        let [admin, port] = [free_port(), free_port()].map(|port| local(port).to_string());
         std::fs::write(
             dir.path().join("proxy.routes"),
             recorded(release, "proxy.routes", dir.path()),
         )
         .unwrap();
-        let mut command = Command::new(neighbour("codis-proxy"));
-        command.args(["-c", "proxy.toml"]).current_dir(dir.path());
-        let _proxy = Process::start(command, &dir.path().join("output"));
+        let _proxy = Spec::proxy(neighbour("codis-proxy"), dir.path(), PRODUCT, port, &admin)
+            .set("ha_cache", "proxy.routes")
+            .set_flag("ha_cache_alone", true)
+            .launch();
         let mut slots = Value::Null;
         wait::until("it serves by its routes", async || {
             let Ok(answer) = http::call(&admin, "GET", "/proxy/slots", "").await else {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use codis_bed::process::{Process, free_port, neighbour};
+use codis_bed::process::{Probe, Process, Spec, free_port, neighbour};
 use codis_bed::product::{Bed, Redis, until};
 use codis_bed::{http, redis as bed_redis};
 use codis_core::api::Stats;
@@ -50,8 +50,8 @@ impl Load {
 
 /// Two groups of three servers, three sentinels, a dashboard and two proxies.
 struct Product {
-    /// By name: the process, and its address for clients.
-    daemons: BTreeMap<String, (Option<Process>, String)>,
+    /// By name: the process, its address for clients, and its settings.
+    daemons: BTreeMap<String, (Option<Process>, String, Spec)>,
     servers: Vec<Redis>,
     loads: Vec<Arc<Load>>,
     bed: Bed,
@@ -66,12 +66,9 @@ impl Product {
             bed: Bed::new(),
         };
         let port = free_port();
-        let settings = format!(
-            "coordinator_name = \"filesystem\"\ncoordinator_addr = \"{}\"\nproduct_name = \"up\"\n\
-             admin_addr = \"127.0.0.1:{port}\"\nproxy_write_ack = 1\n",
-            product.bed.path("records").display()
-        );
-        product.add("dashboard-1", port, &settings, programs).await;
+        let spec = product.bed.dashboard_spec("127.0.0.1", port);
+        let spec = spec.set_number("proxy_write_ack", 1);
+        product.add("dashboard-1", port, spec, programs).await;
         for (group, first) in [(1, 0), (2, 512)] {
             product
                 .admin(&format!("--create-group --gid={group}"))
@@ -88,58 +85,43 @@ impl Product {
         }
         for name in ["sentinel-1", "sentinel-2", "sentinel-3"] {
             let port = free_port();
-            let settings = format!("port {port}\nbind 127.0.0.1\nprotected-mode no\n");
-            product.add(name, port, &settings, programs).await;
+            let spec = product.bed.sentinel_spec(Path::new("codis-sentinel"), port);
+            product.add(name, port, spec.keep_config(), programs).await;
             product
                 .admin(&format!("--sentinel-add --addr=127.0.0.1:{port}"))
                 .await;
         }
         for name in ["proxy-1", "proxy-2"] {
             let (port, admin) = (free_port(), free_port());
-            let settings = format!(
-                "product_name = \"up\"\nproxy_addr = \"127.0.0.1:{port}\"\n\
-                 admin_addr = \"127.0.0.1:{admin}\"\nha_cache = \"{name}.routes\"\n\
-                 proxy_write_ack_timeout = \"20s\"\n"
-            );
-            product.add(name, port, &settings, programs).await;
+            let spec = product
+                .bed
+                .proxy_spec(admin, port)
+                .set("ha_cache", "proxy.routes")
+                .set("proxy_write_ack_timeout", "20s")
+                .arg(format!("--dashboard={}", product.daemons["dashboard-1"].1));
+            product.add(name, port, spec, programs).await;
         }
         product
     }
 
-    async fn add(&mut self, name: &str, port: u16, settings: &str, programs: &Path) {
-        std::fs::write(self.bed.path(name), settings).unwrap();
+    async fn add(&mut self, name: &str, port: u16, spec: Spec, programs: &Path) {
         let addr = format!("127.0.0.1:{port}");
-        self.daemons.insert(name.to_owned(), (None, addr));
+        self.daemons.insert(name.to_owned(), (None, addr, spec));
         self.restart(name, programs).await;
     }
 
     /// Stops a daemon as its unit does, and starts it from `programs` on the same files.
     async fn restart(&mut self, name: &str, programs: &Path) {
         let (kind, _) = name.split_once('-').unwrap();
-        let mut command = Command::new(programs.join(format!("codis-{kind}")));
-        if kind == "proxy" {
-            command.arg(format!("--dashboard={}", self.daemons["dashboard-1"].1));
-        }
-        command.args((kind != "sentinel").then_some("-c"));
-        command
-            .arg(self.bed.path(name))
-            .current_dir(self.bed.path(""));
-        let (process, addr) = self.daemons.get_mut(name).unwrap();
+        let (process, addr, spec) = self.daemons.get_mut(name).unwrap();
         if let Some(old) = process {
             assert!(old.stop().success(), "{name} ends");
         }
-        *process = Some(Process::start(
-            command,
-            &self.bed.path(&format!("{name}.log")),
-        ));
-        until(&format!("{name} serves"), async || match kind {
-            "dashboard" => {
-                let ready = http::call(addr, "GET", "/ready", "").await;
-                ready.is_ok_and(|it| it.status == 200)
-            }
-            _ => bed_redis::call(addr, &["PING"]).await.is_ok(),
-        })
-        .await;
+        let spec = spec.clone().program(programs.join(format!("codis-{kind}")));
+        let process = process.insert(spec.up().await);
+        if kind == "proxy" {
+            process.ready(&Probe::ping(addr)).await;
+        }
     }
 
     /// Repeats a command until it succeeds.

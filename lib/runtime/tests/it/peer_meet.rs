@@ -1,10 +1,8 @@
 //! Whom a password is given to when an address is new.
 
-use std::process::Command;
 use std::sync::{Arc, Mutex};
 
-use codis_bed::process::{Process, free_port};
-use codis_bed::wait::until;
+use codis_bed::process::{Spec, free_port, local};
 use codis_runtime::peer::{Error, Login, meet};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
@@ -71,25 +69,9 @@ async fn who_is_no_server_with_a_password_is_not_told_it() {
 #[tokio::test]
 async fn a_server_is_given_its_password() {
     let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
-    let mut command = Command::new("redis-server");
-    let port_text = port.to_string();
-    command
-        .args([
-            "--port",
-            &port_text,
-            "--save",
-            "",
-            "--requirepass",
-            PASSWORD,
-        ])
-        .args(["--bind", "127.0.0.1", "--dir"])
-        .arg(dir.path());
-    let _server = Process::start(command, &dir.path().join("log"));
+    let server = Spec::server("redis-server", dir.path(), &local(port)).in_memory();
+    let _server = server.set("requirepass", PASSWORD).up().await;
     let (addr, login) = (format!("127.0.0.1:{port}"), Login::with_password(PASSWORD));
-    until("redis-server answers", async || {
-        meet(&addr, &login, WAIT_MAX).await.is_ok()
-    })
-    .await;
     let (_, info) = meet(&addr, &login, WAIT_MAX).await.unwrap();
     assert_eq!(info["role"], "master");
     for wrong in ["", "other"] {

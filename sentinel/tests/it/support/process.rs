@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use codis_bed::process::Process;
+use codis_bed::process::{Process, Spec};
+use codis_core::addr::Addr;
 use codis_core::resp::Value;
 use tempfile::TempDir;
 
@@ -22,12 +23,21 @@ pub struct Server {
     pub host: String,
     pub port: u16,
     pub process: Process,
-    dir: TempDir,
+    _dir: TempDir,
     lines: String,
-    program: PathBuf,
+    spec: Spec,
 }
 
 impl Server {
+    /// The common settings. They are in a file, so that CONFIG REWRITE works as in production.
+    pub fn spec(program: &Path, dir: &Path, host: &str, port: u16) -> Spec {
+        Spec::server(program, dir, &Addr::new(host, port))
+            .unprotected()
+            .in_memory()
+            .announced()
+            .sync_at_once()
+    }
+
     /// Starts an empty one.
     pub fn start() -> Self {
         Self::with("")
@@ -48,17 +58,15 @@ impl Server {
     /// The same at a given place.
     pub fn at(program: &Path, host: String, port: u16, lines: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let process = Self::spawn(program, &host, port, dir.path(), lines);
-        let server = Self {
+        let spec = Self::spec(program, dir.path(), &host, port).lines(lines);
+        Self {
             host,
             port,
-            process,
-            dir,
+            process: spec.up_blocking(),
+            _dir: dir,
             lines: lines.to_owned(),
-            program: program.to_owned(),
-        };
-        server.wait_until_up();
-        server
+            spec: spec.keep_config(),
+        }
     }
 
     /// Starts a replica of another.
@@ -74,9 +82,7 @@ impl Server {
 
     /// Starts it again after it was killed.
     pub fn restart(&mut self) {
-        let dir = self.dir.path();
-        self.process = Self::spawn(&self.program, &self.host, self.port, dir, &self.lines);
-        self.wait_until_up();
+        self.process = self.spec.up_blocking();
     }
 
     /// A connection.
@@ -117,28 +123,6 @@ impl Server {
     pub fn words(&self) -> String {
         format!("{} {}", self.host, self.port)
     }
-
-    fn spawn(program: &Path, host: &str, port: u16, dir: &Path, lines: &str) -> Process {
-        // A config file, so that CONFIG REWRITE works as in production.
-        let config = dir.join("redis.conf");
-        if !config.exists() {
-            let dir = dir.display();
-            let text = format!(
-                "bind {host}\nport {port}\nprotected-mode no\nsave \"\"\ndir {dir}\n\
-                 replica-announce-ip {host}\nrepl-diskless-sync-delay 0\n{lines}"
-            );
-            std::fs::write(&config, text).unwrap();
-        }
-        let path = config.to_str().unwrap();
-        start(program, &[path], &dir.join("log"))
-    }
-
-    fn wait_until_up(&self) {
-        wait_for("a server answers", || {
-            self.try_client()
-                .is_some_and(|mut client| show(&client.call("PING")) == "+PONG")
-        });
-    }
 }
 
 /// A sentinel, ours or a stock one.
@@ -149,8 +133,7 @@ pub struct Sentinel {
     pub dir: TempDir,
     /// Where its output goes: not to the disk of its state.
     logs: TempDir,
-    program: PathBuf,
-    args: Vec<String>,
+    spec: Spec,
     /// Its default user has the password `secret`.
     secret: bool,
 }
@@ -195,50 +178,40 @@ impl Sentinel {
         let host = own_host();
         let port = free_port(&host);
         let logs = tempfile::tempdir().unwrap();
-        let text = format!(
-            "bind {host}\nport {port}\ndir {}\nsentinel announce-ip {host}\n{lines}",
-            dir.path().display()
-        );
-        let config = dir.path().join("sentinel.conf");
-        std::fs::write(&config, text).unwrap();
-        let mut args = vec![config.to_str().unwrap().to_owned()];
+        let mut spec = Spec::sentinel(program, dir.path(), &Addr::new(&host, port))
+            .announced()
+            .lines(lines)
+            .log(logs.path().join("log"));
         if options.contains(&"--state-dir") {
-            let state = dir.path().join("state");
-            args.extend(["--state-dir".to_owned(), state.to_str().unwrap().to_owned()]);
+            spec = spec.state_dir(&dir.path().join("state"));
         }
-        let process = Self::spawn(&program, &args, logs.path());
-        let sentinel = Self {
+        Self {
             host,
             port,
-            process,
+            process: spec.up_blocking(),
             dir,
             logs,
-            program,
-            args,
+            spec: spec.keep_config(),
             secret: lines.contains("requirepass secret"),
-        };
-        sentinel.wait_until_up();
-        sentinel
+        }
     }
 
     /// Starts it again after it ended.
     pub fn restart(&mut self) {
-        self.process = Self::spawn(&self.program, &self.args, self.logs.path());
-        self.wait_until_up();
+        assert!(self.spec.config_file().unwrap().exists(), "no config file");
+        self.process = self.spec.up_blocking();
     }
 
-    /// Starts a second one on the same files, which must not start; what it says.
+    /// Starts a second one on the same files, which must refuse to start; returns its output.
     pub fn refused(&self) -> String {
-        let output = self.logs.path().join("refused");
-        let args: Vec<&str> = self.args.iter().map(String::as_str).collect();
-        let mut second = start(&self.program, &args, &output);
+        let mut second = Process::start(self.spec.command(), &self.logs.path().join("refused"));
         assert_eq!(second.wait().code(), Some(1));
-        std::fs::read_to_string(output).unwrap()
+        second.log()
     }
 
     /// Lets another program take over the same config file.
     pub fn restart_as(&mut self, program: PathBuf) {
-        self.program = program;
+        self.spec = self.spec.clone().program(program);
         self.restart();
     }
 
@@ -281,28 +254,13 @@ impl Sentinel {
 
     /// The text of its log.
     pub fn log(&self) -> String {
-        std::fs::read_to_string(self.logs.path().join("log")).unwrap_or_default()
+        self.process.log()
     }
 
     /// Waits for a text in the log, which a thread of its own writes: replies may come earlier.
     pub fn wait_for_log(&self, text: &str) {
         wait_for(&format!("the log has `{text}`"), || {
             self.log().contains(text)
-        });
-    }
-
-    fn spawn(program: &Path, args: &[String], dir: &Path) -> Process {
-        let args: Vec<&str> = args.iter().map(String::as_str).collect();
-        start(program, &args, &dir.join("log"))
-    }
-
-    fn wait_until_up(&self) {
-        wait_for("a sentinel answers", || {
-            let client = Client::try_connect(&self.host, self.port);
-            client.is_some_and(|mut client| {
-                let reply = show(&client.call("PING"));
-                reply == "+PONG" || reply.starts_with("-NOAUTH")
-            })
         });
     }
 }
