@@ -22,9 +22,9 @@ use codis_runtime::signals::{SIGHUP, SIGINT, SIGTERM, Signals};
 use codis_scenarios::{Drill, Scenario};
 use serde::Serialize;
 
-/// A drill ended and a promise was broken.
+/// A drill found a violated guarantee.
 const EXIT_FAIL: u8 = 1;
-/// Something kept the command from being carried out.
+/// The command could not be run.
 pub const EXIT_ERROR: u8 = 2;
 /// Stopped by a signal: 128 + SIGINT.
 const EXIT_INTERRUPTED: u8 = 130;
@@ -108,16 +108,16 @@ enum Command {
     Sentinels(sentinels::Sentinels),
 }
 
-/// Where the cluster runs, and its times.
+/// The addresses and timeouts of the cluster.
 #[derive(Args)]
 struct ClusterArgs {
-    /// The first three bytes of all addresses; a running cluster must have others.
+    /// The first three bytes of all addresses; must differ from those of a running cluster.
     #[arg(long, default_value_t)]
     net: Net,
-    /// Time without an answer after which a server counts as down.
+    /// Time without a reply after which a server counts as down.
     #[arg(long, default_value = "1s")]
     down_after: TimeSpan,
-    /// Lease of the leader: how long a dashboard leads without an answer from the coordinator.
+    /// How long a dashboard remains the leader without a reply from the coordinator.
     #[arg(long, default_value = "10s")]
     leader_lease: TimeSpan,
     /// Directory of the Codis programs [default: the directory of this program].
@@ -125,7 +125,7 @@ struct ClusterArgs {
     bin_dir: Option<PathBuf>,
 }
 
-/// The form of results.
+/// The output format.
 #[derive(Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 enum Output {
     /// For people.
@@ -155,7 +155,7 @@ impl ClusterArgs {
     }
 }
 
-/// Carries out a command.
+/// Runs a command.
 pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     let progress = Progress::to_stderr();
     let is_up = matches!(cli.command, Command::Up { .. });
@@ -211,7 +211,7 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     }
 }
 
-/// Waits for a request to stop. What was being done is dropped, which stops its processes.
+/// Waits for a request to stop. The running command is then dropped, which stops its processes.
 async fn interrupted() -> anyhow::Result<&'static str> {
     let mut signals = Signals::listen(&[SIGINT, SIGTERM, SIGHUP])?;
     Ok(match signals.next().await {

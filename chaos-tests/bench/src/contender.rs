@@ -1,4 +1,4 @@
-//! Who is measured, and how each is started: one worker thread, where nothing else is said.
+//! The programs that are measured, and how each is started: with one worker thread by default.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use codis_core::api::Slot;
 use codis_core::slot::SLOTS;
 use codis_harness::programs::on_path;
 
-/// One that answers the load.
+/// A program that serves the load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Contender {
     /// Our proxy, with so many worker threads.
@@ -20,7 +20,7 @@ pub enum Contender {
     Baseline(u16),
     /// twemproxy; its program is called nutcracker.
     Twemproxy,
-    /// haproxy, which passes bytes on to one server and looks at none.
+    /// haproxy, which forwards bytes to one server without parsing them.
     Haproxy,
     /// No proxy: one server.
     Direct,

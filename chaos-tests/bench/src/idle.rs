@@ -15,11 +15,11 @@ use super::load::{self, Reply, Script, Stop, Work};
 
 /// Requests that each connection sends, in one write, before it is idle.
 const REQUESTS: u32 = 8;
-/// Connections that come and go before the first look at the memory.
+/// Connections that are opened and closed before memory is first measured.
 const WARM_UP: usize = 50;
 /// Files that are left for other things than connections.
 const FILES_SPARE: u64 = 200;
-/// How long a contender may take to give memory back.
+/// How long a contender may take to release memory.
 const SETTLE: Duration = Duration::from_secs(2);
 /// KiB of a connection of ours, at most.
 const MEMORY_MAX: f64 = 2.5;

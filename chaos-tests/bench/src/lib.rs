@@ -3,7 +3,7 @@
 //! The figure that counts is the processor time that a proxy spends on a request: unlike requests
 //! a second it does not depend on how many processors the load and the servers leave over. Each
 //! figure is the median of rounds, in which all contenders take turns, and each ratio is the median
-//! of the ratios of single rounds, so that a machine that slows down for a while misleads nobody.
+//! of the ratios of single rounds, so that a temporary slowdown of the machine has no effect.
 
 mod arena;
 mod contender;
@@ -187,7 +187,7 @@ async fn measure_idle(
     Ok(found)
 }
 
-/// Another order in each round, so that nobody always follows the same one.
+/// A different order in each round, so that no contender always follows the same one.
 fn in_turn(entrants: &[Entrant], round: usize) -> Vec<&Entrant> {
     let mut order: Vec<_> = entrants.iter().collect();
     if !order.is_empty() {

@@ -29,7 +29,7 @@ pub use work::{Command, Reply, Script, Work};
 const READ_BYTES: usize = 64 * 1024;
 /// How long a load waits for any reply.
 const STALL_MAX: Duration = Duration::from_secs(20);
-/// How often a waiting load looks whether it should stop.
+/// How often a waiting load checks whether it should stop.
 const TICK: Duration = Duration::from_millis(200);
 /// Requests of an open load that may be without a reply.
 const BACKLOG_MAX: u64 = 200_000;
@@ -160,7 +160,7 @@ impl Load {
         while watch.requests < requests {
             let ready = self.poll.wait(TICK)?;
             let now = self.now();
-            watch.look(now, ready.is_empty(), requests - left - watch.requests)?;
+            watch.check(now, ready.is_empty(), requests - left - watch.requests)?;
             for index in ready {
                 self.receive(index, &mut watch)?;
                 if self.connections[index].in_flight() == 0 && left > 0 {
@@ -196,7 +196,7 @@ impl Load {
             }
             let ready = self.poll.wait(TICK)?;
             let in_flight = sent - watch.requests;
-            watch.look(self.now(), ready.is_empty(), in_flight)?;
+            watch.check(self.now(), ready.is_empty(), in_flight)?;
             if in_flight > BACKLOG_MAX {
                 let text = format!("{in_flight} requests without a reply at {rate} a second");
                 return Err(io::Error::other(text).into());
@@ -276,12 +276,12 @@ impl Watch {
         })
     }
 
-    fn look(&self, now: u64, nothing_came: bool, in_flight: u64) -> Result<(), Failure> {
+    fn check(&self, now: u64, is_idle: bool, in_flight: u64) -> Result<(), Failure> {
         if self.stop.is_requested() {
             return Err(Failure::Stopped);
         }
         let silent = Duration::from_nanos(now.saturating_sub(self.last_reply));
-        if nothing_came && in_flight > 0 && silent > STALL_MAX {
+        if is_idle && in_flight > 0 && silent > STALL_MAX {
             return Err(Failure::Stalled {
                 seconds: silent.as_secs(),
                 in_flight,

@@ -108,7 +108,7 @@ impl Results {
     /// Nothing measured yet.
     ///
     /// # Errors
-    /// A program does not tell its version.
+    /// A program does not report its version.
     pub fn new(programs: &Programs) -> anyhow::Result<Self> {
         Ok(Self {
             machine: Machine::here(programs)?,

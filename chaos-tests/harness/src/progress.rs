@@ -22,7 +22,7 @@ impl Progress {
         }
     }
 
-    /// To nobody, for tests.
+    /// Prints nothing, for tests.
     pub const fn silent() -> Self {
         Self {
             bar: None,

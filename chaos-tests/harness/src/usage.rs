@@ -13,7 +13,7 @@ pub fn cpu_seconds(pid: u32) -> anyhow::Result<f64> {
 }
 
 /// Nanoseconds that the threads of a process have been on a processor, by the scheduler's clock,
-/// which is exact while they sleep. A kernel without that clock gives the ticks of
+/// which is exact while they sleep. Without that clock it uses the ticks of
 /// `/proc/PID/stat`.
 ///
 /// # Errors
@@ -89,7 +89,10 @@ mod tests {
         assert!(before > 0);
         let limit = std::time::Instant::now() + std::time::Duration::from_secs(30);
         while cpu_nanos(pid).unwrap() == before {
-            assert!(std::time::Instant::now() < limit, "the clock stands still");
+            assert!(
+                std::time::Instant::now() < limit,
+                "the clock does not advance"
+            );
         }
     }
 

@@ -216,7 +216,7 @@ async fn drill(lab: &mut Lab, mix: Mix) -> anyhow::Result<Duration> {
     switch.context("no switch")
 }
 
-/// Everybody names the new master at one epoch, the new master takes writes, and the other servers
+/// All sentinels name the new master at one epoch, it accepts writes, and the other servers
 /// follow it, the old master too once it is back.
 async fn check(lab: &mut Lab, new: &Addr) -> anyhow::Result<()> {
     let sentinels = &lab.sentinels;

@@ -18,7 +18,7 @@ use super::lab::{self, Member};
 
 const SENTINELS: usize = 3;
 const SENTINEL_PORT: u16 = 26379;
-/// How long everybody may take to know everybody.
+/// How long the sentinels may take to discover all replicas and each other.
 const PATIENCE: Duration = Duration::from_secs(300);
 /// How long all failovers are waited for. Stock sentinels that split their votes about many masters
 /// try again after twice failover-timeout, six minutes by default: that is not waited for.
@@ -49,7 +49,7 @@ pub struct Results {
     pub masters: usize,
     /// Down-after in milliseconds.
     pub down_after_ms: u64,
-    /// From the start until everybody knew everybody, in seconds.
+    /// From the start until discovery was complete, in seconds.
     pub complete_s: f64,
     /// CPU of each sentinel while all is well, in percent of one processor.
     pub idle_cpu_percent: Vec<f64>,

@@ -130,7 +130,7 @@ pub async fn run(
     let trials = jobs.into_iter().enumerate().map(|(number, (case, what))| {
         let net = format!("{}.{}", plan.net, number % 250);
         async move {
-            // The pings of the sentinels must not be in step with the trials.
+            // The pings of the sentinels must not be synchronized with the trials.
             let phase = Duration::from_millis(number as u64 * 379 % 1000);
             (case, trial(breeds, what, &net, phase, state).await)
         }
@@ -213,7 +213,7 @@ async fn trial(
             continue;
         };
         while query::ask(&new, &["SET", "lab", "1"]).await.is_err() {
-            anyhow::ensure!(fault.elapsed() < patience, "{new} accepts no write");
+            anyhow::ensure!(fault.elapsed() < patience, "{new} does not accept writes");
             tokio::time::sleep(WRITE_PAUSE).await;
         }
         return Ok(Trial {

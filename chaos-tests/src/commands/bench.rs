@@ -40,7 +40,7 @@ pub struct Bench {
     output: Form,
 }
 
-/// The form of results.
+/// The output format.
 #[derive(Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 enum Form {
     /// For people.
@@ -88,7 +88,7 @@ impl Bench {
     }
 }
 
-/// Carries the command out.
+/// Runs the command.
 pub async fn run(command: Bench, progress: &Progress) -> anyhow::Result<ExitCode> {
     let output = command.output;
     let results = codis_bench::run(&command.plan()?, progress).await?;

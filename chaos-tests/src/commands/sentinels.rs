@@ -110,7 +110,7 @@ impl LabArgs {
     }
 }
 
-/// Carries out a command.
+/// Runs a command.
 pub async fn run(command: Sentinels, progress: &Progress) -> anyhow::Result<ExitCode> {
     match command {
         Sentinels::Times {

@@ -147,17 +147,17 @@ async fn ask(control: &Control, member: &Member) -> anyhow::Result<Word> {
         }
         Role::Sentinel => {
             let records = query::topology(&member.addr).await?;
-            let told = records
+            let masters = records
                 .iter()
                 .map(|record| format!("{} {} at {}", record.name, record.master, record.epoch));
-            let told: Vec<_> = told.collect();
-            if told.is_empty() {
+            let masters: Vec<_> = masters.collect();
+            if masters.is_empty() {
                 return Ok(Word {
                     says: "monitors no group".to_owned(),
                     ready: false,
                 });
             }
-            told.join(", ")
+            masters.join(", ")
         }
         Role::Proxy => {
             let stats = control.proxy_stats(&member.admin).await?;

@@ -28,7 +28,7 @@ pub async fn run(options: &Options, progress: &Progress) -> anyhow::Result<ExitC
     watch(&mut cluster, progress).await
 }
 
-/// Starts again what ended.
+/// Restarts processes that have exited.
 async fn watch(cluster: &mut Cluster, progress: &Progress) -> anyhow::Result<ExitCode> {
     loop {
         tokio::time::sleep(LOOK_EVERY).await;

@@ -1,4 +1,4 @@
-//! Tells the dashboard what the layout is, as an operator would, leaving out what it already knows.
+//! Configures the layout in the dashboard, as an operator would, and skips what is already there.
 
 use std::time::{Duration, Instant};
 
@@ -101,7 +101,7 @@ async fn read(control: &Control) -> Result<Stats, ClientError> {
     loop {
         match control.stats().await {
             Err(_) if Instant::now() < deadline => {}
-            told => return told,
+            result => return result,
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
@@ -174,7 +174,7 @@ async fn wait_following(replica: &Addr, master: &Addr) -> anyhow::Result<()> {
         }
         if Instant::now() >= deadline {
             anyhow::bail!(
-                "{replica} does not follow {master} {} s after the order",
+                "{replica} does not replicate {master} {} s after the sync action",
                 SYNC_MAX.as_secs()
             );
         }
@@ -182,7 +182,7 @@ async fn wait_following(replica: &Addr, master: &Addr) -> anyhow::Result<()> {
     }
 }
 
-/// Gives every slot without an owner the one of the layout.
+/// Assigns each slot without an owner to its group in the layout.
 async fn assign_slots(control: &Control, stats: &Stats, layout: &Layout) -> anyhow::Result<()> {
     let owned = |id: u16| {
         stats

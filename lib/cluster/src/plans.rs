@@ -33,7 +33,7 @@ pub struct Settings {
     /// Time after which a stalled failover is aborted. Isolated hosts keep the
     /// shipped value.
     pub failover_timeout: Duration,
-    /// Lease of the leader: how long a dashboard leads without an answer from the coordinator.
+    /// How long a dashboard remains the leader without a reply from the coordinator.
     pub leader_lease: Duration,
     /// Whether two more servers run, for a group that is added later.
     pub has_spare: bool,

@@ -24,7 +24,7 @@ pub struct Opinion {
     pub group: u32,
     /// The master, as text.
     pub master: String,
-    /// The epoch, from parts that tell it.
+    /// The epoch, if the process reports it.
     pub epoch: Option<Epoch>,
 }
 
@@ -56,7 +56,7 @@ impl Views {
         views
     }
 
-    /// The masters when there is no trouble and nobody differs.
+    /// Returns the masters if there is no problem and all processes agree.
     ///
     /// # Errors
     /// One line for each trouble and each difference.

@@ -18,7 +18,7 @@ impl Dashboard {
         );
     }
 
-    /// A read that must succeed. A standby may give its own records, which are older.
+    /// A read that must succeed. A standby may return its own records, which are older.
     pub async fn read(&self, path: &str) -> Answer {
         let answer = call(&self.addr, "GET", path, "").await.unwrap();
         assert_eq!(answer.status, 200, "{path}: {}", answer.body);
@@ -32,7 +32,7 @@ impl Dashboard {
         eventually("an answer of the leader", fresh).await
     }
 
-    /// Gives a range of slots to a group; all proxies hold it then.
+    /// Assigns a range of slots to a group, and waits until all proxies have it.
     pub async fn give(&self, slots: std::ops::RangeInclusive<u16>, group: u32) {
         self.put_body("slots/assign/X", &super::mappings(slots, group))
             .await;

@@ -34,7 +34,7 @@ impl Load {
         while watch.requests < requests {
             let ready = self.poll.wait(TICK)?;
             let in_flight = requests - left - watch.requests;
-            watch.look(self.now(), ready.is_empty(), in_flight)?;
+            watch.check(self.now(), ready.is_empty(), in_flight)?;
             for index in ready {
                 self.receive(index, &mut watch)?;
                 if self.connections[index].in_flight() == 0 && left > 0 {

@@ -10,7 +10,7 @@ use super::work::{Reply, Script};
 /// Bytes of a wrong reply that are shown.
 const SHOWN_BYTES: usize = 80;
 
-/// Why a load cannot go on.
+/// Why a load cannot continue.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
     /// The socket.

@@ -1,4 +1,4 @@
-//! Where and when a run was, for whoever reads its figures later.
+//! The machine, date and versions of a run.
 
 use std::fmt;
 use std::path::Path;
@@ -20,7 +20,7 @@ pub struct Machine {
     pub model: String,
     /// The kernel's release.
     pub kernel: String,
-    /// Versions of the other programs, as they tell them.
+    /// Versions of the other programs, as they report them.
     pub versions: Vec<String>,
 }
 
@@ -28,7 +28,7 @@ impl Machine {
     /// This one, today.
     ///
     /// # Errors
-    /// A program does not tell its version.
+    /// A program does not report its version.
     pub fn here(programs: &Programs) -> anyhow::Result<Self> {
         let cpuinfo = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
         let model = cpuinfo.lines().find_map(|line| {

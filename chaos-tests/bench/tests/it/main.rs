@@ -1,5 +1,5 @@
 //! The benchmark, in its smallest form.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+#![allow(clippy::unwrap_used, reason = "a test that cannot continue fails")]
 
 mod shapes;

@@ -1,4 +1,4 @@
-//! What it gives for each shape of load.
+//! The results for each shape of load.
 
 use std::path::Path;
 

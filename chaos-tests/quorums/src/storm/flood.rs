@@ -36,7 +36,7 @@ pub(super) async fn deaf(addr: &Addr, count: usize) -> anyhow::Result<Vec<TcpStr
     Ok(streams)
 }
 
-/// Renames a command that nobody uses to long names, again and again: each is one event.
+/// Repeatedly renames an unused command to long names: each is one event.
 pub(super) async fn write(addr: Addr, number: usize, blowing: Arc<Blowing>) {
     let Ok(mut stream) = TcpStream::connect((addr.host(), addr.port())).await else {
         return;

@@ -37,7 +37,7 @@ const SEEDS: &[&[&str]] = &[
     &["PSUBSCRIBE", "*[a-"],
     &["UNSUBSCRIBE"],
     &["PUBLISH", "__sentinel__:hello", ",,,,,,,"],
-    &["AUTH", "nobody", "nothing"],
+    &["AUTH", "stranger", "nothing"],
 ];
 
 /// Pieces that break parsers.
@@ -56,7 +56,7 @@ const SHARDS: &[&[u8]] = &[
     b"~3\r\n%1\r\n",
 ];
 
-/// Makes noise until told to stop.
+/// Sends random input until it is stopped.
 pub(super) async fn make(addr: Addr, seed: u64, blowing: Arc<Blowing>) {
     let mut rng = SplitMix64::new(seed);
     let mut stream = None;

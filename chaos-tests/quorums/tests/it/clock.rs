@@ -9,7 +9,7 @@ use codis_quorums::lab::{NAME, Spec};
 use codis_quorums::watch::Watch;
 use codis_quorums::{Breed, Breeds, Lab};
 
-/// A library that tells another time to a program, and lets the monotonic clock alone.
+/// A library that fakes the wall clock of a program, but not the monotonic clock.
 fn library() -> PathBuf {
     let entries = std::fs::read_dir("/usr/lib").unwrap().flatten();
     let places = entries.map(|entry| entry.path().join("faketime/libfaketime.so.1"));

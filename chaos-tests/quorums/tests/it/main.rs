@@ -1,6 +1,6 @@
 //! Quorums of sentinels, ours beside those of other versions.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+#![allow(clippy::unwrap_used, reason = "a test that cannot continue fails")]
 
 mod clock;
 mod runs;

@@ -15,7 +15,7 @@ fn breeds() -> Breeds {
     Breeds::beside(Programs::beside_this().unwrap())
 }
 
-/// Every mix of ours with others fails over, whoever leads.
+/// Every mix of ours with others fails over, with either as leader.
 #[tokio::test]
 async fn every_mix_fails_over_with_either_side_as_leader() {
     let state = tempfile::tempdir().unwrap();
@@ -27,7 +27,7 @@ async fn every_mix_fails_over_with_either_side_as_leader() {
     assert!(results.lines.iter().all(|line| line.passed == 1));
 }
 
-/// The stopwatch gives all its figures, for both breeds and faults.
+/// The measurement returns all its figures, for both breeds and faults.
 #[tokio::test]
 async fn the_stopwatch_gives_its_figures() {
     let state = tempfile::tempdir().unwrap();

@@ -1,5 +1,5 @@
 //! Parts of the cluster by themselves. The whole of it is tested with `codis-drill`, which runs it.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+#![allow(clippy::unwrap_used, reason = "a test that cannot continue fails")]
 
 mod conf;
