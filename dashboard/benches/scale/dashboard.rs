@@ -34,8 +34,7 @@ impl Dashboard {
         let store = dir.path().join("store").display().to_string();
         write(&store, scale, servers, proxies).await?;
         let addr = local(free_port()).to_string();
-        let program = std::path::absolute(&scale.dashboard)?;
-        let process = Spec::dashboard(program, dir.path(), PRODUCT, &addr)
+        let process = Spec::dashboard(&scale.dashboard, dir.path(), PRODUCT, &addr)
             .coordinator("filesystem", store)
             .launch();
         let limit = Duration::from_secs(30);

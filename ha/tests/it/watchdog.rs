@@ -144,15 +144,15 @@ async fn the_old_command_line_starts_a_daemon() {
     let client = Client::connect(&bed.store.addr()).await.unwrap();
     let (data, _) = client.get_data(SET).await.unwrap();
     assert_eq!(data, br#"{"weight":"0-2047"}"#);
-    let started = daemons(bed.dir.path());
+    let started = daemons(&bed.path(""));
     assert_eq!(started.len(), 1);
     let stopped = Command::new("kill").arg(started[0].to_string()).status();
     assert!(stopped.unwrap().success());
     until("its node and its process are gone", async || {
-        bed.names().await.is_empty() && daemons(bed.dir.path()).is_empty()
+        bed.names().await.is_empty() && daemons(&bed.path("")).is_empty()
     })
     .await;
-    let files = std::fs::read_dir(bed.dir.path()).unwrap().flatten();
+    let files = std::fs::read_dir(bed.path("")).unwrap().flatten();
     let is_log = |name: &str| name.starts_with("zoo-watchdog.log.");
     let logs = files.filter(|file| is_log(file.file_name().to_str().unwrap()));
     assert_eq!(logs.count(), 1);

@@ -307,7 +307,7 @@ mod tests {
     fn output_goes_to_the_log_and_the_end_is_seen() {
         let dir = tempfile::tempdir().unwrap();
         let mut child = plan(dir.path(), "echo $WORD; exit 3").start().unwrap();
-        wait_for("the end", || child.status().holdsme());
+        wait_for("the end", || child.status().is_some());
         assert_eq!(describe(child.status().unwrap()), "exit code 3");
         assert_eq!(child.log_tail(5), "hello");
     }

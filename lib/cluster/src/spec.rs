@@ -136,7 +136,7 @@ impl Spec {
         Self {
             kind,
             plan: Plan {
-                program,
+                program: resolved(program),
                 args: Vec::new(),
                 log: dir.join("log"),
                 dir,
@@ -249,7 +249,7 @@ impl Spec {
 
     /// Replaces the program.
     pub fn program(mut self, program: impl Into<PathBuf>) -> Self {
-        self.plan.program = program.into();
+        self.plan.program = resolved(program.into());
         self
     }
 
@@ -331,6 +331,14 @@ impl Spec {
         let mut plan = self.plan.clone();
         plan.args.splice(..0, first);
         plan
+    }
+}
+
+/// Makes a relative path independent of the daemon's directory. A bare name stays, for `PATH`.
+fn resolved(program: PathBuf) -> PathBuf {
+    match std::path::absolute(&program) {
+        Ok(absolute) if program.components().count() > 1 => absolute,
+        _ => program,
     }
 }
 

@@ -159,7 +159,7 @@ impl Product {
             })
             .await;
         }
-        for (name, (_, addr)) in self
+        for (name, (_, addr, _)) in self
             .daemons
             .iter()
             .filter(|it| it.0.starts_with("sentinel"))
