@@ -55,8 +55,8 @@ impl Ensemble {
         format!("{host}:{client}")
     }
 
-    /// Starts all and waits until they serve. `route` returns the host and the two ports at which the
-    /// first server finds the second one.
+    /// Starts all and waits until they serve. `route` returns the host and the two ports at which
+    /// the first server finds the second one.
     pub fn start(&mut self, route: impl Fn(usize, usize) -> (String, [u16; 2])) {
         for from in 0..SERVERS {
             let mut settings = format!(
