@@ -10,14 +10,14 @@ use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
 use codis_harness::progress::Progress;
 use codis_harness::query;
+use codis_peers::load::{History, LaneKind, checker};
 
 use super::judge::{self, Exposure, Limit};
 use super::scripts;
 use super::timeline::Story;
 use super::{Drill, Failover, Moment, Report, Scenario};
-use crate::checker;
 use crate::events::Events;
-use crate::workload::{self, History, LaneKind, Workload};
+use crate::workload::{self, Workload};
 
 /// The group whose master is lost.
 pub const GROUP: u32 = 1;

@@ -9,12 +9,12 @@ use codis_core::addr::Addr;
 use codis_core::api::Stats;
 use codis_core::model::ActionState;
 use codis_harness::progress::Progress;
+use codis_peers::load::{History, Lane, Op, checker};
 
 use super::failover::{AGREE_MAX, POLL, SETTLE, read_back, warm_up};
 use super::judge::{self, ErrorLine, Limit};
 use super::{Drill, Moment, Report};
-use crate::checker;
-use crate::workload::{History, Lane, Op, Workload};
+use crate::workload::Workload;
 
 /// How long all slots may take to arrive, with a failover meanwhile.
 const ARRIVE_MAX: Duration = Duration::from_secs(90);

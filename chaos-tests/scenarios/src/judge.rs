@@ -5,10 +5,9 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use codis_core::addr::Addr;
+use codis_peers::load::checker::Findings;
+use codis_peers::load::{History, Lane, Op, Outcome};
 use serde::Serialize;
-
-use crate::checker::Findings;
-use crate::workload::{History, Lane, Op, Outcome};
 
 /// How much later than down-after writes may resume.
 pub const RESUME_MARGIN: Duration = Duration::from_secs(1);
@@ -194,7 +193,7 @@ pub fn millis(span: Duration) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::workload::LaneKind;
+    use codis_peers::load::LaneKind;
 
     fn lane(group: u32) -> Lane {
         Lane {

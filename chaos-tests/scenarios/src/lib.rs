@@ -1,7 +1,6 @@
 //! The ways in which a cluster can be broken under a verified workload, and what each run of one
 //! shows.
 
-pub mod checker;
 pub mod combined;
 mod events;
 mod failover;

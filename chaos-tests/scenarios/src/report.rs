@@ -3,12 +3,12 @@
 use std::fmt::{self, Write as _};
 
 use codis_harness::table::table;
+use codis_peers::load::checker::Findings;
 use comfy_table::{CellAlignment, Table};
 use serde::Serialize;
 
 use super::judge::{ErrorLine, Limit, zero_loss_runs_min};
 use super::{Moment, Scenario};
-use crate::checker::Findings;
 
 /// A group that got another master.
 #[derive(Clone, Debug, Serialize)]

@@ -7,12 +7,12 @@ use codis_cluster::Cluster;
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
 use codis_harness::progress::Progress;
+use codis_peers::load::{History, LaneKind, checker};
 
 use super::failover::{AGREE_MAX, GROUP, LEASES_MAX, SETTLE, read_back, warm_up};
 use super::judge::{self, Exposure, Limit};
 use super::{Drill, Failover, Moment, Report};
-use crate::checker;
-use crate::workload::{History, LaneKind, Workload};
+use crate::workload::Workload;
 
 /// The longest time that a write may take.
 const WAIT_MAX: Duration = Duration::from_millis(100);

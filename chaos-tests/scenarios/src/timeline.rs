@@ -4,10 +4,10 @@ use std::time::Instant;
 
 use codis_cluster::layout::Layout;
 use codis_core::addr::Addr;
+use codis_peers::load::{History, Op};
 use serde::Serialize;
 
 use crate::events::Event;
-use crate::workload::{History, Op};
 
 /// Something that happened, in milliseconds from the fault.
 #[derive(Clone, Debug, PartialEq, Serialize)]

@@ -6,9 +6,6 @@
 //! the end of lists that are written through the *other* proxy, and knows what was acknowledged
 //! when it asked.
 
-mod client;
-mod history;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
@@ -18,9 +15,8 @@ use anyhow::Context as _;
 use codis_cluster::layout::Layout;
 use codis_core::addr::Addr;
 use codis_core::slot::SlotId;
-
-pub use client::{Client, PATIENCE, Timed};
-pub use history::{History, Lane, LaneKind, Op, Outcome};
+use codis_peers::load::{History, Lane, LaneKind, Op};
+use codis_peers::session::{Client, PATIENCE, Timed};
 
 /// Writers for each proxy and group.
 const WRITERS: usize = 2;

@@ -13,13 +13,14 @@ use codis_core::addr::Addr;
 use codis_core::topology::Topology;
 use codis_harness::programs::Programs;
 use codis_harness::query;
+use codis_peers::session::Client;
 use tokio::task::{JoinHandle, JoinSet};
 
 use super::fault::Fault;
 use super::operator::{Operator, Printed};
 use super::verdict::{Damage, Facts, Sample};
 use super::{Condition, Script, Step};
-use crate::workload::{Client, Pace, SlotRange, Workload};
+use crate::workload::{Pace, SlotRange, Workload};
 
 /// `RestartSec` of the units.
 const RESTART_AFTER: Duration = Duration::from_secs(1);

@@ -10,12 +10,12 @@ use std::time::{Duration, Instant};
 use codis_cluster::layout::Host;
 use codis_core::addr::Addr;
 use codis_core::write_ack::WriteAck;
+use codis_peers::load::checker::{self, Gap};
+use codis_peers::load::{self, History, Lane, LaneKind, Op};
 use serde::{Deserialize, Serialize};
 
 use super::Script;
 use super::stage::MOVING;
-use crate::checker::{self, Gap};
-use crate::workload::{self, History, Lane, LaneKind, Op};
 
 /// The last moments: `appendfsync everysec` may be 2 s behind, and sentinels poll each second.
 const TAIL: Duration = Duration::from_secs(3);
@@ -224,7 +224,7 @@ impl Facts {
             let until = sample.ended + Duration::from_secs(1);
             let acks = |ops: &[Op], from: Instant, until: Instant| {
                 let mut within = ops.iter().filter(|op| (from..=until).contains(&op.done));
-                within.any(|op| matches!(op.outcome, workload::Outcome::Written(_)))
+                within.any(|op| matches!(op.outcome, load::Outcome::Written(_)))
             };
             // The other proxy served the slot from before the delay until the sample.
             let is_served = |lane: &Lane| {

@@ -6,14 +6,13 @@ use std::time::{Duration, Instant};
 use codis_cluster::Cluster;
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
+use codis_peers::load::{History, checker};
 
 use super::moves::MOVING;
 use super::{Blow, Cast, Recovery, Return};
-use crate::checker;
 use crate::events::{Event, Events};
 use crate::judge::{self, Exposure, Limit, millis};
 use crate::timeline::{Moment, Story};
-use crate::workload::History;
 use crate::{Failover, Report, Scenario, Succession};
 
 /// How much later than the lease a standby may lead: it looks twice a second, and then reads the

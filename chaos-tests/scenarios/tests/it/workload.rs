@@ -7,8 +7,8 @@ use codis_cluster::plans::{Planner, Settings};
 use codis_harness::process::Process;
 use codis_harness::programs::Programs;
 use codis_harness::query;
-use codis_scenarios::checker;
-use codis_scenarios::workload::{self, LaneKind, Workload};
+use codis_peers::load::{LaneKind, checker};
+use codis_scenarios::workload::{self, Workload};
 
 const SOON: Duration = Duration::from_secs(20);
 

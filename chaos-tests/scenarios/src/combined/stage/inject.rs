@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use codis_cluster::layout::{Host, Member};
 use codis_harness::query;
+use codis_peers::session::Client;
 
 use super::{Fault, MOVING, Stage, moving_slot};
 use crate::combined::fault::{master, replica};
-use crate::workload::{Client, SlotRange, key_in};
+use crate::workload::{SlotRange, key_in};
 
 /// Keeps a server busy for `ARGV[1]` microseconds without writing.
 const BUSY_SCRIPT: &str = "local function now() local t = redis.call('TIME') \

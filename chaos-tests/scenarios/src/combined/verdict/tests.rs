@@ -46,9 +46,9 @@ impl Case {
                 done: self.at(second) + Duration::from_millis(1),
                 length: Some(second as i64),
                 outcome: if fails(&second) {
-                    workload::Outcome::WriteFailed(second, "ERR".to_owned())
+                    load::Outcome::WriteFailed(second, "ERR".to_owned())
                 } else {
-                    workload::Outcome::Written(second)
+                    load::Outcome::Written(second)
                 },
             };
             let lane = Lane {

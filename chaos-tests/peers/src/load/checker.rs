@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use serde::Serialize;
 
-use crate::workload::{History, Lane, LaneKind, Op, Outcome};
+use super::{History, Lane, LaneKind, Op, Outcome};
 
 /// What is wrong with the data, added up over all lists.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use codis_core::addr::Addr;
 
-use super::Timed;
+use crate::session::Timed;
 
 /// What a connection is for.
 #[derive(Clone, Debug, PartialEq, Eq)]

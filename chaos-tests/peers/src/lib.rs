@@ -1,0 +1,4 @@
+//! Network peers for tests and drills.
+
+pub mod load;
+pub mod session;

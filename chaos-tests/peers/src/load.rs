@@ -1,0 +1,6 @@
+//! The history of a client load, and its checker.
+
+pub mod checker;
+mod history;
+
+pub use history::{History, Lane, LaneKind, Op, Outcome};
