@@ -118,7 +118,7 @@ async fn main() -> anyhow::Result<()> {
 
 async fn measure(scale: &Scale) -> anyhow::Result<Results> {
     let mut results = Results::of(scale);
-    let servers = Servers::start(scale.servers).await?;
+    let servers = Servers::start(scale.servers);
     let proxies = Proxies::start(scale.proxies).await?;
     let dashboard = Dashboard::start(scale, &servers, &proxies).await?;
     let online = Instant::now();

@@ -1,18 +1,18 @@
-//! A server that speaks the SLOTS* commands, in front of a real redis-server that has the data.
+//! An imitation of codis-server 3.2: the SLOTS* commands, in front of a real server with the data.
 //!
-//! It follows `SLOTSMGRT*` of codis-server 3.2: synchronous moves are one command, asynchronous
-//! ones keep writers off their batch by the wrapper only. One command runs at a time, like in a
-//! real server, except that a batch is under way beside others. Everything else is passed on.
+//! A synchronous migration is one command. An asynchronous one keeps writers off its batch only
+//! through the wrapper command. As in a real server, one command runs at a time, except that a
+//! batch is in flight beside others. All other commands are forwarded.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
-use std::io::{Read, Write};
+use std::io::Write as _;
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use codis_core::resp::{Limits, Protocol, Value};
+use bytes::Bytes;
+use codis_core::resp::{Protocol, Value};
 use codis_core::slot::SlotId;
 
 use crate::plain::{Client, Server, Text, free_port};
@@ -24,9 +24,9 @@ type Words = Vec<Bytes>;
 pub struct Knobs {
     /// Nothing is answered as long as this is set.
     pub hang: AtomicBool,
-    /// The wrapper is refused for want of memory.
+    /// The wrapper is refused with an OOM error.
     pub full: AtomicBool,
-    /// Milliseconds that a batch is under way at least.
+    /// The minimum duration of a batch, in milliseconds.
     pub batch_millis: AtomicU64,
     /// Replies for the next commands of a name, instead of running them.
     answers: Mutex<HashMap<String, VecDeque<String>>>,
@@ -34,14 +34,14 @@ pub struct Knobs {
 }
 
 impl Knobs {
-    /// Answers the next command of this name so.
+    /// Sends `reply` instead of running the next command of this name.
     pub fn answer(&self, name: &str, reply: &str) {
         let mut answers = self.answers.lock().unwrap();
         let queue = answers.entry(name.to_owned()).or_default();
         queue.push_back(reply.to_owned());
     }
 
-    /// How many commands of this name came in.
+    /// Returns how many commands of this name were received.
     pub fn seen(&self, name: &str) -> u64 {
         *self.seen.lock().unwrap().get(name).unwrap_or(&0)
     }
@@ -52,7 +52,7 @@ struct Shared {
     knobs: Knobs,
     /// Held while a command runs.
     turn: Mutex<()>,
-    /// Keys of the batch under way, by database.
+    /// Keys of the batch in flight, by database.
     batch: Mutex<HashMap<u64, BTreeSet<Bytes>>>,
     /// How often batches were cancelled, by database.
     cancels: Mutex<HashMap<u64, u64>>,
@@ -60,7 +60,7 @@ struct Shared {
     dead: AtomicBool,
 }
 
-/// A codis-server for tests.
+/// A codis-server 3.2 for tests.
 pub struct Double {
     pub addr: String,
     shared: Arc<Shared>,
@@ -131,7 +131,7 @@ impl Drop for Double {
 
 struct Connection {
     shared: Arc<Shared>,
-    stream: TcpStream,
+    peer: Client,
     redis: Client,
     db: u64,
     protocol: Protocol,
@@ -156,7 +156,7 @@ impl Connection {
         let redis = Client::connect(&shared.redis);
         Self {
             shared,
-            stream,
+            peer: Client::new(stream, None).unwrap(),
             redis,
             db: 0,
             protocol: Protocol::Resp2,
@@ -164,44 +164,31 @@ impl Connection {
     }
 
     fn run(mut self) {
-        let mut buf = BytesMut::new();
-        let mut chunk = vec![0; 64 * 1024];
-        loop {
-            while let Ok(Some((request, len))) = Value::parse(&buf, &Limits::default()) {
-                let _ = buf.split_to(len);
-                let words: Words = request
-                    .as_array()
-                    .unwrap()
-                    .iter()
-                    .map(|word| Bytes::copy_from_slice(word.as_bytes().unwrap_or_default()))
-                    .collect();
-                if words[0].eq_ignore_ascii_case(b"PSYNC") {
-                    return self.give_log(&words);
-                }
-                let reply = self.serve(&words);
-                if self.shared.dead.load(Ordering::Relaxed)
-                    || self.stream.write_all(&reply).is_err()
-                {
-                    return;
-                }
+        while let Ok(request) = self.peer.receive() {
+            let word = |word: &Value| Bytes::copy_from_slice(word.as_bytes().unwrap_or_default());
+            let words: Words = request.as_array().unwrap().iter().map(word).collect();
+            if words[0].eq_ignore_ascii_case(b"PSYNC") {
+                return self.replicate(&words);
             }
-            match self.stream.read(&mut chunk) {
-                Ok(0) | Err(_) => return,
-                Ok(n) => buf.extend_from_slice(&chunk[..n]),
+            let reply = self.serve(&words);
+            if self.shared.dead.load(Ordering::Relaxed)
+                || self.peer.stream.write_all(&reply).is_err()
+            {
+                return;
             }
         }
     }
 
-    /// From here on the connection is that of a replica: what each side says is handed on.
-    fn give_log(mut self, words: &Words) {
+    /// Turns the connection into a replication link: bytes are forwarded in both directions.
+    fn replicate(mut self, words: &Words) {
         let words: Vec<String> = words.iter().map(text).collect();
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         self.redis.send(&words);
         self.redis.stream.set_read_timeout(None).unwrap();
         let mut log = self.redis.stream.try_clone().unwrap();
-        let mut replica = self.stream.try_clone().unwrap();
+        let mut replica = self.peer.stream.try_clone().unwrap();
         std::thread::spawn(move || std::io::copy(&mut log, &mut replica));
-        let _ = std::io::copy(&mut self.stream, &mut self.redis.stream);
+        let _ = std::io::copy(&mut self.peer.stream, &mut self.redis.stream);
         let _ = self.redis.stream.shutdown(Shutdown::Both);
     }
 
@@ -406,7 +393,7 @@ impl Connection {
         Value::Integer(keys.len() as i64)
     }
 
-    /// Moves keys of a slot while other commands run, and keeps writers off them.
+    /// Migrates keys of a slot while other commands run, and keeps writers off them.
     fn migrate_batch(&mut self, words: &Words, turn: MutexGuard<'_, ()>) -> Value {
         let slot: u16 = text(&words[6]).parse().unwrap();
         let wanted: usize = text(&words[7]).parse().unwrap();
@@ -451,14 +438,14 @@ impl Connection {
         if self.shared.knobs.full.load(Ordering::Relaxed) {
             return error("OOM command not allowed when used memory > 'maxmemory'.");
         }
-        let told = |code: i64, reply: Value| Value::array([Value::Integer(code), reply]);
+        let wrapped = |code: i64, reply: Value| Value::array([Value::Integer(code), reply]);
         let name = text(&words[2]).to_uppercase();
         let is_ours = name.starts_with("SLOTS");
         let mut readonly = false;
         if !is_ours {
             let info = self.ask(&[b"COMMAND", b"INFO", &words[2]]);
             let Some(Some(row)) = info.as_array().map(|all| all[0].as_array()) else {
-                return told(
+                return wrapped(
                     -1,
                     error(&format!("ERR invalid command specified ({name})")),
                 );
@@ -467,12 +454,12 @@ impl Connection {
             let argc = words.len() as i64 - 2;
             if (arity > 0 && argc != arity) || argc < -arity {
                 let text = format!("ERR wrong number of arguments for command ({name})");
-                return told(-1, error(&text));
+                return wrapped(-1, error(&text));
             }
             readonly = row[2].text().contains("readonly");
         }
         if !self.exists(&words[1]) {
-            return told(0, error("ERR the specified key doesn't exist"));
+            return wrapped(0, error("ERR the specified key doesn't exist"));
         }
         let batch = self.shared.batch.lock().unwrap().get(&self.db).cloned();
         let is_moving = batch.is_some_and(|batch| {
@@ -481,10 +468,10 @@ impl Connection {
             batch.contains(&words[1]) || batch.iter().any(is_mate)
         });
         if is_moving && !readonly {
-            return told(1, error("ERR the specified key is being migrated"));
+            return wrapped(1, error("ERR the specified key is being migrated"));
         }
         let inner: Words = words[2..].to_vec();
         let reply = self.execute(&inner);
-        told(2, reply)
+        wrapped(2, reply)
     }
 }

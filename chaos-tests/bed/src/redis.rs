@@ -1,28 +1,20 @@
-//! Commands to Redis servers and sentinels.
+//! [`query`] for tests: addresses are strings, and the timeout allows for a busy machine.
 
 use std::time::Duration;
 
-use redis::{AsyncConnectionConfig, Client, RedisResult, Value, from_redis_value};
+use codis_harness::query;
+use redis::{RedisResult, Value, from_redis_value};
 
-/// One command on a connection of its own.
+const REPLY_MAX: Duration = Duration::from_secs(10);
+
+/// Sends one command on a new connection.
 pub async fn call(addr: &str, words: &[&str]) -> RedisResult<Value> {
-    let client = Client::open(format!("redis://{addr}"))?;
-    let config = AsyncConnectionConfig::new()
-        .set_connection_timeout(Some(Duration::from_secs(5)))
-        .set_response_timeout(Some(Duration::from_secs(10)));
-    let mut connection = client
-        .get_multiplexed_async_connection_with_config(&config)
-        .await?;
-    let mut command = redis::cmd(words[0]);
-    command.arg(&words[1..]);
-    command.query_async(&mut connection).await
+    let addr = addr.parse().map_err(std::io::Error::other)?;
+    query::ask_within(REPLY_MAX, &addr, words).await
 }
 
-/// One field of `INFO`.
+/// Returns one field of `INFO`.
 pub async fn info(addr: &str, field: &str) -> Option<String> {
     let text: String = from_redis_value(call(addr, &["INFO"]).await.ok()?).ok()?;
-    let mut lines = text.lines().filter_map(|line| line.split_once(':'));
-    lines
-        .find(|(name, _)| *name == field)
-        .map(|(_, value)| value.trim().to_owned())
+    query::parse_info(&text).remove(field)
 }

@@ -1,5 +1,4 @@
-//! Questions to single Redis servers and sentinels, each on a connection of its own and bounded in
-//! time: the answer to "what do you think now", not a session.
+//! Single commands to servers and sentinels, each on a new connection and with a timeout.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,10 +10,10 @@ use redis::{
     RedisError, Value,
 };
 
-/// How long a server may take to answer.
+/// The default timeout for connecting, and for the reply.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
-/// A client that says nothing to the server on its own.
+/// Returns a client that sends no commands of its own.
 ///
 /// # Errors
 /// Never for an address of the layout.
@@ -24,30 +23,35 @@ pub fn client(addr: &Addr) -> Result<Client, RedisError> {
     Client::open(place.into_connection_info()?.set_redis_settings(quiet))
 }
 
-/// Sends one command and gives the answer.
+/// Sends one command and returns the reply.
 ///
 /// # Errors
 /// The server cannot be reached, does not answer in time, or answers with an error.
 pub async fn ask(addr: &Addr, words: &[&str]) -> Result<Value, RedisError> {
+    ask_within(ANSWER_MAX, addr, words).await
+}
+
+/// Like [`ask`], with another timeout.
+///
+/// # Errors
+/// As [`ask`].
+pub async fn ask_within(limit: Duration, addr: &Addr, words: &[&str]) -> Result<Value, RedisError> {
     let config = AsyncConnectionConfig::new()
-        .set_connection_timeout(Some(ANSWER_MAX))
-        .set_response_timeout(Some(ANSWER_MAX));
+        .set_connection_timeout(Some(limit))
+        .set_response_timeout(Some(limit));
     let mut connection = client(addr)?
         .get_multiplexed_async_connection_with_config(&config)
         .await?;
     let mut command = redis::Cmd::new();
-    for word in words {
-        command.arg(word);
-    }
-    command.query_async(&mut connection).await
+    command.arg(words).query_async(&mut connection).await
 }
 
-/// Whether the server answers PING as one that can take work.
+/// Succeeds if the server answers PING without an error.
 pub async fn pings(addr: &Addr) -> Result<(), RedisError> {
     ask(addr, &["PING"]).await.map(drop)
 }
 
-/// The lines of INFO as a map.
+/// Returns the fields of a section of INFO.
 ///
 /// # Errors
 /// As [`ask`].
@@ -56,14 +60,15 @@ pub async fn info(addr: &Addr, section: &str) -> Result<BTreeMap<String, String>
     Ok(parse_info(&text))
 }
 
-fn parse_info(text: &str) -> BTreeMap<String, String> {
+/// Returns the fields of an INFO reply.
+pub fn parse_info(text: &str) -> BTreeMap<String, String> {
     text.lines()
         .filter_map(|line| line.trim_end().split_once(':'))
         .map(|(key, value)| (key.to_owned(), value.to_owned()))
         .collect()
 }
 
-/// What a sentinel of ours thinks of every master it watches.
+/// Returns a codis-sentinel's topology of each master that it monitors.
 ///
 /// # Errors
 /// As [`ask`]; a stock sentinel answers with an error.
@@ -81,7 +86,7 @@ pub async fn topology(sentinel: &Addr) -> Result<Vec<Topology>, RedisError> {
         .collect()
 }
 
-/// The fields of `SENTINEL MASTER name`.
+/// Returns the fields of `SENTINEL MASTER name`.
 ///
 /// # Errors
 /// As [`ask`].

@@ -1,121 +1,123 @@
-//! A client connection that hides nothing: one command, one answer, no retry, no reconnect behind
-//! the caller's back.
+//! A client that times each command and reports failures as text. It never repeats a command: after
+//! a connection failure, the next command opens a new connection.
 
-use std::io::{self, Read, Write as _};
+use std::io;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use codis_core::addr::Addr;
-use redis::{ErrorKind, RedisError, RedisResult};
+use codis_core::resp::Value;
 
-/// How long a client waits for one answer before it gives the connection up. Longer than a proxy
-/// may hold a request, so that only a lost request runs into it.
+use crate::client::Client;
+
+/// The default reply timeout. It is longer than a proxy may hold a request, so that only a lost
+/// request reaches it.
 pub const PATIENCE: Duration = Duration::from_secs(20);
+/// The prefix of every failure that is not an error reply.
+pub const CONNECTION_FAILED: &str = "connection: ";
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 
-/// One connection to a proxy, opened when needed.
-pub struct Client {
+/// One connection at a time, opened on demand.
+#[derive(Debug)]
+pub struct Session {
     addr: Addr,
-    connection: Option<Connection>,
+    db: u32,
     patience: Duration,
+    client: Option<Client>,
 }
 
-/// When an operation was sent and answered, and the answer.
+/// The result of a command, with its start and end.
+#[derive(Debug)]
 pub struct Timed<T> {
-    /// Just before the command was written, or the connection asked for.
+    /// Just before the command was written or the connection was opened.
     pub sent: Instant,
-    /// Just after the answer was read.
+    /// Just after the reply was read.
     pub done: Instant,
-    /// The answer, or the text of what went wrong.
+    /// The reply; or the text of an error reply or of a connection failure.
     pub answer: Result<T, String>,
 }
 
-impl Client {
-    /// For the proxy at `addr`; connects with the first command.
+impl Session {
+    /// Creates a session that connects to `addr` with its first command.
     pub const fn new(addr: Addr) -> Self {
         Self {
             addr,
-            connection: None,
+            db: 0,
             patience: PATIENCE,
+            client: None,
         }
     }
 
-    /// Sets how long it waits for one answer.
+    /// Sets the reply timeout.
     #[must_use]
     pub const fn with_patience(mut self, patience: Duration) -> Self {
         self.patience = patience;
         self
     }
 
-    /// Sends one command and waits for its answer.
-    pub fn call<T: redis::FromRedisValue>(&mut self, words: &[&str]) -> Timed<T> {
+    /// Sets the database that each new connection selects.
+    #[must_use]
+    pub const fn with_db(mut self, db: u32) -> Self {
+        self.db = db;
+        self
+    }
+
+    /// Closes the connection.
+    pub fn disconnect(&mut self) {
+        self.client = None;
+    }
+
+    /// Sends a command and returns its reply.
+    pub fn call(&mut self, words: &[&str]) -> Timed<Value> {
+        self.call_as(words, |reply| Some(reply.clone()))
+    }
+
+    /// Sends a command and converts its reply. A reply that `convert` rejects is a connection
+    /// failure: it may belong to another command.
+    pub fn call_as<T>(&mut self, words: &[&str], convert: fn(&Value) -> Option<T>) -> Timed<T> {
         let sent = Instant::now();
-        let answer = self.try_call(words).map_err(|error| text_of(&error));
+        let answer = self.exchange(words, convert);
         Timed {
             sent,
             done: Instant::now(),
-            answer,
+            answer: answer.unwrap_or_else(|error| Err(format!("{CONNECTION_FAILED}{error}"))),
         }
     }
 
-    fn try_call<T: redis::FromRedisValue>(&mut self, words: &[&str]) -> RedisResult<T> {
-        let mut command = redis::Cmd::new();
-        for word in words {
-            command.arg(word);
-        }
-        let mut connection = match self.connection.take() {
-            Some(connection) => connection,
+    fn exchange<T>(
+        &mut self,
+        words: &[&str],
+        convert: fn(&Value) -> Option<T>,
+    ) -> io::Result<Result<T, String>> {
+        let mut client = match self.client.take() {
+            Some(client) => client,
             None => self.connect()?,
         };
-        let answer = connection.query(&command);
-        let usable = answer.as_ref().err().is_none_or(is_reply);
-        if usable {
-            self.connection = Some(connection);
-        }
-        answer
+        client.write(words)?;
+        let reply = client.receive()?;
+        let answer = match reply.as_error() {
+            Some(text) => Err(text.into_owned()),
+            None => Ok(convert(&reply).ok_or_else(|| unexpected(&reply))?),
+        };
+        self.client = Some(client);
+        Ok(answer)
     }
 
-    fn connect(&self) -> RedisResult<Connection> {
+    fn connect(&self) -> io::Result<Client> {
         let addr = self.addr.to_string().parse().map_err(io::Error::other)?;
         let stream = TcpStream::connect_timeout(&addr, CONNECT_MAX)?;
-        stream.set_read_timeout(Some(self.patience))?;
-        Ok(Connection(stream))
-    }
-}
-
-/// A signal interrupts a read with a timeout. This connection reads on, where that of the `redis`
-/// crate fails and drops the reply.
-struct Connection(TcpStream);
-
-impl Connection {
-    fn query<T: redis::FromRedisValue>(&mut self, command: &redis::Cmd) -> RedisResult<T> {
-        self.0.write_all(&command.get_packed_command())?;
-        let value = redis::Parser::new().parse_value(self)?.extract_error()?;
-        Ok(redis::from_redis_value(value)?)
-    }
-}
-
-impl Read for Connection {
-    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
-        loop {
-            match self.0.read(buf) {
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                outcome => return outcome,
+        let mut client = Client::new(stream, Some(self.patience))?;
+        if self.db != 0 {
+            client.write(&["SELECT", &self.db.to_string()])?;
+            let reply = client.receive()?;
+            if reply != Value::ok() {
+                return Err(unexpected(&reply));
             }
         }
+        Ok(client)
     }
 }
 
-/// Whether the error is an answer of the server, so that the connection is still in step.
-fn is_reply(error: &RedisError) -> bool {
-    matches!(error.kind(), ErrorKind::Server(_) | ErrorKind::Extension)
-}
-
-/// An error reply as it was on the wire, or what happened to the connection.
-fn text_of(error: &RedisError) -> String {
-    match (error.code(), error.detail()) {
-        (Some(code), Some(detail)) => format!("{code} {detail}"),
-        (Some(code), None) => code.to_owned(),
-        (None, _) => format!("connection: {error}"),
-    }
+fn unexpected(reply: &Value) -> io::Error {
+    io::Error::other(format!("unexpected reply {reply:?}"))
 }

@@ -1,57 +1,52 @@
 //! Hundreds of simulated servers in one process, for quorums that watch more masters than a machine
 //! has room for real ones.
 //!
-//! Each has an address of its own and speaks what a sentinel asks of a server: PING, INFO, PUBLISH
+//! Each has an address of its own and implements what a sentinel needs: PING, INFO, PUBLISH
 //! and SUBSCRIBE of the hello channel, and the transaction that changes its role. Servers come in
 //! pairs: a master and its replica.
 
-use std::net::{Ipv4Addr, SocketAddrV4};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::net::Ipv4Addr;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread::JoinHandle;
 use std::time::Instant;
 
 use anyhow::Context as _;
-use bytes::Bytes;
 use codis_core::addr::Addr;
-use tokio::net::TcpListener;
-use tokio::sync::{mpsc, oneshot, watch};
+use codis_peers::fake::Fake;
 
 mod connection;
 
 const PORT: u16 = 6379;
 
-/// The pairs, served by a thread of their own until this is dropped.
+/// The pairs, served until this is dropped.
 #[derive(Debug)]
 pub struct Fleet {
-    servers: Arc<Vec<Server>>,
-    stop: Option<oneshot::Sender<()>>,
-    thread: Option<JoinHandle<()>>,
+    servers: Arc<[Server]>,
+    /// The listener of each server.
+    fakes: Vec<Fake>,
 }
 
 /// One simulated server.
 #[derive(Debug)]
-pub(crate) struct Server {
+struct Server {
     /// Where it listens.
     addr: Addr,
     /// The other one of its pair.
     partner: usize,
     run_id: String,
-    /// It lives; nothing listens and no connection is open otherwise.
-    alive: watch::Sender<bool>,
+    is_alive: AtomicBool,
     state: Mutex<State>,
     /// Commands answered.
     served: AtomicU64,
 }
 
-/// What changes.
+/// The role of a server.
 #[derive(Debug)]
 struct State {
-    /// Whom it follows; a master follows nobody.
+    /// Its master, if it is a replica.
     master: Option<Addr>,
-    /// When it became master by an order.
+    /// When it was promoted.
     promoted: Option<Instant>,
-    subscribers: Vec<mpsc::Sender<Bytes>>,
 }
 
 impl Server {
@@ -65,7 +60,7 @@ impl Fleet {
     /// at the same place of `<net>.128.*`. `net` is the first two bytes.
     ///
     /// # Errors
-    /// An address cannot be listened on, or a thread cannot be started.
+    /// An address cannot be listened on.
     pub fn start(net: (u8, u8), pairs: usize) -> anyhow::Result<Self> {
         anyhow::ensure!(pairs <= 200 * 100, "more pairs than addresses: {pairs}");
         let place = |block: usize, number: usize| {
@@ -82,21 +77,16 @@ impl Fleet {
             let master = addr(place(0, number));
             servers.push(server(addr(place(128, number)), number, Some(master)));
         }
-        let listeners: Vec<std::net::TcpListener> = servers
-            .iter()
-            .map(|server| listen(&server.addr))
-            .collect::<anyhow::Result<_>>()?;
-        let servers = Arc::new(servers);
-        let (stop, stopped) = oneshot::channel();
-        let shared = Arc::clone(&servers);
-        let thread = std::thread::Builder::new()
-            .name("fleet".to_owned())
-            .spawn(move || serve(&shared, listeners, stopped))?;
-        Ok(Self {
-            servers,
-            stop: Some(stop),
-            thread: Some(thread),
-        })
+        let servers: Arc<[Server]> = servers.into();
+        let listen = |(index, server): (usize, &Server)| {
+            let mut script = connection::Script::new(Arc::clone(&servers), index);
+            let addr = server.addr.to_string();
+            Fake::start_at(&addr, move |words, client| script.execute(words, client))
+                .with_context(|| format!("listen on {addr}"))
+        };
+        let fakes = servers.iter().enumerate().map(listen);
+        let fakes = fakes.collect::<anyhow::Result<_>>()?;
+        Ok(Self { servers, fakes })
     }
 
     /// The masters as they were at the start.
@@ -111,10 +101,11 @@ impl Fleet {
         &self.servers[self.servers[pair].partner].addr
     }
 
-    /// The masters of the first `count` pairs die: their sockets are closed.
+    /// Kills the masters of the first `count` pairs: their sockets are closed.
     pub fn kill_masters(&self, count: usize) {
-        for server in &self.servers[..count] {
-            server.alive.send_replace(false);
+        for (server, fake) in self.servers[..count].iter().zip(&self.fakes) {
+            server.is_alive.store(false, Ordering::Relaxed);
+            fake.kill();
         }
     }
 
@@ -130,73 +121,17 @@ impl Fleet {
     }
 }
 
-impl Drop for Fleet {
-    fn drop(&mut self) {
-        drop(self.stop.take());
-        if let Some(thread) = self.thread.take() {
-            // It panicked: its own message has been shown.
-            let _ = thread.join();
-        }
-    }
-}
-
 fn server(addr: Addr, partner: usize, master: Option<Addr>) -> Server {
     let text: String = addr.host().bytes().map(|b| format!("{b:02x}")).collect();
     Server {
         run_id: format!("{text:0>40}")[..40].to_owned(),
         addr,
         partner,
-        alive: watch::Sender::new(true),
+        is_alive: AtomicBool::new(true),
         state: Mutex::new(State {
             master,
             promoted: None,
-            subscribers: Vec::new(),
         }),
         served: AtomicU64::new(0),
-    }
-}
-
-fn listen(addr: &Addr) -> anyhow::Result<std::net::TcpListener> {
-    let place: Ipv4Addr = addr.host().parse()?;
-    let listener = std::net::TcpListener::bind(SocketAddrV4::new(place, addr.port()))
-        .with_context(|| format!("listen on {addr}"))?;
-    listener.set_nonblocking(true)?;
-    Ok(listener)
-}
-
-fn serve(
-    servers: &Arc<Vec<Server>>,
-    listeners: Vec<std::net::TcpListener>,
-    stopped: oneshot::Receiver<()>,
-) {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    let Ok(runtime) = runtime else {
-        return;
-    };
-    runtime.block_on(async {
-        for (index, listener) in listeners.into_iter().enumerate() {
-            if let Ok(listener) = TcpListener::from_std(listener) {
-                tokio::spawn(accept(Arc::clone(servers), index, listener));
-            }
-        }
-        // The sender is dropped, never used.
-        let _ = stopped.await;
-    });
-}
-
-async fn accept(servers: Arc<Vec<Server>>, index: usize, listener: TcpListener) {
-    let mut alive = servers[index].alive.subscribe();
-    loop {
-        tokio::select! {
-            accepted = listener.accept() => match accepted {
-                Ok((stream, _)) => {
-                    tokio::spawn(connection::serve(Arc::clone(&servers), index, stream));
-                }
-                Err(_) => return,
-            },
-            _ = alive.changed() => return,
-        }
     }
 }

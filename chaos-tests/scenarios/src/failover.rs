@@ -10,14 +10,14 @@ use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
 use codis_harness::progress::Progress;
 use codis_harness::query;
-use codis_peers::load::{History, LaneKind, checker};
+use codis_peers::load::{History, LaneKind, Workload, checker, read_list};
 
 use super::judge::{self, Exposure, Limit};
 use super::scripts;
 use super::timeline::Story;
 use super::{Drill, Failover, Moment, Report, Scenario};
 use crate::events::Events;
-use crate::workload::{self, Workload};
+use crate::workload;
 
 /// The group whose master is lost.
 pub const GROUP: u32 = 1;
@@ -65,7 +65,7 @@ pub async fn run(
         .cloned()
         .context("group 1 has no master")?;
     let stem = format!("{}-{number}", std::process::id());
-    let workload = Workload::start(cluster.layout(), &stem, drill.pause)?;
+    let workload = workload::start(cluster.layout(), &stem, drill.pause)?;
     progress.step("writing and reading through both proxies");
     warm_up(&workload).await?;
     progress.step(format!("{}: {old}", scenario.name()));
@@ -185,7 +185,7 @@ pub fn read_back(
     let mut lists = BTreeMap::new();
     for ((lane, _), proxy) in history.lanes.iter().zip(proxies.iter().cycle()) {
         if let LaneKind::Writer { key } = &lane.kind {
-            lists.insert(key.clone(), workload::read_list(proxy, key, deadline)?);
+            lists.insert(key.clone(), read_list(proxy, key, deadline)?);
         }
     }
     Ok(lists)

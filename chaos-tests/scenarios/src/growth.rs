@@ -14,7 +14,7 @@ use codis_peers::load::{History, Lane, Op, checker};
 use super::failover::{AGREE_MAX, POLL, SETTLE, read_back, warm_up};
 use super::judge::{self, ErrorLine, Limit};
 use super::{Drill, Moment, Report};
-use crate::workload::Workload;
+use crate::workload;
 
 /// How long all slots may take to arrive, with a failover meanwhile.
 const ARRIVE_MAX: Duration = Duration::from_secs(90);
@@ -81,7 +81,7 @@ pub async fn run(
     progress: &Progress,
 ) -> anyhow::Result<Report> {
     let stem = format!("{}-{number}", std::process::id());
-    let workload = Workload::start(cluster.layout(), &stem, drill.pause)?;
+    let workload = workload::start(cluster.layout(), &stem, drill.pause)?;
     progress.step("writing and reading through both proxies");
     warm_up(&workload).await?;
     if number == 1 {

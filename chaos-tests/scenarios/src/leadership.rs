@@ -14,11 +14,12 @@ use codis_cluster::{Cluster, Leader, Masters};
 use codis_core::addr::Addr;
 use codis_core::records::Term;
 use codis_harness::progress::Progress;
+use codis_peers::load::Workload;
 
 use super::failover::{AGREE_MAX, POLL, SETTLE, read_back, wait_follows, warm_up};
 use super::{Drill, Report, Scenario};
 use crate::events::Events;
-use crate::workload::Workload;
+use crate::workload;
 
 use aftermath::Aftermath;
 use moves::{Course, MOVING};
@@ -79,7 +80,7 @@ pub async fn run(
     let cast = cast(cluster).await?;
     let stem = format!("{}-{number}", std::process::id());
     let ranges = moves::ranges(cluster.layout());
-    let workload = Workload::start_on(cluster.layout(), &ranges, &stem, drill.pause)?;
+    let workload = workload::start_on(cluster.layout(), &ranges, &stem, drill.pause)?;
     progress.step("writing and reading through both proxies");
     warm_up(&workload).await?;
     progress.step(format!("moving slots: {}", cast.course));

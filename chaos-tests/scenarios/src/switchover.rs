@@ -12,7 +12,7 @@ use codis_peers::load::{History, LaneKind, checker};
 use super::failover::{AGREE_MAX, GROUP, LEASES_MAX, SETTLE, read_back, warm_up};
 use super::judge::{self, Exposure, Limit};
 use super::{Drill, Failover, Moment, Report};
-use crate::workload::Workload;
+use crate::workload;
 
 /// The longest time that a write may take.
 const WAIT_MAX: Duration = Duration::from_millis(100);
@@ -34,7 +34,7 @@ pub async fn run(
     let new = group.servers.iter().find(|server| **server != old);
     let new = new.context("group 1 has no replica")?.clone();
     let stem = format!("{}-{number}", std::process::id());
-    let workload = Workload::start(cluster.layout(), &stem, drill.pause)?;
+    let workload = workload::start(cluster.layout(), &stem, drill.pause)?;
     progress.step("writing and reading through both proxies");
     warm_up(&workload).await?;
     progress.step(format!("promoting {new}"));

@@ -1,10 +1,9 @@
 //! Clients that send 1,000 requests a second.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use codis_bed::load::Clients;
 use codis_bed::plain::Client;
 use codis_core::rng::SplitMix64;
 
@@ -16,27 +15,25 @@ const CLIENTS: u32 = 4;
 /// The mean time between two requests of a client.
 const GAP_MICROS: u64 = (1_000_000 * CLIENTS / RATE) as u64;
 
-/// Gives the next request of a client.
+/// Returns the next request of a client.
 pub type Command = Arc<dyn Fn(&mut SplitMix64) -> Vec<String> + Send + Sync>;
 
-pub struct Load {
-    stop: Arc<AtomicBool>,
-    clients: Vec<JoinHandle<Vec<Duration>>>,
-}
+pub struct Load(Clients<Vec<Duration>>);
 
 /// The time of each request, in ascending order.
 pub struct Latency(Vec<Duration>);
 
 impl Load {
     pub fn start(proxy: &str, command: &Command) -> Self {
-        let stop = Arc::new(AtomicBool::new(false));
-        let client = |number: u32| {
-            let (mut client, command) = (Client::connect(proxy), command.clone());
-            let (stop, mut dice) = (stop.clone(), SplitMix64::new(number.into()));
-            std::thread::spawn(move || {
+        let command = command.clone();
+        let clients = (0..CLIENTS).map(|number| (Client::connect(proxy), u64::from(number)));
+        Self(Clients::start(
+            clients,
+            move |(mut client, seed), control| {
+                let mut dice = SplitMix64::new(seed);
                 let (mut times, mut due) = (Vec::new(), Instant::now());
-                while !stop.load(Ordering::Relaxed) {
-                    // A fixed gap of 4 ms would meet the tick of the scheduler at one phase.
+                while control.is_running() {
+                    // A fixed gap of 4 ms would always meet the scheduler's tick at the same phase.
                     due += Duration::from_micros(dice.next_u64() % (2 * GAP_MICROS));
                     std::thread::sleep(due.saturating_duration_since(Instant::now()));
                     let command = command(&mut dice);
@@ -50,17 +47,12 @@ impl Load {
                     );
                 }
                 times
-            })
-        };
-        let clients = (0..CLIENTS).map(client).collect();
-        Self { stop, clients }
+            },
+        ))
     }
 
     pub fn stop(self) -> Latency {
-        self.stop.store(true, Ordering::Relaxed);
-        let clients = self.clients.into_iter();
-        let joined = clients.flat_map(|it| it.join().expect("a client"));
-        let mut times: Vec<Duration> = joined.collect();
+        let mut times = self.0.stop().concat();
         times.sort_unstable();
         Latency(times)
     }

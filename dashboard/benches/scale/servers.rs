@@ -4,43 +4,43 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use anyhow::Context as _;
-use bytes::BytesMut;
-use codis_core::resp::{Limits, RequestScanner};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use codis_bed::fake::{Fake, bulk};
+use codis_core::resp::Value;
 use tokio::time::Instant;
 
 /// All servers.
 pub struct Servers {
     pub addrs: Vec<String>,
+    _fakes: Vec<Fake>,
+    /// The numbers of the servers that have received `INFO`.
     asked: Arc<Mutex<BTreeSet<usize>>>,
 }
 
 impl Servers {
-    pub async fn start(count: usize) -> anyhow::Result<Self> {
+    pub fn start(count: usize) -> Self {
         let asked: Arc<Mutex<BTreeSet<usize>>> = Arc::default();
-        let mut addrs = Vec::new();
-        for number in 0..count {
-            let listener = TcpListener::bind("127.0.0.1:0").await?;
-            addrs.push(listener.local_addr()?.to_string());
-            let (info, asked) = (Arc::new(info(number)), asked.clone());
-            tokio::spawn(async move {
-                while let Ok((stream, _)) = listener.accept().await {
-                    let (info, asked) = (info.clone(), asked.clone());
-                    let on_info = move || {
-                        let mut asked = asked.lock().unwrap_or_else(PoisonError::into_inner);
-                        asked.insert(number);
-                    };
-                    // A client that goes away ends its task.
-                    tokio::spawn(async move { serve(stream, &info, on_info).await });
+        let server = |number| {
+            let (info, asked) = (bulk(&info(number)), asked.clone());
+            Fake::start(move |words, client| match words[0] {
+                "INFO" => {
+                    let mut asked = asked.lock().unwrap_or_else(PoisonError::into_inner);
+                    asked.insert(number);
+                    client.reply(&info);
                 }
-            });
+                "CONFIG" => client.reply(&Value::array(["maxmemory", "1073741824"].map(bulk))),
+                "HELLO" => client.reply(&Value::error("ERR unknown command 'HELLO'")),
+                _ => client.reply(&Value::ok()),
+            })
+        };
+        let fakes: Vec<Fake> = (0..count).map(server).collect();
+        Self {
+            addrs: fakes.iter().map(|it| it.addr.clone()).collect(),
+            _fakes: fakes,
+            asked,
         }
-        Ok(Self { addrs, asked })
     }
 
-    /// Waits until the dashboard has asked each.
+    /// Waits until the dashboard has polled each server.
     pub async fn until_asked(&self) -> anyhow::Result<()> {
         let deadline = Instant::now() + Duration::from_secs(60);
         loop {
@@ -52,38 +52,13 @@ impl Servers {
             if asked == self.addrs.len() {
                 return Ok(());
             }
-            anyhow::ensure!(Instant::now() < deadline, "{asked} servers were asked");
+            anyhow::ensure!(Instant::now() < deadline, "{asked} servers were polled");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 }
 
-async fn serve(mut stream: TcpStream, info: &str, on_info: impl Fn()) -> anyhow::Result<()> {
-    let mut buf = BytesMut::new();
-    let mut scanner = RequestScanner::new(Limits::default());
-    loop {
-        while let Some(len) = scanner.scan(&buf).context("read a request")? {
-            scanner.reset();
-            let request = String::from_utf8_lossy(&buf.split_to(len)).to_ascii_uppercase();
-            let reply = if request.contains("\r\nINFO\r\n") {
-                on_info();
-                format!("${}\r\n{info}\r\n", info.len())
-            } else if request.contains("\r\nCONFIG\r\n") {
-                "*2\r\n$9\r\nmaxmemory\r\n$10\r\n1073741824\r\n".to_owned()
-            } else if request.contains("\r\nHELLO\r\n") {
-                "-ERR unknown command 'HELLO'\r\n".to_owned()
-            } else {
-                "+OK\r\n".to_owned()
-            };
-            stream.write_all(reply.as_bytes()).await?;
-        }
-        if stream.read_buf(&mut buf).await? == 0 {
-            return Ok(());
-        }
-    }
-}
-
-/// As long as that of a real server, with figures that change in no test.
+/// Returns an INFO reply as long as that of a real server, with constant values.
 fn info(number: usize) -> String {
     let mut info = format!(
         "# Server\r\nredis_version:6.2.14\r\nredis_mode:standalone\r\nrun_id:{number:040x}\r\n\

@@ -13,7 +13,7 @@ async fn at_epoch_five(bed: &Bed) -> (Dashboard, [Redis; 3], SentinelDouble, Pro
     let servers = [bed.redis().await, bed.redis().await, bed.redis().await];
     dashboard.fill_group(1, &servers).await;
     dashboard.give(0..=9, 1).await;
-    let (sentinel, proxy) = (SentinelDouble::start().await, ProxyDouble::start("p").await);
+    let (sentinel, proxy) = (SentinelDouble::start(), ProxyDouble::start("p").await);
     dashboard
         .put(&format!("proxy/create/X/{}", proxy.addr))
         .await;
@@ -88,7 +88,7 @@ async fn a_crash_between_the_pair_and_the_group_is_put_right() {
     let mut dashboard = bed.dashboard().await;
     let servers = [bed.redis().await, bed.redis().await];
     dashboard.fill_group(1, &servers).await;
-    let sentinel = SentinelDouble::start().await;
+    let sentinel = SentinelDouble::start();
     dashboard
         .put(&format!("sentinels/add/X/{}", sentinel.addr))
         .await;

@@ -1,9 +1,9 @@
 //! Promotions of a chosen server through sentinels of all kinds.
 
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
+use codis_bed::load::{Clients, Control};
+use codis_bed::session::Session;
 use codis_bed::wait::WAIT_MAX;
 use codis_core::json;
 
@@ -137,33 +137,17 @@ async fn a_promotion_through_our_sentinels_loses_no_write() {
     let _sentinels = bed
         .sentinels(&neighbour("codis-sentinel"), &dashboard, 1)
         .await;
-    let ended = Arc::new(AtomicBool::new(false));
-    let written = Arc::new(AtomicUsize::new(0));
-    let write = |writer| {
-        write(
-            writer,
-            servers[0].addr.clone(),
-            ended.clone(),
-            written.clone(),
-        )
-    };
-    let writers: Vec<_> = (0..4).map(|writer| tokio::spawn(write(writer))).collect();
-    until("clients write", async || {
-        written.load(Ordering::SeqCst) > 100
-    })
-    .await;
+    let master = servers[0].addr.clone();
+    let writers = Clients::start(0..4, move |writer, control| write(writer, &master, control));
+    until("clients write", async || writers.progress() > 100).await;
     dashboard
         .put(&format!("group/promote/X/1/{}", servers[1].addr))
         .await;
-    ended.store(true, Ordering::SeqCst);
-    let mut acknowledged = 0;
-    for writer in writers {
-        for key in writer.await.unwrap() {
-            acknowledged += 1;
-            assert!(is_kept(&servers[1], &key).await, "{key} is lost");
-        }
+    let acknowledged = writers.stop().concat();
+    for key in &acknowledged {
+        assert!(is_kept(&servers[1], key).await, "{key} is lost");
     }
-    assert!(acknowledged > 100, "{acknowledged}");
+    assert!(acknowledged.len() > 100, "{}", acknowledged.len());
     let orders = dashboard.audit("order").await;
     let handed_over = orders.iter().any(|entry| {
         let words = entry["order"].as_str().unwrap();
@@ -184,33 +168,11 @@ async fn is_kept(server: &Redis, key: &str) -> bool {
     kept
 }
 
-/// Writes to the old master until it is one no more; gives the keys that it acknowledged.
-async fn write(
-    writer: usize,
-    master: String,
-    ended: Arc<AtomicBool>,
-    written: Arc<AtomicUsize>,
-) -> Vec<String> {
-    let mut keys = Vec::new();
-    let client = redis::Client::open(format!("redis://{master}")).unwrap();
-    let config = redis::AsyncConnectionConfig::new()
-        .set_connection_timeout(Some(WAIT_MAX))
-        .set_response_timeout(Some(WAIT_MAX));
-    let connection = client.get_multiplexed_async_connection_with_config(&config);
-    let Ok(mut connection) = connection.await else {
-        return keys;
-    };
-    while !ended.load(Ordering::SeqCst) {
-        let key = format!("w{writer}-{}", keys.len());
-        let mut command = redis::cmd("SET");
-        command.arg(&key).arg("v");
-        match command.query_async::<()>(&mut connection).await {
-            Ok(()) => {
-                keys.push(key);
-                written.fetch_add(1, Ordering::SeqCst);
-            }
-            Err(_) => return keys,
-        }
-    }
-    keys
+/// Writes to the old master until the first failure, and returns the keys that it acknowledged.
+fn write(writer: usize, master: &str, control: &Control) -> Vec<String> {
+    let mut session = Session::new(master.parse().unwrap()).with_patience(WAIT_MAX);
+    let keys = (0..).map(|number| format!("w{writer}-{number}"));
+    keys.take_while(|key| control.is_running() && session.call(&["SET", key, "v"]).answer.is_ok())
+        .inspect(|_| control.advance())
+        .collect()
 }

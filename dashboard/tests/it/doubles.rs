@@ -12,17 +12,15 @@ use codis_core::api::Slot;
 use codis_core::epoch::Epoch;
 use codis_core::model::Proxy;
 use codis_core::records::TERM_HEADER;
-use codis_core::resp::{Limits, Value};
+use codis_core::resp::Value;
 use codis_core::topology::{self, Topology};
 use codis_runtime::http::{self, ok};
 use codis_runtime::shutdown::Shutdown;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
 
+use codis_bed::fake::{Fake, bulk};
 use codis_bed::product::PRODUCT;
 
-/// A proxy that takes slots unless it is told to hang.
+/// A proxy that accepts slots, and hangs on request.
 #[derive(Clone)]
 pub struct ProxyDouble {
     pub addr: String,
@@ -60,7 +58,7 @@ impl ProxyDouble {
         self.online.store(false, Ordering::SeqCst);
     }
 
-    /// The term of each call so far in order, and whether it was a change; 0 when it said none.
+    /// The term of each call so far in order, and whether it was a change; 0 if it had none.
     pub fn terms(&self) -> Vec<(u64, bool)> {
         self.terms.lock().unwrap().clone()
     }
@@ -119,10 +117,10 @@ impl ProxyDouble {
                 move |request: axum::extract::Request, next: axum::middleware::Next| {
                     let hangs = hangs.clone();
                     async move {
-                        let told = request.headers().get(TERM_HEADER);
-                        let told = told.and_then(|told| told.to_str().ok()?.parse().ok());
+                        let term = request.headers().get(TERM_HEADER);
+                        let term = term.and_then(|term| term.to_str().ok()?.parse().ok());
                         let is_change = request.method() == axum::http::Method::PUT;
-                        let call = (told.unwrap_or(0), is_change);
+                        let call = (term.unwrap_or(0), is_change);
                         hangs.terms.lock().unwrap().push(call);
                         while hangs.hangs.load(Ordering::SeqCst) {
                             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -144,31 +142,35 @@ impl ProxyDouble {
     }
 }
 
-/// A sentinel that says what the test says: with `SENTINEL TOPOLOGY`, and on `+topology` at once.
-#[derive(Clone)]
+/// A sentinel that reports the test's topology: in `SENTINEL TOPOLOGY`, and at once on `+topology`.
 pub struct SentinelDouble {
     pub addr: String,
-    said: Arc<watch::Sender<Option<String>>>,
+    server: Fake,
+    record: Arc<Mutex<Option<String>>>,
 }
 
 impl SentinelDouble {
-    pub async fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let addr = listener.local_addr().unwrap().to_string();
-        let double = Self {
-            addr,
-            said: Arc::new(watch::Sender::new(None)),
-        };
-        let served = double.clone();
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(served.clone().serve(stream));
+    pub fn start() -> Self {
+        let record = Arc::<Mutex<Option<String>>>::default();
+        let shared = record.clone();
+        let server = Fake::start(move |words, client| match words {
+            ["SUBSCRIBE", channels @ ..] => client.subscribe(channels),
+            ["SENTINEL", what, ..] if what.eq_ignore_ascii_case("TOPOLOGY") => {
+                let record = shared.lock().unwrap().as_deref().map(bulk);
+                client.reply(&Value::array(record));
             }
+            ["SENTINEL", what] if what.eq_ignore_ascii_case("MASTERS") => client.send("*0\r\n"),
+            ["INFO", ..] => client.reply(&bulk("redis_mode:sentinel\r\n")),
+            _ => client.reply(&Value::ok()),
         });
-        double
+        Self {
+            addr: server.addr.clone(),
+            server,
+            record,
+        }
     }
 
-    /// Says that `master` leads `group` at `epoch`.
+    /// Reports that `master` leads `group` at `epoch`.
     pub fn say(&self, group: u32, epoch: u64, master: &str) {
         let record = Topology {
             in_sync: None,
@@ -187,71 +189,8 @@ impl SentinelDouble {
             voters: None,
             unmonitored: Vec::new(),
         };
-        self.said
-            .send_replace(Some(serde_json::to_string(&record).unwrap()));
+        let record = serde_json::to_string(&record).unwrap();
+        *self.record.lock().unwrap() = Some(record.clone());
+        self.server.publish(topology::CHANNEL, &record);
     }
-
-    async fn serve(self, mut stream: TcpStream) {
-        let (mut said, mut subscribed) = (self.said.subscribe(), false);
-        let mut buffer = Vec::new();
-        loop {
-            tokio::select! {
-                read = stream.read_buf(&mut buffer) => {
-                    if !matches!(read, Ok(1..)) {
-                        return;
-                    }
-                    while let Some((request, len)) = parse(&buffer) {
-                        buffer.drain(..len);
-                        let words = request.as_array().unwrap().iter();
-                        let words: Vec<&str> = words.filter_map(Value::as_str).collect();
-                        subscribed |= words[0].eq_ignore_ascii_case("subscribe");
-                        let reply = self.reply(&words);
-                        if stream.write_all(reply.as_bytes()).await.is_err() {
-                            return;
-                        }
-                    }
-                }
-                Ok(()) = said.changed(), if subscribed => {
-                    let record = said.borrow_and_update().clone().unwrap_or_default();
-                    let text = array(&["message", topology::CHANNEL, &record]);
-                    if stream.write_all(text.as_bytes()).await.is_err() {
-                        return;
-                    }
-                }
-            }
-        }
-    }
-
-    fn reply(&self, words: &[&str]) -> String {
-        let upper: Vec<String> = words.iter().map(|word| word.to_ascii_uppercase()).collect();
-        let upper: Vec<&str> = upper.iter().map(String::as_str).collect();
-        match upper.as_slice() {
-            ["SUBSCRIBE", ..] => {
-                let one = |(n, channel): (usize, &&str)| {
-                    format!("*3\r\n{}{}:{}\r\n", bulk("subscribe"), bulk(channel), n + 1)
-                };
-                words[1..].iter().enumerate().map(one).collect()
-            }
-            ["SENTINEL", "TOPOLOGY", ..] => {
-                let record = self.said.borrow().clone();
-                array(&record.iter().map(String::as_str).collect::<Vec<_>>())
-            }
-            ["SENTINEL", "MASTERS"] => "*0\r\n".to_owned(),
-            ["INFO", ..] => bulk("redis_mode:sentinel\r\n"),
-            _ => "+OK\r\n".to_owned(),
-        }
-    }
-}
-
-fn parse(buffer: &[u8]) -> Option<(Value, usize)> {
-    Value::parse(buffer, &Limits::default()).unwrap()
-}
-
-fn bulk(text: &str) -> String {
-    format!("${}\r\n{text}\r\n", text.len())
-}
-
-fn array(items: &[&str]) -> String {
-    let texts: String = items.iter().map(|item| bulk(item)).collect();
-    format!("*{}\r\n{texts}", items.len())
 }

@@ -62,7 +62,7 @@ async fn a_failover_reaches_the_others_while_one_hangs() {
     let bed = Bed::new();
     let (dashboard, servers, good, bad) = with_a_hung_proxy(&bed).await;
     dashboard.assign(0..=9, 1).await;
-    let sentinel = SentinelDouble::start().await;
+    let sentinel = SentinelDouble::start();
     sentinel.say(1, 0, &servers[0].addr);
     dashboard
         .put(&format!("sentinels/add/X/{}", sentinel.addr))

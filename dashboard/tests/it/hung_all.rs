@@ -11,7 +11,8 @@ use codis_core::api::Stats;
 use codis_core::model::ActionState;
 
 use calls::Calls;
-use codis_bed::product::{Hang, Net, until};
+use codis_bed::product::{Hang, until};
+use codis_bed::relay::Mode;
 use world::{HELD, World};
 
 /// A call that waited for a proxy, or for an order to a server or a sentinel, would take at least
@@ -137,7 +138,7 @@ async fn promotion_is_refused(world: &World) {
 async fn nothing_waits_for_peers_whose_packets_are_dropped() {
     let world = World::new().await;
     let term = world.term().await;
-    world.hang(Hang::Behind(Net::Dark)).await;
+    world.hang(Hang::Behind(Mode::Dark)).await;
     // Before and after the proxy counts as unreachable.
     promotion_is_refused(&world).await;
     let mut calls = Calls::new(&world);

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use codis_core::json;
 use codis_core::model::{Group, GroupServer};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
+use codis_bed::fake::Fake;
 use codis_bed::product::{Bed, Dashboard, Redis, free_port, until};
 
 fn add(server: &str) -> String {
@@ -55,19 +55,8 @@ async fn what_is_no_server_of_the_group_is_refused_by_name() {
     found(&dashboard, &secret.addr, &words, false).await;
 
     // Something that answers, but not as Redis does.
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let echo = listener.local_addr().unwrap().to_string();
-    tokio::spawn(async move {
-        while let Ok((mut stream, _)) = listener.accept().await {
-            tokio::spawn(async move {
-                let mut buffer = [0; 512];
-                while let Ok(1..) = stream.read(&mut buffer).await {
-                    let _ = stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await;
-                }
-            });
-        }
-    });
-    found(&dashboard, &echo, &["not a Redis server"], false).await;
+    let web = Fake::raw(|_, client| client.send("HTTP/1.1 400 Bad Request\r\n\r\n"));
+    found(&dashboard, &web.addr, &["not a Redis server"], false).await;
 
     let pair = bed.replicated(1).await;
     let words = ["it is a replica of", &pair[0].addr, "SLAVEOF NO ONE"];

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use codis_bed::load::Clients;
 use codis_bed::process::Signal;
 use codis_core::units::TimeSpan;
 
@@ -292,43 +293,32 @@ fn busy_clients_get_through_a_failover() {
     let (mut old, new) = (Server::start(&[]), Server::start(&[]));
     new.follow(&old);
     let fixture = Fixture::online(patient(), &[&old]);
-    let stop = std::sync::atomic::AtomicBool::new(false);
-    let errors: Vec<String> = std::thread::scope(|scope| {
-        let workers: Vec<_> = (0..CLIENTS)
-            .map(|n| {
-                let (mut client, stop) = (fixture.client(), &stop);
-                scope.spawn(move || {
-                    let mut errors = Vec::new();
-                    let mut round = 0;
-                    while !stop.load(std::sync::atomic::Ordering::Relaxed) {
-                        for i in 0..PIPELINE {
-                            client.send(&["SET", &format!("c{n}:{i}"), &round.to_string()]);
-                        }
-                        for _ in 0..PIPELINE {
-                            let reply = client.read().text();
-                            if reply != "OK" {
-                                errors.push(reply);
-                            }
-                        }
-                        round += 1;
-                    }
-                    errors
-                })
-            })
-            .collect();
-        wait_for("traffic", || fixture.stats().ops.total > 2000);
-        old.kill();
-        wait_for("links are lost", || !fixture.stats().sessions.alive.eq(&0));
-        new.run(&["REPLICAOF", "NO", "ONE"]);
-        switch(&fixture, &new, 1);
-        let after = fixture.stats().ops.total;
-        wait_for("traffic again", || fixture.stats().ops.total > after + 2000);
-        stop.store(true, std::sync::atomic::Ordering::Relaxed);
-        workers
-            .into_iter()
-            .flat_map(|worker| worker.join().unwrap())
-            .collect()
+    let clients = (0..CLIENTS).map(|n| (fixture.client(), n));
+    let clients = Clients::start(clients, |(mut client, n), control| {
+        let mut errors = Vec::new();
+        let mut round = 0;
+        while control.is_running() {
+            for i in 0..PIPELINE {
+                client.send(&["SET", &format!("c{n}:{i}"), &round.to_string()]);
+            }
+            for _ in 0..PIPELINE {
+                let reply = client.read().text();
+                if reply != "OK" {
+                    errors.push(reply);
+                }
+            }
+            round += 1;
+        }
+        errors
     });
+    wait_for("traffic", || fixture.stats().ops.total > 2000);
+    old.kill();
+    wait_for("links are lost", || !fixture.stats().sessions.alive.eq(&0));
+    new.run(&["REPLICAOF", "NO", "ONE"]);
+    switch(&fixture, &new, 1);
+    let after = fixture.stats().ops.total;
+    wait_for("traffic again", || fixture.stats().ops.total > after + 2000);
+    let errors = clients.stop().concat();
     assert!(errors.len() <= CLIENTS * PIPELINE, "{}", errors.len());
     assert!(
         errors.iter().all(|error| error.starts_with(UNKNOWN)),
@@ -344,48 +334,36 @@ fn links_that_are_cut_run_no_write_twice() {
     const CUTS: usize = 25;
     let server = Server::start(&[]);
     let fixture = Fixture::online(patient(), &[&server]);
-    let stop = std::sync::atomic::AtomicBool::new(false);
-    let counts: Vec<(u64, u64)> = std::thread::scope(|scope| {
-        let workers: Vec<_> = (0..CLIENTS)
-            .map(|n| {
-                let (mut client, stop) = (fixture.client(), &stop);
-                scope.spawn(move || {
-                    let key = format!("n:{n}");
-                    let (mut done, mut unknown) = (0, 0);
-                    while !stop.load(std::sync::atomic::Ordering::Relaxed) {
-                        for _ in 0..10 {
-                            client.send(&["INCR", &key]);
-                            client.send(&["GET", &key]);
-                        }
-                        for _ in 0..10 {
-                            let reply = client.read().text();
-                            if reply.starts_with(UNKNOWN) {
-                                unknown += 1;
-                            } else {
-                                reply.parse::<u64>().unwrap();
-                                done += 1;
-                            }
-                            let read = client.read().text();
-                            assert!(read == "(nil)" || read.parse::<u64>().is_ok(), "{read}");
-                        }
-                    }
-                    (done, unknown)
-                })
-            })
-            .collect();
-        let mut killer = server.client();
-        for _ in 0..CUTS {
-            let before = fixture.stats().ops.total;
-            wait_for("traffic", || fixture.stats().ops.total > before + 200);
-            killer.text(&["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"]);
+    let clients = (0..CLIENTS).map(|n| (fixture.client(), n));
+    let clients = Clients::start(clients, |(mut client, n), control| {
+        let key = format!("n:{n}");
+        let (mut done, mut unknown) = (0, 0);
+        while control.is_running() {
+            for _ in 0..10 {
+                client.send(&["INCR", &key]);
+                client.send(&["GET", &key]);
+            }
+            for _ in 0..10 {
+                let reply = client.read().text();
+                if reply.starts_with(UNKNOWN) {
+                    unknown += 1;
+                } else {
+                    reply.parse::<u64>().unwrap();
+                    done += 1;
+                }
+                let read = client.read().text();
+                assert!(read == "(nil)" || read.parse::<u64>().is_ok(), "{read}");
+            }
         }
-        stop.store(true, std::sync::atomic::Ordering::Relaxed);
-        workers
-            .into_iter()
-            .map(|worker| worker.join().unwrap())
-            .collect()
+        (done, unknown)
     });
-    for (n, (done, unknown)) in counts.into_iter().enumerate() {
+    let mut killer = server.client();
+    for _ in 0..CUTS {
+        let before = fixture.stats().ops.total;
+        wait_for("traffic", || fixture.stats().ops.total > before + 200);
+        killer.text(&["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"]);
+    }
+    for (n, (done, unknown)) in clients.stop().into_iter().enumerate() {
         let value: u64 = server
             .run(&["GET", &format!("n:{n}")])
             .text()

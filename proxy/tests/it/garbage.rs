@@ -1,11 +1,9 @@
 //! Bytes that make no sense, from clients and from backends: nobody else notices.
 
-use std::io::{ErrorKind, Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::io::Write as _;
+use std::net::Shutdown;
 
+use codis_bed::fake::Fake;
 use codis_core::rng::SplitMix64;
 use codis_core::units::TimeSpan;
 
@@ -146,78 +144,21 @@ pub fn damage(bytes: &mut Vec<u8>, rng: &mut SplitMix64) {
     }
 }
 
-/// A backend that answers whatever it is told to, over and over, and greets as a server does.
-struct Liar {
-    addr: String,
-    stop: Arc<AtomicBool>,
-}
-
-impl Liar {
-    /// `say` gives the answer to a read, or `None` to say nothing at all.
-    fn start(say: impl Fn(usize) -> Option<Vec<u8>> + Send + Sync + 'static) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        listener.set_nonblocking(true).unwrap();
-        let addr = listener.local_addr().unwrap().to_string();
-        let stop = Arc::new(AtomicBool::new(false));
-        let (stopped, say) = (stop.clone(), Arc::new(say));
-        std::thread::spawn(move || {
-            let mut count = 0;
-            while !stopped.load(Ordering::Relaxed) {
-                match listener.accept() {
-                    Ok((stream, _)) => {
-                        count += 1000;
-                        let (say, stopped) = (say.clone(), stopped.clone());
-                        std::thread::spawn(move || lie(stream, &*say, &stopped, count));
-                    }
-                    Err(_) => std::thread::sleep(Duration::from_millis(5)),
-                }
-            }
-        });
-        Self { addr, stop }
-    }
-}
-
-impl Drop for Liar {
-    fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
-    }
-}
-
-fn lie(
-    mut stream: TcpStream,
-    say: &dyn Fn(usize) -> Option<Vec<u8>>,
-    stopped: &AtomicBool,
-    mut count: usize,
-) {
-    stream.set_nonblocking(false).unwrap();
-    stream
-        .set_read_timeout(Some(Duration::from_millis(100)))
-        .unwrap();
-    let mut buf = [0; 4096];
-    let mut greeted = false;
-    while !stopped.load(Ordering::Relaxed) {
-        match stream.read(&mut buf) {
-            Ok(0) => return,
-            Ok(_) if !greeted => {
-                greeted = true;
-                let _ = stream.write_all(b"+PONG\r\n");
-            }
-            Ok(_) => {
-                count += 1;
-                if let Some(bytes) = say(count)
-                    && stream.write_all(&bytes).is_err()
-                {
-                    return;
-                }
-            }
-            Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-            Err(_) => return,
+/// Starts a backend that answers the greeting as a server does. `say` returns its reply to each
+/// later read, or `None` for no reply.
+fn liar(say: fn(usize) -> Option<Vec<u8>>) -> Fake {
+    let mut reads = 0;
+    Fake::raw(move |_, proxy| {
+        match reads {
+            0 => proxy.send("+PONG\r\n"),
+            _ => proxy.send(say(proxy.number * 1000 + reads).unwrap_or_default()),
         }
-    }
+        reads += 1;
+    })
 }
 
 /// A proxy whose even slots belong to a liar and the others to a server, and the keys of both.
-fn beside(liar: &Liar, server: &Server) -> (Fixture, String, String) {
+fn beside(liar: &Fake, server: &Server) -> (Fixture, String, String) {
     let mut with = settings();
     with.ha_hold = TimeSpan::from_millis(200).into();
     with.backend_recv_timeout = TimeSpan::from_millis(500);
@@ -233,9 +174,9 @@ fn beside(liar: &Liar, server: &Server) -> (Fixture, String, String) {
 
 /// Whatever a backend says, its own requests get an answer or an error, and one request more to
 /// the other server is right in its place.
-fn only_its_own(say: impl Fn(usize) -> Option<Vec<u8>> + Send + Sync + 'static, rounds: usize) {
+fn only_its_own(say: fn(usize) -> Option<Vec<u8>>, rounds: usize) {
     let server = Server::start(&[]);
-    let liar = Liar::start(say);
+    let liar = liar(say);
     let (fixture, lied, true_key) = beside(&liar, &server);
     let mut bystander = fixture.client();
     for round in 0..rounds {

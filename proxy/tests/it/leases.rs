@@ -1,15 +1,12 @@
 //! Writes need the leave of the sentinels.
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use bytes::{Buf as _, BytesMut};
+use codis_bed::fake::Fake;
 use codis_bed::process::Signal;
 use codis_core::model;
-use codis_core::resp::{Limits, Value};
 use codis_core::units::TimeSpan;
 
 use super::harness::{Client, Fixture, Server, Text, patient, settings, slot, wait_for};
@@ -143,43 +140,19 @@ fn a_planned_failover_costs_no_write_and_no_error() {
 
 /// A sentinel of an earlier version, which grants leases and knows no reports. Counts what it
 /// refused.
-fn older_sentinel(refused: Arc<AtomicUsize>) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let addr = listener.local_addr().unwrap().to_string();
-    std::thread::spawn(move || {
-        for stream in listener.incoming() {
-            let (mut stream, refused) = (stream.unwrap(), refused.clone());
-            std::thread::spawn(move || {
-                let (mut buf, mut chunk) = (BytesMut::new(), [0; 4096]);
-                while let Ok(1..) = stream
-                    .read(&mut chunk)
-                    .inspect(|n| buf.extend(&chunk[..*n]))
-                {
-                    while let Some((request, len)) = Value::parse(&buf, &Limits::default()).unwrap()
-                    {
-                        buf.advance(len);
-                        let reply = answer_as_older(&request.text(), &refused);
-                        stream.write_all(reply.as_bytes()).unwrap();
-                    }
-                }
-            });
-        }
-    });
-    addr
-}
-
-fn answer_as_older(request: &str, refused: &AtomicUsize) -> String {
-    let words: Vec<_> = request.split(' ').collect();
-    match words[..] {
+fn older_sentinel(refused: Arc<AtomicUsize>) -> Fake {
+    Fake::start(move |words, proxy| match words {
         ["SENTINEL", "LEASE", _, _, "APPLIED", _, _] => {
-            format!("*1\r\n*5\r\n+{NAME}\r\n+granted\r\n:500\r\n:0\r\n:0\r\n")
+            proxy.send(format!(
+                "*1\r\n*5\r\n+{NAME}\r\n+granted\r\n:500\r\n:0\r\n:0\r\n"
+            ));
         }
         ["SENTINEL", "LEASE", ..] => {
             refused.fetch_add(1, Ordering::Relaxed);
-            "-ERR syntax error\r\n".to_owned()
+            proxy.send("-ERR syntax error\r\n");
         }
-        _ => "*0\r\n".to_owned(),
-    }
+        _ => proxy.send("*0\r\n"),
+    })
 }
 
 /// Otherwise the first report would end the fence for a moment.
@@ -188,8 +161,9 @@ fn leases_last_where_reports_are_refused() {
     let server = Server::start(&[]);
     let refused = Arc::new(AtomicUsize::new(0));
     let fixture = Fixture::online(settings(), &[&server]);
+    let sentinel = older_sentinel(refused.clone());
     let body = model::Sentinel {
-        servers: vec![older_sentinel(refused.clone())],
+        servers: vec![sentinel.addr.clone()],
         out_of_sync: false,
     };
     fixture.put_body("sentinels", &body).unwrap();

@@ -1,7 +1,5 @@
 //! Servers that answer, but not as they should: full, busy, slow.
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpListener;
 use std::sync::mpsc::{Sender, channel};
 use std::time::{Duration, Instant};
 
@@ -9,6 +7,7 @@ use codis_core::units::TimeSpan;
 
 use super::harness::{Fixture, Server, Text, settings, slot, spread, wait_for};
 use codis_bed::double::Double;
+use codis_bed::fake::Fake;
 
 /// A server whose snapshots fail refuses writes and `PING`, and serves reads. So does the proxy,
 /// over connections that are opened then.
@@ -59,39 +58,31 @@ fn any_answer_is_a_sign_of_life() {
 
 /// Starts a server that drops a connection unnoticed when it gets `silenced`, as after a reset that
 /// reached only its end: the connection closes when more data arrives.
-fn forgetful_server(silenced: &'static str, closed: Sender<()>) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let addr = listener.local_addr().unwrap().to_string();
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            let closed = closed.clone();
-            std::thread::spawn(move || {
-                let mut chunk = [0; 4096];
-                while let Ok(len @ 1..) = stream.read(&mut chunk) {
-                    let text = String::from_utf8_lossy(&chunk[..len]).into_owned();
-                    if text.contains(silenced) {
-                        let _ = stream.read(&mut chunk);
-                        return closed.send(()).unwrap();
-                    }
-                    let replies = "+OK\r\n".repeat(text.matches('*').count());
-                    let _ = stream.write_all(replies.as_bytes());
-                }
-            });
+fn forgetful_server(silenced: &'static str, closed: Sender<()>) -> Fake {
+    let mut is_silent = false;
+    Fake::raw(move |bytes, proxy| {
+        let text = String::from_utf8_lossy(bytes);
+        if is_silent {
+            proxy.close();
+            let _ = closed.send(());
+        } else if text.contains(silenced) {
+            is_silent = true;
+        } else {
+            proxy.send("+OK\r\n".repeat(text.matches('*').count()));
         }
-    });
-    addr
+    })
 }
 
 #[test]
 fn a_half_open_connection_is_noticed_without_a_timeout() {
     for (silenced, write_ack) in [("SET", 0), ("WAIT", 1)] {
         let (closed, has_closed) = channel();
-        let addr = forgetful_server(silenced, closed);
+        let server = forgetful_server(silenced, closed);
         let mut with = settings();
         with.backend_recv_timeout = TimeSpan::from_millis(0);
         with.proxy_write_ack = write_ack;
         let fixture = Fixture::start(with);
-        let slots: Vec<_> = (0..1024).map(|id| slot(id, 1, &addr, 0)).collect();
+        let slots: Vec<_> = (0..1024).map(|id| slot(id, 1, &server.addr, 0)).collect();
         fixture.fill(&slots).unwrap();
         fixture.put("start").unwrap();
         let reply = fixture.client().text(&["SET", "k", "v"]);

@@ -1,6 +1,5 @@
 //! `proxy_write_ack` as the dashboard sets it for the whole product, while clients write.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use codis_proxy::settings::Settings;
 
 use super::harness::{Fixture, Text, wait_for};
 use super::http::put;
-use super::write_acks::{LONG, MISSING, acked, group, metric, quiet, write_on};
+use super::write_acks::{LONG, MISSING, acked, group, metric, quiet, writers};
 
 fn set(fixture: &Fixture, replicas: &str) -> String {
     let path = format!("/api/proxy/write-ack/{}/{replicas}", fixture.xauth());
@@ -29,29 +28,19 @@ fn confirmed(fixture: &Fixture) -> f64 {
 fn writes_begin_and_cease_to_wait_without_an_error() {
     let (master, _replicas) = group(2);
     let fixture = Fixture::online(acked(0, LONG), &[&master]);
-    let stop = &AtomicBool::new(false);
-    thread::scope(|scope| {
-        let writers: Vec<_> = (0..4)
-            .map(|family| {
-                let client = fixture.client();
-                scope.spawn(move || write_on(client, family, stop))
-            })
-            .collect();
-        for needed in ["1", "2", "0", "2", "1", "0", "1"] {
-            let before = confirmed(&fixture);
-            assert_eq!(set(&fixture, needed), "\"OK\"");
-            if needed == "0" {
-                thread::sleep(Duration::from_millis(100));
-            } else {
-                wait_for("writes are confirmed by replicas", || {
-                    confirmed(&fixture) > before + 100.0
-                });
-            }
+    let writers = writers(&fixture, 4);
+    for needed in ["1", "2", "0", "2", "1", "0", "1"] {
+        let before = confirmed(&fixture);
+        assert_eq!(set(&fixture, needed), "\"OK\"");
+        if needed == "0" {
+            thread::sleep(Duration::from_millis(100));
+        } else {
+            wait_for("writes are confirmed by replicas", || {
+                confirmed(&fixture) > before + 100.0
+            });
         }
-        stop.store(true, Ordering::Relaxed);
-        let written = writers.into_iter().map(|it| it.join().unwrap().len());
-        assert!(written.sum::<usize>() > 300);
-    });
+    }
+    assert!(writers.stop().concat().len() > 300);
     for failures in ["write_ack_failures", "writes_unknown"] {
         let failed = metric(&fixture, &format!("codis_proxy_{failures}_total"));
         assert_eq!(failed, 0.0, "{failures}");

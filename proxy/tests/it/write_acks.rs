@@ -1,10 +1,10 @@
 //! `proxy_write_ack`: a write is confirmed once replicas have it.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use codis_bed::dark::{Net, Shim};
+use codis_bed::load::Clients;
 use codis_bed::process::Signal;
+use codis_bed::relay::{Mode, Relay};
 use codis_core::units::TimeSpan;
 use codis_proxy::settings::Settings;
 
@@ -343,34 +343,34 @@ fn offset(server: &Server) -> u64 {
     value.unwrap().trim().parse().unwrap()
 }
 
-/// Writes one key after the other until told to stop, and gives those that were confirmed.
-pub fn write_on(mut client: Client, family: usize, stop: &AtomicBool) -> Vec<String> {
-    let mut confirmed = Vec::new();
-    for n in 0.. {
-        if stop.load(Ordering::Relaxed) {
-            break;
-        }
-        let keys: Vec<String> = (0..8).map(|i| format!("k:{family}:{n}:{i}")).collect();
-        for key in &keys {
-            client.send(&["SET", key, "v"]);
-        }
-        for key in keys {
-            match client.read().text() {
-                told if told == "OK" => confirmed.push(key),
-                told => assert!(told.starts_with(UNKNOWN), "{told}"),
+/// Starts clients that write one key after the other. Each returns the keys that were confirmed.
+pub fn writers(fixture: &Fixture, count: usize) -> Clients<Vec<String>> {
+    let clients = (0..count).map(|family| (fixture.client(), family));
+    Clients::start(clients, |(mut client, family), control| {
+        let mut confirmed = Vec::new();
+        for n in (0..).take_while(|_| control.is_running()) {
+            let keys: Vec<String> = (0..8).map(|i| format!("k:{family}:{n}:{i}")).collect();
+            for key in &keys {
+                client.send(&["SET", key, "v"]);
+            }
+            for key in keys {
+                match client.read().text() {
+                    reply if reply == "OK" => confirmed.push(key),
+                    reply => assert!(reply.starts_with(UNKNOWN), "{reply}"),
+                }
             }
         }
-    }
-    confirmed
+        confirmed
+    })
 }
 
 /// A master, replicas that reach it over networks of their own, and the proxy.
-fn behind_networks(with: Settings) -> (Fixture, Server, Vec<(Server, Shim)>) {
+fn behind_networks(with: Settings) -> (Fixture, Server, Vec<(Server, Relay)>) {
     let master = Server::start(&[]);
     let fixture = Fixture::online(with, &[&master]);
     let replicas = (0..2).map(|_| {
         let (replica, addr) = (Server::start(&[]), master.addr());
-        let net = fixture.runtime.block_on(Shim::before(&addr));
+        let net = fixture.runtime.block_on(Relay::before(&addr));
         let port = net.addr.rsplit(':').next().unwrap().to_owned();
         replica.run(&["REPLICAOF", "127.0.0.1", &port]);
         (replica, net)
@@ -389,11 +389,11 @@ fn behind_networks(with: Settings) -> (Fixture, Server, Vec<(Server, Shim)>) {
 fn lose_master(
     fixture: &Fixture,
     mut master: Server,
-    replicas: Vec<(Server, Shim)>,
+    replicas: Vec<(Server, Relay)>,
     late: usize,
 ) -> [Server; 2] {
     for index in [late, 1 - late] {
-        fixture.runtime.block_on(replicas[index].1.make(Net::Mute));
+        fixture.runtime.block_on(replicas[index].1.make(Mode::Mute));
         std::thread::sleep(Duration::from_millis(100));
     }
     master.kill();
@@ -416,28 +416,19 @@ fn lose_master(
 /// how many writes were confirmed, and how many of these are lost.
 fn lost_writes(with: Settings, late: usize) -> (usize, usize) {
     let (fixture, master, replicas) = behind_networks(with);
-    let stop = AtomicBool::new(false);
     let answered = || {
         let calls = "codis_proxy_command_calls_total{command=\"SET\"}";
         let text = get(&fixture, "/metrics").text();
         let line = text.lines().find_map(|line| line.strip_prefix(calls));
         line.map_or(0, |count| count.trim().parse().unwrap())
     };
-    let (best, _other, confirmed) = std::thread::scope(|scope| {
-        let writer = |family| {
-            let (client, stop) = (fixture.client(), &stop);
-            scope.spawn(move || write_on(client, family, stop))
-        };
-        let writers: Vec<_> = (0..8).map(writer).collect();
-        wait_for("writes are under way", || answered() > 500);
-        let [best, other] = lose_master(&fixture, master, replicas, late);
-        let before = answered();
-        switch(&fixture, &best, 1);
-        wait_for("writes go on", || answered() > before + 500);
-        stop.store(true, Ordering::Relaxed);
-        let ended = writers.into_iter().map(|writer| writer.join().unwrap());
-        (best, other, ended.collect::<Vec<_>>().concat())
-    });
+    let writers = writers(&fixture, 8);
+    wait_for("writes are in flight", || answered() > 500);
+    let [best, _other] = lose_master(&fixture, master, replicas, late);
+    let before = answered();
+    switch(&fixture, &best, 1);
+    wait_for("writes continue", || answered() > before + 500);
+    let confirmed = writers.stop().concat();
     let mut client = best.client();
     let is_lost = |key: &&String| client.text(&["EXISTS", key]) != "1";
     let lost = confirmed.iter().filter(is_lost).count();

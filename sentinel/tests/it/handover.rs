@@ -1,12 +1,13 @@
 //! `SENTINEL FAILOVER name COORDINATED`, with real servers and clients that write all the time.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::support::{Client, Kind, Quorum, Sentinel, Server, show, wait_for};
+use crate::support::{Kind, Quorum, Sentinel, Server, show, wait_for};
+use codis_bed::load::{Clients, Control};
 use codis_bed::process::Signal;
+use codis_bed::session::Session;
+use codis_core::addr::Addr;
+use codis_core::resp::Value;
 
 /// What a client did.
 #[derive(Default)]
@@ -17,39 +18,27 @@ struct Written {
     gap: Duration,
 }
 
-/// Writes one number after the other to whoever is master, until it is told to stop. Each write
-/// that is not acknowledged is given up.
-fn write_all_the_time(quorum: &Quorum, stop: &Arc<AtomicBool>) -> JoinHandle<Written> {
-    let servers = quorum.servers.iter().map(|it| (it.host.clone(), it.port));
-    let servers: Vec<(String, u16)> = servers.collect();
-    let stop = Arc::clone(stop);
-    std::thread::spawn(move || {
-        let (mut written, mut at, mut last) = (Written::default(), 0, Instant::now());
-        let mut client: Option<Client> = None;
-        for number in 0.. {
-            if stop.load(Ordering::Relaxed) {
-                break;
-            }
-            let (host, port) = &servers[at % servers.len()];
-            if client.is_none() {
-                client = Client::try_connect(host, *port);
-            }
-            let reply = client.as_mut().and_then(|client| {
-                client.patience(Duration::from_secs(5));
-                client.try_write(&format!("SADD written {number}"))?;
-                client.read()
-            });
-            if reply.is_some_and(|it| show(&it) == ":1") {
-                written.gap = written.gap.max(last.elapsed());
-                last = Instant::now();
-                written.acknowledged.push((number, host.clone()));
-            } else {
-                // Refused or cut off: the next one may be the master.
-                (client, at) = (None, at + 1);
-            }
+/// Writes one number after the other to the current master. A write that is not acknowledged is not
+/// repeated.
+fn write_numbers(servers: Vec<Addr>, control: &Control) -> Written {
+    let (mut written, mut last) = (Written::default(), Instant::now());
+    let mut sessions = servers.iter().cycle().map(|addr| {
+        let session = Session::new(addr.clone());
+        (addr, session.with_patience(Duration::from_secs(5)))
+    });
+    let (mut addr, mut session) = sessions.next().unwrap();
+    for number in (0u32..).take_while(|_| control.is_running()) {
+        let reply = session.call(&["SADD", "written", &number.to_string()]);
+        if reply.answer == Ok(Value::Integer(1)) {
+            written.gap = written.gap.max(last.elapsed());
+            last = Instant::now();
+            written.acknowledged.push((number, addr.to_string()));
+        } else {
+            // Refused or disconnected: the next server may be the master.
+            (addr, session) = sessions.next().unwrap();
         }
-        written
-    })
+    }
+    written
 }
 
 fn assert_nothing_lost(quorum: &Quorum, written: &Written) {
@@ -76,8 +65,8 @@ fn assert_nothing_lost(quorum: &Quorum, written: &Written) {
 fn no_acknowledged_write_is_lost() {
     let lines = "sentinel down-after-milliseconds m 5000\n";
     let quorum = Quorum::start(&[Kind::Ours; 3], 2, lines);
-    let stop = Arc::new(AtomicBool::new(false));
-    let client = write_all_the_time(&quorum, &stop);
+    let servers = quorum.servers.iter().map(|it| Addr::new(&it.host, it.port));
+    let client = Clients::start([servers.collect()], write_numbers);
     let mut events = quorum.sentinels[0].client();
     events.subscribe("+switch-master +convert-to-slave +topology");
     for sentinel in &quorum.sentinels {
@@ -103,8 +92,7 @@ fn no_acknowledged_write_is_lost() {
                 == 2
         });
     }
-    stop.store(true, Ordering::Relaxed);
-    let written = client.join().unwrap();
+    let written = client.stop().remove(0);
     assert!(written.acknowledged.len() > 100);
     assert!(written.gap < Duration::from_secs(4), "{:?}", written.gap);
     assert_nothing_lost(&quorum, &written);

@@ -1,85 +1,36 @@
 //! Addresses that are not where a process listens: NAT, announced addresses, source addresses.
 
-use std::io;
-use std::net::{Shutdown, TcpListener, TcpStream};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::net::TcpListener;
+
+use codis_bed::relay::Relay;
 
 use crate::support::{Kind, Sentinel, Server, field, own_host, show, wait_for};
-
-/// A port at which a sentinel can be reached from outside: what NAT does, done by a forwarder.
-struct Outside {
-    host: String,
-    port: u16,
-    listener: TcpListener,
-    taken: Arc<AtomicUsize>,
-}
-
-impl Outside {
-    fn new() -> Self {
-        let host = own_host();
-        let listener = TcpListener::bind((host.as_str(), 0)).unwrap();
-        Self {
-            port: listener.local_addr().unwrap().port(),
-            host,
-            listener,
-            taken: Arc::default(),
-        }
-    }
-
-    /// What a sentinel behind it announces.
-    fn lines(&self) -> String {
-        let Self { host, port, .. } = self;
-        format!("sentinel announce-ip {host}\nsentinel announce-port {port}\n")
-    }
-
-    /// Leads everybody who connects to a sentinel, until the test ends.
-    fn lead_to(&self, sentinel: &Sentinel) {
-        let (listener, taken) = (self.listener.try_clone().unwrap(), Arc::clone(&self.taken));
-        let inside = (sentinel.host.clone(), sentinel.port);
-        std::thread::spawn(move || {
-            for outer in listener.incoming().flatten() {
-                taken.fetch_add(1, Ordering::Relaxed);
-                let Ok(inner) = TcpStream::connect((inside.0.as_str(), inside.1)) else {
-                    continue;
-                };
-                for (from, to) in [(&outer, &inner), (&inner, &outer)] {
-                    let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
-                    std::thread::spawn(move || {
-                        // An end of either kind is the end of both directions.
-                        let _ = io::copy(&mut from, &mut to);
-                        let _ = to.shutdown(Shutdown::Both);
-                    });
-                }
-            }
-        });
-    }
-}
 
 /// Sentinels that can be reached only where they announce themselves find each other there, and
 /// agree on a failover.
 #[test]
 fn sentinels_behind_nat_fail_over() {
-    let (mut master, outsides) = (Server::start(), [(); 3].map(|()| Outside::new()));
+    let mut master = Server::start();
     let replica = Server::replica_of(&master);
-    let kinds = [Kind::Ours, Kind::Ours, Kind::Stock];
-    let sentinels: Vec<Sentinel> = kinds
-        .into_iter()
-        .zip(&outsides)
-        .map(|(kind, outside)| {
-            let lines = format!(
-                "sentinel monitor m {} 2\nsentinel down-after-milliseconds m 1000\n{}",
-                master.words(),
-                outside.lines()
-            );
-            let sentinel = match kind {
-                Kind::Ours => Sentinel::ours(&lines),
-                Kind::Stock => Sentinel::stock(&lines),
-            };
-            outside.lead_to(&sentinel);
-            sentinel
-        })
-        .collect();
+    let behind_nat = |kind| {
+        let outside = TcpListener::bind((own_host(), 0)).unwrap();
+        let addr = outside.local_addr().unwrap();
+        let lines = format!(
+            "sentinel monitor m {} 2\nsentinel down-after-milliseconds m 1000\n\
+             sentinel announce-ip {}\nsentinel announce-port {}\n",
+            master.words(),
+            addr.ip(),
+            addr.port()
+        );
+        let sentinel = match kind {
+            Kind::Ours => Sentinel::ours(&lines),
+            Kind::Stock => Sentinel::stock(&lines),
+        };
+        let relay = Relay::over(outside, &format!("{}:{}", sentinel.host, sentinel.port));
+        (sentinel, relay)
+    };
+    let kinds = [Kind::Ours, Kind::Ours, Kind::Stock].into_iter();
+    let (sentinels, outsides): (Vec<Sentinel>, Vec<Relay>) = kinds.map(behind_nat).unzip();
     for (at, sentinel) in sentinels.iter().enumerate() {
         wait_for("a sentinel knows everybody", || {
             let replicas = show(&sentinel.call("SENTINEL REPLICAS m"));
@@ -93,11 +44,11 @@ fn sentinels_behind_nat_fail_over() {
             let known = outsides
                 .iter()
                 .enumerate()
-                .any(|(other, it)| other != at && it.host == host && it.port.to_string() == port);
+                .any(|(other, it)| other != at && it.addr == format!("{host}:{port}"));
             assert!(known, "{host}:{port} is no announced address");
         }
     }
-    let reached = |it: &Outside| it.taken.load(Ordering::Relaxed) >= 2;
+    let reached = |it: &Relay| it.connections() >= 2;
     assert!(outsides.iter().all(reached), "both peers came from outside");
     master.process.kill();
     for sentinel in &sentinels {

@@ -1,9 +1,11 @@
 //! `refused-after-milliseconds`: a dead process is replaced long before down-after.
 
+use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
-use crate::support::{Front, Kind, Quorum, Sentinel, Server, show, wait_for};
+use crate::support::{Kind, Quorum, Sentinel, Server, own_host, show, wait_for};
 use codis_bed::process::Signal;
+use codis_bed::relay::{Mode, Relay};
 
 const LINES: &str = "sentinel down-after-milliseconds m 30000\n\
                      sentinel refused-after-milliseconds m 300\n";
@@ -57,8 +59,10 @@ fn a_frozen_master_is_given_down_after() {
 fn one_sentinel_that_is_refused_moves_nothing() {
     let master = Server::start();
     let _replica = Server::replica_of(&master);
-    let front = Front::before(&master);
-    let lines = format!("sentinel monitor m {} 1\n{LINES}", front.words());
+    let listener = TcpListener::bind((own_host(), 0)).unwrap();
+    let relay = Relay::over(listener, &format!("{}:{}", master.host, master.port));
+    let words = relay.addr.replace(':', " ");
+    let lines = format!("sentinel monitor m {words} 1\n{LINES}");
     let sentinels = [(); 3].map(|()| Sentinel::ours(&lines));
     for sentinel in &sentinels {
         wait_for("a sentinel knows everybody", || {
@@ -66,7 +70,7 @@ fn one_sentinel_that_is_refused_moves_nothing() {
                 && sentinel.master_field("num-slaves") == "1"
         });
     }
-    front.refuse(&sentinels[0].host);
+    relay.set(Mode::Refuse(sentinels[0].host.parse().unwrap()));
     wait_for("it calls the master down", || {
         sentinels[0].log().contains("+sdown master")
     });
@@ -77,7 +81,7 @@ fn one_sentinel_that_is_refused_moves_nothing() {
         let log = sentinel.log();
         assert!(!log.contains("+odown"), "{log}");
         assert!(!log.contains("+try-failover"), "{log}");
-        assert_eq!(sentinel.master(), front.words());
+        assert_eq!(sentinel.master(), words);
     }
 }
 

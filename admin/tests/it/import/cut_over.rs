@@ -7,7 +7,7 @@ use std::time::Duration;
 use codis_bed::plain::{Server, Text as _};
 use codis_bed::process::{Signal, signal};
 use codis_bed::product::{Bed, Dashboard};
-use codis_bed::shim::{Mode, Shim};
+use codis_bed::relay::{Mode, Relay};
 use codis_bed::wait::until;
 
 use super::product;
@@ -15,22 +15,22 @@ use super::safety::import;
 use crate::tool::{refusal, stdout};
 
 /// Starts an import over a slow network, and returns while it compares values.
-async fn comparing(board: &Dashboard, source: &Server) -> (Child, Shim) {
+async fn comparing(board: &Dashboard, source: &Server) -> (Child, Relay) {
     source.run(&["DEBUG", "POPULATE", "5000"]);
-    let shim = Shim::before(source.addr()).await;
-    shim.set(Mode::Delay(Duration::from_millis(15)));
+    let relay = Relay::before(source.addr()).await;
+    relay.set(Mode::Delay(Duration::from_millis(15)));
     // A test that runs in the background inherits an ignored SIGINT.
     let child = Command::new("env")
         .args(["--default-signal=INT", env!("CARGO_BIN_EXE_codis-admin")])
         .arg(format!("--dashboard={}", board.addr))
-        .args(["--import", "--cut-over", &format!("--from={}", shim.addr())])
+        .args(["--import", "--cut-over", &format!("--from={}", relay.addr)])
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
     let stats = || source.run(&["INFO", "commandstats"]).text();
     until("it compares", async || stats().contains("cmdstat_get:")).await;
-    (child, shim)
+    (child, relay)
 }
 
 fn serves_within(source: &Server, span: Duration) -> bool {

@@ -1,4 +1,4 @@
-//! Compares what clients were told with what the servers hold in the end.
+//! Compares the history of writers and readers with the final content of their lists.
 //!
 //! Pure: a history and the final lists in, findings out.
 
@@ -12,27 +12,27 @@ use super::{History, Lane, LaneKind, Op, Outcome};
 /// What is wrong with the data, added up over all lists.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Findings {
-    /// Writes that clients were told had happened.
+    /// Acknowledged writes.
     pub acknowledged: u64,
     /// Of these, the ones that are gone.
     pub lost: u64,
-    /// Writes without an answer, or with an error: they may have happened or not.
+    /// Writes that received an error or no reply; they may have been executed.
     pub unknown: u64,
-    /// Of these, the ones that did.
+    /// Of these, the ones that were executed.
     pub unknown_present: u64,
-    /// Elements that stand in their list more than once.
+    /// Elements that appear in their list more than once.
     pub doubled: u64,
-    /// Elements that nobody wrote.
+    /// Elements that no client wrote.
     pub foreign: u64,
     /// Lists whose elements are out of order.
     pub disordered: u64,
     /// Reads that did not see what was acknowledged before they were sent.
     pub reads_stale: u64,
-    /// An example of each kind, for a start.
+    /// The first example of each kind.
     pub examples: Vec<String>,
 }
 
-/// Judges `history` by `lists`, the final content of every list by key.
+/// Checks `history` against `lists`, the final content of every list by key.
 pub fn check(history: &History, lists: &BTreeMap<String, Vec<u64>>) -> Findings {
     let mut findings = Findings::default();
     for (lane, ops) in &history.lanes {
@@ -42,6 +42,7 @@ pub fn check(history: &History, lists: &BTreeMap<String, Vec<u64>>) -> Findings 
                 findings.check_list(key, ops, held);
             }
             LaneKind::Reader => findings.check_reads(ops),
+            LaneKind::Counters { .. } => {}
         }
     }
     findings
@@ -111,7 +112,7 @@ pub fn stale_reads_of_kept_writes(history: &History, lists: &BTreeMap<String, Ve
         let Outcome::ReadStale { seen, acked } = op.outcome else {
             return false;
         };
-        // A write that its client gave up on may be executed after a later one, and end the list.
+        // A write that timed out may be executed after a later one, and end the list.
         let is_missed = |list: &Vec<u64>| {
             let position = |number| list.iter().position(|it| *it == number);
             position(seen) < position(acked)

@@ -1,4 +1,4 @@
-//! What clients did and saw.
+//! The operations of a workload and their results.
 
 use std::time::Instant;
 
@@ -6,7 +6,7 @@ use codis_core::addr::Addr;
 
 use crate::session::Timed;
 
-/// What a connection is for.
+/// What a client does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LaneKind {
     /// Appends to one list.
@@ -14,16 +14,23 @@ pub enum LaneKind {
         /// The list.
         key: String,
     },
-    /// Looks at the ends of lists.
+    /// Reads the last element of each list that is written to its group through another proxy.
     Reader,
+    /// Increments counters in turn.
+    Counters {
+        /// The database.
+        db: u32,
+        /// The counters; at least one.
+        keys: Vec<String>,
+    },
 }
 
-/// One connection: whose operations follow each other and never overlap.
+/// One client. Its operations never overlap.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lane {
     /// The proxy.
     pub proxy: Addr,
-    /// The group that its keys belong to.
+    /// The group that owns its keys, or 0 if that changes.
     pub group: u32,
     /// What it does.
     pub kind: LaneKind,
@@ -34,20 +41,20 @@ pub struct Lane {
 pub struct Op {
     /// When it was sent.
     pub sent: Instant,
-    /// When its answer came.
+    /// When its reply arrived.
     pub done: Instant,
-    /// What came of it.
+    /// Its result.
     pub outcome: Outcome,
-    /// The length of the list after an acknowledged write.
+    /// The reply to an acknowledged write: the length of the list, or the value of the counter.
     pub length: Option<i64>,
 }
 
-/// What came of an operation.
+/// The result of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// The write of this number was acknowledged.
     Written(u64),
-    /// The write of this number was answered with an error, or not at all: it may have happened.
+    /// The write of this number received an error or no reply; it may have been executed.
     WriteFailed(u64, String),
     /// The read saw at least what was acknowledged before it was sent.
     Read,
@@ -58,12 +65,23 @@ pub enum Outcome {
         /// The highest number acknowledged when the read was sent.
         acked: u64,
     },
-    /// The read was answered with an error, or not at all.
+    /// The read received an error or no reply.
     ReadFailed(String),
 }
 
+impl Lane {
+    /// Returns a lane that increments `keys`, whichever groups own them.
+    pub const fn counters(proxy: Addr, db: u32, keys: Vec<String>) -> Self {
+        Self {
+            proxy,
+            group: 0,
+            kind: LaneKind::Counters { db, keys },
+        }
+    }
+}
+
 impl Op {
-    /// From the answer to a write of `number`.
+    /// Records the write of `number`.
     pub fn write(number: u64, timed: &Timed<i64>) -> Self {
         let outcome = match &timed.answer {
             Ok(_) => Outcome::Written(number),
@@ -75,7 +93,7 @@ impl Op {
         }
     }
 
-    /// From the answer to a read sent when `acked` was acknowledged.
+    /// Records a read that was sent after write `acked` was acknowledged.
     pub fn read(acked: u64, timed: &Timed<Option<u64>>) -> Self {
         let outcome = match &timed.answer {
             Ok(seen) if seen.unwrap_or(0) >= acked => Outcome::Read,
@@ -97,7 +115,7 @@ impl Op {
         }
     }
 
-    /// The text of the error, when there was one.
+    /// Returns the text of the error, if any.
     pub fn error(&self) -> Option<&str> {
         match &self.outcome {
             Outcome::WriteFailed(_, text) | Outcome::ReadFailed(text) => Some(text),
@@ -106,27 +124,27 @@ impl Op {
     }
 }
 
-/// Everything that all connections did.
+/// The operations of all lanes.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// Connections and their operations in order.
+    /// Each lane with its operations, in order.
     pub lanes: Vec<(Lane, Vec<Op>)>,
 }
 
 impl History {
-    /// Adds a connection.
+    /// Adds a lane.
     pub fn add(&mut self, lane: Lane, ops: Vec<Op>) {
         self.lanes.push((lane, ops));
     }
 
-    /// Every operation with its connection.
+    /// Returns every operation with its lane.
     pub fn ops(&self) -> impl Iterator<Item = (&Lane, &Op)> {
         self.lanes
             .iter()
             .flat_map(|(lane, ops)| ops.iter().map(move |op| (lane, op)))
     }
 
-    /// Acknowledged writes to `group`.
+    /// Returns the acknowledged writes to `group`.
     pub fn writes(&self, group: u32) -> impl Iterator<Item = (&Lane, &Op)> {
         self.ops().filter(move |(lane, op)| {
             lane.group == group && matches!(op.outcome, Outcome::Written(_))

@@ -13,14 +13,15 @@ use codis_core::addr::Addr;
 use codis_core::topology::Topology;
 use codis_harness::programs::Programs;
 use codis_harness::query;
-use codis_peers::session::Client;
+use codis_peers::load::Workload;
+use codis_peers::session::Session;
 use tokio::task::{JoinHandle, JoinSet};
 
 use super::fault::Fault;
 use super::operator::{Operator, Printed};
 use super::verdict::{Damage, Facts, Sample};
 use super::{Condition, Script, Step};
-use crate::workload::{Pace, SlotRange, Workload};
+use crate::workload::{self, Pace, SlotRange};
 
 /// `RestartSec` of the units.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
@@ -45,7 +46,7 @@ pub struct Stage<'a> {
     /// Whether flapping partitions block at present, and since when.
     flap: (bool, Instant),
     /// Connections that were opened before a server reached a limit.
-    consoles: BTreeMap<Addr, Client>,
+    consoles: BTreeMap<Addr, Session>,
     /// Operator commands in progress, each of which ends with a line for the timeline.
     commands: JoinSet<String>,
     sampling: Option<JoinHandle<Sample>>,
@@ -88,7 +89,7 @@ impl<'a> Stage<'a> {
         };
         let mut stage = Self {
             operator: Operator::new(&layout, programs),
-            workload: Workload::start_paced(&layout, &ranges, "x", pace)?,
+            workload: workload::start_paced(&layout, &ranges, "x", pace)?,
             cluster,
             facts,
             active: Vec::new(),

@@ -7,8 +7,8 @@ use codis_cluster::plans::{Planner, Settings};
 use codis_harness::process::Process;
 use codis_harness::programs::Programs;
 use codis_harness::query;
-use codis_peers::load::{LaneKind, checker};
-use codis_scenarios::workload::{self, Workload};
+use codis_peers::load::{LaneKind, Workload, checker, read_list};
+use codis_scenarios::workload;
 
 const SOON: Duration = Duration::from_secs(20);
 
@@ -77,7 +77,7 @@ async fn the_checker_finds_what_is_taken_away_behind_the_writers() {
     let net = Net::loopback(21, 2);
     let server = Server::start(net).await;
     let layout = direct(&server, net);
-    let workload = Workload::start(&layout, "t", workload::PAUSE).unwrap();
+    let workload = workload::start(&layout, "t", workload::PAUSE).unwrap();
     wait_acked(&workload, 20).await;
     let history = workload.stop().unwrap();
     let keys = history
@@ -85,12 +85,12 @@ async fn the_checker_finds_what_is_taken_away_behind_the_writers() {
         .iter()
         .filter_map(|(lane, _)| match &lane.kind {
             LaneKind::Writer { key } => Some(key.clone()),
-            LaneKind::Reader => None,
+            LaneKind::Reader | LaneKind::Counters { .. } => None,
         });
     let keys: Vec<_> = keys.collect();
     let read = || {
         let deadline = Instant::now() + SOON;
-        let list = |key: &String| workload::read_list(&server.member.addr, key, deadline);
+        let list = |key: &String| read_list(&server.member.addr, key, deadline);
         keys.iter()
             .map(|key| (key.clone(), list(key).unwrap()))
             .collect()
@@ -113,7 +113,7 @@ async fn clients_note_errors_and_go_on_after_a_restart() {
     let net = Net::loopback(21, 3);
     let mut server = Server::start(net).await;
     let layout = direct(&server, net);
-    let workload = Workload::start(&layout, "t", workload::PAUSE).unwrap();
+    let workload = workload::start(&layout, "t", workload::PAUSE).unwrap();
     wait_acked(&workload, 20).await;
     server.process.kill();
     server.process = Process::start(server.planner.plan(&server.member).unwrap()).unwrap();

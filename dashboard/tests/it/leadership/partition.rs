@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use super::bed::{Boards, leads, until_leads, until_stands_by, who};
 use crate::doubles::ProxyDouble;
 use codis_bed::product::{Dashboard, PRODUCT, call, free_port, until};
-use codis_bed::shim::{Mode, Shim};
+use codis_bed::relay::{Mode, Relay};
 use codis_bed::stores::Kind;
 
 /// How late everything arrives: when the other one has led for a while.
@@ -37,8 +37,8 @@ async fn a_write_that_reaches_zookeeper_late_is_refused() {
 /// The old leader steps down before the other one leads.
 async fn cut_off(kind: Kind, mode: Mode) {
     let boards = Boards::on(kind);
-    let shim = Shim::before(boards.place().1).await;
-    let old = boards.start_on(shim.addr(), free_port(), &[]);
+    let relay = Relay::before(boards.place().1).await;
+    let old = boards.start_on(&relay.addr, free_port(), &[]);
     until_leads(&old).await;
     let mut new = boards.start();
     until_stands_by(&new, &old).await;
@@ -46,7 +46,7 @@ async fn cut_off(kind: Kind, mode: Mode) {
     old.put(&format!("proxy/create/X/{}", proxy.addr)).await;
     let first = boards.last_leader().await.term;
 
-    shim.set(mode);
+    relay.set(mode);
     let cut = Instant::now();
     let write = late_write(&old);
     until("the other one leads", async || {
@@ -69,7 +69,7 @@ async fn cut_off(kind: Kind, mode: Mode) {
         cut.elapsed() > LATE + ARRIVES
     })
     .await;
-    shim.set(Mode::Pass);
+    relay.set(Mode::Pass);
     until_stands_by(&old, &new).await;
     assert_eq!(
         boards.fingerprint().await,

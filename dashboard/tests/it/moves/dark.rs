@@ -2,30 +2,31 @@
 
 use super::load::Load;
 use super::{DATABASES, KEYS, SLOTS, Stage, keys_of};
-use codis_bed::product::{Net, Shim, free_port, until};
+use codis_bed::product::{free_port, until};
+use codis_bed::relay::{Mode, Relay};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mute_proxy_that_serves_holds_slots_up_and_spoils_no_key() {
-    serves_on(Net::Mute).await;
+    serves_on(Mode::Mute).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proxy_in_the_dark_that_serves_holds_slots_up_and_spoils_no_key() {
-    serves_on(Net::Dark).await;
+    serves_on(Mode::Dark).await;
 }
 
 /// Clients write through all three. The one that cannot be told anything serves by the routes that
 /// it has, so no slot goes on past a step that it must hold; all clients do. Every acknowledged
 /// write is counted once it is back.
-async fn serves_on(net: Net) {
+async fn serves_on(net: Mode) {
     // A relay that takes connections and passes nothing on looks like a stopped proxy in the end.
     let settings = "migration_async_numkeys = 2\nproxy_silent_max = \"1m\"\n";
     let stage = Stage::new(settings, 2).await;
     let (admin, data) = (free_port(), free_port());
-    let shim = Shim::before(&format!("127.0.0.1:{admin}")).await;
-    let flag = format!("--host-admin={}", shim.addr);
+    let relay = Relay::before(&format!("127.0.0.1:{admin}")).await;
+    let flag = format!("--host-admin={}", relay.addr);
     let third = stage.bed.proxy_at(admin, data, &[&flag]).await;
-    let path = format!("proxy/create/X/{}", shim.addr);
+    let path = format!("proxy/create/X/{}", relay.addr);
     stage.dashboard.put(&path).await;
 
     let addrs = stage.proxies.iter().map(|(_, _, data)| data.clone());
@@ -42,7 +43,7 @@ async fn serves_on(net: Net) {
     })
     .await;
 
-    shim.make(net).await;
+    relay.make(net).await;
     until("it is told what the slots wait for", async || {
         let shown = stage.slot_action().await;
         let mut errors = shown.slots.iter().map(|slot| slot.error.as_str());
@@ -54,7 +55,7 @@ async fn serves_on(net: Net) {
     let moved = SLOTS.filter(|id| slots[usize::from(*id)].group_id == 2);
     assert!(moved.count() < SLOTS.len(), "it was not waited for");
 
-    shim.make(Net::Well).await;
+    relay.make(Mode::Pass).await;
     stage.moved_to(2).await;
     load.go_on();
     stage.check(load, false).await;

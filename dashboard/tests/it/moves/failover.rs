@@ -16,7 +16,7 @@ async fn killed(group: u32) {
     // It follows the server behind the double of the master, whose address nobody knows.
     let path = format!("group/add/X/{group}/{}?force=1", heir.double.addr);
     stage.dashboard.put(&path).await;
-    let sentinel = SentinelDouble::start().await;
+    let sentinel = SentinelDouble::start();
     sentinel.say(group, 5, &stage.sites[at].double.addr);
     let path = format!("sentinels/add/X/{}", sentinel.addr);
     stage.dashboard.put(&path).await;

@@ -1,7 +1,8 @@
 //! The slot fence, with real sentinels and a proxy that the dashboard cannot reach.
 
 use codis_bed::process::{Signal, neighbour};
-use codis_bed::product::{Bed, Dashboard, Net, Process, Redis, Shim, free_port, redis_call, until};
+use codis_bed::product::{Bed, Dashboard, Process, Redis, free_port, redis_call, until};
+use codis_bed::relay::{Mode, Relay};
 use codis_core::model::SlotAction;
 use codis_core::slot::SlotId;
 
@@ -11,7 +12,7 @@ struct Stage {
     board: Dashboard,
     servers: [Redis; 2],
     sentinels: Vec<Redis>,
-    shim: Shim,
+    relay: Relay,
     proxy: Process,
     ports: (u16, u16),
 }
@@ -33,10 +34,10 @@ impl Stage {
         board.give(1023..=1023, 2).await;
         let sentinels = bed.sentinels(&neighbour("codis-sentinel"), &board, 0).await;
         let ports = (free_port(), free_port());
-        let shim = Shim::before(&format!("127.0.0.1:{}", ports.0)).await;
-        let flag = format!("--host-admin={}", shim.addr);
+        let relay = Relay::before(&format!("127.0.0.1:{}", ports.0)).await;
+        let flag = format!("--host-admin={}", relay.addr);
         let proxy = bed.proxy_at(ports.0, ports.1, &[&flag]).await;
-        board.put(&format!("proxy/create/X/{}", shim.addr)).await;
+        board.put(&format!("proxy/create/X/{}", relay.addr)).await;
         until("the fence covers the proxy", async || {
             let changes = board.audit("change").await;
             let token = board.stats().await.proxy.models[0].token.clone();
@@ -52,7 +53,7 @@ impl Stage {
             board,
             servers,
             sentinels,
-            shim,
+            relay,
             proxy,
             ports,
         };
@@ -95,7 +96,7 @@ impl Stage {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proxy_that_misses_a_move_serves_nothing_from_the_old_owner() {
     let mut stage = Stage::new("").await;
-    stage.shim.make(Net::Dark).await;
+    stage.relay.make(Mode::Dark).await;
     // The next dashboard has never reached the proxy.
     stage.board.process.kill();
     stage.board = stage.bed.dashboard().await;
@@ -105,7 +106,7 @@ async fn a_proxy_that_misses_a_move_serves_nothing_from_the_old_owner() {
         let reply = stage.ask(request).await;
         assert!(reply.contains("slot table of this proxy"), "{reply}");
     }
-    stage.shim.make(Net::Well).await;
+    stage.relay.make(Mode::Pass).await;
     stage.answers(&["APPEND", "k", "3"], "int(2)").await;
     let value = stage.servers[1].call(&["GET", "k"]).await.unwrap();
     assert_eq!(value, redis::Value::BulkString(b"13".to_vec()));
@@ -114,7 +115,7 @@ async fn a_proxy_that_misses_a_move_serves_nothing_from_the_old_owner() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proxy_that_misses_two_new_sentinels_gets_no_lease() {
     let stage = Stage::new("").await;
-    stage.shim.make(Net::Dark).await;
+    stage.relay.make(Mode::Dark).await;
     let mut added = Vec::new();
     for _ in 0..2 {
         let sentinel = stage.bed.sentinel(&neighbour("codis-sentinel")).await;
@@ -123,7 +124,7 @@ async fn a_proxy_that_misses_two_new_sentinels_gets_no_lease() {
         added.push(sentinel);
     }
     stage.answers(&["SET", "k", "2"], "no lease").await;
-    stage.shim.make(Net::Well).await;
+    stage.relay.make(Mode::Pass).await;
     stage.answers(&["SET", "k", "3"], "ok").await;
 }
 
@@ -173,7 +174,7 @@ async fn a_master_that_is_lost_with_two_sentinels_is_replaced_after_they_are() {
 #[tokio::test(flavor = "multi_thread")]
 async fn slots_assign_ends_the_leases_of_a_proxy_that_misses_it() {
     let stage = Stage::new("").await;
-    stage.shim.make(Net::Dark).await;
+    stage.relay.make(Mode::Dark).await;
     let slot = SlotId::of_key(b"k").get();
     stage.board.assign(slot..=slot, 2).await;
     let outdated = "slot table of this proxy";

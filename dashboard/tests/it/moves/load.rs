@@ -1,116 +1,59 @@
-//! Clients that increment counters and know how often they were answered.
+//! Clients that increment counters while slots migrate.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
+use codis_bed::load::counters::{self, Ledger};
+use codis_bed::load::{Lane, Options, Workload};
+use codis_bed::plain::wait_for;
+use codis_bed::session::CONNECTION_FAILED;
 use codis_core::slot::SlotId;
 
-use codis_bed::plain::{Client, wait_for};
-
-/// What a proxy says when a server went away with a write that was sent to it.
+/// The proxy's error for a write whose server disconnected before it replied.
 const UNKNOWN: &str = "outcome of the write is unknown";
-/// Increments that count as a warm-up, and as proof that it goes on.
+/// The number of increments that counts as progress.
 const SOME: u64 = 300;
-
-/// Increments that were answered, and those that may have been made.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Counted {
-    answered: u64,
-    unknown: u64,
-}
-
-impl Counted {
-    pub const fn contains(&self, value: u64) -> bool {
-        self.answered <= value && value <= self.answered + self.unknown
-    }
-}
-
-/// No client waits longer for an answer.
-const STUCK_MAX: Duration = Duration::from_secs(60);
-
-/// Between two requests of a client. Without it the clients take all processors from what is
-/// tested.
-const PAUSE: Duration = Duration::from_micros(500);
-
-type Ledger = BTreeMap<(u32, String), Counted>;
-
-#[derive(Default)]
-struct Shared {
-    ledger: Mutex<Ledger>,
-    errors: Mutex<Vec<String>>,
-    answered: AtomicU64,
-    stop: AtomicBool,
-}
+const OPTIONS: Options = Options {
+    pause: Duration::from_micros(500),
+    // A proxy may be stopped for a while.
+    patience: Duration::from_secs(60),
+    reconnects: false,
+};
 
 /// One client of each proxy in each database.
-pub struct Load {
-    shared: Arc<Shared>,
-    clients: Vec<JoinHandle<()>>,
-}
+pub struct Load(Workload);
 
 impl Load {
     pub fn start(proxies: Vec<String>, keys: Vec<String>, databases: u32) -> Self {
-        let shared = Arc::new(Shared::default());
-        let mut clients = Vec::new();
-        for (db, proxy) in (0..databases).flat_map(|db| proxies.iter().map(move |p| (db, p))) {
-            let (proxy, keys, shared) = (proxy.clone(), keys.clone(), shared.clone());
-            clients.push(std::thread::spawn(move || run(&proxy, db, &keys, &shared)));
-        }
-        Self { shared, clients }
+        // Successive requests go to different slots.
+        let order = (1..=keys.len()).map(|n| keys[n * 7 % keys.len()].clone());
+        let keys: Vec<String> = order.collect();
+        let lanes = (0..databases).flat_map(|db| proxies.iter().map(move |proxy| (db, proxy)));
+        let lanes = lanes.map(|(db, it)| Lane::counters(it.parse().unwrap(), db, keys.clone()));
+        Self(Workload::start(lanes, OPTIONS).unwrap())
     }
 
-    /// Waits until clients have written for a while.
+    /// Waits until the clients have written for a while.
     pub fn warm_up(&self) {
         self.go_on();
     }
 
-    /// Waits for some more answers: nobody is stuck.
+    /// Waits for some more acknowledged increments.
     pub fn go_on(&self) {
-        let before = self.shared.answered.load(Ordering::Relaxed);
-        wait_for("clients are answered", || {
-            self.shared.answered.load(Ordering::Relaxed) >= before + SOME
-        });
+        let acknowledged = || self.0.counts().iter().sum::<u64>();
+        let goal = acknowledged() + SOME;
+        wait_for("clients are answered", || acknowledged() >= goal);
     }
 
-    /// Ends all clients and gives what they know; errors are fine when a server was killed.
+    /// Stops the clients. `may_fail` allows error replies, but never a lost connection.
     pub fn stop(self, may_fail: bool) -> Ledger {
-        self.shared.stop.store(true, Ordering::Relaxed);
-        for client in self.clients {
-            client.join().expect("a client");
-        }
-        let errors = self.shared.errors.lock().unwrap();
-        assert!(may_fail || errors.is_empty(), "{errors:?}");
-        self.shared.ledger.lock().unwrap().clone()
-    }
-}
-
-fn run(proxy: &str, db: u32, keys: &[String], shared: &Shared) {
-    let mut client = Client::connect(proxy);
-    // A proxy may be stopped for a while.
-    client.stream.set_read_timeout(Some(STUCK_MAX)).unwrap();
-    client.text(&["SELECT", &db.to_string()]);
-    let mut round = 0;
-    while !shared.stop.load(Ordering::Relaxed) {
-        std::thread::sleep(PAUSE);
-        round += 7;
-        let key = &keys[round % keys.len()];
-        let reply = client.text(&["INCR", key]);
-        let mut ledger = shared.ledger.lock().unwrap();
-        let counted = ledger.entry((db, key.clone())).or_default();
-        if reply.parse::<u64>().is_ok() {
-            counted.answered += 1;
-            shared.answered.fetch_add(1, Ordering::Relaxed);
-        } else {
-            counted.unknown += u64::from(reply.contains(UNKNOWN));
-            let mut errors = shared.errors.lock().unwrap();
-            if errors.len() < 10 {
-                errors.push(format!("INCR {key}: {reply}"));
-            }
-        }
+        let history = self.0.stop().unwrap();
+        let errors = history.ops().filter_map(|(_, op)| op.error());
+        let errors = errors.filter(|text| !may_fail || text.starts_with(CONNECTION_FAILED));
+        let errors: Vec<_> = errors.take(10).collect();
+        assert!(errors.is_empty(), "{errors:?}");
+        counters::ledger(&history, |text| text.contains(UNKNOWN))
     }
 }
 

@@ -1,11 +1,9 @@
 //! Clients that write and read all types of data, and compare each answer with that of a separate
 //! server which receives the same commands.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
+use codis_bed::load::{Clients, Control};
 use codis_bed::plain::{Client, Server, Text as _, wait_for};
 use codis_core::resp::Value;
 use codis_core::rng::SplitMix64;
@@ -45,14 +43,13 @@ const STATE: [&str; 16] = [
 /// Clients that run until they are stopped.
 pub struct Oracle {
     server: Server,
-    stop: Arc<AtomicBool>,
-    clients: Vec<JoinHandle<Checker>>,
+    clients: Clients<Checker>,
 }
 
 /// What all clients have seen.
 #[derive(Debug)]
 pub struct Tally {
-    /// Right answers.
+    /// Correct replies.
     pub answers: u64,
     /// Errors of the product. Each such request was executed once or not at all.
     pub failures: Vec<String>,
@@ -64,7 +61,6 @@ impl Oracle {
     /// Starts two clients at each proxy. One that loses its proxy connects to the last.
     pub fn start(proxies: &[String], seed: u64) -> Self {
         let server = Server::start(&[]);
-        let stop = Arc::new(AtomicBool::new(false));
         let client = |(number, proxy): (u64, &String)| {
             let mut checker = Checker {
                 number,
@@ -75,23 +71,17 @@ impl Oracle {
                 failures: Vec::new(),
             };
             checker.fill();
-            let (stop, dice) = (stop.clone(), SplitMix64::new(seed * 100 + number));
-            std::thread::spawn(move || checker.run(dice, &stop))
+            checker
         };
         let twice = proxies.iter().flat_map(|proxy| [proxy, proxy]);
-        let clients = (0..).zip(twice).map(client).collect();
-        Self {
-            server,
-            stop,
-            clients,
-        }
+        let checkers = (0..).zip(twice).map(client);
+        let clients = Clients::start(checkers, move |it, control| it.run(seed, control));
+        Self { server, clients }
     }
 
     /// Stops the clients, which then compare all their keys.
     pub fn stop(self) -> Tally {
-        self.stop.store(true, Ordering::Relaxed);
-        let clients = self.clients.into_iter().map(|it| it.join().unwrap());
-        let clients: Vec<Checker> = clients.collect();
+        let clients = self.clients.stop();
         Tally {
             answers: clients.iter().map(|it| it.answers).sum(),
             failures: clients.into_iter().flat_map(|it| it.failures).collect(),
@@ -128,8 +118,9 @@ impl Checker {
         }
     }
 
-    fn run(mut self, mut dice: SplitMix64, stop: &AtomicBool) -> Self {
-        for round in (1..).take_while(|_| !stop.load(Ordering::Relaxed)) {
+    fn run(mut self, seed: u64, control: &Control) -> Self {
+        let mut dice = SplitMix64::new(seed * 100 + self.number);
+        for round in (1..).take_while(|_| control.is_running()) {
             std::thread::sleep(PAUSE);
             if round % 8 == 0 {
                 let tag = self.tag(0);
@@ -206,7 +197,7 @@ fn is_same(command: &str, answer: &Value, wanted: &Value) -> bool {
         ("PEXPIRETIME", Value::Integer(a @ 0..), Value::Integer(b)) => a.abs_diff(*b) <= TIME_MAX,
         ("SMEMBERS", Value::Array(Some(a)), Value::Array(Some(b))) => sorted(a, 1) == sorted(b, 1),
         ("HGETALL", Value::Array(Some(a)), Value::Array(Some(b))) => sorted(a, 2) == sorted(b, 2),
-        // The log of Redis 7.0 lacks `entries-read` and `lag`, which come last.
+        // The replication stream of Redis 7.0 omits `entries-read` and `lag`, which come last.
         ("XINFO", ..) => {
             answer.text().split("entries-read").next() == wanted.text().split("entries-read").next()
         }

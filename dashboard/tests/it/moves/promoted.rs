@@ -6,7 +6,8 @@ use rustix::process::Signal;
 
 use super::keys_of;
 use super::load::Load;
-use codis_bed::product::{Bed, Net, Redis, Shim, free_port, redis_call, until};
+use codis_bed::product::{Bed, Redis, free_port, redis_call, until};
+use codis_bed::relay::{Mode, Relay};
 
 async fn counter(server: &Redis, key: &str) -> u64 {
     let value = server.call(&["GET", key]).await.unwrap();
@@ -86,7 +87,7 @@ async fn a_proxy_that_died_with_the_master_keeps_nobody_from_its_place() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
     let (master, replica) = (bed.redis().await, bed.redis().await);
-    let road = Shim::before(&master.addr).await;
+    let road = Relay::before(&master.addr).await;
     let (host, port) = road.addr.split_once(':').unwrap();
     replica.call(&["REPLICAOF", host, port]).await.unwrap();
     until("the replica is in step", async || {
@@ -98,15 +99,15 @@ async fn a_proxy_that_died_with_the_master_keeps_nobody_from_its_place() {
         dashboard.put(&format!("group/add/X/1/{addr}")).await;
     }
     let (admin, data) = (free_port(), free_port());
-    let admin_road = Shim::before(&format!("127.0.0.1:{admin}")).await;
+    let admin_road = Relay::before(&format!("127.0.0.1:{admin}")).await;
     let flag = format!("--host-admin={}", admin_road.addr);
     let _proxy = bed.proxy_at(admin, data, &[&flag]).await;
     let path = format!("proxy/create/X/{}", admin_road.addr);
     dashboard.put(&path).await;
     dashboard.give(0..=1023, 1).await;
 
-    road.make(Net::Dark).await;
-    admin_road.make(Net::Dark).await;
+    road.make(Mode::Dark).await;
+    admin_road.make(Mode::Dark).await;
     let path = format!("group/promote/X/1/{}", replica.addr);
     let refused = dashboard.refused(&path).await;
     assert!(refused.contains("--force if it is dead"), "{refused}");

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use codis_coordinator::{Error, LockError, Takeover};
 
 use crate::support::on_both;
-use codis_bed::shim::{Mode, Shim};
+use codis_bed::relay::{Mode, Relay};
 use codis_bed::stores::{Kind, Store};
 use codis_bed::wait::eventually;
 
@@ -24,7 +24,7 @@ async fn a_lock_that_was_made_without_an_answer_is_had_by_its_maker() {
 
 async fn is_had_by_its_maker(kind: Kind) {
     let server = Store::start(kind);
-    let shim = Shim::before(server.addr()).await;
+    let relay = Relay::before(server.addr()).await;
     let open = |addr: String| {
         let name = server.name();
         async move {
@@ -32,12 +32,9 @@ async fn is_had_by_its_maker(kind: Kind) {
             store.unwrap()
         }
     };
-    let (store, other) = (
-        open(shim.addr().to_owned()).await,
-        open(server.addr()).await,
-    );
+    let (store, other) = (open(relay.addr.clone()).await, open(server.addr()).await);
     assert_eq!(store.read(LOCK).await.unwrap(), None);
-    shim.set(Mode::LoseAnswer(OWN));
+    relay.set(Mode::LoseAnswer(OWN));
     let lost = store.lock(LOCK, OWN, Takeover::Refuse).await.unwrap_err();
     assert!(
         matches!(lost, LockError::Store(Error::Unanswered { .. })),
@@ -62,15 +59,15 @@ async fn is_had_by_its_maker(kind: Kind) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lock_that_was_not_released_can_be_had_again() {
     let server = Store::start(Kind::ZooKeeper);
-    let shim = Shim::before(server.addr()).await;
-    let store = codis_coordinator::open_with("zk", shim.addr(), "", SESSION).await;
+    let relay = Relay::before(server.addr()).await;
+    let store = codis_coordinator::open_with("zk", &relay.addr, "", SESSION).await;
     let store = store.unwrap();
     for by_drop in [false, true] {
         let lock = eventually("the lock can be had", || async {
             store.lock(LOCK, OWN, Takeover::Refuse).await.ok()
         });
         let lock = lock.await;
-        shim.set(Mode::LoseRequest(DELETION));
+        relay.set(Mode::LoseRequest(DELETION));
         if by_drop {
             drop(lock);
         } else {
@@ -89,11 +86,11 @@ async fn a_lock_that_was_not_released_can_be_had_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_foreign_value_in_a_lock_that_nobody_holds_is_stale() {
     let server = Store::start(Kind::ZooKeeper);
-    let shim = Shim::before(server.addr()).await;
-    let store = codis_coordinator::open_with("zk", shim.addr(), "", SESSION).await;
+    let relay = Relay::before(server.addr()).await;
+    let store = codis_coordinator::open_with("zk", &relay.addr, "", SESSION).await;
     let store = store.unwrap();
     let lock = store.lock(LOCK, OWN, Takeover::Refuse).await.unwrap();
-    shim.set(Mode::LoseRequest(DELETION));
+    relay.set(Mode::LoseRequest(DELETION));
     lock.release().await.unwrap_err();
     let other = codis_coordinator::open("zk", &server.addr(), "")
         .await

@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 use codis_bed::ensemble::{Ensemble, SERVERS};
 use codis_coordinator::{LockError, Shared, Takeover};
 
-use codis_bed::shim::{Mode, Shim};
+use codis_bed::relay::{Mode, Relay};
 use codis_bed::wait::eventually;
 
 const SESSION: Duration = Duration::from_secs(3);
 const LOCK: &str = "/codis3/p/topom";
 
 /// The roads from each server to each other one: for its followers, and for votes.
-type Roads = BTreeMap<(usize, usize), [Shim; 2]>;
+type Roads = BTreeMap<(usize, usize), [Relay; 2]>;
 
 async fn start() -> (Ensemble, Roads) {
     let mut ensemble = Ensemble::planned();
@@ -21,11 +21,11 @@ async fn start() -> (Ensemble, Roads) {
     for from in 0..SERVERS {
         for to in (0..SERVERS).filter(|to| *to != from) {
             let [followers, votes] = ensemble.peers(to);
-            let road = [Shim::before(followers).await, Shim::before(votes).await];
+            let road = [Relay::before(followers).await, Relay::before(votes).await];
             roads.insert((from, to), road);
         }
     }
-    let port = |shim: &Shim| shim.addr().rsplit_once(':').unwrap().1.parse().unwrap();
+    let port = |relay: &Relay| relay.addr.rsplit_once(':').unwrap().1.parse().unwrap();
     ensemble.start(|from, to| {
         let [followers, votes] = &roads[&(from, to)];
         ("127.0.0.1".to_owned(), [port(followers), port(votes)])

@@ -6,7 +6,7 @@ use codis_coordinator::{Error, Shared, Takeover};
 use etcd_client::{Client, ConnectOptions, MemberAddOptions, Permission};
 
 use crate::etcd_front::Front;
-use codis_bed::shim::Shim;
+use codis_bed::relay::Relay;
 use codis_bed::stores::{Kind, Store};
 
 const SESSION: Duration = Duration::from_secs(3);
@@ -131,12 +131,12 @@ async fn a_quiet_connection_stays() {
     const QUIET: Duration = Duration::from_secs(16);
     let server = Store::start(Kind::Etcd);
     let (idle, watched) = (
-        Shim::before(server.addr()).await,
-        Shim::before(server.addr()).await,
+        Relay::before(server.addr()).await,
+        Relay::before(server.addr()).await,
     );
-    let store = open(idle.addr(), "").await;
+    let store = open(&idle.addr, "").await;
     store.create("/a", b"1").await.unwrap();
-    let watching = open(watched.addr(), "").await;
+    let watching = open(&watched.addr, "").await;
     let mut watch = watching.watch("/a").await.unwrap();
     let told = tokio::time::timeout(QUIET, watch.changed()).await;
     assert!(told.is_err(), "nothing changed");

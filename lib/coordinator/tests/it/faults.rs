@@ -7,7 +7,7 @@ use codis_coordinator::{CALL_MAX, Coordinator, Error, Expected, Shared, Takeover
 use tokio::task::JoinSet;
 
 use crate::support::on_both;
-use codis_bed::shim::{Mode, Shim};
+use codis_bed::relay::{Mode, Relay};
 use codis_bed::stores::{Kind, Store};
 use codis_bed::wait::{WAIT_MAX, eventually};
 
@@ -26,11 +26,11 @@ async fn a_slow_server_is_waited_for() {
 
 async fn waits_for_a_slow_one(kind: Kind) {
     let server = Store::start(kind);
-    let shim = Shim::before(server.addr()).await;
-    let store = open(&server, shim.addr()).await;
+    let relay = Relay::before(server.addr()).await;
+    let store = open(&server, &relay.addr).await;
     store.update("/a", b"0").await.unwrap();
     // An exchange takes 800 ms.
-    shim.set(Mode::Delay(Duration::from_millis(400)));
+    relay.set(Mode::Delay(Duration::from_millis(400)));
     let lock = store.lock("/l", b"me", Takeover::Refuse).await.unwrap();
     let began = Instant::now();
     let write = |path, value| Write {
@@ -45,7 +45,7 @@ async fn waits_for_a_slow_one(kind: Kind) {
     assert_eq!(held.as_deref(), Some(&b"1"[..]), "{kind:?}");
     assert!(lock.valid_until() > Instant::now(), "{kind:?}");
     // What takes longer than a call may is given up, and the outcome is not known.
-    shim.set(Mode::Delay(CALL_MAX));
+    relay.set(Mode::Delay(CALL_MAX));
     let began = Instant::now();
     let error = store.update("/a", b"2").await.unwrap_err();
     assert!(
@@ -54,7 +54,7 @@ async fn waits_for_a_slow_one(kind: Kind) {
     );
     let limit = CALL_MAX * 2 + Duration::from_secs(5);
     assert!(began.elapsed() < limit, "{kind:?}: {:?}", began.elapsed());
-    shim.set(Mode::Pass);
+    relay.set(Mode::Pass);
     eventually("the store answers again", || async {
         store.update("/a", b"3").await.ok()
     })
@@ -69,11 +69,11 @@ async fn behind_a_silent_network_a_lock_is_lost_in_time() {
 
 async fn loses_a_lock_in_silence(kind: Kind) {
     let server = Store::start(kind);
-    let shim = Shim::before(server.addr()).await;
-    let store = open(&server, shim.addr()).await;
+    let relay = Relay::before(server.addr()).await;
+    let store = open(&server, &relay.addr).await;
     let lock = store.lock("/l", b"me", Takeover::Refuse).await.unwrap();
     let silent = Instant::now();
-    shim.set(Mode::Swallow);
+    relay.set(Mode::Swallow);
     let lost = tokio::time::timeout(WAIT_MAX, lock.lost()).await;
     assert!(!lost.expect("the loss is told").is_empty(), "{kind:?}");
     assert!(lock.valid_until() <= Instant::now(), "{kind:?}");
@@ -91,7 +91,7 @@ async fn loses_a_lock_in_silence(kind: Kind) {
         other.lock("/l", b"you", Takeover::Refuse).await.ok()
     })
     .await;
-    shim.set(Mode::Pass);
+    relay.set(Mode::Pass);
     eventually("the store answers again", || async {
         store.update("/a", b"2").await.ok()
     })

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use codis_bed::plain::Server;
-use codis_bed::shim::{Mode, Shim};
+use codis_bed::relay::{Mode, Relay};
 use codis_core::slot::SlotId;
 use codis_runtime::peer::Login;
 
@@ -24,9 +24,9 @@ async fn ttls_that_are_read_seconds_apart_are_equal() {
     for server in [&source, &target] {
         server.run(&["SET", "k", "v", "EXAT", "9999999999"]);
     }
-    let slow = Shim::before(target.addr()).await;
+    let slow = Relay::before(target.addr()).await;
     slow.set(Mode::Delay(Duration::from_millis(300)));
-    assert_eq!(differences(&source, slow.addr()).await, [""; 0]);
+    assert_eq!(differences(&source, &slow.addr).await, [""; 0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

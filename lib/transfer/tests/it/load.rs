@@ -1,10 +1,8 @@
 //! Clients that send random write commands of all types, from a seed.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
+use codis_bed::load::Clients;
 use codis_bed::plain::{Client, Server};
 use codis_core::resp::Value;
 use codis_core::rng::SplitMix64;
@@ -53,46 +51,30 @@ fn run(client: &mut Client, commands: &[String]) {
 }
 
 /// Clients that write until they are stopped.
-pub struct Load {
-    stop: Arc<AtomicBool>,
-    written: Arc<AtomicU64>,
-    clients: Vec<JoinHandle<()>>,
-}
+pub struct Load(Clients<u64>);
 
 impl Load {
     pub fn start(server: &Server, seed: u64, clients: u64) -> Self {
-        let stop = Arc::new(AtomicBool::new(false));
-        let written = Arc::new(AtomicU64::new(0));
-        let client = |number: u64| {
-            let mut client = server.client();
-            let (stop, written) = (stop.clone(), Arc::clone(&written));
-            let mut dice = SplitMix64::new(seed * 1000 + number);
-            std::thread::spawn(move || {
-                while !stop.load(Ordering::Relaxed) {
-                    std::thread::sleep(PAUSE);
-                    let batch: Vec<String> = (0..8).map(|_| command(&mut dice)).collect();
-                    for command in &batch {
-                        client.send(&command.split(' ').collect::<Vec<_>>());
-                    }
-                    // Some are refused: a key has another type by now.
-                    batch.iter().for_each(|_| drop(client.read()));
-                    written.fetch_add(batch.len() as u64, Ordering::Relaxed);
+        let clients = (0..clients).map(|number| (server.client(), seed * 1000 + number));
+        Self(Clients::start(clients, |(mut client, seed), control| {
+            let (mut dice, mut written) = (SplitMix64::new(seed), 0);
+            while control.is_running() {
+                std::thread::sleep(PAUSE);
+                let batch: Vec<String> = (0..8).map(|_| command(&mut dice)).collect();
+                for command in &batch {
+                    client.send(&command.split(' ').collect::<Vec<_>>());
                 }
-            })
-        };
-        let clients = (0..clients).map(client).collect();
-        Self {
-            stop,
-            written,
-            clients,
-        }
+                // Some fail, for example a RENAME of a key that was deleted.
+                batch.iter().for_each(|_| drop(client.read()));
+                written += batch.len() as u64;
+            }
+            written
+        }))
     }
 
     /// Stops the clients, and returns the number of their commands.
     pub fn stop(self) -> u64 {
-        self.stop.store(true, Ordering::Relaxed);
-        self.clients.into_iter().for_each(|it| it.join().unwrap());
-        self.written.load(Ordering::Relaxed)
+        self.0.stop().iter().sum()
     }
 }
 

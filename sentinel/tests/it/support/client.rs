@@ -1,79 +1,45 @@
-//! A blocking client that shows replies as they are.
+//! The shared client with commands as lines, and replies as text that shows their types.
 
-use std::io::{Read, Write};
+use std::io::ErrorKind;
 use std::net::TcpStream;
 use std::time::Duration;
 
-use codis_core::resp::{Limits, Value, encode_command};
+use codis_bed::plain;
+use codis_core::resp::Value;
 
 use super::PATIENCE;
 
 /// One connection.
-pub struct Client {
-    stream: TcpStream,
-    unread: Vec<u8>,
-}
+pub struct Client(plain::Client);
 
 impl Client {
-    /// Connects, or tells that it cannot.
+    /// Connects, if possible.
     pub fn try_connect(host: &str, port: u16) -> Option<Self> {
         let stream = TcpStream::connect((host, port)).ok()?;
-        stream.set_read_timeout(Some(PATIENCE)).ok()?;
-        stream.set_nodelay(true).ok()?;
-        let unread = Vec::new();
-        Some(Self { stream, unread })
+        plain::Client::new(stream, Some(PATIENCE)).ok().map(Self)
     }
 
-    /// Writes bytes as they are.
+    /// Writes bytes unchanged.
     pub fn write_raw(&mut self, bytes: &[u8]) {
-        self.stream.write_all(bytes).unwrap();
+        self.0.send_raw(bytes);
     }
 
     /// Writes a command.
     pub fn write(&mut self, line: &str) {
-        let words: Vec<&str> = line.split(' ').collect();
-        let mut out = Vec::new();
-        encode_command(&mut out, &words);
-        self.write_raw(&out);
+        self.0.send(&line.split(' ').collect::<Vec<_>>());
     }
 
-    /// Writes a command, unless the connection is gone.
-    pub fn try_write(&mut self, line: &str) -> Option<()> {
-        let words: Vec<&str> = line.split(' ').collect();
-        let mut out = Vec::new();
-        encode_command(&mut out, &words);
-        self.stream.write_all(&out).ok()
-    }
-
-    /// The next reply; `None` when the connection ends or is silent for too long.
+    /// Returns the next reply, or `None` if the connection ends or times out.
     pub fn read(&mut self) -> Option<Value> {
-        loop {
-            if let Some((value, len)) = Value::parse(&self.unread, &Limits::default()).unwrap() {
-                self.unread.drain(..len);
-                return Some(value);
-            }
-            let mut buffer = [0; 16 * 1024];
-            match self.stream.read(&mut buffer) {
-                Ok(0) | Err(_) => return None,
-                Ok(count) => self.unread.extend_from_slice(&buffer[..count]),
-            }
+        match self.0.receive() {
+            Err(error) if error.kind() == ErrorKind::InvalidData => panic!("{error}"),
+            reply => reply.ok(),
         }
     }
 
-    /// The next reply; `None` as well when what comes is no reply at all.
+    /// Like [`Self::read`], but also returns `None` for bytes that are not RESP.
     pub fn read_or_end(&mut self) -> Option<Value> {
-        loop {
-            match Value::parse(&self.unread, &Limits::default()) {
-                Ok(Some((value, _))) => return Some(value),
-                Ok(None) => {}
-                Err(_) => return None,
-            }
-            let mut buffer = [0; 1024];
-            match self.stream.read(&mut buffer) {
-                Ok(0) | Err(_) => return None,
-                Ok(count) => self.unread.extend_from_slice(&buffer[..count]),
-            }
-        }
+        self.0.receive().ok()
     }
 
     /// Sends a command and reads its reply.
@@ -82,9 +48,9 @@ impl Client {
         self.read().unwrap_or_else(|| panic!("no reply to {line}"))
     }
 
-    /// Waits less for replies.
+    /// Sets the reply timeout.
     pub fn patience(&mut self, patience: Duration) {
-        self.stream.set_read_timeout(Some(patience)).unwrap();
+        self.0.set_timeout(patience);
     }
 
     /// Subscribes, and waits until that is confirmed.

@@ -4,8 +4,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use codis_cluster::layout::{Host, Member};
+use codis_core::resp::Value;
 use codis_harness::query;
-use codis_peers::session::Client;
+use codis_peers::session::Session;
 
 use super::{Fault, MOVING, Stage, moving_slot};
 use crate::combined::fault::{master, replica};
@@ -149,8 +150,11 @@ impl Stage<'_> {
 
     fn configure(&mut self, server: &Member, key: &str, value: &str) -> anyhow::Result<()> {
         let console = self.consoles.entry(server.addr.clone());
-        let console = console.or_insert_with(|| Client::new(server.addr.clone()));
-        let answer = console.call::<()>(&["CONFIG", "SET", key, value]).answer;
+        let console = console.or_insert_with(|| Session::new(server.addr.clone()));
+        let answer = console
+            .call(&["CONFIG", "SET", key, value])
+            .answer
+            .map(drop);
         answer.map_err(|text| anyhow::anyhow!("set {key} at {}: {text}", server.name()))
     }
 
@@ -164,7 +168,7 @@ impl Stage<'_> {
         self.facts.failovers_max = Some(1);
         self.commands.spawn_blocking(move || {
             let words = ["EVAL_RO", BUSY_SCRIPT, "1", &key, &micros.to_string()];
-            let answer = Client::new(proxy).call::<i64>(&words).answer;
+            let answer = Session::new(proxy).call_as(&words, Value::as_int).answer;
             format!("the slow read returned {answer:?}")
         });
         Ok(())

@@ -10,11 +10,10 @@ use codis_cluster::layout::{Group, Member, Role};
 use codis_core::api::Problem;
 use codis_core::write_ack::WriteAck;
 use codis_harness::query;
-use codis_peers::load::{LaneKind, checker};
+use codis_peers::load::{LaneKind, checker, read_list};
 
 use super::{Condition, Fault, POLL, RESTART_AFTER, Script, Stage};
 use crate::combined::verdict::{self, Verdict};
-use crate::workload::read_list;
 
 /// Covers the 20 s that a master gets to return, and the backoff of TCP after a partition.
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
