@@ -73,7 +73,7 @@ pub async fn run(
     progress.step("waiting for writes to resume");
     let resumed = wait_resumed(&workload).await;
     tokio::time::sleep(SETTLE).await;
-    progress.step(format!("bringing {old} back"));
+    progress.step(format!("recovering {old}"));
     let returned = bring_back(scenario, cluster, &old).await?;
     tokio::time::sleep(SETTLE).await;
     let history = workload.stop()?;

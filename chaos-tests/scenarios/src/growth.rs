@@ -46,9 +46,9 @@ impl Victim {
 
     const fn name(self) -> &'static str {
         match self {
-            Self::Source => "master that gives slots",
-            Self::Target => "master that takes slots",
-            Self::Dashboard => "dashboard that leads",
+            Self::Source => "source master",
+            Self::Target => "target master",
+            Self::Dashboard => "leading dashboard",
             Self::Proxy => "proxy",
             Self::Sentinel => "sentinel",
         }
@@ -152,7 +152,7 @@ async fn begin(cluster: &Cluster, course: Course, stats: &Stats) -> anyhow::Resu
             let each = of_new(stats).div_ceil(3);
             for group in 1..SPARE {
                 let moved = control.move_some(SPARE, group, each).await;
-                moved.with_context(|| format!("move slots to group {group}"))?;
+                moved.with_context(|| format!("migrate slots to group {group}"))?;
             }
             Ok(())
         }
@@ -172,7 +172,7 @@ async fn wait_for_some(cluster: &Cluster, before: usize, run: usize) -> anyhow::
         }
         anyhow::ensure!(
             Instant::now() < deadline,
-            "no slot has moved after {ARRIVE_MAX:?}"
+            "no slot has migrated after {ARRIVE_MAX:?}"
         );
         tokio::time::sleep(POLL).await;
     }
@@ -246,7 +246,7 @@ impl Seen {
             errors,
             findings,
             remarks: vec![format!(
-                "{} slots had moved when the {} was killed.",
+                "{} slots had migrated when the {} was killed.",
                 self.moved_before,
                 self.victim.name()
             )],

@@ -83,13 +83,13 @@ pub async fn run(
     let workload = workload::start_on(cluster.layout(), &ranges, &stem, drill.pause)?;
     progress.step("writing and reading through both proxies");
     warm_up(&workload).await?;
-    progress.step(format!("moving slots: {}", cast.course));
+    progress.step(format!("migrating slots: {}", cast.course));
     let left = moves::begin(cluster.control(), cast.course).await?;
     progress.step(format!("{}: {}", scenario.name(), cast.leader.addr));
     let blow = strike(scenario, cluster, &cast, left).await?;
     let recovery = recover(cluster, &cast, &workload, progress).await;
     tokio::time::sleep(SETTLE).await;
-    progress.step(format!("bringing {} back", cast.leader.addr));
+    progress.step(format!("recovering {}", cast.leader.addr));
     let returned = bring_back(scenario, cluster, &cast, &blow).await?;
     tokio::time::sleep(SETTLE).await;
     let history = workload.stop()?;

@@ -95,7 +95,7 @@ impl Scenario {
             }
             Self::AddGroup => {
                 "a fourth group is added under a verified workload and the slots are rebalanced, \
-                 with kill -9 of a master in the middle; further runs (--times) move the slots \
+                 with kill -9 of a master in the middle; further runs (--times) migrate the slots \
                  back and forth and kill another kind of process each"
             }
         }

@@ -24,7 +24,10 @@ pub async fn run(
     number: usize,
     progress: &Progress,
 ) -> anyhow::Result<Report> {
-    let before = cluster.agree(AGREE_MAX).await.context("before the order")?;
+    let before = cluster
+        .agree(AGREE_MAX)
+        .await
+        .context("before the promotion")?;
     cluster.wait_for_leases(LEASES_MAX).await;
     let (old, epoch) = before
         .get(&GROUP)
@@ -48,7 +51,7 @@ pub async fn run(
     let lists = read_back(cluster, &history)?;
     progress.rest();
     let after = agreed.get(&GROUP).cloned();
-    let after = after.context("group 1 has no master any more")?;
+    let after = after.context("group 1 has no master after the promotion")?;
     let findings = checker::check(&history, &lists);
     let errors = judge::errors(&history, &Exposure::default());
     let waited = longest_write(&history, ordered);

@@ -51,7 +51,7 @@ fn moves() -> Vec<Script> {
     vec![
         script(
             "move-past-removed-proxy",
-            "a slot moves while a proxy is cut off and removed with --force; the proxy returns",
+            "a slot migrates while a proxy is cut off and removed with --force; the proxy returns",
             1,
             &[
                 Inject(isolation.clone()),
@@ -66,7 +66,7 @@ fn moves() -> Vec<Script> {
         ),
         script(
             "move-past-firewalled-proxy",
-            "a slot moves while a firewall rejects a proxy's admin port",
+            "a slot migrates while a firewall rejects a proxy's admin port",
             1,
             &[
                 cut(admin_port.only_port(PROXY_ADMIN_PORT)),
@@ -77,7 +77,7 @@ fn moves() -> Vec<Script> {
         ),
         script(
             "move-to-unreplicated-master",
-            "a slot moves to a master that has lost the link to its replica; that master dies",
+            "a slot migrates to a master that has lost the link to its replica; that master dies",
             0,
             &[
                 cut(Partition::replication(2, Reject)),
@@ -91,7 +91,7 @@ fn moves() -> Vec<Script> {
         ),
         script(
             "move-from-replaced-master",
-            "the source of a move fails over while the dashboard reaches no sentinel",
+            "the source of a migration fails over while the dashboard reaches no sentinel",
             0,
             &[
                 Inject(Fault::Stop(on(6, Role::Sentinel))),

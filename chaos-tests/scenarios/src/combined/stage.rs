@@ -136,7 +136,7 @@ impl<'a> Stage<'a> {
     async fn record_miss(&mut self, condition: Condition, limit: Duration) {
         let (promise, what) = match condition {
             Condition::WritesResume => ("P4", "writes did not resume"),
-            Condition::SlotsIdle => ("P4", "the slot move did not end"),
+            Condition::SlotsIdle => ("P4", "the migration did not end"),
             Condition::Replaced(_) => ("P4", "the master was not replaced"),
             Condition::StatusReportsFailingWrites => ("P5", "the status did not say writes fail"),
             Condition::StatusWarns => ("P5", "the status did not warn"),

@@ -182,10 +182,10 @@ impl Aftermath {
         let arrived = self.recovery.arrived.as_ref();
         let arrived = arrived.map(|at| at.saturating_duration_since(led.unwrap_or(self.blow.at)));
         let resumed = self.recovery.resumed.as_ref();
-        let went_on = resumed.map_or_else(String::clone, |_| "yes".to_owned());
+        let continued = resumed.map_or_else(String::clone, |_| "yes".to_owned());
         vec![
             Limit::new(judge::UNDER_WAY, ">= 1", left, left >= 1),
-            Limit::new("every writer goes on", "yes", went_on, resumed.is_ok()),
+            Limit::new("every writer continues", "yes", continued, resumed.is_ok()),
             within(
                 "all slots arrive under the new leader",
                 "from its lead",

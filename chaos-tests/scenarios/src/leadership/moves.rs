@@ -81,7 +81,7 @@ fn slots(stats: &Stats) -> impl Iterator<Item = &SlotMapping> {
 /// Orders the slots to move and waits until some have; gives how many have not.
 pub async fn begin(control: &Control, course: Course) -> anyhow::Result<usize> {
     let ordered = control.move_slots(SLOTS, course.to).await;
-    ordered.with_context(|| format!("move slots {course}"))?;
+    ordered.with_context(|| format!("migrate slots {course}"))?;
     let (first, last) = SLOTS;
     let enough = usize::from(last - first + 1) - ARRIVED;
     let deadline = Instant::now() + BEGIN_MAX;
