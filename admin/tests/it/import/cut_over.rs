@@ -45,7 +45,7 @@ async fn an_interrupted_comparison_ends_the_pause() {
     let (board, _servers) = product(&bed).await;
     for stop in [Signal::INT, Signal::TERM] {
         let source = Server::start(&[]);
-        let (child, _shim) = comparing(&board, &source).await;
+        let (child, _relay) = comparing(&board, &source).await;
         signal(&child, stop);
         let message = refusal(&child.wait_with_output().unwrap());
         assert!(message.contains("interrupted"), "{message}");
@@ -58,7 +58,7 @@ async fn the_pause_of_a_killed_import_expires_soon() {
     let bed = Bed::new();
     let (board, _servers) = product(&bed).await;
     let source = Server::start(&[]);
-    let (mut child, _shim) = comparing(&board, &source).await;
+    let (mut child, _relay) = comparing(&board, &source).await;
     child.kill().unwrap();
     child.wait().unwrap();
     assert!(serves_within(&source, Duration::from_secs(30)));
@@ -70,7 +70,7 @@ async fn a_write_that_gets_through_the_pause_fails_the_import() {
     let bed = Bed::new();
     let (board, _servers) = product(&bed).await;
     let source = Server::start(&[]);
-    let (child, _shim) = comparing(&board, &source).await;
+    let (child, _relay) = comparing(&board, &source).await;
     let mut client = source.client();
     client.send_raw(b"CLIENT UNPAUSE\r\nSET key:1 late\r\n");
     let message = refusal(&child.wait_with_output().unwrap());
