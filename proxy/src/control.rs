@@ -39,8 +39,8 @@ use codis_runtime::telemetry;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
-use crate::data::slots::fence;
-use crate::data::worker::{Port, Shared};
+use crate::data::shared::fence;
+use crate::data::shared::{Port, Shared};
 use crate::route::{Problem, RouteState};
 use crate::settings::Settings;
 use metrics::{FLAG_ALL, Metrics};

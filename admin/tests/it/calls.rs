@@ -1,4 +1,5 @@
-//! Which calls the commands make, what is printed of the answers, and which dashboard is asked.
+//! Tests which calls each command makes, what it prints of the responses, and which dashboard it
+//! calls.
 
 use serde_json::json;
 
@@ -166,7 +167,7 @@ async fn a_plan_is_printed_as_the_original_prints_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiting_ends_when_the_slots_have_moved() {
-    // What the slot looks like at each look; the last look counts from then on.
+    // The slot's state at each poll; the last state repeats.
     let slot = |group: u32, action| json!({ "id": 7, "group_id": group, "action": action });
     let moving = json!({ "index": 1, "state": "migrating", "target_id": 2 });
     let moves = vec![
@@ -203,7 +204,7 @@ async fn waiting_ends_when_the_slots_have_moved() {
         assert_eq!(stderr(&output).matches("it is full").count(), 1);
         assert_eq!(
             code == 1,
-            stderr(&output).contains("did not move"),
+            stderr(&output).contains("did not migrate"),
             "{}",
             stderr(&output)
         );

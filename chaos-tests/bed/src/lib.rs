@@ -12,7 +12,6 @@
 )]
 
 pub mod again;
-pub mod dark;
 pub mod double;
 pub mod ensemble;
 pub mod http;
@@ -20,6 +19,8 @@ pub mod plain;
 pub mod process;
 pub mod product;
 pub mod redis;
-pub mod shim;
+pub mod remote;
 pub mod stores;
 pub mod wait;
+
+pub use codis_peers::{fake, load, relay, session};

@@ -2,11 +2,10 @@
 
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::process::Signal;
 pub use crate::process::free_port;
+use crate::process::{Process, Signal, Spec, local};
 use codis_core::resp::Value;
 pub use codis_peers::client::{Client, SOON, Text};
 use tempfile::TempDir;
@@ -23,8 +22,8 @@ pub fn wait_for(what: &str, mut condition: impl FnMut() -> bool) {
 /// A redis-server of its own.
 pub struct Server {
     pub port: u16,
-    child: Child,
-    dir: TempDir,
+    process: Process,
+    _dir: TempDir,
 }
 
 impl Server {
@@ -42,23 +41,12 @@ impl Server {
     /// A server of another version.
     pub fn start_program(program: &Path, port: u16, args: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let child = Command::new(program)
-            .args([
-                "--bind",
-                "127.0.0.1",
-                "--port",
-                &port.to_string(),
-                "--save",
-                "",
-            ])
-            .args(["--appendonly", "no", "--repl-diskless-sync-delay", "0"])
-            .args(["--dir", dir.path().to_str().unwrap()])
-            .args(args)
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("redis-server must be installed (scripts/setup)");
-        let server = Self { port, child, dir };
+        let spec = Spec::server(program, dir.path(), &local(port)).without_file();
+        let server = Self {
+            port,
+            process: spec.in_memory().sync_at_once().args(args).launch(),
+            _dir: dir,
+        };
         wait_for("redis-server answers", || {
             TcpStream::connect(("127.0.0.1", port)).is_ok()
         });
@@ -79,12 +67,11 @@ impl Server {
     }
 
     pub fn signal(&self, signal: Signal) {
-        crate::process::signal(&self.child, signal);
+        self.process.signal(signal);
     }
 
     pub fn kill(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.process.kill();
     }
 
     pub fn follow(&self, master: &Server) {
@@ -94,12 +81,5 @@ impl Server {
                 .text()
                 .contains("master_link_status:up")
         });
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.kill();
-        let _ = self.dir.path();
     }
 }

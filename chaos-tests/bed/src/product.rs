@@ -7,10 +7,10 @@ mod leading;
 mod specs;
 mod variants;
 
-pub use crate::dark::{Hang, Net, Remote, Shim};
 pub use crate::http::{Answer, call, call_with, figure};
 pub use crate::process::{Probe, Process, Spec, free_port, neighbour, peer};
 pub use crate::redis::call as redis_call;
+pub use crate::remote::{Hang, Remote};
 pub use crate::wait::{until, until_within};
 pub use leading::{leads, until_leads, who};
 

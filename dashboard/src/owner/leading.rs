@@ -23,7 +23,6 @@ use crate::api::Role;
 use crate::calls::Caller;
 use crate::claims::Claims;
 use crate::context::Context;
-use crate::copies::Copying;
 use crate::counters::RefusedBy;
 use crate::lease::{Lease, Refused};
 use crate::lock::{self, Attempt};
@@ -142,7 +141,7 @@ impl Owner {
             health: health::Health::default(),
             counters: parts.counters.clone(),
             audit: parts.audit.clone(),
-            copying: Copying::default(),
+            copying: codis_transfer::Copying::default(),
             promoting: Claims::default(),
         });
         self.tasks = tasks_of(&context);

@@ -2,12 +2,12 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::sync::{Arc, Mutex};
 
 use codis_core::xauth;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 
+use codis_bed::fake::Trap;
 use codis_bed::product::{
     Answer, Bed, PRODUCT, Process, call, call_with, free_port, neighbour, until,
 };
@@ -157,28 +157,6 @@ fn codis_admin(password: &str, words: &[&str]) -> String {
     String::from_utf8([ran.stdout, ran.stderr].concat()).unwrap()
 }
 
-/// Somebody who listens, gives one answer to everything and writes down what he is sent.
-async fn trap(answer: &'static str) -> (String, Arc<Mutex<String>>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let addr = listener.local_addr().unwrap().to_string();
-    let heard: Arc<Mutex<String>> = Arc::default();
-    let hears = heard.clone();
-    tokio::spawn(async move {
-        while let Ok((mut stream, _)) = listener.accept().await {
-            let hears = hears.clone();
-            tokio::spawn(async move {
-                let mut buf = [0; 4096];
-                while let Ok(len @ 1..) = stream.read(&mut buf).await {
-                    let words = String::from_utf8_lossy(&buf[..len]);
-                    hears.lock().unwrap().push_str(&words);
-                    let _ = stream.write_all(answer.as_bytes()).await;
-                }
-            });
-        }
-    });
-    (addr, heard)
-}
-
 /// Whatever listens at an address that is added, it is told no password unless it behaves as a
 /// server that has one.
 #[tokio::test(flavor = "multi_thread")]
@@ -189,12 +167,13 @@ async fn a_new_address_is_told_no_password() {
     dashboard.put("group/create/X/1").await;
     for answer in ["+OK\r\n", "-NOAUTH Authentication required.\r\n"] {
         for path in ["group/add/X/1", "sentinels/add/X"] {
-            let (addr, heard) = trap(answer).await;
+            let trap = Trap::answering(answer);
+            let addr = &trap.server.addr;
             dashboard.refused(&format!("{path}/{addr}")).await;
-            let heard = heard.lock().unwrap().clone();
+            let received = trap.received();
             assert!(
-                !heard.is_empty() && !heard.contains("pass-of"),
-                "{path}: {heard}"
+                !received.is_empty() && !received.contains("pass-of"),
+                "{path}: {received}"
             );
         }
     }

@@ -1,6 +1,5 @@
-//! Every route with input that no client of Codis would send: a clear error in the usual shape, and
-//! nothing changed. The routes are read from the source, so that a new one is covered the day that
-//! it is written.
+//! Calls every route with invalid input, and expects a clear error in the usual format and no
+//! change. The routes are read from the source code, so a new route is covered automatically.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,18 +11,18 @@ use futures_util::future::join_all;
 use crate::doubles::ProxyDouble;
 use codis_bed::product::{Answer, Bed, Dashboard, PRODUCT, call};
 
-/// How long an answer to nonsense may take.
+/// The time limit for the response to an invalid request.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 /// Parameters that are whole numbers.
 const NUMBERS: [&str; 13] = [
     "seconds", "gid", "sid", "src", "dst", "num", "beg", "end", "force", "confirm", "n", "value",
     "state",
 ];
-/// Those of them that name a group, a slot, or so many of them.
+/// The integer parameters that name a group, a slot, or a number of slots.
 const IDS: [&str; 7] = ["gid", "sid", "src", "dst", "num", "beg", "end"];
 const WRONG_SECRET: &str = "invalid xauth, please check product name & auth";
 
-/// A route as the source has it.
+/// A route as written in the source code.
 #[derive(Clone, Debug)]
 pub struct Route {
     pub method: &'static str,
@@ -85,7 +84,7 @@ impl Route {
             .collect()
     }
 
-    /// The path with `value` for `name` and something fit for the others.
+    /// Returns the path with `value` for `name`, and valid values for the other parameters.
     fn with(&self, name: &str, value: &str) -> String {
         let segments = self.path.split('/').map(|segment| {
             let parameter = segment.strip_prefix('{').and_then(|s| s.strip_suffix('}'));
@@ -99,7 +98,7 @@ impl Route {
     }
 }
 
-/// A value that is right for a parameter, and for which nothing there is.
+/// Returns a valid value for a parameter that refers to nothing that exists.
 fn fit(parameter: &str) -> String {
     match parameter {
         "xauth" => xauth::dashboard(PRODUCT),
@@ -111,7 +110,7 @@ fn fit(parameter: &str) -> String {
     }
 }
 
-/// What is wrong for a parameter, and what must be told of it.
+/// Returns invalid values for a parameter, each with the error that it must cause.
 fn wrong(route: &Route, name: &str) -> Vec<(String, Option<String>)> {
     if name == "xauth" {
         let right = xauth::dashboard(PRODUCT);
@@ -158,7 +157,7 @@ fn wrong(route: &Route, name: &str) -> Vec<(String, Option<String>)> {
     all
 }
 
-/// Everything that the store holds but the lock, and the acts that are stored after the fact.
+/// Returns all records except the lock and the audit log, which is stored asynchronously.
 fn records(bed: &Bed) -> BTreeMap<PathBuf, Vec<u8>> {
     let files = files_below(&bed.path("store").join("data"));
     let is_act = |path: &Path| path.parent().is_some_and(|dir| dir.ends_with("ha/audit"));
@@ -191,7 +190,7 @@ struct Cluster {
     proxy: ProxyDouble,
 }
 
-/// Something to break: a group with a server and slots, an empty one, a proxy.
+/// Creates records to damage: a group with a server and slots, an empty group, and a proxy.
 async fn cluster() -> Cluster {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
@@ -317,7 +316,8 @@ async fn no_body_is_taken_for_another() {
     assert!(records(&bed) == before);
 }
 
-/// A body over the limit is refused by its length before it is sent, and cut when it has none.
+/// An oversized body is refused by its declared length before it is sent, or cut off if it declares
+/// none.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_too_large_is_refused_on_every_route() {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -351,14 +351,14 @@ async fn what_is_too_large_is_refused_on_every_route() {
     stream.write_all(head.as_bytes()).await.unwrap();
     let chunk = format!("100000\r\n{}\r\n", " ".repeat(0x0010_0000));
     for _ in 0..20 {
-        // It may hang up in the middle.
+        // The dashboard may close the connection midway.
         if stream.write_all(chunk.as_bytes()).await.is_err() {
             break;
         }
     }
     let mut answer = vec![0; 12];
     let read = stream.read_exact(&mut answer);
-    // An answer that is lost with the connection is one too: nothing was done.
+    // A closed connection also counts as a refusal: nothing was changed.
     if let Ok(Ok(_)) = tokio::time::timeout(ANSWER_MAX, read).await {
         assert_eq!(answer, b"HTTP/1.1 800");
     }

@@ -1,15 +1,14 @@
-//! A dashboard that dies at each of its store writes: before it, after it, or with its answer lost.
+//! Kills a dashboard at each of its store writes: before it, after it, or with its response lost.
 //!
-//! Whoever leads next finds an operation that was begun, finishes it or undoes it without a word of
-//! anybody, and nothing that must always hold is broken (`invariants`). The next leader is the
-//! same program started again, or a standby that was there already and has the lease of the dead
-//! one to take over.
+//! The next leader finds the interrupted operation, and finishes or undoes it without any help, and
+//! all invariants hold (`invariants`). That leader is either the restarted program or a standby
+//! that takes over the dead leader's lock.
 //!
-//! What a dashboard does then is decided by [`codis_topom::Dashboard`], which the simulator kills
-//! between any two effects. Here a slot that moves shows, on each kind of store, that the daemon
-//! does what the machine says: on a directory at all its writes, on etcd and ZooKeeper, where a
-//! dead leader costs a lease each time, at a sample of them. What the daemon does with sentinels by
-//! itself takes minutes, and is in `make crashes`.
+//! [`codis_topom::Dashboard`] decides the recovery, and the simulator kills it between any two
+//! effects. Here a migration shows, on each kind of store, that the daemon follows the machine: at
+//! all writes on a directory, and at a sample of them on etcd and ZooKeeper, where each dead leader
+//! costs one lease. The daemon's own work with sentinels takes minutes, and is tested by `make
+//! crashes`.
 
 mod groups;
 mod invariants;
@@ -30,24 +29,24 @@ use stage::{Ground, Stage};
 
 /// More writes than any operation makes.
 const WRITES_MAX: u32 = 200;
-/// How long an operation may take until it is clear that it met no fault.
+/// How long to wait before concluding that an operation did not hit the fault.
 const OUTCOME_MAX: Duration = WAIT_MAX;
 
-/// Where a dashboard dies, and what becomes of an answer.
+/// The crash points, and what happens to the store's response.
 const BEFORE: &str = "store.write.before";
 const AFTER: &str = "store.write.after";
 const UNANSWERED: &str = "store.write.unanswered";
 
-/// Who finishes what a dead leader left.
+/// Which process finishes the work of a dead leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Heir {
     /// Another process, started afterwards.
     Restart,
-    /// One that was there before.
+    /// A standby that was already running.
     Standby,
 }
 
-/// Where, how and how thoroughly.
+/// The store, the successor, the crash points and the writes to test.
 #[derive(Clone)]
 pub struct Plan {
     ground: Ground,
@@ -79,24 +78,24 @@ impl Plan {
     }
 }
 
-/// Something that an operator asks for.
+/// An operation that an operator requests.
 trait Operation {
-    /// Makes what each round needs, with nothing armed.
+    /// Prepares a round, with no crash point armed.
     async fn prepare(&mut self, stage: &mut Stage);
 
-    /// Asks for it. Gives the status of the answer, or nothing when none came.
+    /// Sends the request. Returns the status of the response, or `None` if none arrived.
     async fn begin(&mut self, stage: &Stage) -> Option<u16>;
 
-    /// Whether it is finished or undone, when nothing is under way any more.
+    /// Checks whether the operation is finished or undone, once the cluster is idle.
     async fn has_ended(&self, _stage: &Stage, _stats: &Stats) -> bool {
         true
     }
 }
 
 impl Stage {
-    /// Has `operation` begun by a dashboard that dies at its first store write, then by one that
-    /// dies at its second, until one lives through it; the same for each kind of death. Each time
-    /// it must end, of which only the next leader takes care.
+    /// Starts `operation` on a dashboard that dies at its first store write, then on one that dies
+    /// at its second, until one survives; and repeats that for each crash point. Each time the next
+    /// leader alone must bring the operation to an end.
     async fn at_each_write(&mut self, name: &str, mut operation: impl Operation) {
         for point in self.plan.points {
             let mut hits = 0;
@@ -114,7 +113,7 @@ impl Stage {
         }
     }
 
-    /// Gives whether the operation met its fault.
+    /// Returns true if the operation hit the fault.
     async fn round(&mut self, point: &str, count: u32, operation: &mut impl Operation) -> bool {
         operation.prepare(self).await;
         self.follow_the_lead().await;
@@ -135,7 +134,8 @@ impl Stage {
         hit
     }
 
-    /// Begins, again when it is refused: a sentinel or a proxy may not be ready yet.
+    /// Starts the operation, and retries if it is refused: a sentinel or a proxy may not be ready
+    /// yet.
     async fn begin(&self, operation: &mut impl Operation) -> Option<u16> {
         let deadline = tokio::time::Instant::now() + OUTCOME_MAX;
         loop {
@@ -148,7 +148,7 @@ impl Stage {
         }
     }
 
-    /// Whether the point was reached. It was not when the operation ended without.
+    /// Returns true if the crash point was reached before the operation ended.
     async fn meets_fault(&self, answer: Option<u16>, operation: &impl Operation) -> bool {
         let deadline = tokio::time::Instant::now() + OUTCOME_MAX;
         loop {
@@ -169,7 +169,7 @@ impl Stage {
     }
 }
 
-/// Nothing is under way, and everybody holds what is on record.
+/// Returns true if no operation is in progress, and all peers are in sync with the records.
 fn is_quiet(stats: &Stats) -> bool {
     let busy = |state| matches!(state, ActionState::Pending | ActionState::Syncing);
     let at_rest = |group: &Group| {

@@ -94,7 +94,10 @@ async fn a_server_is_known_by_any_of_its_addresses() {
     .await;
     let other = server.addr.replace("127.0.0.1", "localhost");
     let cause = dashboard.refused(&format!("group/add/X/2/{other}")).await;
-    let words = format!("server-[{}] of group-[1] by another address", server.addr);
+    let words = format!(
+        "server-[{}] of group-[1] under another address",
+        server.addr
+    );
     assert!(cause.contains(&words), "{cause}");
     let cause = dashboard
         .refused(&format!("group/add/X/2/{}", server.addr))

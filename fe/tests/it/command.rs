@@ -98,5 +98,8 @@ async fn the_flags_of_the_original_work_and_an_orderly_end_leaves_nothing() {
         texts.collect::<String>()
     };
     until("the log says it", async || logged().contains("stopped")).await;
-    assert!(!logged().contains("http server listens"), "below its level");
+    assert!(
+        !logged().contains("http server listening"),
+        "below its level"
+    );
 }

@@ -8,7 +8,7 @@ use codis_core::table::Layout;
 
 use super::fill_order::FillNumber;
 use super::{APPLY_MAX, Control, Error};
-use crate::data::worker::Port;
+use crate::data::shared::Port;
 use crate::route::{Hold, RouteState};
 
 impl Control {

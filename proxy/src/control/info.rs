@@ -6,9 +6,9 @@ use codis_runtime::{build, process};
 
 use super::Control;
 use super::prometheus::slot_states;
-use crate::data::worker::counters::ERROR_CODES;
-use crate::data::worker::latency::{self, CLASSES};
-use crate::data::worker::slow;
+use crate::data::stats::counters::ERROR_CODES;
+use crate::data::stats::latency::{self, CLASSES};
+use crate::data::stats::slow;
 
 /// Lines under a heading.
 struct Section(String);

@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout_at};
 
 use super::{APPLY_MAX, Control};
-use crate::data::worker::Port;
+use crate::data::shared::Port;
 use crate::route::{Hold, SlotSet, WriteLease};
 
 /// How long a sentinel may take to answer.

@@ -14,9 +14,9 @@ use codis_core::api::{
 };
 use codis_runtime::{host, process};
 
-use crate::data::worker::Shared;
-use crate::data::worker::counters::{Counter, Counters, ERROR_CODES, command_name};
-use crate::data::worker::latency::{self, CLASSES, Class, Sums};
+use crate::data::shared::Shared;
+use crate::data::stats::counters::{Counter, Counters, ERROR_CODES, command_name};
+use crate::data::stats::latency::{self, CLASSES, Class, Sums};
 
 /// How often [`Metrics::sample`] is to be called.
 pub const SAMPLE_PERIOD: Duration = Duration::from_secs(1);

@@ -19,8 +19,8 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 use super::Control;
 use super::metrics::{Backends, Metrics};
-use crate::data::worker::counters::{Counter, Counters, ERROR_CODES, command_name};
-use crate::data::worker::latency::{self, CLASSES, Sums};
+use crate::data::stats::counters::{Counter, Counters, ERROR_CODES, command_name};
+use crate::data::stats::latency::{self, CLASSES, Sums};
 use crate::route::{Hold, Route, Table};
 
 /// Reads all counters at each scrape.

@@ -21,7 +21,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::Control;
 use crate::data::backend::{dial, retry};
-use crate::data::worker::metrics::{LinkMetrics, Refusal};
+use crate::data::stats::metrics::{LinkMetrics, Refusal};
 use judge::{Finding, Judge, Traffic, finding};
 
 /// How often a master is checked, and how long it may take to answer.

@@ -3,7 +3,7 @@
 use codis_core::api::SlowRequest;
 
 use super::Control;
-use crate::data::worker::slow::{self, Entry};
+use crate::data::stats::slow::{self, Entry};
 
 /// An entry as the admin API shows it.
 pub type Shown = SlowRequest;

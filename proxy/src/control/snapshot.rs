@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::fill_queue::FillPermit;
 use super::{APPLY_MAX, Control, Error};
-use crate::data::worker::Port;
+use crate::data::shared::Port;
 use crate::route::RouteState;
 
 /// Routes, epochs, and the sentinels to ask for newer ones.

@@ -30,7 +30,7 @@ use tokio::task::spawn_blocking;
 use super::{Inherited, Proxy};
 use crate::control::Control;
 use crate::control::snapshot::Snapshot;
-use crate::data::client::socket::{self, Wanted};
+use crate::data::net::socket::{self, Wanted};
 use crate::settings::Settings;
 
 /// How long one step of the other side may take.

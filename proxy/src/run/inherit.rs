@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 use anyhow::{Context, bail, ensure};
 use listenfd::ListenFd;
 
-use crate::data::client::socket::{Bound, Listener};
+use crate::data::net::socket::{Bound, Listener};
 use crate::settings::Settings;
 
 /// Listening sockets, by purpose.

@@ -11,7 +11,7 @@ use codis_runtime::{process, telemetry};
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::{Mutex, oneshot};
 
-use crate::data::client::socket::Listener;
+use crate::data::net::socket::Listener;
 use crate::data::worker::{Shared, Worker};
 
 /// How often the load is checked.

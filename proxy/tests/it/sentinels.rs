@@ -1,17 +1,12 @@
 //! Following sentinels without a dashboard.
 
-use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
-use bytes::BytesMut;
+use codis_bed::fake::{Fake, bulk};
 use codis_bed::process::{Process, Signal, Spec, local, neighbour};
 use codis_core::model;
-use codis_core::resp::{
-    Limits, Value, encode_command, write_array, write_bulk, write_integer, write_simple,
-};
+use codis_core::resp::Value;
 
 use super::harness::{Fixture, Server, Text, free_port, settings, slot, wait_for};
 
@@ -114,54 +109,13 @@ fn stock_sentinels_are_followed_by_majority() {
     assert_eq!(client.text(&["GET", "k"]), "after");
 }
 
-/// A peer that speaks as much of the extension as a proxy asks for: a snapshot with one record,
-/// and one message on the channel when it is told to.
-fn scripted_sentinel(snapshot: String, publish: mpsc::Receiver<String>) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let addr = listener.local_addr().unwrap().to_string();
-    let publish = Arc::new(Mutex::new(publish));
-    std::thread::spawn(move || {
-        for stream in listener.incoming() {
-            let (stream, snapshot, publish) = (stream.unwrap(), snapshot.clone(), publish.clone());
-            std::thread::spawn(move || converse(stream, &snapshot, &publish));
-        }
-    });
-    addr
-}
-
-fn converse(mut stream: TcpStream, snapshot: &str, publish: &Mutex<mpsc::Receiver<String>>) {
-    let mut buf = BytesMut::new();
-    loop {
-        let mut chunk = [0u8; 4096];
-        match stream.read(&mut chunk) {
-            Ok(0) | Err(_) => return,
-            Ok(n) => buf.extend_from_slice(&chunk[..n]),
-        }
-        while let Some((request, len)) = Value::parse(&buf, &Limits::default()).unwrap() {
-            let _ = buf.split_to(len);
-            let words = request.text();
-            let mut out = Vec::new();
-            match words.split(' ').collect::<Vec<_>>()[..] {
-                ["SENTINEL", "TOPOLOGY", _] => encode_command(&mut out, &[snapshot]),
-                ["SUBSCRIBE", channel] => {
-                    write_array(&mut out, 3);
-                    write_bulk(&mut out, b"subscribe");
-                    write_bulk(&mut out, channel.as_bytes());
-                    write_integer(&mut out, 1);
-                }
-                _ => write_simple(&mut out, b"OK"),
-            }
-            stream.write_all(&out).unwrap();
-            if words == "SUBSCRIBE +switch-master" {
-                let Ok(message) = publish.lock().unwrap().recv() else {
-                    return;
-                };
-                let mut out = Vec::new();
-                encode_command(&mut out, &["message", "+topology", &message]);
-                stream.write_all(&out).unwrap();
-            }
-        }
-    }
+/// A sentinel whose topology is always this one record.
+fn scripted_sentinel(snapshot: String) -> Fake {
+    Fake::start(move |words, proxy| match words {
+        ["SENTINEL", "TOPOLOGY", _] => proxy.reply(&Value::array([bulk(&snapshot)])),
+        ["SUBSCRIBE", channels @ ..] => proxy.subscribe(channels),
+        _ => proxy.reply(&Value::ok()),
+    })
 }
 
 fn record(master: &Server, epoch: u64) -> String {
@@ -176,9 +130,9 @@ fn record(master: &Server, epoch: u64) -> String {
 fn one_topology_message_moves_the_group() {
     let (old, new) = (Server::start(&[]), Server::start(&[]));
     let fixture = Fixture::online(settings(), &[&old]);
-    let (publish, receiver) = mpsc::channel();
     // The snapshot never changes, so only the message can move the group.
-    let addr = scripted_sentinel(record(&old, 3), receiver);
+    let sentinel = scripted_sentinel(record(&old, 3));
+    let addr = sentinel.addr.clone();
     fixture
         .put_body(
             "sentinels",
@@ -199,7 +153,9 @@ fn one_topology_message_moves_the_group() {
     let mut client = fixture.client();
     assert_eq!(client.text(&["SET", "k", "old"]), "OK");
     new.run(&["SET", "k", "new"]);
-    publish.send(record(&new, 4)).unwrap();
+    wait_for("a subscriber receives the message", || {
+        sentinel.publish("+topology", &record(&new, 4)) > 0
+    });
     wait_for("the group has moved", || {
         client.text(&["GET", "k"]) == "new"
     });

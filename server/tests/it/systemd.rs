@@ -37,14 +37,14 @@ async fn the_process_becomes_the_server() {
     let (waits, _) = told.split_once("READY=1").unwrap();
     assert!(waits.contains("EXTEND_TIMEOUT_USEC=15000000"), "{told}");
     assert!(
-        waits.contains("STATUS=0 of 1 sentinels answered, 1 must"),
+        waits.contains("STATUS=0 of 1 sentinels answered, 1 required"),
         "{told}"
     );
     let pid = info(&server.addr(), "process_id").await.unwrap();
     let process = server.process.as_mut().unwrap();
     assert_eq!(pid, process.pid().to_string());
     assert!(process.stop().success());
-    let lines = server.log().matches("asks again").count();
+    let lines = server.log().matches("retrying for").count();
     assert!((1..=3).contains(&lines), "{}", server.log());
 }
 

@@ -1,4 +1,4 @@
-//! Imports and slot moves between servers of different versions, compared key by key.
+//! Imports and migrations between servers of different versions, compared key by key.
 
 mod data;
 mod state;
@@ -100,7 +100,7 @@ async fn imports(from: &str, to: &str) {
     assert_method(from, to, &target);
 }
 
-/// Moves all types, from a snapshot if the source can make one.
+/// Migrates all types, from a snapshot if the source can make one.
 async fn moves(from: &str, to: &str) {
     let (bed, source, target) = (Bed::new(), start(from), start(to));
     let board = product_of(&bed, &[&source, &target]).await;
@@ -112,7 +112,7 @@ async fn moves(from: &str, to: &str) {
     assert_method(from, to, &target);
 }
 
-/// Checks the table in `docs/admin.md`. A single `RESTORE` is the test of the format.
+/// Checks the table in `docs/moving-data.md`. A single `RESTORE` is the test of the format.
 fn assert_method(from: &str, to: &str, target: &Server) {
     let reads_dumps = from == to || from == "redis-6.2" || (from == DEBIAN && to != "redis-6.2");
     let stats = target.run(&["INFO", "commandstats"]).text();

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use codis_cluster::layout::{Layout, Member, Net};
 use codis_cluster::plans::{Planner, Settings};
-use codis_harness::process::Process;
+use codis_cluster::process::Process;
 use codis_harness::programs::Programs;
 use codis_harness::query;
 use codis_peers::load::{LaneKind, Workload, checker, read_list};
@@ -28,7 +28,7 @@ impl Server {
         let programs = Programs::in_dir("unused");
         let path = state.path().to_owned();
         let planner = Planner::new(layout, programs, path, Settings::default());
-        let process = Process::start(planner.plan(&member).unwrap()).unwrap();
+        let process = planner.spec(&member).launch();
         let server = Self {
             _state: state,
             planner,
@@ -116,7 +116,7 @@ async fn clients_note_errors_and_go_on_after_a_restart() {
     let workload = workload::start(&layout, "t", workload::PAUSE).unwrap();
     wait_acked(&workload, 20).await;
     server.process.kill();
-    server.process = Process::start(server.planner.plan(&server.member).unwrap()).unwrap();
+    server.process = server.planner.spec(&server.member).launch();
     server.ready().await;
     let so_far = (1..=3)
         .flat_map(|group| workload.acked(group))

@@ -4,10 +4,9 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use codis_bed::load::{Lane, Options, Workload, counters};
 use codis_bed::process::{Probe, Process, Spec, free_port, neighbour};
 use codis_bed::product::{Bed, Redis, until};
 use codis_bed::{http, redis as bed_redis};
@@ -15,37 +14,16 @@ use codis_core::api::Stats;
 
 const COUNTERS: u64 = 64;
 
-/// A client that increments counters, and checks that no acknowledged increment is lost.
-#[derive(Default)]
-struct Load {
-    answers: AtomicU64,
-    errors: AtomicU64,
-    stop: AtomicBool,
-}
-
-impl Load {
-    async fn run(self: Arc<Self>, proxy: String) -> Vec<String> {
-        let (mut bounds, mut wrong) = (BTreeMap::new(), Vec::new());
-        for number in (0..COUNTERS).cycle() {
-            if self.stop.load(Ordering::Relaxed) {
-                break;
-            }
-            let key = format!("{proxy}:{number}");
-            let (acknowledged, sent) = bounds.entry(number).or_insert((0, 0));
-            *sent += 1;
-            if let Ok(redis::Value::Int(value)) = bed_redis::call(&proxy, &["INCR", &key]).await {
-                if value <= *acknowledged || value > *sent {
-                    wrong.push(format!("{key}: {value} after {acknowledged}, {sent} sent"));
-                }
-                *acknowledged = value;
-                self.answers.fetch_add(1, Ordering::Relaxed);
-            } else {
-                self.errors.fetch_add(1, Ordering::Relaxed);
-            }
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-        wrong
-    }
+/// Starts a client that increments counters, with a new connection for each request.
+fn load(proxy: &str) -> Workload {
+    let keys = (0..COUNTERS).map(|number| format!("{proxy}:{number}"));
+    let lane = Lane::counters(proxy.parse().unwrap(), 0, keys.collect());
+    let options = Options {
+        pause: Duration::from_millis(5),
+        patience: Duration::from_secs(10),
+        reconnects: true,
+    };
+    Workload::start([lane], options).unwrap()
 }
 
 /// Two groups of three servers, three sentinels, a dashboard and two proxies.
@@ -53,7 +31,7 @@ struct Product {
     /// By name: the process, its address for clients, and its settings.
     daemons: BTreeMap<String, (Option<Process>, String, Spec)>,
     servers: Vec<Redis>,
-    loads: Vec<Arc<Load>>,
+    loads: Vec<Workload>,
     bed: Bed,
 }
 
@@ -173,17 +151,14 @@ impl Product {
             }
         }
         for load in &self.loads {
-            let goal = load.answers.load(Ordering::Relaxed) + 2 * COUNTERS;
-            let writes = async || load.answers.load(Ordering::Relaxed) >= goal;
+            let goal = load.counts()[0] + 2 * COUNTERS;
+            let writes = async || load.counts()[0] >= goal;
             until("each proxy accepts writes", writes).await;
         }
     }
 
     fn errors(&self) -> u64 {
-        self.loads
-            .iter()
-            .map(|it| it.errors.load(Ordering::Relaxed))
-            .sum()
+        self.loads.iter().map(Workload::errors).sum()
     }
 
     async fn move_slots(&self, group: u32) {
@@ -217,13 +192,8 @@ async fn a_rolling_upgrade_loses_no_write() {
     let new = neighbour("codis-proxy").with_file_name("");
     let mut product = Product::start(&old).await;
     product.settle().await;
-    let mut clients = Vec::new();
     for name in ["proxy-1", "proxy-2"] {
-        let load = Arc::<Load>::default();
-        clients.push(tokio::spawn(
-            load.clone().run(product.daemons[name].1.clone()),
-        ));
-        product.loads.push(load);
+        product.loads.push(load(&product.daemons[name].1));
     }
     product.settle().await;
     for name in [
@@ -260,8 +230,7 @@ async fn a_rolling_upgrade_loses_no_write() {
             }
         }
     }
-    for (load, client) in product.loads.iter().zip(clients) {
-        load.stop.store(true, Ordering::Relaxed);
-        assert_eq!(client.await.unwrap(), Vec::<String>::new());
+    for load in product.loads.drain(..) {
+        assert_eq!(counters::wrong_replies(&load.stop().unwrap()), [""; 0]);
     }
 }

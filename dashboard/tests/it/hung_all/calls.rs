@@ -11,7 +11,7 @@ use crate::bad_input::{Route, routes};
 use crate::doubles::ProxyDouble;
 use codis_bed::product::{Answer, PRODUCT, call};
 
-/// What a call is allowed that has much to do: an election, a plan, a shutdown.
+/// The time limit of slow calls: an election, a plan, a shutdown.
 const MUCH_MAX: Duration = Duration::from_secs(10);
 
 /// How a call may end.
@@ -19,9 +19,9 @@ const MUCH_MAX: Duration = Duration::from_secs(10);
 enum End {
     /// It succeeds.
     Well,
-    /// It succeeds, or names the proxy that hangs while nobody knows that it does not serve.
+    /// It succeeds, or names the hung proxy while that proxy may still be serving.
     Settled,
-    /// It is about something that hangs, and says so.
+    /// It concerns a hung process, and reports that.
     Refused,
 }
 
@@ -45,8 +45,8 @@ impl<'a> Calls<'a> {
         }
     }
 
-    /// All calls, in an order in which each may succeed again and again. Those that wait for the
-    /// proxies may name the one that hangs.
+    /// Makes all calls, in an order in which they can be repeated. Those that wait for the proxies
+    /// may name the hung one.
     pub async fn all_may_fail_for_the_proxy(&mut self) {
         self.proxy_blocks = true;
         self.all().await;
@@ -182,7 +182,7 @@ impl<'a> Calls<'a> {
         let info = format!("/api/topom/sentinels/info/{}", well.addr);
         self.get(&info, End::Well).await;
         self.get(&format!("{info}/monitored"), End::Well).await;
-        // It tells each of them, so it is about the one that hangs; it says so in time.
+        // This call contacts every sentinel, including the hung one, and reports that in time.
         self.put("sentinels/resync-all/X", "", End::Refused).await;
     }
 
@@ -196,8 +196,8 @@ impl<'a> Calls<'a> {
         assert_eq!(self.world.board.order(2).await[0], candidate);
     }
 
-    /// The calls after which there is nothing more to call. A sentinel that was added and removed
-    /// stays in the others' count of a majority for a while, so no promotion comes after that.
+    /// Makes the final calls. A sentinel that was added and removed still counts towards the
+    /// others' majority for a while, so no promotion follows.
     pub async fn last(&mut self) {
         self.limit = MUCH_MAX;
         let id = self.world.board.finding("proxy-down").await.id;

@@ -6,8 +6,9 @@ use codis_bed::double::Double;
 use codis_bed::plain::Server;
 use codis_bed::product::until;
 use codis_bed::product::{
-    Bed, Dashboard, Hang, Process, Redis, Remote, Shim, call, free_port, neighbour,
+    Bed, Dashboard, Hang, Process, Redis, Remote, call, free_port, neighbour,
 };
+use codis_bed::relay::Relay;
 
 /// Some slots of group 2.
 pub const HELD: [u16; 3] = [200, 250, 299];
@@ -33,8 +34,8 @@ pub struct World {
     pub bed: Bed,
 }
 
-async fn behind_a_shim(redis: Redis) -> Remote {
-    let net = Shim::before(&redis.addr).await;
+async fn behind_a_relay(redis: Redis) -> Remote {
+    let net = Relay::before(&redis.addr).await;
     Remote {
         process: redis.process,
         net,
@@ -80,7 +81,7 @@ impl World {
         for server in first.iter().chain(&second).chain([&third]) {
             server.call(&limit).await.unwrap();
         }
-        let server = behind_a_shim(third).await;
+        let server = behind_a_relay(third).await;
         board.put("group/create/X/3").await;
         board.put(&format!("group/add/X/3/{}", server.addr())).await;
         let mut sites = Vec::new();
@@ -96,7 +97,7 @@ impl World {
         give_slots(&board).await;
         let (process, admin, _) = bed.proxy().await;
         let (port, data) = (free_port(), free_port());
-        let net = Shim::before(&format!("127.0.0.1:{port}")).await;
+        let net = Relay::before(&format!("127.0.0.1:{port}")).await;
         let flag = format!("--host-admin={}", net.addr);
         let bad = Remote {
             process: bed.proxy_at(port, data, &[&flag]).await,
@@ -133,7 +134,7 @@ impl World {
         for _ in 0..2 {
             self.sentinels.push(self.bed.sentinel(&binary).await);
         }
-        let third = behind_a_shim(self.bed.sentinel(&binary).await).await;
+        let third = behind_a_relay(self.bed.sentinel(&binary).await).await;
         let addrs = self.sentinels.iter().map(|sentinel| sentinel.addr.as_str());
         for addr in addrs.chain([third.addr()]) {
             self.board.put(&format!("sentinels/add/X/{addr}")).await;

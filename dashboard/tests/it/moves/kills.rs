@@ -1,7 +1,7 @@
-//! All slots go there and back under the [`Oracle`], and a process is killed on the way.
+//! Migrates all slots there and back under the [`Oracle`], and kills a process meanwhile.
 //!
 //! `SEED` chooses the moment, the direction, and between snapshots and scans. Writes are confirmed
-//! by a replica: otherwise a master would lose its last ones with or without a move.
+//! by a replica: otherwise a master would lose its last ones with or without a migration.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::oracle::{DISCONNECTED, Oracle};
 
 /// Keys that no client writes: some in each slot, and enough for a snapshot.
 const FILLER: u64 = 20_000;
-/// How often the progress of a move is read.
+/// How often the progress of a migration is read.
 const POLL: Duration = Duration::from_millis(2);
 
 #[derive(Clone, Copy, Debug)]
@@ -39,14 +39,14 @@ impl Victim {
     }
 }
 
-/// A moment of a move.
+/// A moment of a migration.
 #[derive(Clone, Copy, Debug)]
 enum Moment {
-    /// The target has so many keys.
+    /// The target has this many keys.
     Copy(u64),
-    /// This slot has moved.
+    /// This slot has migrated.
     Flip(u64),
-    /// The source has so many keys left to delete.
+    /// The source has this many keys left to delete.
     Sweep(u64),
 }
 
@@ -162,7 +162,7 @@ impl Product {
         }
     }
 
-    /// Removes a dead master after the failover: moves to its group would wait for it.
+    /// Removes a dead master after the failover: migrations to its group would wait for it.
     async fn remove(&self, group: usize, dead: &Redis) {
         let path = format!("group/del/X/{group}/{}", dead.addr);
         until("the dead server is removed", async || {
@@ -171,7 +171,7 @@ impl Product {
         .await;
     }
 
-    /// Gives the index of each sentinel that wins an election.
+    /// Returns a channel that receives the index of each sentinel that wins an election.
     fn next_leader(&self) -> std::sync::mpsc::Receiver<usize> {
         let (sender, elected) = std::sync::mpsc::sync_channel(self.sentinels.len());
         for (index, sentinel) in self.sentinels.iter().enumerate() {

@@ -65,7 +65,7 @@ async fn etcd_keeps_the_contract() {
     contract_of_sessions(fresh).await;
 }
 
-/// A refused connection is told at once, and names who was asked.
+/// A refused connection is reported immediately, with the address.
 #[tokio::test]
 async fn a_server_that_is_not_there_is_told() {
     for name in ["etcd", "zookeeper"] {
@@ -308,7 +308,7 @@ async fn etcd_is_asked_over_tls() {
     })
     .await;
     assert_eq!(read.as_deref(), Some(&b"1"[..]));
-    // Nobody vouches for the server, we show no certificate, or no TLS at all.
+    // No trusted CA for the server, no client certificate, or no TLS at all.
     for addr in [
         format!("https://{}?{identity}", server.addr()),
         format!("https://{}?ca={}", server.addr(), file("ca.pem")),

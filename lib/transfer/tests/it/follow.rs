@@ -8,7 +8,7 @@ use codis_bed::plain::{Server, Text as _, free_port, wait_for};
 use codis_bed::process::peer;
 use codis_core::slot::SlotId;
 use codis_runtime::peer::Login;
-use codis_transfer::{Carrier, Limits, Names, Pace, Progress, Request, Route};
+use codis_transfer::{Copier, Limits, Names, Pace, Progress, Request, Route};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::load::{self, Load};
@@ -16,7 +16,7 @@ use crate::load::{self, Load};
 /// The longest TTL that the clients set.
 const ENDS: Duration = Duration::from_millis(3200);
 
-/// A carrier that runs.
+/// A copier that runs.
 pub struct Running {
     pub requests: mpsc::Sender<Request>,
     pub progress: Arc<Progress>,
@@ -41,11 +41,11 @@ impl Running {
         };
         let (requests, mut received) = mpsc::channel(16);
         let progress = Arc::new(Progress::default());
-        let carrier = Carrier::begin(route, names.hold(), pace, progress.clone());
-        let mut carrier = carrier.await.unwrap();
+        let copier = Copier::begin(route, names.hold(), pace, progress.clone());
+        let mut copier = copier.await.unwrap();
         tokio::spawn(async move {
-            if let Err(error) = carrier.run(&mut received).await {
-                eprintln!("the carrier ended: {error}");
+            if let Err(error) = copier.run(&mut received).await {
+                eprintln!("the copier ended: {error}");
             }
         });
         Self { requests, progress }
