@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use codis_core::copy::Lack;
+use codis_core::copy::Unconfirmed;
 use codis_core::model::ActionState;
 use codis_core::slot::SlotId;
 use codis_transfer::{Copying, Limits, Obstacle, Product, Witness};
@@ -33,20 +33,23 @@ impl Leader {
         (from, to): (u32, u32),
         master: &str,
         slots: &[u16],
-        lack: Option<Lack>,
+        unconfirmed: Option<Unconfirmed>,
     ) -> BTreeMap<u16, String> {
-        let is_doubted = matches!(lack, Some(Lack::Master | Lack::History));
+        let is_doubted = matches!(
+            unconfirmed,
+            Some(Unconfirmed::Master | Unconfirmed::History)
+        );
         let mut reasons = BTreeMap::new();
         for run in slots.chunk_by(|one, next| one + 1 == *next) {
             let (first, last) = (run[0], run[run.len() - 1]);
             let assign = format!("codis-admin --slots-assign --beg={first} --end={last} --confirm");
             let was_doubted = self.context.copying.set_doubted(run, is_doubted);
-            let why = match &lack {
-                Some(lack @ Lack::Replica(..)) => self.explain(master, lack),
-                Some(lack @ (Lack::Master | Lack::History)) => format!(
+            let why = match &unconfirmed {
+                Some(unconfirmed @ Unconfirmed::Replica(..)) => self.explain(master, unconfirmed),
+                Some(unconfirmed @ (Unconfirmed::Master | Unconfirmed::History)) => format!(
                     "{}; `{assign} --gid={from}` serves the old keys again, without the writes \
                      since the migration; `{assign} --gid={to}` deletes them",
-                    self.explain(master, lack)
+                    self.explain(master, unconfirmed)
                 ),
                 // An assignment that relied on the doubt may be about to be stored.
                 None if was_doubted => format!("{master} has the copy again; retrying"),
@@ -185,15 +188,17 @@ impl Product for Leader {
         slots.iter().filter_map(with_reason).collect()
     }
 
-    fn explain(&self, master: &str, lack: &Lack) -> String {
+    fn explain(&self, master: &str, unconfirmed: &Unconfirmed) -> String {
         let cluster = self.context.state.cluster();
         let group = cluster.find_server(master).map_or(0, |(it, _)| it.id);
-        match lack {
-            Lack::Master => format!("{master} of group-[{group}] does not answer as a master"),
-            Lack::History => format!(
+        match unconfirmed {
+            Unconfirmed::Master => {
+                format!("{master} of group-[{group}] does not answer as a master")
+            }
+            Unconfirmed::History => format!(
                 "{master} of group-[{group}] restarted or was replaced, and may lack the copy"
             ),
-            Lack::Replica(addr, lag) => format!(
+            Unconfirmed::Replica(addr, lag) => format!(
                 "waiting for the replicas of {master}: {addr} {lag}; start it or repair its link, \
                  attach it with `codis-admin --sync-action --create --addr={addr}`, or continue \
                  without it with `codis-admin --group-del --gid={group} --addr={addr}` (writes \

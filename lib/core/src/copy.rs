@@ -45,9 +45,6 @@ pub enum Unconfirmed {
     Replica(String, Lag),
 }
 
-#[doc(hidden)]
-pub use Unconfirmed as Lack;
-
 /// Why a replica does not have a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lag {

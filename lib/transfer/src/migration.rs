@@ -14,7 +14,7 @@ use std::fmt::Debug;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use codis_core::copy::{Lack, Mark};
+use codis_core::copy::{Mark, Unconfirmed};
 use codis_core::slot::SlotId;
 use codis_runtime::peer::Login;
 
@@ -68,7 +68,7 @@ pub trait Product: Debug + Send + Sync + 'static {
         slots: &BTreeSet<SlotId>,
     ) -> impl Future<Output = BTreeMap<SlotId, String>> + Send;
     /// Describes why the group of a master does not have a copy, and what to do.
-    fn explain(&self, master: &str, lack: &Lack) -> String;
+    fn explain(&self, master: &str, unconfirmed: &Unconfirmed) -> String;
 }
 
 /// A call that concerns one slot.

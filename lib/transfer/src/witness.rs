@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
 use codis_core::addr::Addr;
-use codis_core::copy::{Lack, Lag, Mark, Report, confirm};
+use codis_core::copy::{Lag, Mark, Report, Unconfirmed, confirm};
 use codis_core::slot::SlotId;
 use codis_runtime::peer::Login;
 
@@ -27,7 +27,7 @@ pub trait Records: Debug + Send + Sync {
     /// Receives the mark of slots before their completion is answered.
     fn completed(&self, slots: &[SlotId], mark: &Mark);
     /// Describes why the group of a master lacks a copy, and what to do.
-    fn explain(&self, master: &str, lack: &Lack) -> String;
+    fn explain(&self, master: &str, unconfirmed: &Unconfirmed) -> String;
     /// Receives the obstacle that ended running copies at a target, even if no request waits.
     fn stopped(&self, _target: &str, _obstacle: &Obstacle) {}
 }
@@ -56,8 +56,8 @@ impl Witness {
         mark: Option<&Mark>,
         master: &str,
         replicas: &[String],
-    ) -> Result<(), Lack> {
-        let report = self.ask(master).await.ok_or(Lack::Master)?;
+    ) -> Result<(), Unconfirmed> {
+        let report = self.ask(master).await.ok_or(Unconfirmed::Master)?;
         let mark = mark.unwrap_or(&report.at);
         self.wait(mark, (master, &report), replicas).await
     }
@@ -71,8 +71,10 @@ impl Witness {
         let replicas = records.replicas(master);
         match self.wait(&report.at, (master, &report), &replicas).await {
             Ok(()) => Ok(report.at),
-            Err(lack @ Lack::Replica(..)) => Err(Failure::Late(records.explain(master, &lack))),
-            Err(lack) => Err(Failure::Lost(records.explain(master, &lack))),
+            Err(unconfirmed @ Unconfirmed::Replica(..)) => {
+                Err(Failure::Late(records.explain(master, &unconfirmed)))
+            }
+            Err(unconfirmed) => Err(Failure::Lost(records.explain(master, &unconfirmed))),
         }
     }
 
@@ -81,7 +83,7 @@ impl Witness {
         mark: &Mark,
         master: (&str, &Report),
         replicas: &[String],
-    ) -> Result<(), Lack> {
+    ) -> Result<(), Unconfirmed> {
         let (began, mut polls) = (Instant::now(), 0);
         loop {
             let mut reports = Vec::new();
@@ -89,7 +91,9 @@ impl Witness {
                 reports.push((addr.clone(), self.ask_replica(addr, master).await));
             }
             match confirm(mark, Some(master.1), &reports) {
-                Err(Lack::Replica(_, Lag::Behind)) if began.elapsed() < REPLICAS_MAX => polls += 1,
+                Err(Unconfirmed::Replica(_, Lag::Behind)) if began.elapsed() < REPLICAS_MAX => {
+                    polls += 1
+                }
                 verdict => return verdict,
             }
             if polls > EAGER_POLLS {

@@ -64,7 +64,7 @@ pub async fn serve(listener: TcpListener, shared: Arc<Shared>, log: Log) {
         .route("/ready", get(ready))
         .route("/metrics", get(scrape))
         .with_state(scraped);
-    let guarded = Guard::of_figures(&password).over(router);
+    let guarded = Guard::read_only(&password).over(router);
     if let Err(error) = http::serve(listener, guarded, Shutdown::new()).await {
         log.warning(&format!("The metrics port is closed: {error}"));
     }

@@ -7,7 +7,7 @@ use codis_core::api::Slot;
 use codis_core::belief::{Answers, Listed};
 use codis_core::epoch::Epoch;
 use codis_core::in_sync::InSyncSet;
-use codis_core::lease::{Answer, Claim, Leases, Leave};
+use codis_core::lease::{Answer, Claim, Leases, WritePermit};
 use codis_core::mastership::Mastership;
 use codis_core::table::{Layout, TableState};
 use codis_core::time::Time;
@@ -183,7 +183,9 @@ impl Proxy {
     pub fn hear(&mut self, record: &Topology) {
         let said = Mastership::of_record(PRODUCT, record);
         if let Some(said) = said.filter(|_| !self.keeper.sentinels.is_empty()) {
-            self.keeper.leases.hear_vote(said.group, record.fence_epoch);
+            self.keeper
+                .leases
+                .record_vote(said.group, record.fence_epoch);
             self.adopt(said.group, said.epoch, &said.master);
         }
     }
@@ -209,14 +211,14 @@ impl Proxy {
         keeper.answered.insert(who);
         for (claim, (answer, set)) in answers {
             if let Some(set) = set {
-                keeper.leases.hear_set(claim.0, &answer, set);
+                keeper.leases.record_set(claim.0, &answer, set);
             }
             keeper.leases.answered(sentinel, sent, claim, answer);
             keeper.lasts = Some(answer.lasts)
                 .filter(|lasts| !lasts.is_zero())
                 .or(keeper.lasts);
         }
-        if keeper.leases.lacks(sent, sentinel) {
+        if keeper.leases.needs_lease_from(sent, sentinel) {
             let retry = keeper.retry.max(RETRY_MIN);
             keeper.claimed = keeper.claimed.map(|(at, pause)| (at, pause.min(retry)));
         }
@@ -290,9 +292,9 @@ impl Proxy {
 
     /// Whether a write may leave for the master of a group.
     pub(super) fn may_write(&self, now: Time, group: u32) -> bool {
-        match self.keeper.leases.leave(group) {
-            Leave::Free => true,
-            Leave::Until(until) => now < until,
+        match self.keeper.leases.write_permit(group) {
+            WritePermit::NotRequired => true,
+            WritePermit::Until(until) => now < until,
         }
     }
 
@@ -304,7 +306,7 @@ impl Proxy {
 
     /// The epoch at which it writes to the master of a group now, if it has a lease.
     pub fn leased_epoch(&self, now: Time, group: u32) -> Option<Epoch> {
-        let lasts = matches!(self.keeper.leases.leave(group), Leave::Until(until) if now < until);
+        let lasts = matches!(self.keeper.leases.write_permit(group), WritePermit::Until(until) if now < until);
         lasts.then(|| self.keeper.leases.epoch(group))
     }
 }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use codis_core::copy::{Lack, Mark, Report, confirm};
+use codis_core::copy::{Mark, Report, Unconfirmed, confirm};
 use codis_core::records::Term;
 
 use super::jobs::Task;
@@ -68,9 +68,9 @@ impl World {
         match self.confirm_copy(Some(from), target, &mark) {
             Ok(()) if is_complete => Some(ServerAnswer::Complete(mark)),
             Ok(()) => Some(ServerAnswer::Done),
-            Err(Lack::Master | Lack::History) => Some(ServerAnswer::Lost),
-            Err(Lack::Replica(..)) if polls >= polls_max => Some(ServerAnswer::Failed),
-            Err(Lack::Replica(..)) => {
+            Err(Unconfirmed::Master | Unconfirmed::History) => Some(ServerAnswer::Lost),
+            Err(Unconfirmed::Replica(..)) if polls >= polls_max => Some(ServerAnswer::Failed),
+            Err(Unconfirmed::Replica(..)) => {
                 let pause = if polls == 0 {
                     Duration::from_millis(6)
                 } else {
@@ -113,7 +113,7 @@ impl World {
         from: Option<From>,
         master: usize,
         mark: &Mark,
-    ) -> Result<(), Lack> {
+    ) -> Result<(), Unconfirmed> {
         let ask = |node: usize| {
             let is_reached = from.is_none_or(|from| self.reaches(from, self.plan.node_host(node)));
             (is_reached && self.is_ready(node)).then(|| self.report(node))

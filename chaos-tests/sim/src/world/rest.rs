@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use codis_core::copy::Lack;
+use codis_core::copy::Unconfirmed;
 use codis_core::model::{ActionState, SlotMapping};
 use codis_topom::dashboard::Decide;
 use codis_topom::mover::Progress;
@@ -163,7 +163,7 @@ impl World {
             .store
             .mark(slot)
             .map(|mark| self.confirm_copy(None, self.master_of(owner), mark));
-        if verdict == Some(Err(Lack::History)) {
+        if verdict == Some(Err(Unconfirmed::History)) {
             log!(self, "an operator assigns slot {slot} to its owner");
             let record = SlotMapping {
                 id: slot,

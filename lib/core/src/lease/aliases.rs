@@ -1,6 +1,6 @@
 //! Hidden aliases for released public names.
 
-use super::{Answer, Epoch, InSyncSet, Leases, Time, WritePermit};
+use super::{Epoch, Leases, Time, WritePermit};
 
 impl WritePermit {
     #[doc(hidden)]
@@ -22,10 +22,5 @@ impl Leases {
     #[doc(hidden)]
     pub fn hear_vote(&mut self, group: u32, epoch: Epoch) {
         self.record_vote(group, epoch);
-    }
-
-    #[doc(hidden)]
-    pub fn hear_set(&mut self, group: u32, answer: &Answer, set: InSyncSet) {
-        self.record_set(group, answer, set);
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use codis_core::copy::{Lack, Mark};
+use codis_core::copy::{Mark, Unconfirmed};
 use codis_core::slot::SlotId;
 use tokio::sync::Notify;
 
@@ -75,11 +75,11 @@ impl<P: Product> Confirmations<P> {
         let mut witness = Witness::new(self.shared.login.clone());
         loop {
             let (began, replicas) = (Instant::now(), self.replicas(target));
-            let Err(lack) = witness.confirm(None, target, &replicas).await else {
+            let Err(unconfirmed) = witness.confirm(None, target, &replicas).await else {
                 lock(&self.checked).insert(target.to_owned(), began);
                 return;
             };
-            let why = self.explain(target, &lack);
+            let why = self.explain(target, &unconfirmed);
             if std::mem::replace(&mut *lock(shown), why.clone()) != why {
                 tracing::warn!(why, "a slot migration waits");
             }
@@ -97,8 +97,8 @@ impl<P: Product> Records for Confirmations<P> {
         lock(&self.marks).extend(slots.iter().map(|slot| (*slot, mark.clone())));
     }
 
-    fn explain(&self, master: &str, lack: &Lack) -> String {
-        self.shared.product.explain(master, lack)
+    fn explain(&self, master: &str, unconfirmed: &Unconfirmed) -> String {
+        self.shared.product.explain(master, unconfirmed)
     }
 
     fn stopped(&self, target: &str, obstacle: &Obstacle) {

@@ -3,7 +3,7 @@
 use codis_bed::plain::{Server, Text as _, free_port};
 use codis_bed::process::{Signal, peer};
 use codis_bed::wait::{WAIT_MAX, until};
-use codis_core::copy::{Lack, Lag};
+use codis_core::copy::{Lag, Unconfirmed};
 use codis_runtime::peer::Login;
 use codis_transfer::Witness;
 
@@ -71,11 +71,14 @@ async fn a_witness_confirms_only_replicas_of_this_master_in_any_version() {
         let replicas = [replica.addr()];
         replica.run(&["SLAVEOF", "127.0.0.1", &other.port.to_string()]);
         let (addr, began) = (other.addr(), std::time::Instant::now());
-        while let Err(lack) = witness.confirm(None, &addr, &replicas).await {
-            assert!(began.elapsed() < WAIT_MAX, "{program:?}: {lack:?}");
+        while let Err(unconfirmed) = witness.confirm(None, &addr, &replicas).await {
+            assert!(began.elapsed() < WAIT_MAX, "{program:?}: {unconfirmed:?}");
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
         let verdict = witness.confirm(None, &master.addr(), &replicas).await;
-        assert_eq!(verdict, Err(Lack::Replica(replica.addr(), Lag::Detached)));
+        assert_eq!(
+            verdict,
+            Err(Unconfirmed::Replica(replica.addr(), Lag::Detached))
+        );
     }
 }

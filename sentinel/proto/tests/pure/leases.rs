@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
-use codis_core::lease::{Claim, FenceVerdict, Leases, Leave, Verdict};
+use codis_core::lease::{Claim, FenceVerdict, Leases, Verdict, WritePermit};
 use codis_core::time::Time;
 use codis_sentinel_proto::Input;
 use codis_sentinel_proto::ids::RequestId;
@@ -45,9 +45,9 @@ impl Proxy {
     }
 
     fn may_write(&self, now: Time) -> bool {
-        match self.leases.leave(GROUP) {
-            Leave::Free => false,
-            Leave::Until(until) => !self.stopped && now < until,
+        match self.leases.write_permit(GROUP) {
+            WritePermit::NotRequired => false,
+            WritePermit::Until(until) => !self.stopped && now < until,
         }
     }
 
@@ -65,7 +65,7 @@ impl Proxy {
                 self.leases.apply(GROUP, topology.epoch);
                 self.renew_at = now;
             }
-            self.leases.hear_vote(GROUP, topology.fence_epoch);
+            self.leases.record_vote(GROUP, topology.fence_epoch);
         }
         let to_stop: Vec<_> = self.leases.to_stop().collect();
         for (group, epoch) in to_stop {
@@ -74,7 +74,7 @@ impl Proxy {
         }
         for n in self.reaches.clone() {
             let sentinel = n.to_string();
-            let is_due = now >= self.renew_at || self.leases.lacks(now, &sentinel);
+            let is_due = now >= self.renew_at || self.leases.needs_lease_from(now, &sentinel);
             if !is_due || !world.sentinels[n].running {
                 continue;
             }
