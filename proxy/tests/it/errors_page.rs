@@ -11,7 +11,7 @@ const REPLIES_MIN: usize = 30;
 const NOT_CODES: [&str; 5] = ["DBSIZE", "GET", "HTTP", "SLOWLOG", "WAIT"];
 
 /// Files that match the error replies of servers and produce none.
-const SERVER_REPLIES: [&str; 2] = ["data/backend/retry.rs", "data/slots/migrate/answer.rs"];
+const SERVER_REPLIES: [&str; 2] = ["data/backend/retry.rs", "data/routing/migrate/answer.rs"];
 
 /// Returns the string literals of `source`, with continued lines joined and other escapes kept.
 fn literals(source: &str) -> Vec<String> {
