@@ -76,11 +76,14 @@ pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -
                 .collect::<BTreeMap<_, _>>(),
         },
     };
+    // An assignment ends the doubt by removing the slot's mark.
+    let mut doubted = context.copying.doubted();
+    doubted.retain(|slot| cluster.slot_actions().mark(*slot).is_some());
     let facts = Facts {
         product: &context.settings.product_name,
         now,
         acknowledged: Some(&cluster.maintenance().acknowledged),
-        doubted_slots: context.copying.doubted().len(),
+        doubted_slots: doubted.len(),
         losses: &context.polls.losses(),
     };
     let verdict = judge.judge(&stats, &facts);

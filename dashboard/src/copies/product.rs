@@ -47,8 +47,10 @@ impl Leader {
             let why = match &unconfirmed {
                 Some(unconfirmed @ Unconfirmed::Replica(..)) => self.explain(master, unconfirmed),
                 Some(unconfirmed @ (Unconfirmed::Master | Unconfirmed::History)) => format!(
-                    "{}; `{assign} --gid={from}` serves the old keys again, without the writes \
-                     since the migration; `{assign} --gid={to}` deletes them",
+                    "{}; this ends by itself if a server with the copy becomes its master, so wait \
+                     for the failover first. Otherwise `{assign} --gid={from}` serves the old \
+                     keys again, without the writes since the migration; `{assign} --gid={to}` \
+                     deletes them",
                     self.explain(master, unconfirmed)
                 ),
                 // An assignment that relied on the doubt may be about to be stored.

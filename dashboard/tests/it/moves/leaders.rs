@@ -74,7 +74,7 @@ async fn by_one_command(count: usize) {
         stage.sites[1].has(0, &keys) >= 4
     })
     .await;
-    assert!(!moving.is_finished());
+    assert!(!moving.is_finished(), "{:?}", moving.await);
     stage.dashboard.process.kill();
     stage.dashboard = standby;
     let done = moving.await.unwrap();

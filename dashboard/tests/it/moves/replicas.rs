@@ -184,4 +184,13 @@ async fn a_flip_waits_for_the_disk_and_a_lost_copy_is_a_problem() {
     .await;
     let finding = stage.dashboard.finding("copy-in-doubt").await;
     stage.run_advice(&format!("`{}`", finding.command), "stats");
+    let error = stage
+        .until_error(&["restarted", "wait for the failover"])
+        .await;
+    stage.run_advice(&error, "--gid=1");
+    until("the finding has ended", async || {
+        let problems = stage.dashboard.stats().await.problems;
+        problems.iter().all(|it| it.reason != "copy-in-doubt")
+    })
+    .await;
 }
