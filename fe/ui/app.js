@@ -175,7 +175,9 @@ function navigate() {
 }
 
 document.addEventListener("keydown", (event) => {
-  const isTyping = event.target instanceof Element && event.target.closest("input, select, dialog");
+  // A dialog that has just closed can still have the focus.
+  const target = event.target instanceof Element ? event.target : null;
+  const isTyping = target?.closest("dialog")?.open ?? target?.closest("input, select");
   if (event.key !== "/" || isTyping) return;
   event.preventDefault();
   document.getElementById("search")?.focus();

@@ -282,7 +282,7 @@ pub struct Source {
     /// separated by commas
     #[arg(value_name = "SOURCE")]
     pub from: String,
-    /// [USER:]PASSWORD of the source; prefer CODIS_FROM_AUTH or CODIS_FROM_AUTH_FILE
+    /// PASSWORD or USER:PASSWORD of the source; prefer CODIS_FROM_AUTH or CODIS_FROM_AUTH_FILE
     #[arg(long, value_name = "AUTH")]
     pub from_auth: Option<String>,
     /// product_auth; prefer CODIS_PRODUCT_AUTH or CODIS_PRODUCT_AUTH_FILE

@@ -8,7 +8,7 @@ use super::operator::{
     advised, attempt, commands, flag_after, refused, run, shown, slot_error, until_gone,
     until_served_by,
 };
-use super::relay::RelayedProxy;
+use super::relay::{Relay, RelayedProxy};
 
 fn add(group: u32, server: &Redis) -> String {
     format!(
@@ -96,14 +96,15 @@ async fn force_overrides_the_refusals_of_a_promotion_without_sentinels() {
     }
 }
 
-/// Registers a proxy and kills it; returns its token. Its relay still accepts connections, so the
-/// dashboard cannot tell that it is dead.
-async fn lose_proxy(bed: &Bed, board: &Dashboard) -> String {
+/// Registers a proxy and kills it; returns its token and its relay. While the relay accepts
+/// connections, the dashboard cannot tell that the proxy is dead.
+async fn lose_proxy(bed: &Bed, board: &Dashboard) -> (String, Relay) {
     let mut proxy = RelayedProxy::start(bed).await;
     let addr = &proxy.relay.addr;
     board.put(&format!("proxy/create/X/{addr}")).await;
     proxy.process.kill();
-    board.stats().await.proxy.models.remove(0).token
+    let token = board.stats().await.proxy.models.remove(0).token;
+    (token, proxy.relay)
 }
 
 /// Removes the proxy that `message` names, as it advises.
@@ -124,14 +125,14 @@ async fn removing_a_dead_proxy_as_advised_unblocks_promotions_and_moves() {
     board.fill_group(2, &target).await;
     board.give(0..=1023, 1).await;
 
-    lose_proxy(&bed, &board).await;
+    let _lost = lose_proxy(&bed, &board).await;
     let command = promote(1, &servers[1]);
     let message = refused(&board, &command, "clients may write through it");
     remove_proxy(&board, &message).await;
     run(&board, &command, &[]);
     assert_master(&board, 1, &servers[1]).await;
 
-    lose_proxy(&bed, &board).await;
+    let _lost = lose_proxy(&bed, &board).await;
     let slot = SlotId::of_key(b"k").get();
     board.put(&format!("slots/action/create/X/{slot}/2")).await;
     let error = slot_error(&board, slot, "the slot fence does not cover it").await;
@@ -143,7 +144,7 @@ async fn removing_a_dead_proxy_as_advised_unblocks_promotions_and_moves() {
 async fn force_completes_an_interrupted_removal_of_a_proxy() {
     let bed = Bed::new();
     let mut board = bed.dashboard().await;
-    let token = lose_proxy(&bed, &board).await;
+    let (token, _relay) = lose_proxy(&bed, &board).await;
     let remove = format!("codis-admin --remove-proxy --token={token}");
     std::fs::write(bed.fault(board.port), "store.write.after 1").unwrap();
     assert!(!attempt(&board, &remove, &[]).status.success());

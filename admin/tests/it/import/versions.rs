@@ -112,11 +112,20 @@ async fn moves(from: &str, to: &str) {
     assert_method(from, to, &target);
 }
 
-/// Checks the table in `docs/moving-data.md`. A single `RESTORE` is the test of the format.
+/// Checks the table in `docs/moving-data.md`. Each attempt of a copy tests the format with one
+/// `RESTORE`, and a copy restarts if a server is slow.
 fn assert_method(from: &str, to: &str, target: &Server) {
     let reads_dumps = from == to || from == "redis-6.2" || (from == DEBIAN && to != "redis-6.2");
     let stats = target.run(&["INFO", "commandstats"]).text();
-    let has_restored = !stats.contains("cmdstat_restore:calls=1,");
+    let restores = stats
+        .lines()
+        .find_map(|it| it.strip_prefix("cmdstat_restore:"));
+    let count = |name: &str| -> u64 {
+        let mut fields = restores.unwrap().trim_end().split(',');
+        let value = fields.find_map(|it| it.strip_prefix(name));
+        value.unwrap().parse().unwrap()
+    };
+    let has_restored = count("calls=") - count("failed_calls=") > 1;
     assert_eq!(has_restored, reads_dumps, "{stats}");
 }
 

@@ -306,7 +306,8 @@ impl Proxy {
 
     /// The epoch at which it writes to the master of a group now, if it has a lease.
     pub fn leased_epoch(&self, now: Time, group: u32) -> Option<Epoch> {
-        let lasts = matches!(self.keeper.leases.write_permit(group), WritePermit::Until(until) if now < until);
+        let permit = self.keeper.leases.write_permit(group);
+        let lasts = matches!(permit, WritePermit::Until(until) if now < until);
         lasts.then(|| self.keeper.leases.epoch(group))
     }
 }

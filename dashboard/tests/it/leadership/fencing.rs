@@ -46,6 +46,14 @@ async fn stopped(boards: Boards) {
     old.put(&format!("proxy/create/X/{}", proxy.addr)).await;
     old.put("group/create/X/1").await;
     let first = boards.last_leader().await.term;
+    // A call that is being sent at the stop would leave after it. Real proxies refuse its term.
+    let changes = || proxy.terms().iter().filter(|it| it.1).count();
+    until("the leader sends no more changes", async || {
+        let before = changes();
+        tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+        changes() == before
+    })
+    .await;
 
     old.process.signal(Signal::STOP);
     let mut queued = queue(&old, 9_000..9_020);
