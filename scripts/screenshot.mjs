@@ -68,5 +68,7 @@ try {
 } finally {
   browser.kill();
   await once(browser, "exit");
+  // Its child processes write to the profile a moment longer.
+  await new Promise((resolve) => setTimeout(resolve, 1000));
   rmSync(profile, { recursive: true, force: true, maxRetries: 5 });
 }

@@ -73,7 +73,7 @@ impl Login {
     /// Validates the users file, and returns a login without sessions.
     ///
     /// # Errors
-    /// See [`users::load`].
+    /// The users file cannot be read, has no user, or has an invalid line.
     pub fn new(
         file: PathBuf,
         proxy: Option<TrustedProxy>,
