@@ -1,6 +1,6 @@
 //! Decides what happens to one request: it is refused, answered here, or sent to servers.
 //!
-//! [`interpret`] reads the arguments, updates the [`ClientState`] and returns an [`Action`]. It
+//! `interpret` reads the arguments, updates the `ClientState` and returns an `Action`. It
 //! performs no I/O and touches no buffer; the client layer carries the action out.
 
 mod call;
