@@ -121,6 +121,22 @@ pub struct Settings {
     pub session_resp3: bool,
     /// How to handle a request that is not split and has keys in several slots on several servers.
     pub proxy_cross_slot: CrossSlots,
+    /// The most bytes of values that one command may collect from several groups; 0 refuses it.
+    pub proxy_cross_group_max_bytes: ByteSize,
+    /// How to handle a transaction with keys on several groups.
+    pub proxy_multi: Multi,
+    /// Whether clients may send `FLUSHDB` and `FLUSHALL`.
+    pub proxy_allow_flush: bool,
+    /// Whether the proxy answers `CLUSTER` as a Redis Cluster of one node.
+    pub proxy_cluster_commands: bool,
+    /// The most clients that wait in a blocking command.
+    pub proxy_max_blocked: usize,
+    /// The most clients with subscriptions.
+    pub proxy_max_subscribers: usize,
+    /// The most bytes of messages that a client may leave unread.
+    pub session_max_push_bytes: ByteSize,
+    /// The most connections to one server that serve a single client at a time.
+    pub backend_max_exclusive: usize,
     /// How many replicas must have a write before its client gets the reply; 0 disables waiting.
     pub proxy_write_ack: u16,
     /// How long a write waits for those replicas.
@@ -180,6 +196,16 @@ pub enum CrossSlots {
     First,
 }
 
+/// How to handle a transaction with keys on several groups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Multi {
+    /// Reply with an error, since it cannot be atomic.
+    Refuse,
+    /// Run one transaction on each group.
+    Split,
+}
+
 const fn seconds(count: i64) -> TimeSpan {
     TimeSpan::from_secs(count)
 }
@@ -232,6 +258,14 @@ static DEFAULTS: LazyLock<Settings> = LazyLock::new(|| Settings {
     session_break_on_failure: false,
     session_resp3: true,
     proxy_cross_slot: CrossSlots::Refuse,
+    proxy_cross_group_max_bytes: ByteSize::from_mib(1),
+    proxy_multi: Multi::Refuse,
+    proxy_allow_flush: false,
+    proxy_cluster_commands: false,
+    proxy_max_blocked: 20_000,
+    proxy_max_subscribers: 20_000,
+    session_max_push_bytes: ByteSize::from_mib(32),
+    backend_max_exclusive: 256,
     proxy_write_ack: 0,
     proxy_write_ack_timeout: seconds(1),
     ha_hold: HaHold::Auto,

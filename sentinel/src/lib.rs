@@ -10,7 +10,7 @@ pub mod acl;
 pub mod args;
 pub mod conf;
 pub mod fuzzing;
-pub mod glob;
+pub use codis_core::glob;
 pub mod history;
 pub mod infos;
 pub mod links;

@@ -5,8 +5,8 @@ use super::files::{Tree, fail_if_any};
 const DATA: &str = "proxy/src/data/";
 /// Lowest first.
 const LAYERS: &[&str] = &[
-    "net", "stats", "reply", "shared", "session", "request", "backend", "routing", "commands",
-    "client", "worker",
+    "net", "stats", "reply", "shared", "session", "request", "backend", "routing", "jobs",
+    "commands", "client", "worker",
 ];
 /// The modules outside the data path that it may use.
 const BELOW: &[&str] = &["route", "settings"];

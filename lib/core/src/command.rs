@@ -2,13 +2,14 @@
 //!
 //! Lookups are case-insensitive. An unknown command is not an error: it is treated as a write to
 //! the key in argument 1 and forwarded, and the server validates it. The proxy refuses commands
-//! that would break a connection shared by many sessions (those that block, subscribe or change
-//! connection state), commands that affect a whole server, and slot migration commands.
+//! that administer a server or would break a connection that many sessions share, and slot
+//! migration commands.
 //!
 //! Most requests cost one lookup and nothing else. Arguments are inspected only if the command may
 //! have several keys, or if its handling depends on a sub-command or options.
 
 mod about;
+mod families;
 mod index;
 mod keys;
 mod name;
@@ -18,7 +19,10 @@ mod table;
 use crate::slot::SlotId;
 
 pub use about::describe;
-pub use keys::{Args, Keys, Positions};
+pub use families::{
+    Blocking, Channels, Cluster, Databases, Function, Keyspace, PubSub, Transaction,
+};
+pub use keys::{Args, Keys, Positions, block_option};
 pub use name::{BadName, NAME_LEN_MAX, Name};
 pub use row::Parts;
 use row::Row;
@@ -51,8 +55,18 @@ pub enum Handling {
     Split(Split),
     /// Depends on the sub-command: see [`Command::resolve`].
     Parts(Parts),
-    /// Forwards it unless it would block: see [`Command::resolve`].
+    /// Forwards it unless it would block: see [`block_option`].
     Unblocked,
+    /// Waits for an element.
+    Blocking(Blocking),
+    /// Begins, guards or ends a transaction.
+    Transaction(Transaction),
+    /// Publishes or subscribes.
+    PubSub(PubSub),
+    /// Runs it on every group that has keys of the database.
+    Keyspace(Keyspace),
+    /// Forwards it if one server has its keys in both databases.
+    Databases(Databases),
     /// Refuses it, even before authentication.
     Refuse,
 }
@@ -89,10 +103,14 @@ pub enum Local {
 /// Sub-commands of `CLIENT` that a proxy answers; the others are refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Client {
+    /// `CACHING YES|NO`.
+    Caching,
     /// `CAPA capability ...`: declares the client's capabilities.
     Capa,
     /// `GETNAME`.
     GetName,
+    /// `GETREDIR`.
+    GetRedir,
     /// `ID`.
     Id,
     /// `INFO`: describes this connection.
@@ -109,6 +127,10 @@ pub enum Client {
     SetInfo,
     /// `SETNAME name`.
     SetName,
+    /// `TRACKING ON|OFF ...`.
+    Tracking,
+    /// `TRACKINGINFO`.
+    TrackingInfo,
 }
 
 /// Commands with special routing.
@@ -124,6 +146,12 @@ pub enum Special {
     SlotsScan,
     /// `SCRIPT` with a sub-command.
     Script(Script),
+    /// `FUNCTION` with a sub-command.
+    Function(Function),
+    /// `CONFIG GET pattern ...`.
+    ConfigGet,
+    /// A command of Redis Cluster.
+    Cluster(Cluster),
 }
 
 /// Sub-commands of `SCRIPT` that apply to all servers; the others are refused.
@@ -176,6 +204,11 @@ pub struct Command {
 const UNLISTED: u16 = u16::MAX;
 
 impl Command {
+    /// Returns the name of the command or sub-command in upper case; empty for an unknown one.
+    pub const fn name(&self) -> &'static str {
+        self.row.name
+    }
+
     /// Returns which servers may run the command.
     pub const fn access(&self) -> Access {
         self.row.access
@@ -213,16 +246,8 @@ impl Command {
     }
 
     /// Returns the sub-commands that clients may send, if the command has any.
-    pub fn parts(&self) -> impl Iterator<Item = Self> {
-        let parts: &[Row] = match self.row.handling {
-            Handling::Parts(Parts(parts)) => parts,
-            Handling::Forward
-            | Handling::Local(_)
-            | Handling::Special(_)
-            | Handling::Split(_)
-            | Handling::Unblocked
-            | Handling::Refuse => &[],
-        };
+    pub fn parts(&self) -> impl Iterator<Item = Self> + use<> {
+        let parts = self.row.parts();
         let index = self.index;
         parts.iter().map(move |row| Self { row, index })
     }
@@ -231,34 +256,20 @@ impl Command {
     /// arguments only if the name is not enough.
     ///
     /// # Errors
-    /// The command, its sub-command or its blocking form is refused.
+    /// The command or its sub-command is refused.
     #[inline]
     pub fn resolve<A: Args + ?Sized>(self, args: &A) -> Result<Self, NotAllowed> {
-        match self.row.handling {
-            Handling::Forward | Handling::Local(_) | Handling::Special(_) | Handling::Split(_) => {
-                Ok(self)
-            }
-            Handling::Parts(_) | Handling::Unblocked | Handling::Refuse => self.decide(args),
+        if matches!(self.row.handling, Handling::Parts(_) | Handling::Refuse) {
+            return self.decide(args);
         }
+        Ok(self)
     }
 
     #[cold]
     fn decide<A: Args + ?Sized>(self, args: &A) -> Result<Self, NotAllowed> {
-        let name = Name::shown(args.get(0));
-        match self.row.handling {
-            Handling::Parts(Parts(parts)) => {
-                let part = |row: &&Row| args.get(1).eq_ignore_ascii_case(row.name.as_bytes());
-                let row = parts.iter().find(part).ok_or(NotAllowed(name))?;
-                Ok(Self { row, ..self })
-            }
-            Handling::Unblocked if !keys::scan_streams(args).blocks => Ok(self),
-            Handling::Unblocked => Err(NotAllowed(format!("{name} BLOCK"))),
-            Handling::Forward
-            | Handling::Local(_)
-            | Handling::Special(_)
-            | Handling::Split(_)
-            | Handling::Refuse => Err(NotAllowed(name)),
-        }
+        let is_named = |part: &Self| args.get(1).eq_ignore_ascii_case(part.name().as_bytes());
+        let part = self.parts().find(is_named);
+        part.ok_or_else(|| NotAllowed(Name::shown(args.get(0))))
     }
 
     /// Returns the slot that a request is routed by: that of its first key, or of argument 1 for a

@@ -15,6 +15,7 @@ pub mod failovers;
 pub mod findings;
 #[doc(hidden)]
 pub mod fuzzing;
+pub mod glob;
 pub mod history;
 pub mod in_sync;
 pub mod json;
@@ -24,6 +25,7 @@ pub mod link;
 pub mod mastership;
 pub mod model;
 pub mod paths;
+pub mod pins;
 pub mod records;
 pub mod resp;
 pub mod rng;

@@ -5,15 +5,19 @@
 
 mod call;
 mod client;
+mod cluster;
 mod handshake;
+mod keyspace;
 mod local;
 pub mod mapping;
+mod pubsub;
 mod slowlog;
 mod special;
 #[cfg(test)]
 mod tests;
+mod tracking;
 
-use codis_core::command::{self, Access, Args, Command, CrossSlot, Handling, Name};
+use codis_core::command::{self, Access, Args, Command, CrossSlot, Databases, Handling, Name};
 
 pub(crate) use self::call::{Action, Call, ClientState, Connection, Destination, Environment};
 use crate::data::reply::{self, Outcome};
@@ -45,7 +49,15 @@ impl Call<'_> {
         match command.handling() {
             Handling::Local(local) => self.local(local, command),
             _ if !self.client.authenticated => Action::answer(reply::NO_AUTH),
-            Handling::Forward | Handling::Unblocked => self.forward(command),
+            Handling::Forward => self.forward(command),
+            Handling::Unblocked if command::block_option(self).is_none() => self.forward(command),
+            Handling::Databases(Databases::Copy) => self.forward(command),
+            Handling::Unblocked
+            | Handling::Blocking(_)
+            | Handling::Transaction(_)
+            | Handling::Databases(_) => self.not_allowed(),
+            Handling::PubSub(kind) => self.pubsub(kind, command),
+            Handling::Keyspace(kind) => self.keyspace(kind, command),
             Handling::Split(split) => self.split(split, command),
             Handling::Special(special) => self.special(special, command),
             // `Command::resolve` has replaced or refused these.
@@ -55,6 +67,9 @@ impl Call<'_> {
 
     #[inline]
     fn forward(&self, command: Command) -> Action {
+        if let Some(slot) = self.pin() {
+            return Action::Forward(command.access(), slot);
+        }
         match command.only_slot(self) {
             Ok(slot) => Action::Forward(command.access(), slot),
             Err(CrossSlot) => self.forward_cross_slot(command),
@@ -79,6 +94,8 @@ impl Call<'_> {
         let words = self.count() - 1;
         if words == 0 || !words.is_multiple_of(kind.stride()) {
             Action::answer(reply::wrong_arguments(&Name::shown(self.get(0))))
+        } else if let Some(slot) = self.pin() {
+            Action::Forward(command.access(), slot)
         } else if words == kind.stride() {
             Action::Forward(command.access(), command.slot(self))
         } else {

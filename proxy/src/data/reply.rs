@@ -1,6 +1,7 @@
 //! The replies that the proxy makes by itself: one list, because their texts are an interface.
 
 use bytes::Bytes;
+use codis_core::command::CrossSlot;
 use codis_core::units::TimeSpan;
 
 /// A reply on its way to a client: borrowed from the read buffer of a backend, or owned.
@@ -41,6 +42,22 @@ pub enum Outcome {
     Failed,
 }
 
+/// An error of the proxy that ends a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Failure(pub Bytes, pub Outcome);
+
+impl Failure {
+    /// The proxy could not get an answer.
+    pub const fn failed(reply: Bytes) -> Self {
+        Self(reply, Outcome::Failed)
+    }
+
+    /// The proxy does not run such a request.
+    pub const fn refused(reply: Bytes) -> Self {
+        Self(reply, Outcome::Refused)
+    }
+}
+
 /// `+OK`.
 pub const OK: Bytes = Bytes::from_static(b"+OK\r\n");
 /// `+PONG`.
@@ -71,6 +88,15 @@ pub const SLOT_WAIT_FULL: Bytes = Bytes::from_static(
     b"-ERR handle request, too many requests wait for locked or migrating slots\r\n",
 );
 
+/// All exclusive connections to a server stayed in use.
+pub(crate) const NO_EXCLUSIVE: Bytes = Bytes::from_static(
+    b"-ERR too many clients watch keys of this group: retry later, or raise \
+      backend_max_exclusive\r\n",
+);
+/// The database was pinned or unpinned while the request waited.
+pub(crate) const PIN_CHANGED: Bytes = Bytes::from_static(
+    b"-TRYAGAIN the database was pinned or unpinned; the request was not executed\r\n",
+);
 /// A script beyond the limit of the script cache.
 pub const SCRIPT_TOO_LARGE: Bytes =
     Bytes::from_static(b"-ERR handle request, script is larger than 4 MiB\r\n");
@@ -92,6 +118,15 @@ pub fn not_allowed(name: &str) -> Bytes {
     error(&format!(
         "ERR handle request, command '{name}' is not allowed"
     ))
+}
+
+/// What a client can do about keys on several groups.
+pub(crate) const CROSS_GROUP_REMEDY: &str =
+    "put a common {tag} in the keys, or use a pinned database (codis-admin db pin)";
+
+/// A request that needs its keys on one group.
+pub(crate) fn cross_group() -> Bytes {
+    error(&format!("{CrossSlot}: {CROSS_GROUP_REMEDY}"))
 }
 
 /// A wrong number of arguments.
@@ -126,6 +161,15 @@ pub fn no_replicas(replicas: u16, timeout: TimeSpan) -> Bytes {
         "NOREPLICAS the master has executed the write, but fewer than {replicas} replicas \
          confirmed it within {timeout}: a failover can undo it. Read before you repeat it"
     ))
+}
+
+/// How Redis begins the error for a transaction that has not run for a known reason.
+pub(crate) const ABORTED: &str = "-EXECABORT Transaction discarded because of: ";
+
+/// A transaction that has not run because of the error reply `cause`.
+pub(crate) fn aborted(cause: &[u8]) -> Bytes {
+    let cause = cause.strip_prefix(b"-").unwrap_or(cause);
+    Bytes::from([ABORTED.as_bytes(), cause].concat())
 }
 
 /// A request that is not RESP.

@@ -94,6 +94,17 @@ pub trait Composite: Debug {
         true
     }
 
+    /// Returns how many replies precede the one that counts: a request may be a whole transaction.
+    fn leading_replies(&self) -> usize {
+        0
+    }
+
+    /// Returns true if a server's reply is delivered even if the write cannot be confirmed. That
+    /// suits a pop: an element that arrives twice is better than one that is lost.
+    fn accepts_unconfirmed(&self) -> bool {
+        false
+    }
+
     /// Frees the replies that it keeps, because the client has gone.
     fn discard_replies(&self) {}
 }
@@ -194,6 +205,11 @@ impl Request {
     #[inline]
     pub const fn is_internal(&self) -> bool {
         matches!(self.origin, Origin::Internal(_))
+    }
+
+    /// Returns true if a server's reply is delivered even if the write cannot be confirmed.
+    pub(crate) fn accepts_unconfirmed(&self) -> bool {
+        self.composite().is_some_and(Composite::accepts_unconfirmed)
     }
 
     /// Returns true if slots route it, so that another backend could answer it as well.

@@ -7,6 +7,7 @@
 
 pub mod buffer_pool;
 mod limits;
+mod listening;
 pub mod local;
 pub(crate) mod memory;
 pub mod ring;
@@ -16,6 +17,7 @@ use std::cell::{Cell, RefCell};
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::task::Waker;
 
 use codis_core::resp::Protocol;
 
@@ -27,6 +29,7 @@ use crate::data::session::buffer_pool::Busy;
 use crate::data::session::local::Local;
 use crate::data::session::ring::{Done, Meta};
 use crate::data::stats::slow::SlowRequest;
+pub(crate) use listening::Listening;
 use unread::Reader;
 
 /// Bytes of requests of one session that may wait for replies; one request may exceed it.
@@ -60,6 +63,12 @@ pub struct Session {
     closed: Cell<bool>,
     killed: Cell<bool>,
     leaving: Cell<bool>,
+    /// The client has closed its side while a job runs.
+    hung_up: Cell<bool>,
+    /// The number of reasons why the client may stay silent.
+    listening: Cell<u8>,
+    /// Wakes the job that waits for the end of the session.
+    job_waker: RefCell<Option<Waker>>,
     pub(crate) read_at: Cell<u64>,
     write_at: Cell<u64>,
 }
@@ -101,6 +110,9 @@ impl Session {
             closed: Cell::new(false),
             killed: Cell::new(false),
             leaving: Cell::new(false),
+            hung_up: Cell::new(false),
+            listening: Cell::new(0),
+            job_waker: RefCell::default(),
             read_at: Cell::new(now),
             write_at: Cell::new(now),
         }
@@ -137,6 +149,7 @@ impl Session {
     /// Returns whether parts of split commands keep replies.
     pub(crate) fn close(&self) -> bool {
         self.closed.set(true);
+        self.hang_up();
         self.peer_id.set(None);
         let busy = self.state.borrow_mut().busy.take();
         busy.is_some_and(|busy| busy.part_bytes > 0)

@@ -46,6 +46,8 @@ pub struct Shared {
     pub handed_over: AtomicBool,
     /// Open sessions.
     pub alive: AtomicUsize,
+    /// Clients that wait in a blocking command.
+    pub blocked: AtomicUsize,
     /// A server was met that knows RESP3.
     pub(super) knows_resp3: AtomicBool,
     /// A server was met that does not know RESP3.
@@ -144,6 +146,7 @@ impl Shared {
             stopping: AtomicBool::new(false),
             handed_over: AtomicBool::new(false),
             alive: AtomicUsize::new(0),
+            blocked: AtomicUsize::new(0),
             knows_resp3: AtomicBool::new(false),
             lacks_resp3: AtomicBool::new(false),
             buffered: AtomicUsize::new(0),

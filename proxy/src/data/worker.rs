@@ -86,7 +86,7 @@ impl Worker {
         let (shared, backends) = (&self.local.shared, &self.router.backends);
         let mut is_stopping = false;
         let is_accepting = || accepting.iter().any(|task| !task.is_finished());
-        while !is_stopping || is_accepting() || !self.clients.is_empty() {
+        while !is_stopping || is_accepting() || !self.clients.is_empty() || self.router.has_jobs() {
             let woken = self.local.port.wake.notified();
             if is_stopping {
                 let _ = tokio::time::timeout(DRAIN_POLL, woken).await;
@@ -102,6 +102,7 @@ impl Worker {
             backends.check_fence();
             backends.check_leases();
             backends.check_write_ack();
+            backends.changed.notify_waiters();
             if shared.stopping.load(Ordering::Relaxed) && !is_stopping {
                 is_stopping = true;
                 self.clients.closing.send_replace(true);

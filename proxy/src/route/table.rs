@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use codis_core::api;
+use codis_core::pins::Pins;
 use codis_core::slot::{SLOTS, SlotId};
 
 use super::write_lease::WriteLease;
@@ -114,6 +115,8 @@ pub struct Table {
     /// By slot.
     pub routes: Box<[Route]>,
     direct: Box<[Direct]>,
+    /// The pinned databases.
+    pub pins: Pins,
     /// Address by [`BackendId`].
     pub addresses: Arc<[Arc<str>]>,
     /// By [`BackendId`]: whether any slot refers to it.
@@ -137,6 +140,7 @@ impl Table {
         Self {
             version,
             direct: routes.iter().map(Direct::of).collect(),
+            pins: Pins::of_slots(routes.iter().map(|route| &route.wire)),
             routes: routes.into_boxed_slice(),
             addresses,
             referenced,
@@ -174,6 +178,13 @@ impl Table {
         is_direct.then(|| found.master())
     }
 
+    /// Returns the master that owns all of `slots`, if there is one.
+    pub fn common_master(&self, slots: &[SlotId]) -> Option<BackendId> {
+        let mut masters = slots.iter().map(|slot| self.route(*slot).master);
+        let first = masters.next()?;
+        first.filter(|_| masters.all(|master| master == first))
+    }
+
     /// The address of a backend.
     pub fn address(&self, backend: BackendId) -> &Arc<str> {
         &self.addresses[backend.index()]
@@ -186,6 +197,11 @@ impl Table {
             .iter()
             .position(|known| &**known == address)?;
         self.referenced[index].then_some(BackendId(index as u32))
+    }
+
+    /// Returns true if a slot refers to a backend.
+    pub fn is_referenced(&self, backend: BackendId) -> bool {
+        self.referenced.get(backend.index()) == Some(&true)
     }
 
     /// Returns true if a backend owns slots or is the source of a migration.

@@ -5,7 +5,7 @@ use codis_core::units::{ByteSize, TimeSpan};
 use codis_runtime::config::{Document, Problems};
 
 use super::hold::HOLD_MAX;
-use super::{CrossSlots, HaHold, Settings};
+use super::{CrossSlots, HaHold, Multi, Settings};
 use crate::control::report;
 
 /// The lower bound of durations.
@@ -145,6 +145,11 @@ impl Settings {
             ("session_send_bufsize", &mut self.session_send_bufsize),
             ("session_max_buffered", &mut self.session_max_buffered),
             ("slot_wait_max_bytes", &mut self.slot_wait_max_bytes),
+            ("session_max_push_bytes", &mut self.session_max_push_bytes),
+            (
+                "proxy_cross_group_max_bytes",
+                &mut self.proxy_cross_group_max_bytes,
+            ),
             ("ha_hold_bytes", &mut self.ha_hold_bytes),
         ];
         for (key, into) in sizes {
@@ -226,6 +231,21 @@ impl Settings {
         d.integer("session_max_pipeline", &mut self.session_max_pipeline, 0..);
         let cross_slots = [("refuse", CrossSlots::Refuse), ("first", CrossSlots::First)];
         d.choice("proxy_cross_slot", &mut self.proxy_cross_slot, &cross_slots);
+        let multi = [("refuse", Multi::Refuse), ("split", Multi::Split)];
+        d.choice("proxy_multi", &mut self.proxy_multi, &multi);
+        d.boolean("proxy_allow_flush", &mut self.proxy_allow_flush);
+        d.boolean("proxy_cluster_commands", &mut self.proxy_cluster_commands);
+        d.integer("proxy_max_blocked", &mut self.proxy_max_blocked, 0..);
+        d.integer(
+            "proxy_max_subscribers",
+            &mut self.proxy_max_subscribers,
+            0..,
+        );
+        d.integer(
+            "backend_max_exclusive",
+            &mut self.backend_max_exclusive,
+            1..,
+        );
         d.integer("proxy_write_ack", &mut self.proxy_write_ack, 0..=255);
         d.integer("slowlog_max_len", &mut self.slowlog_max_len, 0..=65_536);
         d.boolean("ha_cache_alone", &mut self.ha_cache_alone);

@@ -68,7 +68,7 @@ fn the_table_agrees_with_a_real_server() {
             continue;
         }
         if let Some(flag) = harmful {
-            let own = matches!(handling, Handling::Local(_) | Handling::Unblocked);
+            let own = !matches!(handling, Handling::Forward | Handling::Split(_));
             let meant = ON_PURPOSE_NOT_REFUSED.contains(&name.as_str()) || script || name == "ROLE";
             assert!(own || meant, "{name} is {flag}");
         }

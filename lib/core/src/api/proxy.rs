@@ -48,6 +48,18 @@ pub struct Slot {
     /// Read candidates by priority.
     #[serde(skip_serializing_if = "is_zero")]
     pub replica_groups: Vec<Vec<String>>,
+    /// While a copied slot is held: the master that is about to receive it.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub migrate_to: String,
+    /// The databases that are pinned to this slot.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub pinned: Vec<u16>,
+    /// The product's count of changes of owner when the slot reached its owner; 0 if unknown.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub arrival: u32,
+    /// A small number of the owner's group, which never changes; 0 if unknown.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub group_index: u16,
 }
 
 /// `GET /proxy/stats`.

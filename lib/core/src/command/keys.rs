@@ -228,22 +228,29 @@ fn is_stray(pattern: &[u8], slot: SlotId) -> bool {
 pub(super) struct Streams {
     /// The first argument behind `STREAMS`.
     pub keys: Option<usize>,
-    /// Whether `BLOCK` is one of the options.
-    pub blocks: bool,
+    /// The index of the last option `BLOCK`.
+    pub block: Option<usize>,
+}
+
+/// Returns the index of the option `BLOCK` in an `XREAD` or `XREADGROUP` request.
+pub fn block_option<A: Args + ?Sized>(args: &A) -> Option<usize> {
+    scan_streams(args).block
 }
 
 /// Reads options up to `STREAMS`. One that is not known counts as one word, so that no `BLOCK`
 /// behind it is missed.
 pub(super) fn scan_streams<A: Args + ?Sized>(args: &A) -> Streams {
     let mut at = 1;
-    let mut blocks = false;
+    let mut block = None;
     while at < args.count() {
         let is = |word: &str| args.get(at).eq_ignore_ascii_case(word.as_bytes());
         if is("STREAMS") {
             let keys = Some(at + 1);
-            return Streams { keys, blocks };
+            return Streams { keys, block };
         }
-        blocks |= is("BLOCK");
+        if is("BLOCK") {
+            block = Some(at);
+        }
         at += if is("GROUP") {
             3
         } else if is("BLOCK") || is("COUNT") || is("CLAIM") {
@@ -252,7 +259,7 @@ pub(super) fn scan_streams<A: Args + ?Sized>(args: &A) -> Streams {
             1
         };
     }
-    Streams { keys: None, blocks }
+    Streams { keys: None, block }
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! One row of the table, and short ways to write one down.
 
 use super::keys::Keys;
-use super::{Access, Handling, Local, Special, Split};
+use super::{Access, Blocking, Databases, Handling, Keyspace, Local, Special, Split};
 
 /// What is known of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +20,17 @@ pub(super) struct Row {
     pub group: &'static str,
 }
 
+impl Row {
+    /// Returns the sub-commands that are not refused.
+    pub(super) const fn parts(&self) -> &'static [Self] {
+        if let Handling::Parts(Parts(parts)) = self.handling {
+            parts
+        } else {
+            &[]
+        }
+    }
+}
+
 /// No key; argument 1 routes it all the same.
 pub(super) const NONE: Keys = Keys::None;
 /// Argument 1 and no other.
@@ -28,6 +39,8 @@ pub(super) const KEY: Keys = Keys::One(1);
 pub(super) const KEY_2: Keys = Keys::One(2);
 /// Arguments 1 and 2.
 pub(super) const TWO: Keys = range(1, 2, 1);
+/// All arguments but the first.
+pub(super) const ALL_BUT_FIRST: Keys = range(2, -1, 1);
 /// All arguments.
 pub(super) const ALL: Keys = range(1, -1, 1);
 /// All arguments but the last.
@@ -40,7 +53,7 @@ pub(super) const TRIPLES: Keys = range(1, -1, 3);
 pub(super) const COUNTED: Keys = counted(0, 1, 1);
 /// `numkeys key value ...`
 pub(super) const COUNTED_PAIRS: Keys = counted(0, 1, 2);
-/// `script numkeys key ...`
+/// `script numkeys key ...`, and `timeout numkeys key ...`
 pub(super) const SCRIPT: Keys = counted(0, 2, 1);
 /// `destination numkeys key ...`
 pub(super) const STORE_COUNTED: Keys = counted(1, 2, 1);
@@ -158,6 +171,35 @@ pub(super) const fn parts(name: &'static str, arity: i8, parts: &'static [Row]) 
         handling: Handling::Parts(Parts(parts)),
         ..write(name, arity, NONE)
     }
+}
+
+/// Handled with the other commands of its family.
+pub(super) const fn family(
+    name: &'static str,
+    arity: i8,
+    access: Access,
+    keys: Keys,
+    handling: Handling,
+) -> Row {
+    Row {
+        handling,
+        ..row(name, arity, access, keys)
+    }
+}
+
+/// Waits for an element, and removes it.
+pub(super) const fn blocking(name: &'static str, arity: i8, keys: Keys, kind: Blocking) -> Row {
+    family(name, arity, Access::Write, keys, Handling::Blocking(kind))
+}
+
+/// For a database as a whole.
+pub(super) const fn keyspace(name: &'static str, arity: i8, access: Access, kind: Keyspace) -> Row {
+    family(name, arity, access, NONE, Handling::Keyspace(kind))
+}
+
+/// Writes to a second database.
+pub(super) const fn databases(name: &'static str, arity: i8, keys: Keys, kind: Databases) -> Row {
+    family(name, arity, Access::Write, keys, Handling::Databases(kind))
 }
 
 /// Refused.

@@ -41,11 +41,15 @@ const REFUSED_WITH_DASH: &str = "\
 /// Refused here, and forwarded by the original as names that it does not know.
 const REFUSED_BESIDES: &str = "\
     HOST: POST SLOTSRESTORE-ASYNC-SELECT SLOTSMGRTONE-ASYNC-DUMP SLOTSMGRTTAGONE-ASYNC-DUMP \
-    SSUBSCRIBE SUNSUBSCRIBE SPUBLISH BLMOVE BLMPOP BZPOPMIN BZPOPMAX BZMPOP REPLICAOF SWAPDB \
-    FAILOVER ACL MODULE FUNCTION WAITAOF HIMPORT HOTKEYS COMMANDLOG CLUSTERSCAN TRIMSLOTS TS.MGET \
-    TS.QUERYINDEX FT.SEARCH FT.CREATE SLOTSRESTORE-ASYNC-NEW SLOTSANYTHING";
-/// Refused by the original; here only some of their sub-commands are, or none.
-const ALLOWED_HERE: [&str; 5] = ["CLIENT", "OBJECT", "SCRIPT", "SLOWLOG", "TIME"];
+    REPLICAOF FAILOVER ACL MODULE FUNCTION HIMPORT HOTKEYS COMMANDLOG CLUSTERSCAN TRIMSLOTS \
+    TS.MGET TS.QUERYINDEX FT.SEARCH FT.CREATE SLOTSRESTORE-ASYNC-NEW SLOTSANYTHING";
+/// Refused by the original; here only some of their sub-commands are.
+const PARTLY_ALLOWED_HERE: [&str; 4] = ["CLIENT", "CONFIG", "OBJECT", "SCRIPT"];
+/// Refused by the original, and not here.
+const ALLOWED_HERE: &str = "\
+    ASKING BITOP BLPOP BRPOP BRPOPLPUSH CLUSTER DBSIZE DISCARD EXEC FLUSHALL FLUSHDB KEYS MOVE \
+    MSETNX MULTI PSUBSCRIBE PUBLISH PUNSUBSCRIBE RANDOMKEY READONLY READWRITE RENAME RENAMENX \
+    RESTORE SCAN SLOWLOG SUBSCRIBE TIME UNSUBSCRIBE UNWATCH WAIT WATCH";
 
 fn find(name: &str) -> Command {
     lookup(name.as_bytes()).unwrap()
@@ -114,7 +118,14 @@ fn names_outside_of_the_plain_classes_are_handled_each_in_their_way() {
             Handling::Local(_) => assert!(LOCAL_HERE.contains(&name), "{name}"),
             Handling::Forward => assert!(!own, "{name}"),
             Handling::Special(_) | Handling::Split(_) => assert!(own, "{name}"),
-            Handling::Parts(_) | Handling::Unblocked | Handling::Refuse => panic!("{name}"),
+            Handling::PubSub(_) => assert_eq!(name, "PUBSUB"),
+            Handling::Parts(_)
+            | Handling::Unblocked
+            | Handling::Blocking(_)
+            | Handling::Transaction(_)
+            | Handling::Keyspace(_)
+            | Handling::Databases(_)
+            | Handling::Refuse => panic!("{name}"),
         }
     }
 }
@@ -126,14 +137,14 @@ fn a_refusal_names_the_command_in_upper_case() {
         .flat_map(words)
     {
         let is_refused = resolve(&name.to_ascii_lowercase()) == refused(name);
-        assert_eq!(is_refused, !["SLOWLOG", "TIME"].contains(&name), "{name}");
+        assert_eq!(is_refused, !words(ALLOWED_HERE).contains(&name), "{name}");
     }
     assert_eq!(resolve("get"), Ok(find("GET")));
 }
 
 #[test]
 fn sub_commands_are_decided_one_by_one() {
-    for name in ALLOWED_HERE {
+    for name in PARTLY_ALLOWED_HERE {
         assert_ne!(find(name).handling(), Handling::Refuse, "{name}");
     }
     let client = resolve("client setname me").unwrap();
@@ -151,7 +162,7 @@ fn sub_commands_are_decided_one_by_one() {
     for (line, what) in [
         ("CLIENT", "CLIENT"),
         ("client pause 5", "CLIENT"),
-        ("CLIENT TRACKING on", "CLIENT"),
+        ("CONFIG SET save 1", "CONFIG"),
         ("CLIENT kill x", "CLIENT"),
         ("OBJECT HELP", "OBJECT"),
         ("MEMORY PURGE", "MEMORY"),
@@ -163,7 +174,7 @@ fn sub_commands_are_decided_one_by_one() {
 }
 
 #[test]
-fn streams_are_read_without_waiting() {
+fn the_block_option_is_not_confused_with_a_name() {
     for line in [
         "XREAD COUNT 2 STREAMS block 0",
         "XREADGROUP GROUP block c NOACK STREAMS k >",
@@ -172,17 +183,17 @@ fn streams_are_read_without_waiting() {
     ] {
         let command = resolve(line).unwrap();
         assert_eq!(command.handling(), Handling::Unblocked, "{line}");
+        assert_eq!(block_option(&words(line)[..]), None, "{line}");
     }
-    for line in [
-        "XREAD BLOCK 0 STREAMS k $",
-        "xread count 1 block 0 streams k $",
-        "XREAD BLOCK",
-        "XREAD FUTURE BLOCK 0 STREAMS k $",
+    for (line, index) in [
+        ("XREAD BLOCK 0 STREAMS k $", 1),
+        ("xread count 1 block 0 streams k $", 3),
+        ("XREAD BLOCK", 1),
+        ("XREAD FUTURE BLOCK 0 STREAMS k $", 2),
+        ("XREADGROUP GROUP g c CLAIM 5 NOACK BLOCK 1 STREAMS k >", 7),
     ] {
-        assert_eq!(resolve(line), refused("XREAD BLOCK"), "{line}");
+        assert_eq!(block_option(&words(line)[..]), Some(index), "{line}");
     }
-    let line = "XREADGROUP GROUP g c CLAIM 5 NOACK BLOCK 1 STREAMS k >";
-    assert_eq!(resolve(line), refused("XREADGROUP BLOCK"));
 }
 
 #[test]

@@ -80,6 +80,9 @@ impl Answered {
 
     /// Delivers an error instead.
     pub fn fail(self, master: &str, error: Bytes) {
+        if self.request.accepts_unconfirmed() {
+            return self.confirm(master);
+        }
         self.charge(false);
         self.request
             .finish_from(master, Reply::Shared(error), Outcome::Failed);

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use codis_core::addr::unix_path;
-use codis_core::resp::{Limits, ReplyScanner, Value, encode_command};
+use codis_core::resp::{Limits, Protocol, ReplyScanner, Value, encode_command};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -49,8 +49,42 @@ enum Step {
     Ping,
 }
 
+/// The server and the state of a new connection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Endpoint<'a> {
+    pub address: &'a str,
+    pub db: u16,
+    pub protocol: Protocol,
+}
+
+/// Why a dial has failed.
+#[derive(Debug)]
+struct DialError {
+    reason: String,
+    /// The server has permanently refused the password or the database.
+    is_final: bool,
+}
+
+impl From<String> for DialError {
+    fn from(reason: String) -> Self {
+        Self {
+            reason,
+            is_final: false,
+        }
+    }
+}
+
+/// Dials for a connection that is not a link: authenticates, and loads the scripts of clients.
+pub(crate) async fn open_plain(backends: &Backends, to: Endpoint<'_>) -> Result<TcpStream, String> {
+    match tokio::time::timeout(DIAL_MAX, dial_endpoint(backends, to, false)).await {
+        Ok(Ok((stream, _))) => Ok(stream),
+        Ok(Err(error)) => Err(format!("dial {}: {}", to.address, error.reason)),
+        Err(_) => Err(format!("dial {}: i/o timeout", to.address)),
+    }
+}
+
 /// The whole handshake, which is sent at once.
-fn handshake(settings: &Settings, conn: &Conn) -> (Vec<Step>, Vec<u8>) {
+fn handshake(settings: &Settings, to: Endpoint<'_>) -> (Vec<Step>, Vec<u8>) {
     let (mut steps, mut out) = (Vec::new(), Vec::new());
     let mut ask = |step, words: &[&str]| {
         steps.push(step);
@@ -59,21 +93,39 @@ fn handshake(settings: &Settings, conn: &Conn) -> (Vec<Step>, Vec<u8>) {
     if !settings.product_auth.is_empty() {
         ask(Step::Auth, &["AUTH", &settings.product_auth]);
     }
-    if conn.lane.is_resp3() {
+    if to.protocol == Protocol::Resp3 {
         ask(Step::Hello, &["HELLO", "3"]);
     }
-    if conn.db != 0 {
-        ask(Step::Select, &["SELECT", &conn.db.to_string()]);
+    if to.db != 0 {
+        ask(Step::Select, &["SELECT", &to.db.to_string()]);
     }
     ask(Step::Ping, &["PING"]);
     (steps, out)
 }
 
 async fn dial(backends: &Backends, conn: &Conn) -> Result<(TcpStream, bool), String> {
-    let mut stream = connect(&conn.address, backends.settings())
+    let to = Endpoint {
+        address: &conn.address,
+        db: conn.db,
+        protocol: conn.lane.protocol,
+    };
+    let dialled = dial_endpoint(backends, to, !conn.is_up()).await;
+    dialled.map_err(|error| {
+        conn.state.borrow_mut().refused = error.is_final;
+        error.reason
+    })
+}
+
+/// Returns the connection, and whether the server has the scripts. `warns` logs a sick server.
+async fn dial_endpoint(
+    backends: &Backends,
+    to: Endpoint<'_>,
+    warns: bool,
+) -> Result<(TcpStream, bool), DialError> {
+    let mut stream = connect(to.address, backends.settings())
         .await
         .map_err(say)?;
-    let (steps, asked) = handshake(backends.settings(), conn);
+    let (steps, asked) = handshake(backends.settings(), to);
     stream.write_all(&asked).await.map_err(say)?;
     let mut buf = BytesMut::new();
     for step in steps {
@@ -82,14 +134,13 @@ async fn dial(backends: &Backends, conn: &Conn) -> Result<(TcpStream, bool), Str
             let text = String::from_utf8_lossy(&reply);
             if backends.shared.decline_resp3() {
                 tracing::warn!(
-                    backend = %conn.address,
+                    backend = %to.address,
                     reason = text.trim(),
                     "a server does not support HELLO 3: RESP2 only until the proxy restarts"
                 );
             }
-            return Err(
-                "the server does not support HELLO 3, the client must use RESP2".to_owned(),
-            );
+            let reason = "the server does not support HELLO 3, the client must use RESP2";
+            return Err(reason.to_owned().into());
         }
         let is_right = match step {
             Step::Auth | Step::Select => reply.starts_with(b"+"),
@@ -97,14 +148,15 @@ async fn dial(backends: &Backends, conn: &Conn) -> Result<(TcpStream, bool), Str
             Step::Ping => retry::is_alive(&reply),
         };
         if !is_right {
-            let is_refused = matches!(step, Step::Auth | Step::Select) && retry::is_final(&reply);
-            conn.state.borrow_mut().refused = is_refused;
-            return Err(String::from_utf8_lossy(&reply).trim().to_owned());
+            return Err(DialError {
+                reason: String::from_utf8_lossy(&reply).trim().to_owned(),
+                is_final: matches!(step, Step::Auth | Step::Select) && retry::is_final(&reply),
+            });
         }
-        if step == Step::Ping && reply.starts_with(b"-") && !conn.is_up() {
+        if step == Step::Ping && reply.starts_with(b"-") && warns {
             let reply = String::from_utf8_lossy(&reply);
             tracing::warn!(
-                backend = %conn.address,
+                backend = %to.address,
                 reply = reply.trim(),
                 "backend answers PING with an error"
             );

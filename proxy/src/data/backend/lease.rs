@@ -242,7 +242,7 @@ impl Backends {
 #[cold]
 pub(crate) fn answer_too_late(backends: &Backends, request: Request, reply: &[u8]) {
     const LATE: &str = "the lease ended before the reply came";
-    if reply.first() == Some(&b'-') {
+    if reply.first() == Some(&b'-') || request.accepts_unconfirmed() {
         return request.finish(Reply::Slice(reply), Outcome::Answered);
     }
     if request.is_internal() {

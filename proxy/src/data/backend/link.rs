@@ -1,9 +1,10 @@
 //! The socket of a connection to a backend: writes what is queued, reads replies.
 
 use std::io;
+use std::ops::Range;
 use std::rc::Rc;
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use codis_core::resp::{Limits, ReplyScanner};
 
 use super::conn::{Conn, LinkState, State};
@@ -17,7 +18,7 @@ use crate::data::net::outgoing::{Outgoing, SHARE_BYTES_MIN};
 use crate::data::net::peers::{Next, Peer};
 use crate::data::net::poller::Ready;
 use crate::data::net::stream::Stream;
-use crate::data::reply::Reply;
+use crate::data::reply::{self, Reply};
 use crate::data::request::{Outcome, Request};
 use crate::data::stats::metrics::Refusal;
 
@@ -27,7 +28,7 @@ const GATHER_BYTES_MIN: usize = 4 * 1024;
 const READS_PER_TURN: usize = 4;
 /// The limits of a reply. They exceed those of a request, because closing the connection would fail
 /// the requests behind it.
-const REPLY_LIMITS: Limits = Limits {
+pub(super) const REPLY_LIMITS: Limits = Limits {
     array_len_max: u32::MAX as usize,
     bulk_bytes_max: u32::MAX as usize,
     // Status and error lines of servers are short, but a script can return longer ones.
@@ -56,6 +57,9 @@ pub(crate) struct Link {
     /// The server has closed, so reading will reach the end of the stream.
     ended: bool,
     writable: bool,
+    /// The first error among the latest replies that answer no request. It is the reason if the
+    /// `EXEC` that follows is aborted.
+    queue_error: Option<Bytes>,
     /// Why the link is lost.
     reason: String,
 }
@@ -79,6 +83,7 @@ pub(crate) async fn serve(backends: &Rc<Backends>, conn: &Rc<Conn>, stream: Stre
         readable: false,
         ended: false,
         writable: true,
+        queue_error: None,
         reason: String::new(),
     };
     match link.start() {
@@ -138,6 +143,7 @@ impl Link {
         state.begin_link(id, backends.local.now());
         drop(state);
         conn.show_acks(&backends, None);
+        backends.changed.notify_waiters();
         Ok(())
     }
 
@@ -258,6 +264,35 @@ impl Link {
         Ok(true)
     }
 
+    /// Remembers why a server has refused to queue a command, and reports that for the aborted
+    /// transaction. Returns true if the reply has been handled.
+    #[inline(never)]
+    fn follow_transaction(&mut self, flight: &mut Flight, reply: Range<usize>) -> bool {
+        let reply = &self.buf[reply];
+        let cause = self.queue_error.take();
+        let is_aborted = |_: &mut Request| cause.is_some() && reply.starts_with(b"-EXECABORT ");
+        if flight.request.is_none() {
+            // `+OK` is the reply to `MULTI`, so earlier errors belong to other requests.
+            let error = || {
+                reply
+                    .starts_with(b"-")
+                    .then(|| Bytes::copy_from_slice(reply))
+            };
+            self.queue_error = cause.filter(|_| reply != b"+OK\r\n").or_else(error);
+            return true;
+        }
+        let Some((mut request, cause)) = flight.request.take_if(is_aborted).zip(cause) else {
+            return false;
+        };
+        let aborted = Reply::Shared(reply::aborted(&cause));
+        if should_retry(&self.backends, &self.conn, &mut request, &cause) {
+            self.backends.refuse(request, aborted);
+        } else {
+            request.finish_from(&self.conn.address, aborted, Outcome::Answered);
+        }
+        true
+    }
+
     /// Delivers every complete reply in the buffer.
     fn replies(&mut self) -> io::Result<()> {
         let mut at = 0;
@@ -282,6 +317,12 @@ impl Link {
                     "the server sent a reply without a request",
                 ));
             };
+            if (flight.request.is_none() || self.queue_error.is_some())
+                && self.follow_transaction(&mut flight, at..at + len)
+            {
+                at += len;
+                continue;
+            }
             if awaits_write
                 && self.buf[at] != b'-'
                 && flight.request.as_ref().is_some_and(lease::needs_lease)
@@ -332,6 +373,11 @@ fn launch(out: &mut Outgoing, state: &mut State, request: Request, now: u64) {
         out.copy(&request.raw);
     } else {
         out.push(&request.raw.to_bytes());
+    }
+    if let Some(whole) = request.composite() {
+        for _ in 0..whole.leading_replies() {
+            track(state, None, 0, now);
+        }
     }
     track(state, Some(request), len, now);
 }
@@ -388,6 +434,10 @@ fn should_retry(backends: &Backends, conn: &Conn, request: &mut Request, reply: 
     if !request.is_routed() {
         return false;
     }
+    // A server that changed its role after it had queued the commands refuses `EXEC` itself.
+    let cause = reply.strip_prefix(reply::ABORTED.as_bytes());
+    let cause = cause.map(|cause| [b"-", cause].concat());
+    let reply = cause.as_deref().unwrap_or(reply);
     if retry::is_not_executed(reply) {
         let pause = backends
             .settings()

@@ -109,6 +109,17 @@ impl Marks {
             .for_each(|(_, write)| visit(&write.request));
     }
 
+    /// Returns the position up to which writes cannot be confirmed.
+    pub fn void_to(&self) -> u64 {
+        self.state.borrow().void_to
+    }
+
+    /// Returns the first byte of the link, from `taken` on, at which a write can be confirmed.
+    pub fn past_void(&self, taken: u64) -> u64 {
+        let state = self.state.borrow();
+        taken.max((state.void_to + 1).saturating_sub(state.base))
+    }
+
     /// Frees the memory of a long queue.
     pub fn trim(&self, kept: usize) {
         self.state.borrow_mut().writes.shrink_to(kept);

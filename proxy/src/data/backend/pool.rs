@@ -1,10 +1,15 @@
 //! The connections of one worker to its backends, and the route table that they follow.
 
 use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::HashMap;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
+use tokio::sync::Notify;
+
 use super::conn::{self, Conn};
+use super::exclusive;
+use super::notices::Tracker;
 use super::refused::Refused;
 use crate::data::request::wait_queue::WaitQueue;
 use crate::data::request::{Lane, Request};
@@ -32,6 +37,10 @@ pub struct Backends {
     pub(super) refused: RefCell<WaitQueue<Refused>>,
     /// The version of the table whose held slots still have requests in flight.
     pub(super) draining: Cell<Option<u64>>,
+    pub(crate) exclusive: exclusive::Pool,
+    pub(super) trackers: RefCell<HashMap<BackendId, Rc<Tracker>>>,
+    /// Notified when the table or a lease has changed, a link has opened, or the fence has fallen.
+    pub(crate) changed: Notify,
     router: Weak<dyn Reroute>,
 }
 
@@ -44,6 +53,9 @@ impl Backends {
             lanes: RefCell::default(),
             refused: RefCell::default(),
             draining: Cell::new(None),
+            exclusive: exclusive::Pool::default(),
+            trackers: RefCell::default(),
+            changed: Notify::new(),
             router,
         }
     }
@@ -191,5 +203,6 @@ impl Backends {
         for conn in self.conns() {
             conn.state.borrow_mut().resume();
         }
+        self.changed.notify_waiters();
     }
 }

@@ -165,6 +165,11 @@ impl Backends {
             for acks in self.all_write_acks() {
                 acks.any(&mut note);
             }
+            self.each_exclusive_slot(|slot| {
+                if table.route(slot).hold.is_held() {
+                    busy.insert(slot.get());
+                }
+            });
         }
         if busy.is_empty() {
             self.draining.set(None);

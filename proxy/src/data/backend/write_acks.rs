@@ -19,14 +19,13 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use codis_core::resp::encode_command;
 use tokio::sync::Notify;
 
 use super::answered::{self, Answered};
 use super::conn::Conn;
 use super::pool::Backends;
 use crate::data::reply::{self, Reply};
-use crate::data::request::raw::Raw;
+use crate::data::request::raw::{self, Raw};
 use crate::data::request::{Origin, Outcome, ReplyHandler, Request};
 use crate::data::session::local::Local;
 use crate::route::{BackendId, Table};
@@ -365,9 +364,7 @@ fn wait_for(replicas: u16, local: &Local) -> Raw {
 }
 
 fn encode(words: &[&str]) -> Raw {
-    let mut raw = Vec::new();
-    encode_command(&mut raw, words);
-    Raw::from(Bytes::from(raw))
+    Raw::from(raw::encode(words))
 }
 
 fn number(reply: &[u8]) -> Option<u64> {

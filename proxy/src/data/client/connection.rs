@@ -85,6 +85,9 @@ impl Peer for Client {
         let next = self.serve().unwrap_or(Next::Close);
         self.io.release_buffer();
         let session = &self.io.session;
+        if self.io.ended {
+            session.hang_up();
+        }
         let replies = session.buffered();
         self.share.set(self.io.buf.len() + replies);
         session.end_turn();

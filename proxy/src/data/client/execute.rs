@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
+use codis_core::command::Access;
 use codis_core::resp::{Limits, Protocol, RequestScanner};
 use codis_core::slot::SlotId;
 
@@ -16,6 +17,7 @@ use super::io::{Input, Io};
 use crate::data::commands::{
     self, Action, Call, ClientState, Connection, Destination, Environment,
 };
+use crate::data::jobs::Job;
 use crate::data::reply::{self, Outcome, Reply};
 use crate::data::request::raw::Raw;
 use crate::data::request::{Caller, Lane, Origin, Request};
@@ -30,6 +32,9 @@ use crate::route::Table;
 impl Io {
     /// Executes the scanned request of `len` bytes. Returns false if it has to wait.
     pub fn execute(&mut self, client: &mut ClientState, len: usize) -> bool {
+        if self.job.is_some() && !self.finish_job(client) {
+            return false;
+        }
         let places = self.scanner.args();
         if places.is_empty() {
             return self.execute_unnamed(client, len);
@@ -38,6 +43,7 @@ impl Io {
             bytes: &self.buf,
             places,
             client,
+            pins: &self.router.backends.table.borrow().pins,
             env: self,
         });
         let lane = Lane {
@@ -59,6 +65,10 @@ impl Io {
                 self.answer(command, len, reply, outcome);
                 Ok(())
             }
+            Action::Run(job) => {
+                self.start_job(command, head(Access::Write), job);
+                Ok(())
+            }
             Action::Wait => return false,
             Action::Quit => {
                 self.quit(command);
@@ -74,6 +84,26 @@ impl Io {
             Err(Rejection::NoRoom) => return false,
             Err(Rejection::Reply(reply, outcome)) => self.answer(command, len, reply, outcome),
         }
+        true
+    }
+
+    #[inline(never)]
+    fn start_job(&mut self, command: u16, head: Head, job: Job) {
+        debug_assert!(self.session.is_answered(), "a job is a barrier");
+        // A copy, since the job may run for long and must not keep the read buffer.
+        let raw = Bytes::from(self.encode_args());
+        self.buf.advance(head.len);
+        let caller = self.open(command, head);
+        self.job = Some(job.start(self.router.clone(), caller, (head.db, head.lane), raw));
+    }
+
+    /// Applies the changes of the last job. Returns false if it is still running.
+    #[cold]
+    fn finish_job(&mut self, client: &mut ClientState) -> bool {
+        let Some(changes) = self.job.take_if(|_| self.session.is_answered()) else {
+            return false;
+        };
+        client.db = changes.db.get().unwrap_or(client.db);
         true
     }
 

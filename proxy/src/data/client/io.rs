@@ -8,6 +8,7 @@ use bytes::{Bytes, BytesMut};
 use codis_core::resp::{Limits, RequestScanner, encode_command};
 
 use super::inbox::Inbox;
+use crate::data::jobs::Changes;
 use crate::data::net::poller::Ready;
 use crate::data::net::stream::Stream;
 use crate::data::net::unsafe_io::watch;
@@ -45,6 +46,8 @@ pub(super) struct Io {
     pub buf: Inbox,
     pub scanner: RequestScanner,
     pub input: Input,
+    /// The last request is a job, which later ones wait for.
+    pub job: Option<Rc<Changes>>,
     /// Which of the parallel connections to a backend the session uses.
     pub lane: u16,
     /// When the client connected, in microseconds of the worker's clock.
@@ -90,6 +93,7 @@ impl Io {
             buf: Inbox::default(),
             scanner: RequestScanner::new(Limits::default()),
             input: Input::Open,
+            job: None,
             readable: true,
             ended: false,
             writable: true,

@@ -94,7 +94,8 @@ impl Clients {
         let is_full = shared.is_memory_full();
         for session in self.sessions.borrow().values() {
             let (read, unread) = session.idle();
-            let timed_out = (recv > 0 && read > recv) || (send > 0 && unread.unwrap_or(0) > send);
+            let is_silent = recv > 0 && read > recv && !session.is_listening();
+            let timed_out = is_silent || (send > 0 && unread.unwrap_or(0) > send);
             if timed_out || (is_full && session.overstays(shared)) {
                 tracing::debug!(session = session.id, "session timed out");
                 session.kill();

@@ -6,18 +6,21 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use codis_core::command::{Access, Args, Script};
+use codis_core::command::{Access, Args, Command, Name, Script};
+use codis_core::pins::Pins;
 use codis_core::resp::{Protocol, Value};
 use codis_core::slot::SlotId;
 
-use crate::data::reply::Outcome;
+use crate::data::jobs::{self, Job};
+use crate::data::reply::{self, Outcome};
 use crate::data::routing::split::Kind;
 use crate::data::shared::Shared;
 use crate::route::{BackendId, Table};
 use crate::settings::Settings;
 
 /// What is to happen with a request.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug)]
+#[cfg_attr(test, derive(PartialEq))]
 pub(crate) enum Action {
     /// The proxy answers it.
     Reply(Bytes, Outcome),
@@ -25,6 +28,8 @@ pub(crate) enum Action {
     Forward(Access, SlotId),
     /// It goes to servers in another way.
     Send(Access, Destination),
+    /// A job runs it. All earlier requests must have their replies: see [`Call::barrier`].
+    Run(Job),
     /// It stays in the buffer, and is interpreted again when the session is woken.
     Wait,
     /// The session replies `+OK` and closes.
@@ -36,6 +41,10 @@ pub(crate) enum Action {
 impl Action {
     pub(super) const fn answer(reply: Bytes) -> Self {
         Self::Reply(reply, Outcome::Answered)
+    }
+
+    pub(super) const fn refuse(reply: Bytes) -> Self {
+        Self::Reply(reply, Outcome::Refused)
     }
 }
 
@@ -58,6 +67,8 @@ pub(crate) enum Destination {
 #[derive(Debug, Default)]
 pub(crate) struct ClientState {
     pub db: u16,
+    /// The database that the client knows as 0.
+    pub first_db: u16,
     pub protocol: Protocol,
     pub authenticated: bool,
     pub name: Option<Rc<[u8]>>,
@@ -122,6 +133,7 @@ pub(crate) struct Call<'a> {
     /// Where the arguments are, name first.
     pub places: &'a [Range<usize>],
     pub client: &'a mut ClientState,
+    pub pins: &'a Pins,
     pub env: &'a dyn Environment,
 }
 
@@ -150,6 +162,49 @@ impl<'a> Call<'a> {
 
     pub(super) fn settings(&self) -> &'a Settings {
         &self.env.shared().settings
+    }
+
+    /// Iterates over the arguments, name first.
+    pub(super) fn args(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        let bytes = self.bytes;
+        self.places.iter().map(move |place| &bytes[place.clone()])
+    }
+
+    /// Returns a copy of the request for a job.
+    pub(super) fn request(&self) -> Bytes {
+        jobs::encode(&self.args().collect::<Vec<_>>())
+    }
+
+    /// Returns the slot that the client's database is pinned to.
+    #[inline]
+    pub(super) fn pin(&self) -> Option<SlotId> {
+        self.pins.slot(self.client.db)
+    }
+
+    /// Waits until all earlier requests have their replies, and then calls `decide`.
+    pub(super) fn barrier(&mut self, decide: impl FnOnce(&mut Self) -> Action) -> Action {
+        if self.env.is_answered() {
+            decide(self)
+        } else {
+            Action::Wait
+        }
+    }
+
+    /// Returns Redis's error if the number of arguments is wrong.
+    pub(super) fn check_arity(&self, command: Command) -> Result<(), Bytes> {
+        if command.takes(self.count()) {
+            return Ok(());
+        }
+        let mut name = Name::shown(self.get(0));
+        if name != command.name() {
+            name = format!("{name}|{}", command.name());
+        }
+        Err(reply::wrong_arguments(&name.to_ascii_lowercase()))
+    }
+
+    /// Refuses the command.
+    pub(super) fn not_allowed(&self) -> Action {
+        Action::refuse(reply::not_allowed(&Name::shown(self.get(0))))
     }
 
     /// Encodes a reply in the client's protocol.

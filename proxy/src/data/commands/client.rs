@@ -36,6 +36,10 @@ impl Call<'_> {
             Client::Reply => self.only(&["ON"]),
             // A capability is what the server may use; this one has no need to.
             Client::Capa => reply::OK,
+            // `Call::tracking` handles these.
+            Client::Tracking | Client::Caching | Client::TrackingInfo | Client::GetRedir => {
+                reply::not_allowed("CLIENT")
+            }
         }
     }
 

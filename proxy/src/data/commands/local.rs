@@ -6,7 +6,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use codis_core::command::{self, Args, Command, Local};
+use codis_core::command::{self, Args, Client, Command, Local};
 use codis_core::resp::{write_array, write_bulk};
 
 use super::call::{Action, Call};
@@ -24,6 +24,12 @@ impl Call<'_> {
                 Action::Wait
             }
             Local::Quit => Action::Quit,
+            Local::Client(
+                part @ (Client::Tracking
+                | Client::Caching
+                | Client::TrackingInfo
+                | Client::GetRedir),
+            ) if self.client.authenticated && command.takes(self.count()) => self.tracking(part),
             _ => Action::answer(self.local_reply(local, command)),
         }
     }
@@ -63,7 +69,7 @@ impl Call<'_> {
         };
         match u16::try_from(number) {
             Ok(db) if db < databases => {
-                self.client.db = db;
+                self.client.db = if db == 0 { self.client.first_db } else { db };
                 reply::OK
             }
             Ok(_) | Err(_) => reply::error(&format!(

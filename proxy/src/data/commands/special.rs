@@ -35,6 +35,8 @@ impl Call<'_> {
                 Err(error) => Action::answer(error),
             },
             Special::Script(script) => self.script(script, command),
+            Special::Cluster(kind) => self.cluster(kind, command),
+            Special::Function(_) | Special::ConfigGet => self.not_allowed(),
         }
     }
 

@@ -62,10 +62,12 @@ fn run(env: &Offline, client: &mut ClientState, line: &str) -> Action {
         at - word.len() - 1..at - 1
     };
     let places: Vec<_> = line.split(' ').map(place).collect();
+    let table = env.table();
     let call = Call {
         bytes: line.as_bytes(),
         places: &places,
         client,
+        pins: &table.pins,
         env,
     };
     interpret(call).1

@@ -7,6 +7,14 @@ use std::ops::Deref;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use codis_core::resp::encode_command;
+
+/// Encodes a request.
+pub(crate) fn encode<A: AsRef<[u8]>>(args: &[A]) -> Bytes {
+    let mut out = Vec::new();
+    encode_command(&mut out, args);
+    Bytes::from(out)
+}
 
 /// A part of bytes that several requests share, at most 4 GiB from their start.
 #[derive(Clone, Debug)]

@@ -4,7 +4,7 @@
 //! from the client's buffer. A request that has waited, was refused, or lost its server is
 //! *dispatched*, whether there is room or not.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
@@ -69,6 +69,8 @@ pub struct Router {
     pub(super) parked: RefCell<WaitQueue>,
     /// Requests for migrating slots.
     pub(super) queues: RefCell<Queues>,
+    /// The number of jobs in progress. A job may outlive its session.
+    pub(crate) jobs: Cell<usize>,
 }
 
 impl Reroute for Router {
@@ -84,26 +86,41 @@ impl Router {
             local,
             parked: RefCell::default(),
             queues: RefCell::default(),
+            jobs: Cell::new(0),
         })
     }
 
     /// Switches to another table. Waiting requests are sent by the new routes, oldest first, before
     /// any new request is read.
     pub(crate) fn apply(self: &Rc<Self>, next: Arc<Table>) {
+        let before = self.backends.table.borrow().clone();
         self.backends.set_table(next.clone());
         let mut again = self.take_opened(&next);
         again.extend(self.take_queues());
         again.extend(self.backends.recall());
+        // The slot of such a request is no longer that of its keys.
+        let is_repinned = |it: &Request| before.pins.slot(it.db) != next.pins.slot(it.db);
+        if before.pins != next.pins {
+            again.extend(self.parked.borrow_mut().take_if(is_repinned));
+        }
         again.sort_by_key(|request| request.ticket);
         for request in again {
-            self.dispatch(request);
+            if is_repinned(&request) {
+                request.finish(Reply::Shared(reply::PIN_CHANGED), Outcome::Failed);
+            } else {
+                self.dispatch(request);
+            }
         }
         self.backends.report_applied();
     }
 
+    pub(crate) fn has_jobs(&self) -> bool {
+        self.jobs.get() > 0
+    }
+
     /// Returns where a request for `slot` goes.
     #[inline]
-    pub(super) fn target(&self, slot: SlotId, access: Access, db: u16, lane: Lane) -> Target {
+    pub(crate) fn target(&self, slot: SlotId, access: Access, db: u16, lane: Lane) -> Target {
         let is_read = access == Access::Read;
         let direct = self.backends.table.borrow().direct(slot, is_read);
         direct.map_or_else(|| self.target_by_route(slot, access, db, lane), Target::To)
@@ -206,7 +223,7 @@ impl Router {
         self.send(request, target);
     }
 
-    pub(super) fn send(self: &Rc<Self>, request: Request, target: Target) {
+    pub(crate) fn send(self: &Rc<Self>, request: Request, target: Target) {
         match target {
             Target::To(backend) => {
                 let conn = self.backends.conn(backend, request.db, request.lane);
@@ -222,7 +239,7 @@ impl Router {
 }
 
 /// Fails a request for a fixed backend that is no longer in the table.
-pub(super) fn fail_removed(request: Request) {
+pub(crate) fn fail_removed(request: Request) {
     let reply = Reply::Shared(reply::backend_failure("backend was removed"));
     request.finish(reply, Outcome::Failed);
 }

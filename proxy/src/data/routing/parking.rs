@@ -28,7 +28,7 @@ pub const fn weight(len: usize) -> usize {
 
 impl Router {
     /// Admits one more request of `len` bytes to wait for a slot.
-    pub(super) fn admit_waiting(&self, len: usize) -> Result<(), Rejection> {
+    pub(crate) fn admit_waiting(&self, len: usize) -> Result<(), Rejection> {
         let (_, bytes) = self.slot_waiting();
         let workers = self.local.shared.started().count().max(1);
         let limit = self.local.settings.slot_wait_max_bytes.as_usize() / workers;
@@ -67,7 +67,7 @@ impl Router {
     }
 
     /// Returns how long a request may wait for a slot, in microseconds.
-    pub(super) fn wait_limit(&self) -> u64 {
+    pub(crate) fn wait_limit(&self) -> u64 {
         self.local.settings.slot_wait_timeout.duration().as_micros() as u64
     }
 

@@ -6,7 +6,6 @@
 
 use std::rc::Rc;
 
-use codis_core::command::CrossSlot;
 use codis_core::slot::SlotId;
 
 use super::dispatch::{Head, Rejection, Router, Target};
@@ -52,10 +51,7 @@ impl Together {
         match common_target(router, slots) {
             Some(Target::To(master)) => router.admit_at(session, head, master).map(drop),
             Some(_) => router.admit_waiting(head.len),
-            None => Err(Rejection::Reply(
-                reply::error(&CrossSlot.to_string()),
-                Outcome::Refused,
-            )),
+            None => Err(Rejection::Reply(reply::cross_group(), Outcome::Refused)),
         }
     }
 
@@ -92,7 +88,7 @@ impl Composite for Together {
         match common_target(&self.router, &self.slots) {
             Some(target) => self.router.send(request, target),
             None => {
-                let refusal = reply::error(&CrossSlot.to_string());
+                let refusal = reply::cross_group();
                 request.finish(Reply::Shared(refusal), Outcome::Refused);
             }
         }

@@ -12,6 +12,7 @@ impl Session {
     /// Ends the session once it has answered what it has read.
     pub fn leave(&self) {
         if !self.leaving.replace(true) {
+            self.wake_job();
             self.wake();
         }
     }

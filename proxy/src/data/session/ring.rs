@@ -158,6 +158,13 @@ impl Ring {
         Some(self.places.get(index)?.meta)
     }
 
+    /// Sets the time from which the latency of the oldest request counts.
+    pub fn restart_clock(&mut self, now: u64) {
+        if let Some(place) = self.places.front_mut() {
+            place.meta.born = now;
+        }
+    }
+
     /// Removes the head whose reply the caller delivers by itself.
     pub fn take_head(&mut self) -> Option<Meta> {
         let place = self.places.pop_front()?;

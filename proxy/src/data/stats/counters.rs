@@ -121,6 +121,8 @@ pub struct Counters {
     pub migrate_waits: Counter,
     /// Requests with keys in several slots that were served because one server has them all.
     pub crossing: Counter,
+    /// Open exclusive connections.
+    pub exclusive: Counter,
     /// Writes that replicas confirmed.
     pub ack_writes: Counter,
     /// Writes that too few replicas had in time.
@@ -164,6 +166,7 @@ impl Default for Counters {
             migrate_moves: Counter::default(),
             migrate_waits: Counter::default(),
             crossing: Counter::default(),
+            exclusive: Counter::default(),
             ack_writes: Counter::default(),
             ack_failures: Counter::default(),
             ack_micros: Counter::default(),

@@ -50,7 +50,15 @@ impl Class {
         match (command.handling(), command.access()) {
             (Handling::Refuse, _) => Self::Refused,
             (Handling::Local(_), _) => Self::Local,
-            (Handling::Special(_), _) => Self::Special,
+            (
+                Handling::Special(_)
+                | Handling::Blocking(_)
+                | Handling::Transaction(_)
+                | Handling::PubSub(_)
+                | Handling::Keyspace(_),
+                _,
+            ) => Self::Special,
+            (Handling::Databases(_), _) => Self::Write,
             (Handling::Split(_), _) => Self::Split,
             (Handling::Parts(_), _) => command
                 .parts()

@@ -66,6 +66,7 @@ impl Sweeper {
         let backends = &router.backends;
         backends.check_fence();
         backends.sweep_refused();
+        backends.sweep_exclusive();
         router.sweep();
         self.clients.close_resp3();
         if local.now() >= self.sessions_at || local.shared.is_memory_full() {

@@ -20,16 +20,7 @@ pub(super) fn info(row: &'static Row) -> Value {
 /// Like [`info`], under the given name.
 pub(super) fn named(row: &'static Row, name: String) -> Value {
     let (first, last, step) = plain_keys(row.keys);
-    let parts = match row.handling {
-        Handling::Parts(Parts(parts)) => parts,
-        Handling::Forward
-        | Handling::Local(_)
-        | Handling::Special(_)
-        | Handling::Split(_)
-        | Handling::Unblocked
-        | Handling::Refuse => &[],
-    };
-    let parts = parts.iter().map(|part| {
+    let parts = row.parts().iter().map(|part| {
         let full = format!("{name}|{}", part.name.to_ascii_lowercase());
         named(part, full)
     });
@@ -71,9 +62,14 @@ fn summary(row: &Row) -> &'static str {
         (Handling::Forward, Access::Write) => "Runs on the master of its key's slot",
         // All sub-commands of a command are handled alike.
         (Handling::Parts(Parts(parts)), _) => parts.first().map_or("Refused", summary),
-        (Handling::Unblocked, _) => "Runs on the server that has its keys, and never blocks",
+        (Handling::Unblocked | Handling::Blocking(_), _) => "Can wait for its keys, on any groups",
+        (Handling::Transaction(_), _) => "Controls a transaction, which runs on one master",
+        (Handling::PubSub(_), _) => "Pub/sub across all proxies",
+        (Handling::Keyspace(_), _) => "Runs on every master that has keys of the database",
+        (Handling::Databases(_), _) => "Runs on the master that has its keys in both databases",
         (Handling::Split(_), _) => "Runs on every server that has some of its keys",
-        (Handling::Special(Special::Script(_)), _) => "Runs on every master",
+        (Handling::Special(Special::Script(_) | Special::Function(_)), _) => "Runs on every master",
+        (Handling::Special(Special::Cluster(_)), _) => "Answered by the proxy",
         (Handling::Special(_), _) => "Runs on the server at the given address, or on any server",
         (Handling::Local(_), _) => "Answered by the proxy",
         (Handling::Refuse, _) => "Refused",

@@ -16,7 +16,7 @@ fn what_is_refused_is_not_listed() {
     };
     let has = |name: &str| names.iter().any(|listed| listed.as_str() == Some(name));
     assert!(has("get") && has("client") && has("json.get"));
-    assert!(!has("keys") && !has("blpop"));
+    assert!(!has("shutdown") && !has("monitor"));
     let count = Value::Integer(names.len() as i64);
     assert_eq!(ask("command count"), count);
     let all = ask("COMMAND");
@@ -27,7 +27,7 @@ fn what_is_refused_is_not_listed() {
 
 #[test]
 fn an_entry_tells_arity_flags_and_keys() {
-    let Value::Array(Some(entries)) = ask("COMMAND INFO get keys nothing client|id zunionstore")
+    let Value::Array(Some(entries)) = ask("COMMAND INFO get monitor nothing client|id zunionstore")
     else {
         panic!("not a list");
     };

@@ -1,7 +1,9 @@
 //! Commands that depend on connection state.
 
-use crate::command::row::{NONE, Row, local, parts, read, refuse, special};
-use crate::command::{Access, Client, Local, Special};
+use crate::command::row::{ALL, KEY, NONE, Row, family, local, parts, special};
+use crate::command::{
+    Access, Channels, Client, Handling, Keys, Local, PubSub, Special, Transaction,
+};
 
 /// The client's connection, which ends at the proxy.
 pub(super) const CONNECTION: &[Row] = &[
@@ -15,31 +17,33 @@ pub(super) const CONNECTION: &[Row] = &[
     local("SELECT", 2, Local::Select),
 ];
 
-/// Pub/sub. Subscriptions belong to a connection, and backend connections are shared.
+/// Pub/sub. Redis lists shard channels as keys.
 pub(super) const PUBSUB: &[Row] = &[
-    refuse("PSUBSCRIBE"),
-    refuse("PUBLISH"),
-    read("PUBSUB", -2, NONE),
-    refuse("PUNSUBSCRIBE"),
-    refuse("SPUBLISH"),
-    refuse("SSUBSCRIBE"),
-    refuse("SUBSCRIBE"),
-    refuse("SUNSUBSCRIBE"),
-    refuse("UNSUBSCRIBE"),
+    subscribe("PSUBSCRIBE", NONE, Channels::Pattern),
+    pubsub("PUBLISH", 3, Access::Write, NONE, PubSub::Publish),
+    pubsub("PUBSUB", -2, Access::Read, NONE, PubSub::Query),
+    unsubscribe("PUNSUBSCRIBE", NONE, Channels::Pattern),
+    pubsub("SPUBLISH", 3, Access::Write, KEY, PubSub::ShardPublish),
+    subscribe("SSUBSCRIBE", ALL, Channels::Shard),
+    subscribe("SUBSCRIBE", NONE, Channels::Plain),
+    unsubscribe("SUNSUBSCRIBE", ALL, Channels::Shard),
+    unsubscribe("UNSUBSCRIBE", NONE, Channels::Plain),
 ];
 
-/// Transactions. They belong to a connection, and backend connections are shared.
+/// Transactions.
 pub(super) const TRANSACTIONS: &[Row] = &[
-    refuse("DISCARD"),
-    refuse("EXEC"),
-    refuse("MULTI"),
-    refuse("UNWATCH"),
-    refuse("WATCH"),
+    transaction("DISCARD", 1, NONE, Transaction::Discard),
+    transaction("EXEC", 1, NONE, Transaction::Exec),
+    transaction("MULTI", 1, NONE, Transaction::Multi),
+    transaction("UNWATCH", 1, NONE, Transaction::Unwatch),
+    transaction("WATCH", -2, ALL, Transaction::Watch),
 ];
 
-const CLIENT: [Row; 10] = [
+const CLIENT: [Row; 14] = [
+    local("CACHING", 3, Local::Client(Client::Caching)),
     local("CAPA", -3, Local::Client(Client::Capa)),
     local("GETNAME", 2, Local::Client(Client::GetName)),
+    local("GETREDIR", 2, Local::Client(Client::GetRedir)),
     local("ID", 2, Local::Client(Client::Id)),
     local("INFO", 2, Local::Client(Client::Info)),
     local("LIST", -2, Local::Client(Client::List)),
@@ -48,4 +52,34 @@ const CLIENT: [Row; 10] = [
     local("REPLY", 3, Local::Client(Client::Reply)),
     local("SETINFO", 4, Local::Client(Client::SetInfo)),
     local("SETNAME", 3, Local::Client(Client::SetName)),
+    local("TRACKING", -3, Local::Client(Client::Tracking)),
+    local("TRACKINGINFO", 2, Local::Client(Client::TrackingInfo)),
 ];
+
+const fn pubsub(name: &'static str, arity: i8, access: Access, keys: Keys, kind: PubSub) -> Row {
+    family(name, arity, access, keys, Handling::PubSub(kind))
+}
+
+const fn subscribe(name: &'static str, keys: Keys, kind: Channels) -> Row {
+    pubsub(name, -2, Access::ReadMaster, keys, PubSub::Subscribe(kind))
+}
+
+const fn unsubscribe(name: &'static str, keys: Keys, kind: Channels) -> Row {
+    pubsub(
+        name,
+        -1,
+        Access::ReadMaster,
+        keys,
+        PubSub::Unsubscribe(kind),
+    )
+}
+
+const fn transaction(name: &'static str, arity: i8, keys: Keys, kind: Transaction) -> Row {
+    family(
+        name,
+        arity,
+        Access::ReadMaster,
+        keys,
+        Handling::Transaction(kind),
+    )
+}

@@ -1,14 +1,15 @@
 //! Lists.
 
-use crate::command::row::{COUNTED, KEY, Row, TWO, read, refuse, write};
+use crate::command::Blocking;
+use crate::command::row::{ALL_BUT_LAST, COUNTED, KEY, Row, SCRIPT, TWO, blocking, read, write};
 
 /// Lists.
 pub(super) const LISTS: &[Row] = &[
-    refuse("BLMOVE"),
-    refuse("BLMPOP"),
-    refuse("BLPOP"),
-    refuse("BRPOP"),
-    refuse("BRPOPLPUSH"),
+    blocking("BLMOVE", 6, TWO, Blocking::BlMove),
+    blocking("BLMPOP", -5, SCRIPT, Blocking::BlmPop),
+    blocking("BLPOP", -3, ALL_BUT_LAST, Blocking::BlPop),
+    blocking("BRPOP", -3, ALL_BUT_LAST, Blocking::BrPop),
+    blocking("BRPOPLPUSH", 4, TWO, Blocking::BrPopLPush),
     read("LINDEX", 3, KEY),
     write("LINSERT", 5, KEY),
     read("LLEN", 2, KEY),

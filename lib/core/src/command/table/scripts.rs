@@ -1,7 +1,7 @@
 //! Scripts and functions.
 
-use crate::command::row::{Row, SCRIPT, parts, read, read_master, refuse, special, write};
-use crate::command::{Access, Script, Special};
+use crate::command::row::{Row, SCRIPT, parts, read, read_master, special, write};
+use crate::command::{Access, Function, Script, Special};
 
 /// Scripts and functions.
 pub(super) const SCRIPTS: &[Row] = &[
@@ -11,7 +11,7 @@ pub(super) const SCRIPTS: &[Row] = &[
     read_master("EVAL_RO", -3, SCRIPT),
     write("FCALL", -3, SCRIPT),
     read("FCALL_RO", -3, SCRIPT),
-    refuse("FUNCTION"),
+    parts("FUNCTION", -2, &FUNCTION),
     parts("SCRIPT", -2, &PARTS),
 ];
 
@@ -23,4 +23,18 @@ const PARTS: [Row; 3] = [
 
 const fn everywhere(name: &'static str, arity: i8, part: Script) -> Row {
     special(name, arity, Access::Write, Special::Script(part))
+}
+
+const FUNCTION: [Row; 7] = [
+    function("DELETE", 3, Access::Write, Function::Delete),
+    function("DUMP", 2, Access::ReadMaster, Function::Dump),
+    function("FLUSH", -2, Access::Write, Function::Flush),
+    function("LIST", -2, Access::ReadMaster, Function::List),
+    function("LOAD", -3, Access::Write, Function::Load),
+    function("RESTORE", -3, Access::Write, Function::Restore),
+    function("STATS", 2, Access::ReadMaster, Function::Stats),
+];
+
+const fn function(name: &'static str, arity: i8, access: Access, part: Function) -> Row {
+    special(name, arity, access, Special::Function(part))
 }

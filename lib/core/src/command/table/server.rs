@@ -1,24 +1,26 @@
 //! Commands for a server as a whole.
 
-use crate::command::row::{KEY_2, NONE, Row, local, parts, read, read_master, refuse, special};
-use crate::command::{Access, Local, Special};
+use crate::command::row::{
+    KEY_2, NONE, Row, databases, keyspace, local, parts, read, read_master, refuse, special,
+};
+use crate::command::{Access, Cluster, Databases, Keyspace, Local, Special};
 
 /// The server as a whole.
 pub(super) const SERVER: &[Row] = &[
     refuse("ACL"),
-    refuse("ASKING"),
+    cluster("ASKING", 1, Cluster::Mode),
     refuse("BGREWRITEAOF"),
     refuse("BGSAVE"),
-    refuse("CLUSTER"),
+    cluster("CLUSTER", -2, Cluster::Query),
     refuse("CLUSTERSCAN"),
     local("COMMAND", -1, Local::Command),
     refuse("COMMANDLOG"),
-    refuse("CONFIG"),
-    refuse("DBSIZE"),
+    parts("CONFIG", -2, &CONFIG),
+    keyspace("DBSIZE", 1, Access::ReadMaster, Keyspace::DbSize),
     refuse("DEBUG"),
     refuse("FAILOVER"),
-    refuse("FLUSHALL"),
-    refuse("FLUSHDB"),
+    keyspace("FLUSHALL", -1, Access::Write, Keyspace::FlushAll),
+    keyspace("FLUSHDB", -1, Access::Write, Keyspace::FlushDb),
     refuse("HOST:"),
     refuse("HOTKEYS"),
     special("INFO", -1, Access::Read, Special::Info),
@@ -30,8 +32,8 @@ pub(super) const SERVER: &[Row] = &[
     refuse("MONITOR"),
     refuse("POST"),
     refuse("PSYNC"),
-    refuse("READONLY"),
-    refuse("READWRITE"),
+    cluster("READONLY", 1, Cluster::Mode),
+    cluster("READWRITE", 1, Cluster::Mode),
     refuse("REPLCONF"),
     refuse("REPLICAOF"),
     read("ROLE", 1, NONE),
@@ -39,10 +41,16 @@ pub(super) const SERVER: &[Row] = &[
     refuse("SHUTDOWN"),
     refuse("SLAVEOF"),
     local("SLOWLOG", -2, Local::SlowLog),
-    refuse("SWAPDB"),
+    databases("SWAPDB", 3, NONE, Databases::SwapDb),
     refuse("SYNC"),
     local("TIME", 1, Local::Time),
     refuse("TRIMSLOTS"),
 ];
 
 const MEMORY: [Row; 1] = [read_master("USAGE", -3, KEY_2)];
+
+const CONFIG: [Row; 1] = [special("GET", -3, Access::ReadMaster, Special::ConfigGet)];
+
+const fn cluster(name: &'static str, arity: i8, kind: Cluster) -> Row {
+    special(name, arity, Access::Read, Special::Cluster(kind))
+}

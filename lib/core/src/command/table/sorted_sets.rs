@@ -1,15 +1,16 @@
 //! Sorted sets, and geospatial indexes, which are sorted sets.
 
+use crate::command::Blocking;
 use crate::command::row::{
-    COUNTED, GEORADIUS, GEORADIUSBYMEMBER, KEY, Row, STORE_COUNTED, TWO, read, read_master, refuse,
-    write,
+    ALL_BUT_LAST, COUNTED, GEORADIUS, GEORADIUSBYMEMBER, KEY, Row, SCRIPT, STORE_COUNTED, TWO,
+    blocking, read, read_master, write,
 };
 
 /// Sorted sets.
 pub(super) const SORTED_SETS: &[Row] = &[
-    refuse("BZMPOP"),
-    refuse("BZPOPMAX"),
-    refuse("BZPOPMIN"),
+    blocking("BZMPOP", -5, SCRIPT, Blocking::BzmPop),
+    blocking("BZPOPMAX", -3, ALL_BUT_LAST, Blocking::BzPopMax),
+    blocking("BZPOPMIN", -3, ALL_BUT_LAST, Blocking::BzPopMin),
     write("ZADD", -4, KEY),
     read("ZCARD", 2, KEY),
     read("ZCOUNT", 4, KEY),

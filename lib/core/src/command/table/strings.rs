@@ -1,7 +1,7 @@
 //! Strings, and the types that are stored as strings.
 
 use crate::command::row::{
-    ALL, COUNTED_PAIRS, KEY, KEY_2, NONE, PAIRS, Row, TWO, read, refuse, split, write,
+    ALL, ALL_BUT_FIRST, COUNTED_PAIRS, KEY, KEY_2, NONE, PAIRS, Row, TWO, read, split, write,
 };
 use crate::command::{Access, Split};
 
@@ -26,7 +26,7 @@ pub(super) const STRINGS: &[Row] = &[
     split("MGET", -2, Access::Read, Split::Mget, ALL),
     split("MSET", -3, Access::Write, Split::Mset, PAIRS),
     write("MSETEX", -4, COUNTED_PAIRS),
-    refuse("MSETNX"),
+    write("MSETNX", -3, PAIRS),
     write("PSETEX", 4, KEY),
     write("SET", -3, KEY),
     write("SETEX", 4, KEY),
@@ -41,7 +41,7 @@ pub(super) const BITMAPS: &[Row] = &[
     read("BITCOUNT", -2, KEY),
     write("BITFIELD", -2, KEY),
     read("BITFIELD_RO", -2, KEY),
-    refuse("BITOP"),
+    write("BITOP", -4, ALL_BUT_FIRST),
     read("BITPOS", -3, KEY),
     read("GETBIT", 3, KEY),
     write("SETBIT", 4, KEY),

@@ -1,0 +1,223 @@
+//! Notifies listeners when keys change, by the `CLIENT TRACKING` of a master.
+//!
+//! A worker has one tracking connection to each master that it listens to. Reading a key there
+//! makes the server push one invalidation at the key's next change, also for a key that does not
+//! exist yet. Servers track names, not databases, so a notice may be spurious.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::convert::Infallible;
+use std::fmt::Debug;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use codis_core::resp::{Protocol, Value};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, sleep_until};
+
+use super::deadlines::PROBE;
+use super::dial::Endpoint;
+use super::plain::Plain;
+use super::pool::Backends;
+use crate::data::request::raw;
+use crate::route::BackendId;
+
+/// A silent connection is probed after this time, and counts as lost after twice that time.
+const SILENCE: Duration = Duration::from_secs(5);
+
+/// Requests that may wait for a connection. Further callers wait for room.
+const CALLS_MAX: usize = 1024;
+
+/// Receives notices.
+pub(crate) trait Listener: Debug {
+    /// A key has changed, and is no longer tracked. `None` stands for all keys: a database was
+    /// flushed, the connection was lost, or the server is no longer a master.
+    fn on_change(&self, key: Option<&[u8]>);
+}
+
+/// A request for the tracking connection, and the receiver of its reply.
+type Call = (Bytes, oneshot::Sender<Bytes>);
+
+/// The listeners of a key, by the number of their [`Armed`].
+type Listeners = BTreeMap<u64, Rc<dyn Listener>>;
+
+/// The tracking connection to one master. It is never reopened: the next one is a new value.
+#[derive(Debug)]
+pub(super) struct Tracker {
+    calls: mpsc::Sender<Call>,
+    keys: RefCell<HashMap<Bytes, Listeners>>,
+    last_number: Cell<u64>,
+    /// Why the connection has ended.
+    ended: RefCell<String>,
+}
+
+/// The registration of a listener for some keys. Dropping it ends the notices.
+#[derive(Debug)]
+pub(crate) struct Armed {
+    tracker: Rc<Tracker>,
+    keys: Vec<Bytes>,
+    number: u64,
+}
+
+impl Drop for Armed {
+    fn drop(&mut self) {
+        let mut all = self.tracker.keys.borrow_mut();
+        for key in &self.keys {
+            if let Some(listeners) = all.get_mut(key) {
+                listeners.remove(&self.number);
+                if listeners.is_empty() {
+                    all.remove(key);
+                }
+            }
+        }
+    }
+}
+
+impl Backends {
+    /// Registers a listener for the next change of each key at a master. It gets a notice for any
+    /// change after this function returns. `keys` must not be empty.
+    ///
+    /// # Errors
+    /// The master cannot be reached, or is older than Redis 6.
+    pub(crate) async fn arm(
+        self: &Rc<Self>,
+        backend: BackendId,
+        keys: Vec<Bytes>,
+        listener: Rc<dyn Listener>,
+    ) -> Result<Armed, String> {
+        let tracker = self.tracker(backend);
+        let number = tracker.last_number.get() + 1;
+        tracker.last_number.set(number);
+        let mut words = vec![&b"EXISTS"[..]];
+        for key in &keys {
+            let mut all = tracker.keys.borrow_mut();
+            let listeners = all.entry(key.clone()).or_default();
+            listeners.insert(number, listener.clone());
+            words.push(key);
+        }
+        let (sender, receiver) = oneshot::channel();
+        let call = (raw::encode(&words), sender);
+        let armed = Armed {
+            tracker,
+            keys,
+            number,
+        };
+        let _ = armed.tracker.calls.send(call).await;
+        match receiver.await {
+            Ok(reply) if reply.starts_with(b":") => Ok(armed),
+            Ok(reply) => Err(String::from_utf8_lossy(&reply).trim().to_owned()),
+            Err(_) => Err(armed.tracker.ended.borrow().clone()),
+        }
+    }
+
+    fn tracker(self: &Rc<Self>, backend: BackendId) -> Rc<Tracker> {
+        let start = || {
+            let (calls, receiver) = mpsc::channel(CALLS_MAX);
+            let tracker = Rc::new(Tracker {
+                calls,
+                keys: RefCell::default(),
+                last_number: Cell::new(0),
+                ended: RefCell::default(),
+            });
+            tokio::task::spawn_local(run(self.clone(), backend, tracker.clone(), receiver));
+            tracker
+        };
+        let mut trackers = self.trackers.borrow_mut();
+        trackers.entry(backend).or_insert_with(start).clone()
+    }
+}
+
+async fn run(
+    backends: Rc<Backends>,
+    backend: BackendId,
+    tracker: Rc<Tracker>,
+    mut calls: mpsc::Receiver<Call>,
+) {
+    let demoted = async {
+        while backends.is_master(backend) {
+            backends.changed.notified().await;
+        }
+    };
+    let reason = tokio::select! {
+        Err(reason) = serve(&backends, backend, &tracker, &mut calls) => reason,
+        () = demoted => "the server is no longer a master".to_owned(),
+    };
+    backends.trackers.borrow_mut().remove(&backend);
+    tracker.ended.replace(reason);
+    backends.local.tick();
+    tracker.notify_all();
+}
+
+async fn serve(
+    backends: &Backends,
+    backend: BackendId,
+    tracker: &Tracker,
+    calls: &mut mpsc::Receiver<Call>,
+) -> Result<Infallible, String> {
+    let address = backends.table.borrow().address(backend).clone();
+    let to = Endpoint {
+        address: &address,
+        db: 0,
+        protocol: Protocol::Resp3,
+    };
+    let mut plain = Plain::open(backends, to).await?;
+    let reply = plain.call(&["CLIENT", "TRACKING", "ON"]).await?;
+    if !reply.starts_with(b"+") {
+        return Err(String::from_utf8_lossy(&reply).trim().to_owned());
+    }
+    // `None` is a probe.
+    let mut in_flight = VecDeque::new();
+    let (mut deadline, mut is_probed) = (Instant::now() + SILENCE, false);
+    loop {
+        tokio::select! {
+            biased;
+            reply = plain.reply() => {
+                let reply = reply?;
+                (deadline, is_probed) = (Instant::now() + SILENCE, false);
+                if reply.starts_with(b">") {
+                    backends.local.tick();
+                    tracker.on_push(&reply);
+                } else if let Some(Some(sender)) = in_flight.pop_front() {
+                    let _ = oneshot::Sender::send(sender, reply);
+                }
+            }
+            Some((request, sender)) = calls.recv() => {
+                in_flight.push_back(Some(sender));
+                plain.send(&request).await?;
+            }
+            () = sleep_until(deadline) => {
+                if std::mem::replace(&mut is_probed, true) {
+                    return Err("i/o timeout".to_owned());
+                }
+                deadline = Instant::now() + SILENCE;
+                in_flight.push_back(None);
+                plain.send(&PROBE).await?;
+            }
+        }
+    }
+}
+
+impl Tracker {
+    fn on_push(&self, push: &Bytes) {
+        let Ok(Some(Value::Push(parts))) = Value::of_reply(push) else {
+            return self.notify_all();
+        };
+        let Some(keys) = parts.get(1).and_then(Value::as_array) else {
+            return self.notify_all();
+        };
+        for key in keys.iter().filter_map(Value::as_bytes) {
+            let listeners = self.keys.borrow_mut().remove(key);
+            for listener in listeners.into_iter().flat_map(BTreeMap::into_values) {
+                listener.on_change(Some(key));
+            }
+        }
+    }
+
+    fn notify_all(&self) {
+        let listeners: BTreeMap<_, _> = self.keys.take().into_values().flatten().collect();
+        for listener in listeners.into_values() {
+            listener.on_change(None);
+        }
+    }
+}

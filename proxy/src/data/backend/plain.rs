@@ -1,0 +1,71 @@
+//! A connection to a server that one task reads and writes by itself.
+
+use bytes::{Bytes, BytesMut};
+use codis_core::resp::ReplyScanner;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use super::dial::{self, Endpoint};
+use super::link::REPLY_LIMITS;
+use super::pool::Backends;
+use crate::data::request::raw;
+
+/// The least room for one read.
+const READ_BYTES_MIN: usize = 512;
+
+/// See the module. Each error is the reason why the connection is unusable.
+#[derive(Debug)]
+pub(crate) struct Plain {
+    stream: TcpStream,
+    buf: BytesMut,
+    scanner: ReplyScanner,
+}
+
+impl Plain {
+    pub async fn open(backends: &Backends, to: Endpoint<'_>) -> Result<Self, String> {
+        Ok(Self {
+            // A dial needs much more state than a task that waits.
+            stream: Box::pin(dial::open_plain(backends, to)).await?,
+            buf: BytesMut::new(),
+            scanner: ReplyScanner::new(REPLY_LIMITS),
+        })
+    }
+
+    pub async fn send(&mut self, requests: &[u8]) -> Result<(), String> {
+        let written = self.stream.write_all(requests).await;
+        written.map_err(|error| error.to_string())
+    }
+
+    /// Returns the next reply or push message. This method is cancel safe.
+    pub async fn reply(&mut self) -> Result<Bytes, String> {
+        loop {
+            let scanned = self.scanner.scan(&self.buf);
+            if let Some(len) = scanned.map_err(|error| error.to_string())? {
+                self.scanner.reset();
+                let reply = self.buf.split_to(len).freeze();
+                if self.buf.is_empty() {
+                    self.buf = BytesMut::new();
+                }
+                return Ok(reply);
+            }
+            self.buf.reserve(self.buf.len().max(READ_BYTES_MIN));
+            let read = self.stream.read_buf(&mut self.buf).await;
+            if read.map_err(|error| error.to_string())? == 0 {
+                return Err("EOF".to_owned());
+            }
+        }
+    }
+
+    /// Sends one request, and returns its reply.
+    pub async fn call<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Bytes, String> {
+        self.send(&raw::encode(args)).await?;
+        self.reply().await
+    }
+
+    /// Returns true if the server has neither sent anything unread nor closed the connection.
+    pub fn is_quiet(&self) -> bool {
+        let flags = rustix::net::RecvFlags::PEEK | rustix::net::RecvFlags::DONTWAIT;
+        let peeked = rustix::net::recv(&self.stream, &mut [0], flags);
+        self.buf.is_empty() && matches!(peeked, Err(rustix::io::Errno::AGAIN))
+    }
+}

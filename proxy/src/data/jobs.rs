@@ -1,0 +1,84 @@
+//! Commands that take several steps, written as async functions.
+//!
+//! A [`Job`] is a barrier: it starts when the earlier requests of its client are answered, and
+//! later ones wait for it. So it may use any connection without changing the order of the client's
+//! commands. It sends its requests through a [`Task`].
+
+mod awaited;
+mod task;
+
+use std::cell::Cell;
+use std::fmt;
+use std::pin::Pin;
+use std::rc::Rc;
+
+use bytes::Bytes;
+
+pub(crate) use self::awaited::{Order, To};
+pub(crate) use self::task::Task;
+use crate::data::reply::{Failure, Outcome, Reply};
+pub(crate) use crate::data::request::raw::encode;
+use crate::data::request::{Caller, Lane};
+use crate::data::routing::dispatch::Router;
+
+/// A reply, which may be an error of a server, or an error of the proxy.
+pub(crate) type Answer = Result<Bytes, Failure>;
+
+type Steps = Pin<Box<dyn Future<Output = Answer>>>;
+
+/// A command that has not started yet.
+pub(crate) struct Job(Box<dyn FnOnce(Task) -> Steps>);
+
+/// What a job changes in the state of its client. The client applies it after the job.
+#[derive(Debug, Default)]
+pub(crate) struct Changes {
+    pub db: Cell<Option<u16>>,
+}
+
+impl Job {
+    pub fn new<F>(steps: impl FnOnce(Task) -> F + 'static) -> Self
+    where
+        F: Future<Output = Answer> + 'static,
+    {
+        Self(Box::new(|task| Box::pin(steps(task))))
+    }
+
+    /// Runs the job to its end, even if the client disconnects. `raw` is for the slow log.
+    pub fn start(
+        self,
+        router: Rc<Router>,
+        caller: Caller,
+        (db, lane): (u16, Lane),
+        raw: Bytes,
+    ) -> Rc<Changes> {
+        let task = Task::new(router.clone(), caller.session.clone(), db, lane);
+        let changes = task.changes.clone();
+        let steps = (self.0)(task);
+        router.jobs.set(router.jobs.get() + 1);
+        tokio::task::spawn_local(async move {
+            let (reply, outcome) = match steps.await {
+                Ok(reply) => (reply, Outcome::Answered),
+                Err(Failure(reply, outcome)) => (reply, outcome),
+            };
+            router.jobs.set(router.jobs.get() - 1);
+            router.local.tick();
+            let session = &caller.session;
+            let took = session.complete(caller.place, Reply::Shared(reply), outcome);
+            session.note_time(took, router.local.now(), &raw, "");
+        });
+        changes
+    }
+}
+
+impl fmt::Debug for Job {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Job")
+    }
+}
+
+#[cfg(test)]
+impl PartialEq for Job {
+    fn eq(&self, _: &Self) -> bool {
+        false
+    }
+}
