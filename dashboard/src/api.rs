@@ -10,6 +10,7 @@ mod health;
 mod leader;
 mod mappings;
 mod open;
+mod pins;
 mod proxies;
 mod sentinels;
 mod slots;
@@ -168,6 +169,7 @@ pub fn router(app: App) -> Router {
         .merge(sentinels::routes())
         .merge(slots::routes())
         .merge(actions::routes())
+        .merge(pins::routes())
         .merge(audit::routes())
         .merge(health::routes())
         .layer(from_fn_with_state(app.clone(), audited::audited));

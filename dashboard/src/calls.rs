@@ -18,7 +18,7 @@ use crate::counters::RefusedBy;
 use crate::failure::Failure;
 use crate::promote::Inspected;
 use crate::state::Audit;
-use crate::{mover, orders, sentinels, servers, store};
+use crate::{mover, orders, pins, sentinels, servers, store};
 
 /// How long a call may exceed its limit: its own error is more informative than a timeout.
 const GRACE: Duration = Duration::from_millis(100);
@@ -70,6 +70,14 @@ impl Caller {
             }
             Call::Copy(copy) => Answer::Slot(self.copies.copy(id, &copy).await),
             Call::Complete(copy) => Answer::Slot(self.copies.complete(id, &copy).await),
+            Call::CheckPins {
+                databases,
+                is_pinning,
+                is_held,
+            } => {
+                let checked = pins::check(context, &databases, is_pinning, is_held).await;
+                Answer::Done(checked.map_err(|error| error.to_string()))
+            }
             Call::Fence {
                 sentinel,
                 group,

@@ -39,6 +39,7 @@ pub mod mover;
 pub mod names;
 pub mod orders;
 pub mod owner;
+mod pins;
 pub mod pollers;
 pub mod polls;
 pub mod promote;

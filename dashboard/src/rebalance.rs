@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use codis_core::pins::Pins;
 use codis_runtime::peer::{self, Peer};
 use codis_topom::rebalance::{self, Plan};
-use codis_topom::{Cluster, Refusal, edit};
+use codis_topom::{Change, Cluster, Refusal, edit};
 use tokio::task::JoinSet;
 
 use crate::context::Context;
@@ -30,6 +31,22 @@ pub enum By {
     Keys,
 }
 
+/// What a plan balances, and which slots it may migrate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Goal {
+    /// What is balanced.
+    pub by: By,
+    /// Slots with pinned databases may migrate too.
+    pub moves_pinned: bool,
+}
+
+impl From<By> for Goal {
+    fn from(by: By) -> Self {
+        let moves_pinned = false;
+        Self { by, moves_pinned }
+    }
+}
+
 /// What a plan is made from, besides the records.
 #[derive(Clone, Debug)]
 enum Weights {
@@ -44,21 +61,27 @@ enum Weights {
 ///
 /// # Errors
 /// There is nothing to level, or a server does not tell what must be known.
-pub async fn plan(context: &Context, by: By) -> Result<Plan, Failure> {
+pub async fn plan(context: &Context, goal: impl Into<Goal>) -> Result<Plan, Failure> {
+    let Goal { by, moves_pinned } = goal.into();
     let weights = weights(context, by).await?;
-    Ok(weights.plan(&context.state.cluster())?)
+    Ok(weights.plan(&context.state.cluster(), moves_pinned)?)
 }
 
 /// Queues the plan of the moment and gives it.
 ///
 /// # Errors
 /// As [`plan`], or the store refused.
-pub async fn carry_out(context: &Context, audit: Audit, by: By) -> Result<Plan, Failure> {
+pub async fn carry_out(
+    context: &Context,
+    audit: Audit,
+    goal: impl Into<Goal>,
+) -> Result<Plan, Failure> {
+    let Goal { by, moves_pinned } = goal.into();
     let weights = weights(context, by).await?;
     let made = Arc::new(Mutex::new(Plan::new()));
     let kept = made.clone();
     let queue = move |cluster: &Cluster| {
-        let plan = weights.plan(cluster)?;
+        let plan = weights.plan(cluster, moves_pinned)?;
         let queued = edit::queue_all(cluster, &plan);
         *kept.lock().unwrap_or_else(PoisonError::into_inner) = plan;
         queued
@@ -69,7 +92,12 @@ pub async fn carry_out(context: &Context, audit: Audit, by: By) -> Result<Plan, 
 }
 
 impl Weights {
-    fn plan(&self, cluster: &Cluster) -> Result<Plan, Refusal> {
+    fn plan(&self, cluster: &Cluster, moves_pinned: bool) -> Result<Plan, Refusal> {
+        if moves_pinned {
+            let mut unpinned = cluster.clone();
+            unpinned.apply(&Change::PutPins(Pins::default()));
+            return self.plan(&unpinned, false);
+        }
         match self {
             Self::None => rebalance::plan(cluster),
             Self::Memory(memory) => rebalance::by_memory(cluster, memory),
@@ -101,7 +129,7 @@ fn maxmemory(context: &Context) -> BTreeMap<u32, u64> {
 }
 
 /// The keys of each slot at the master that owns it. A master that cannot tell by slot is taken to
-/// have them spread evenly.
+/// have the keys of sharded databases spread evenly.
 async fn count_all(context: &Context) -> Result<BTreeMap<u16, u64>, Failure> {
     let cluster = context.state.cluster();
     let mut counting = JoinSet::new();
@@ -117,7 +145,7 @@ async fn count_all(context: &Context) -> Result<BTreeMap<u16, u64>, Failure> {
             (id, counted.unwrap_or(Err(late)))
         });
     }
-    let mut keys = BTreeMap::new();
+    let mut keys: BTreeMap<u16, u64> = BTreeMap::new();
     while let Some(counted) = counting.join_next().await {
         let (group, counted) = counted.map_err(|error| Failure::new(error.to_string()))?;
         let owned: BTreeSet<u16> = cluster
@@ -130,9 +158,25 @@ async fn count_all(context: &Context) -> Result<BTreeMap<u16, u64>, Failure> {
             Counted::BySlot(slots) => {
                 keys.extend(slots.into_iter().filter(|(slot, _)| owned.contains(slot)));
             }
-            Counted::InAll(sum) => {
+            Counted::ByDatabase(dbs) => {
+                let mut sum = 0;
+                for (db, count) in dbs {
+                    match u16::try_from(db)
+                        .ok()
+                        .and_then(|db| cluster.pins().slot(db))
+                    {
+                        Some(slot) if owned.contains(&slot.get()) => {
+                            *keys.entry(slot.get()).or_default() += count;
+                        }
+                        // A copy that the group does not serve.
+                        Some(_) => {}
+                        None => sum += count,
+                    }
+                }
                 let each = sum / u64::try_from(owned.len().max(1)).unwrap_or(1);
-                keys.extend(owned.into_iter().map(|slot| (slot, each)));
+                for slot in owned {
+                    *keys.entry(slot).or_default() += each;
+                }
             }
         }
     }
@@ -141,7 +185,7 @@ async fn count_all(context: &Context) -> Result<BTreeMap<u16, u64>, Failure> {
 
 enum Counted {
     BySlot(BTreeMap<u16, u64>),
-    InAll(u64),
+    ByDatabase(BTreeMap<u32, u64>),
 }
 
 async fn count(addr: &str, auth: &str) -> Result<Counted, peer::Error> {
@@ -168,7 +212,7 @@ async fn count(addr: &str, auth: &str) -> Result<Counted, peer::Error> {
                 }
             }
             // A stock server does not know its slots.
-            Err(error) if error.is_refusal() => return Ok(Counted::InAll(dbs.values().sum())),
+            Err(error) if error.is_refusal() => return Ok(Counted::ByDatabase(dbs)),
             Err(error) => return Err(error),
         }
     }

@@ -371,6 +371,7 @@ fn stats(cluster: &Cluster, since: i64) -> Stats {
         closed: false,
         findings: Some(vec![findings::no_leader(since)]),
         problems: Vec::new(),
+        pins: cluster.pins().clone(),
         slots: cluster.slots().to_vec(),
         group: GroupSection {
             models: cluster.groups().cloned().collect(),

@@ -13,6 +13,7 @@ use codis_topom::dashboard::{
 };
 use codis_topom::edit::Edit;
 use codis_topom::inquiry::Silent;
+use codis_topom::pins::PinChange;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::failure::Failure;
@@ -203,6 +204,14 @@ impl State {
             force,
         })
         .await
+    }
+
+    /// Pins or unpins databases.
+    ///
+    /// # Errors
+    /// The change is refused, or the store has failed.
+    pub async fn change_pins(&self, audit: Audit, change: PinChange) -> Result<(), Failure> {
+        self.done(Request::Pins(audit, change)).await
     }
 
     /// Looks into what the sentinels say against the records.

@@ -53,6 +53,7 @@ pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -
         findings: None,
         problems: Vec::new(),
         write_ack: write_ack::observe(context, &cluster, |seen| seen.section()),
+        pins: cluster.pins().clone(),
         slots: cluster.slots().to_vec(),
         group: GroupSection {
             models: cluster.groups().cloned().collect(),

@@ -11,7 +11,7 @@ mod products;
 use codis_coordinator::{Expected, Guard, Write};
 use codis_core::json;
 use codis_core::paths;
-use codis_core::records::GroupTopology;
+use codis_core::records::{GroupTopology, PinRecord};
 use codis_topom::{Change, Records};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -111,6 +111,15 @@ impl Store {
                 .await?,
             slot_actions: self
                 .read(&paths::ha_slot_action(product), "ha slot-action")
+                .await?
+                .unwrap_or_default(),
+            pins: self
+                .read::<PinRecord>(&paths::ha_pins(product), "ha group-pins")
+                .await?
+                .unwrap_or_default()
+                .databases,
+            arrivals: self
+                .read(&paths::ha_arrivals(product), "ha arrivals")
                 .await?
                 .unwrap_or_default(),
         })
@@ -256,7 +265,9 @@ impl Store {
             Change::PutFence(_) => paths::ha_fence(product),
             Change::PutTopology(topology) => paths::ha_group(product, topology.group_id),
             Change::PutSlotActions(_) => paths::ha_slot_action(product),
-            Change::Lock { .. } | Change::Hold { .. } => return None,
+            Change::PutPins(_) => paths::ha_pins(product),
+            Change::PutArrivals(_) => paths::ha_arrivals(product),
+            Change::Lock { .. } | Change::Hold { .. } | Change::HoldAll(_) => return None,
         })
     }
 
@@ -312,10 +323,15 @@ pub fn value(change: &Change) -> Option<Vec<u8>> {
         Change::PutFence(fence) => Some(json::encode(fence)),
         Change::PutTopology(topology) => Some(json::encode(topology)),
         Change::PutSlotActions(actions) => Some(json::encode(actions)),
+        Change::PutPins(pins) => {
+            (!pins.is_empty()).then(|| json::encode(&PinRecord::new(pins.clone())))
+        }
+        Change::PutArrivals(arrivals) => Some(json::encode(arrivals)),
         Change::DeleteGroup(_)
         | Change::DeleteProxy(_)
         | Change::Lock { .. }
-        | Change::Hold { .. } => None,
+        | Change::Hold { .. }
+        | Change::HoldAll(_) => None,
     }
 }
 

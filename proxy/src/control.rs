@@ -75,6 +75,9 @@ pub enum Error {
     /// A newer fill from the same dashboard arrived first.
     #[error("outdated: a newer fill has set one of these slots")]
     Overtaken,
+    /// The fill would drop the pins, and its sender does not know about them.
+    #[error("this product has pinned databases, which this dashboard does not support")]
+    Pinned,
     /// Too many fills are waiting.
     #[error("too many fills are waiting: try again later")]
     Crowded,
@@ -375,6 +378,7 @@ impl Control {
         let is_cached = self.is_fence_cached.load(Ordering::Relaxed);
         stats.fenced =
             self.leases.is_fenced() && (is_cached || self.settings().ha_cache.is_empty());
+        stats.pins = true;
         stats.write_ack = Some(self.shared.product_write_ack.load(Ordering::Relaxed));
         stats.ready = Some(self.readiness().is_ok());
         stats.problems = self.problems();

@@ -26,6 +26,8 @@ enum Key {
     Maintenance,
     Topology(u32),
     Actions,
+    Pins,
+    Arrivals,
     Fence,
 }
 
@@ -244,6 +246,8 @@ impl Store {
             | Key::Maintenance
             | Key::Topology(_)
             | Key::Fence
+            | Key::Pins
+            | Key::Arrivals
             | Key::Actions => section == Section::Ha,
         };
         let found = self.records.iter().filter(|(key, _)| wanted(key));
@@ -262,6 +266,8 @@ impl Store {
             Change::PutSlotActions(_) => Key::Actions,
             Change::PutMaintenance(_) => Key::Maintenance,
             Change::PutFence(_) => Key::Fence,
+            Change::PutPins(_) => Key::Pins,
+            Change::PutArrivals(_) => Key::Arrivals,
             Change::DeleteGroup(id) => {
                 self.records.remove(&Key::Group(*id));
                 return;
@@ -270,7 +276,7 @@ impl Store {
                 self.records.remove(&Key::Proxy(token.clone()));
                 return;
             }
-            Change::Hold { .. } | Change::Lock { .. } => return,
+            Change::Hold { .. } | Change::HoldAll(_) | Change::Lock { .. } => return,
         };
         self.records.insert(key, change);
     }
@@ -289,9 +295,12 @@ pub fn take(records: &mut Records, change: Change) {
         Change::PutSlotActions(actions) => records.slot_actions = actions,
         Change::PutMaintenance(record) => records.maintenance = record,
         Change::PutFence(fence) => records.fence = fence,
+        Change::PutPins(pins) => records.pins = pins,
+        Change::PutArrivals(arrivals) => records.arrivals = arrivals,
         Change::DeleteGroup(_)
         | Change::DeleteProxy(_)
         | Change::Hold { .. }
+        | Change::HoldAll(_)
         | Change::Lock { .. } => {}
     }
 }

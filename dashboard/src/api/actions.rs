@@ -8,7 +8,7 @@ use codis_topom::edit;
 
 use super::call::Call;
 use super::{App, Reply};
-use crate::rebalance::{self, By};
+use crate::rebalance::{self, By, Goal};
 
 /// Returns the routes of migrations.
 pub fn routes() -> Router<App> {
@@ -87,11 +87,19 @@ async fn disabled(call: Call) -> Reply {
 /// Responds with the plan, and queues its migrations if it is confirmed.
 async fn rebalance(call: Call, uri: Uri) -> Reply {
     let confirmed = call.flag("confirm")?;
-    let by = by(&uri)?;
+    let mut pairs = uri.query().unwrap_or_default().split('&');
+    let goal = Goal {
+        by: by(&uri)?,
+        moves_pinned: match pairs.find_map(|pair| pair.strip_prefix("pinned=")) {
+            None | Some("0") => false,
+            Some("1") => true,
+            Some(_) => return Err(ApiError::new("invalid pinned, expected 0 or 1")),
+        },
+    };
     let plan = if confirmed {
-        rebalance::carry_out(&call.context, call.audit(), by).await?
+        rebalance::carry_out(&call.context, call.audit(), goal).await?
     } else {
-        rebalance::plan(&call.context, by).await?
+        rebalance::plan(&call.context, goal).await?
     };
     Ok(json(&plan))
 }

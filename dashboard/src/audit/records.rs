@@ -161,6 +161,9 @@ fn one(cluster: &Cluster, change: &Change) -> Changed {
             let before = shown(cluster.slot_actions());
             told("ha slot-action".to_owned(), 0, before, shown(actions))
         }
+        Change::PutPins(pins) => replaced("ha group-pins", cluster.pins(), pins),
+        Change::PutArrivals(arrivals) => replaced("ha arrivals", cluster.arrivals(), arrivals),
+        Change::HoldAll(held) => replaced("slots held", &cluster.is_all_held(), held),
         Change::Hold { slot, held } => {
             let before = json!({ "held": cluster.is_held(*slot) });
             told(format!("slot-[{slot}]"), 0, before, json!({ "held": held }))

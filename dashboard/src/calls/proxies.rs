@@ -92,6 +92,8 @@ pub async fn identify(context: &Context, addr: &str) -> Result<Box<Proxy>, (Stri
     let proxy = context.proxies.identify(addr).await?;
     let checked = crate::write_ack::check_proxy(context, &proxy).await;
     checked.map_err(|why| ("check of proxy_write_ack".to_owned(), why))?;
+    let checked = crate::pins::check_proxy(context, &proxy).await;
+    checked.map_err(|why| ("check of pins".to_owned(), why))?;
     Ok(proxy)
 }
 

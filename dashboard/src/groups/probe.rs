@@ -37,6 +37,8 @@ pub enum Finding {
     Sentinel,
     /// It is a node of Redis Cluster and answers for its own slots alone.
     ClusterMode,
+    /// It is codis-server 3.2, and the product has pinned databases.
+    NoPins,
     /// It does not take the password of the product.
     WrongPassword {
         /// What it said.
@@ -97,6 +99,7 @@ impl Finding {
             Self::NotRedis { .. }
             | Self::Sentinel
             | Self::ClusterMode
+            | Self::NoPins
             | Self::WrongPassword { .. } => Weight::Refuse,
             Self::SameServer { .. }
             | Self::OtherProduct { .. }
@@ -118,6 +121,9 @@ impl Finding {
                 .to_owned(),
             Self::ClusterMode => "it runs in cluster mode: restart it with cluster-enabled no \
                 and without the data of a cluster"
+                .to_owned(),
+            Self::NoPins => "it is codis-server 3.2, which does not support the pinned databases \
+                of this product: use Redis or Valkey"
                 .to_owned(),
             Self::WrongPassword { why } => format!(
                 "it refuses the password of the product ({why}): set its requirepass to \
@@ -331,6 +337,9 @@ fn judge_info(cluster: &Cluster, group: u32, info: &Fields, keys: &Keys) -> Vec<
     let mut findings = Vec::new();
     if info.get("loading").is_some_and(|loading| loading != "0") {
         findings.push(Finding::Loading);
+    }
+    if cluster.has_pins() && matches!(keys, Keys::BySlot(_)) {
+        findings.push(Finding::NoPins);
     }
     let record = cluster.group(group).ok();
     let has = |addr: &str| {

@@ -39,6 +39,10 @@ pub async fn way(context: &Context, slot: &SlotMapping) -> Way {
         // The commands delete a key at the source before a replica of the target has it.
         return Way::Copy;
     }
+    if cluster.has_pins() {
+        // The commands select keys by their hash in every database.
+        return Way::Copy;
+    }
     let servers = masters.iter().filter(|master| !master.is_empty());
     let known = join_all(servers.map(|master| has_commands(context, master))).await;
     match known.into_iter().collect::<Result<Vec<bool>, Error>>() {

@@ -27,6 +27,7 @@ mod metrics;
 mod min_replicas;
 mod mixed;
 mod moves;
+mod pins;
 mod poll;
 mod promotion;
 mod proxies;

@@ -1,8 +1,9 @@
 //! What an edit does to the records, one record at a time.
 
 use codis_core::model::{Group, Proxy, Sentinel, SlotMapping};
+use codis_core::pins::Pins;
 use codis_core::records::{
-    Fence, GroupTopology, LeavingProxies, LeavingSentinels, Maintenance, SlotActions,
+    Arrivals, Fence, GroupTopology, LeavingProxies, LeavingSentinels, Maintenance, SlotActions,
 };
 
 /// One record written or removed. A list of changes is stored in order, then applied in order.
@@ -33,6 +34,12 @@ pub enum Change {
     PutTopology(GroupTopology),
     /// Writes how slot actions are carried out.
     PutSlotActions(SlotActions),
+    /// Writes the pinned databases, or removes the record if there are none.
+    PutPins(Pins),
+    /// Writes when slots reached their owners.
+    PutArrivals(Arrivals),
+    /// Holds or releases all slots at the proxies for a change of pins. Not stored.
+    HoldAll(bool),
     /// Holds or releases a slot at the proxies while its action moves on. Not stored, and it ends
     /// with the next write of the slot.
     Hold {
@@ -54,7 +61,10 @@ pub enum Change {
 impl Change {
     /// Whether a record is written or removed. A lock or a hold is not stored.
     pub const fn is_stored(&self) -> bool {
-        !matches!(self, Self::Hold { .. } | Self::Lock { .. })
+        !matches!(
+            self,
+            Self::Hold { .. } | Self::HoldAll(_) | Self::Lock { .. }
+        )
     }
 
     /// What clients of Codis are answered when the store did not take it. A record that is not
@@ -76,6 +86,9 @@ impl Change {
                 format!("store: update ha group-[{}] failed", topology.group_id)
             }
             Self::PutSlotActions(_) => "store: update ha slot-action failed".to_owned(),
+            Self::PutPins(_) => "store: update ha group-pins failed".to_owned(),
+            Self::PutArrivals(_) => "store: update ha arrivals failed".to_owned(),
+            Self::HoldAll(_) => "store: hold slots failed".to_owned(),
             Self::Hold { slot, .. } => format!("store: hold slot-[{slot}] failed"),
             Self::Lock { group, .. } => format!("store: lock group-[{group}] failed"),
         }

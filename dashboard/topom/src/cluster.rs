@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codis_core::epoch::Epoch;
 use codis_core::model::{ActionState, Group, Proxy, Sentinel, SlotMapping};
+use codis_core::pins::Pins;
 use codis_core::records::{
-    Fence, GroupTopology, LeavingProxies, LeavingSentinels, Maintenance, SlotActions,
+    Arrivals, Fence, GroupTopology, LeavingProxies, LeavingSentinels, Maintenance, SlotActions,
 };
-use codis_core::slot::SLOTS;
+use codis_core::slot::{SLOTS, SlotId};
 
-use crate::{Change, Refusal};
+use crate::{Change, Refusal, arrivals};
 
 /// Records as they were read from a store.
 #[derive(Clone, Debug, Default)]
@@ -34,6 +35,10 @@ pub struct Records {
     pub topologies: Vec<GroupTopology>,
     /// How slot actions are carried out.
     pub slot_actions: SlotActions,
+    /// The pinned databases.
+    pub pins: Pins,
+    /// When slots reached their owners.
+    pub arrivals: Arrivals,
 }
 
 /// All records of a product, and the locks of promotions and slot actions under way.
@@ -49,8 +54,11 @@ pub struct Cluster {
     maintenance: Maintenance,
     topologies: BTreeMap<u32, GroupTopology>,
     slot_actions: SlotActions,
+    pins: Pins,
+    arrivals: Arrivals,
     locked: BTreeSet<u32>,
     held: BTreeSet<u16>,
+    is_all_held: bool,
 }
 
 impl Default for Cluster {
@@ -74,6 +82,9 @@ impl Cluster {
                 *place = slot;
             }
         }
+        let ids: BTreeSet<u32> = records.groups.iter().map(|group| group.id).collect();
+        let mut arrivals = records.arrivals;
+        arrivals.groups = arrivals::indexes(arrivals.groups, &Vec::from_iter(ids));
         Self {
             slots,
             groups: records.groups.into_iter().map(|g| (g.id, g)).collect(),
@@ -95,6 +106,9 @@ impl Cluster {
             slot_actions: records.slot_actions,
             locked: BTreeSet::new(),
             held: BTreeSet::new(),
+            pins: records.pins,
+            arrivals,
+            is_all_held: false,
         }
     }
 
@@ -111,6 +125,9 @@ impl Cluster {
                 self.held.remove(&slot.id);
             }
             Change::PutSlotActions(actions) => self.slot_actions = actions.clone(),
+            Change::PutPins(pins) => self.pins = pins.clone(),
+            Change::PutArrivals(arrivals) => self.arrivals = arrivals.clone(),
+            Change::HoldAll(held) => self.is_all_held = *held,
             Change::Hold { slot, held: true } => {
                 self.held.insert(*slot);
             }
@@ -175,6 +192,7 @@ impl Cluster {
         // A record that the store shows otherwise was written, which ends the hold.
         let unmoved = |slot: &&u16| old.slot(**slot).ok() == self.slot(**slot).ok();
         self.held = old.held.iter().filter(unmoved).copied().collect();
+        self.is_all_held = old.is_all_held;
         for (group, held) in &old.topologies {
             if held.epoch > self.epoch(*group) {
                 self.topologies.insert(*group, held.clone());
@@ -202,6 +220,38 @@ impl Cluster {
     /// Whether requests for a slot must wait, beyond what its record says.
     pub fn is_held(&self, slot: u16) -> bool {
         self.held.contains(&slot)
+    }
+
+    /// Returns true while all slots are held for a change of pins.
+    pub const fn is_all_held(&self) -> bool {
+        self.is_all_held
+    }
+
+    /// Returns the pinned databases.
+    pub const fn pins(&self) -> &Pins {
+        &self.pins
+    }
+
+    /// Returns true if any database is pinned, or may be about to be.
+    pub fn has_pins(&self) -> bool {
+        self.is_all_held || !self.pins.is_empty()
+    }
+
+    /// Returns the databases that are pinned to a slot.
+    pub fn pinned(&self, slot: u16) -> impl Iterator<Item = u16> {
+        let slot = SlotId::new(slot).into_iter();
+        slot.flat_map(|slot| self.pins.databases(slot))
+    }
+
+    /// Returns when slots reached their owners.
+    pub const fn arrivals(&self) -> &Arrivals {
+        &self.arrivals
+    }
+
+    /// Returns the index of a group in the cursor of SCAN; 0 for no group.
+    pub fn group_index(&self, group: u32) -> u16 {
+        let stored = self.arrivals.groups.get(&group).copied();
+        stored.unwrap_or(u16::try_from(group).unwrap_or(0))
     }
 
     /// Whether the action of a slot is to be turned round.

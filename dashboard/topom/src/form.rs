@@ -90,10 +90,24 @@ pub fn all(cluster: &Cluster, forward_method: u8, viewer: Option<&Viewer>) -> Ve
 
 /// One slot as `viewer` is sent it.
 pub fn one(cluster: &Cluster, slot: &SlotMapping, method: u8, viewer: Option<&Viewer>) -> Slot {
+    let mut form = routed(cluster, slot, viewer);
+    let group = form.backend_addr_group_id;
+    form.locked |= cluster.is_all_held();
+    form.forward_method = match cluster.has_pins() {
+        true => Slot::FORWARD_PINNED,
+        false => method,
+    };
+    form.pinned = cluster.pinned(slot.id).collect();
+    form.arrival = cluster.arrivals().of(slot.id).max(u32::from(group != 0));
+    form.group_index = cluster.group_index(group);
+    form
+}
+
+/// Returns the servers and the lock of a slot.
+fn routed(cluster: &Cluster, slot: &SlotMapping, viewer: Option<&Viewer>) -> Slot {
     let (owner, target) = (slot.group_id, slot.action.target_id);
     let base = Slot {
         id: slot.id,
-        forward_method: method,
         ..Slot::default()
     };
     match slot.action.state {
@@ -135,6 +149,9 @@ pub fn one(cluster: &Cluster, slot: &SlotMapping, method: u8, viewer: Option<&Vi
 /// Returns the groups that may receive the requests of a slot, as [`one`] has them. The lock of a
 /// promotion is left out, because it changes no owner.
 pub fn route(cluster: &Cluster, slot: &SlotMapping) -> Route {
+    if cluster.is_all_held() {
+        return Route::CLOSED;
+    }
     let (owner, target) = (slot.group_id, slot.action.target_id);
     let (group, source) = match slot.action.state {
         ActionState::Preparing | ActionState::Migrating | ActionState::Finished

@@ -59,9 +59,17 @@ impl Forms {
             Some(entry) if entry.revision == revision => return entry.slots.clone(),
             None => cluster.slots().iter().take(self.slots).map(one).collect(),
             Some(entry) => {
-                let groups = changed_groups(&entry.cluster, cluster);
+                let old = &entry.cluster;
+                let groups = changed_groups(old, cluster);
+                let concerns_all =
+                    old.pins() != cluster.pins() || old.is_all_held() != cluster.is_all_held();
+                let has_arrivals = old.arrivals() != cluster.arrivals();
                 let concerns = |slot: &SlotMapping| {
-                    groups.contains(&slot.group_id) || groups.contains(&slot.action.target_id)
+                    concerns_all
+                        || groups.contains(&slot.group_id)
+                        || groups.contains(&slot.action.target_id)
+                        || (has_arrivals
+                            && old.arrivals().of(slot.id) != cluster.arrivals().of(slot.id))
                 };
                 let before = entry.cluster.slots().iter().zip(entry.slots.iter());
                 let after = cluster.slots().iter().zip(before);
@@ -131,6 +139,7 @@ fn changed_groups(old: &Cluster, new: &Cluster) -> BTreeSet<u32> {
         old.group(*id).ok() != new.group(*id).ok()
             || old.topology(*id) != new.topology(*id)
             || old.is_locked(*id) != new.is_locked(*id)
+            || old.group_index(*id) != new.group_index(*id)
     };
     all.into_iter().filter(differs).collect()
 }

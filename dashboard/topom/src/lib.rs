@@ -24,6 +24,7 @@ pub mod handover;
 pub mod inquiry;
 pub mod leader;
 pub mod mover;
+pub mod pins;
 pub mod promote;
 pub mod pulse;
 pub mod rebalance;
@@ -32,6 +33,7 @@ pub mod sync;
 pub mod watchlist;
 pub mod write_ack;
 
+mod arrivals;
 mod change;
 mod cluster;
 mod refusal;

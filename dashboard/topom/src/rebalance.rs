@@ -1,4 +1,6 @@
 //! The plan that gives each group its share of slots, slot for slot that of the original.
+//!
+//! No plan migrates a slot with a pinned database, which may be as large as its group.
 
 mod weighted;
 
@@ -18,7 +20,7 @@ pub type Plan = BTreeMap<u16, u32>;
 #[derive(Default)]
 struct Share {
     /// Slots that stay, or that an action brings.
-    pinned: usize,
+    fixed: usize,
     /// Slots that may leave, ascending.
     movable: Vec<u16>,
     /// How many leave; below zero, how many come.
@@ -27,7 +29,7 @@ struct Share {
 
 impl Share {
     fn size(&self) -> isize {
-        (self.pinned + self.movable.len()) as isize - self.out
+        (self.fixed + self.movable.len()) as isize - self.out
     }
 }
 
@@ -60,7 +62,7 @@ pub fn plan(cluster: &Cluster) -> Result<Plan, Refusal> {
     Ok(plan)
 }
 
-/// Pins what stays and lists what may move.
+/// Counts the slots that stay, and lists those that may migrate.
 fn count(cluster: &Cluster, shares: &mut BTreeMap<u32, Share>, lower: isize) {
     let (idle, acting): (Vec<_>, Vec<_>) = cluster
         .slots()
@@ -68,7 +70,15 @@ fn count(cluster: &Cluster, shares: &mut BTreeMap<u32, Share>, lower: isize) {
         .partition(|slot| slot.action.state == ActionState::Nothing);
     for slot in acting {
         if let Some(share) = shares.get_mut(&slot.action.target_id) {
-            share.pinned += 1;
+            share.fixed += 1;
+        }
+    }
+    let (pinned, idle): (Vec<_>, Vec<_>) = idle
+        .into_iter()
+        .partition(|slot| cluster.pinned(slot.id).next().is_some());
+    for slot in pinned {
+        if let Some(share) = shares.get_mut(&slot.group_id) {
+            share.fixed += 1;
         }
     }
     for slot in idle {
@@ -76,7 +86,7 @@ fn count(cluster: &Cluster, shares: &mut BTreeMap<u32, Share>, lower: isize) {
             continue;
         };
         if share.size() < lower {
-            share.pinned += 1;
+            share.fixed += 1;
         } else {
             share.movable.push(slot.id);
         }

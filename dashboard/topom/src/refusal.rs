@@ -90,6 +90,28 @@ pub enum Refusal {
     ProxyExists(String),
     #[error("proxy-[{0}] doesn't exist")]
     ProxyMissing(String),
+    #[error("invalid databases: expected numbers or ranges, such as 1,3,5-9")]
+    BadDatabases,
+    #[error("at most {} databases can be pinned", crate::pins::PINS_MAX)]
+    TooManyPins,
+    #[error("slot-[{0}] is offline: assign it to a group first")]
+    SlotOffline(u16),
+    #[error("group-[{0}] has no slots: migrate a slot to it first")]
+    GroupWithoutSlots(u32),
+    #[error("all slots are offline: assign them to groups first")]
+    NoSlotsToPin,
+    #[error(
+        "slot-[{0}] is migrating, or its old keys are not deleted yet: pins change only while no \
+         slot migrates; try again later"
+    )]
+    PinsWhileMigrating(u16),
+    #[error("pins are being changed: try again in a few seconds")]
+    PinsChanging,
+    #[error(
+        "proxy-[{0}] does not respond in time, and the slot fence does not cover it: repair it, or \
+         stop its process and then remove it (codis-admin proxy remove {0} --force)"
+    )]
+    ProxyNotHeld(String),
     #[error("no valid group could be found")]
     NoGroup,
 }

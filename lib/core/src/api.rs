@@ -1,6 +1,7 @@
 //! Bodies of the HTTP APIs, as Codis 3.2 sends and reads them.
 
 mod dashboard;
+mod databases;
 mod digest;
 mod finding;
 mod problem;
@@ -13,6 +14,7 @@ pub use dashboard::{
     ProxySection, SentinelMonitored, SentinelSection, SentinelStats, ServerStats,
     SlotActionSection, SlotProgress, SlotRange, Stats, WriteAckSection,
 };
+pub use databases::DatabaseStatus;
 pub use digest::slots_digest;
 pub use finding::{Finding, Severity};
 pub use problem::Problem;

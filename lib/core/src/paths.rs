@@ -2,6 +2,8 @@
 
 /// The parent of all products.
 pub const ROOT: &str = "/codis3";
+/// The name of the record of the pinned databases.
+const PINS: &str = "group-pins";
 
 /// Why a product name is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -107,7 +109,17 @@ pub fn ha_maintenance(product: &str) -> String {
 pub fn is_ha_group(path: &str) -> bool {
     path.rsplit('/')
         .next()
-        .is_some_and(|name| name.starts_with("group-"))
+        .is_some_and(|name| name.starts_with("group-") && name != PINS)
+}
+
+/// The pinned databases; see [`PinRecord`](crate::records::PinRecord) for the name.
+pub fn ha_pins(product: &str) -> String {
+    format!("{ROOT}/{product}/ha/{PINS}")
+}
+
+/// When slots reached their owners, and the indexes of groups.
+pub fn ha_arrivals(product: &str) -> String {
+    format!("{ROOT}/{product}/ha/arrivals")
 }
 
 /// Who leads.

@@ -2,7 +2,8 @@
 //! topology of each group in `group-%04d`, whose turn it is to lead in `leader`, how slot actions
 //! are carried out in `slot-action`, which sentinels are still to forget the product in
 //! `sentinel-leaving`, which proxies are being removed in `proxy-leaving`, the slot fence with
-//! the acknowledgement mode in `fence`, and pauses and acknowledged findings in `maintenance`.
+//! the acknowledgement mode in `fence`, pauses and acknowledged findings in `maintenance`, the
+//! pinned databases in `group-pins`, and the order of slots for SCAN in `arrivals`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::api::Severity;
 use crate::copy::Mark;
 use crate::epoch::Epoch;
+use crate::pins::Pins;
 use crate::write_ack::WriteAck;
 
 /// The newest topology of a group that the dashboard has adopted.
@@ -168,6 +170,48 @@ pub struct Fence {
     /// The mode is `sync`, and all sentinels and proxies were found to support it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub sync: bool,
+}
+
+/// The pinned databases. The record exists only while there are any.
+///
+/// A dashboard that does not support pins must not lead. It reads every record `group-*` as a
+/// [`GroupTopology`], fails at `group_id`, and logs its text.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PinRecord {
+    group_id: String,
+    /// The slot of each pinned database.
+    pub databases: Pins,
+}
+
+impl PinRecord {
+    /// Creates the record of these pins.
+    pub fn new(databases: Pins) -> Self {
+        Self {
+            group_id: "this product has pinned databases: upgrade codis-dashboard".to_owned(),
+            databases,
+        }
+    }
+}
+
+/// What the cursor of SCAN refers to.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Arrivals {
+    /// The value of a counter of owner changes when slots reached their owners. An entry applies
+    /// up to the next one.
+    pub slots: BTreeMap<u16, u32>,
+    /// The index of each group whose id does not serve as its index.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub groups: BTreeMap<u32, u16>,
+}
+
+impl Arrivals {
+    /// Returns the arrival of a slot; 0 if none is on record.
+    pub fn of(&self, slot: u16) -> u32 {
+        let run = self.slots.range(..=slot).next_back();
+        run.map_or(0, |(_, arrival)| *arrival)
+    }
 }
 
 /// What operators have set for a limited time.

@@ -6,6 +6,7 @@
 //!
 //! Invariant: every slot that the proxy routes to a group was served by that group at a revision at
 //! least as high as the one that the proxy claims for the group (`docs/design/0017-slot-fence.md`).
+//! The same holds for the pins, which decide the slot of a key.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,8 +15,9 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::api::Slot;
+use crate::pins::Pins;
 use crate::records::Term;
-use crate::slot::SLOTS;
+use crate::slot::{SLOTS, SlotId};
 
 /// The HTTP header that carries the [`Layout`] of a fill.
 pub const LAYOUT_HEADER: &str = "x-codis-layout";
@@ -108,7 +110,7 @@ impl Route {
 /// The routes of all slots at one revision.
 ///
 /// As text: the revision, `leases` or `no-leases`, then runs of slots as `count:group` or
-/// `count:group:source`, separated by spaces.
+/// `count:group:source`, then pins as `database@slot`, separated by spaces.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Layout {
@@ -118,6 +120,8 @@ pub struct Layout {
     pub leases: bool,
     /// Indexed by slot.
     pub routes: Vec<Route>,
+    /// The pinned databases.
+    pub pins: Pins,
 }
 
 impl Layout {
@@ -125,6 +129,15 @@ impl Layout {
     fn allows(&self, slot: &Slot) -> bool {
         let route = Route::of(slot);
         route == Route::CLOSED || self.routes.get(usize::from(slot.id)) == Some(&route)
+    }
+
+    /// Returns true if these slots have exactly the pins of the layout.
+    fn has_pins_of(&self, slots: &[Slot]) -> bool {
+        let pins = slots
+            .iter()
+            .flat_map(|slot| slot.pinned.iter().map(|db| (*db, slot.id)));
+        let is_same = |(db, id)| self.pins.slot(db).map(SlotId::get) == Some(id);
+        pins.clone().all(is_same) && pins.count() == self.pins.iter().count()
     }
 }
 
@@ -149,6 +162,7 @@ impl Revisions {
 pub struct TableState {
     layout: Layout,
     revisions: Revisions,
+    lacks_pins: bool,
 }
 
 impl TableState {
@@ -156,7 +170,7 @@ impl TableState {
     pub fn restored(layout: Option<Layout>, slots: &[Slot]) -> Self {
         let mut state = Self {
             layout: layout.unwrap_or_default(),
-            revisions: Revisions::default(),
+            ..Self::default()
         };
         state.settle(slots);
         state
@@ -185,12 +199,20 @@ impl TableState {
 
     /// Compares all slots with the newest layout. No request on an earlier route may be in flight.
     pub fn settle(&mut self, slots: &[Slot]) {
-        let outdated = slots.iter().filter(|slot| !self.layout.allows(slot));
+        self.lacks_pins = self.layout.revision > Revision::ZERO && !self.layout.has_pins_of(slots);
+        let is_outdated = |slot: &&Slot| self.lacks_pins || !self.layout.allows(slot);
+        let outdated = slots.iter().filter(is_outdated);
         let groups = outdated.flat_map(|slot| Route::of(slot).groups());
         self.revisions = Revisions {
             newest: self.layout.revision,
             behind: groups.map(|id| (id, self.revisions.of(id))).collect(),
         };
+    }
+
+    /// Returns true if the slots have other pins than the newest layout. No request may be routed
+    /// then, because its key may belong to another slot.
+    pub const fn lacks_pins(&self) -> bool {
+        self.lacks_pins
     }
 
     /// Returns the revision of the newest layout.
@@ -257,6 +279,9 @@ impl fmt::Display for Layout {
                 write!(f, ":{}", run[0].source)?;
             }
         }
+        for (db, slot) in self.pins.iter() {
+            write!(f, " {db}@{slot}")?;
+        }
         Ok(())
     }
 }
@@ -272,8 +297,12 @@ impl FromStr for Layout {
             Some("no-leases") => false,
             _ => return Err(Invalid),
         };
-        let mut routes = Vec::new();
+        let (mut routes, mut pins) = (Vec::new(), Vec::new());
         for run in words {
+            if let Some((db, slot)) = run.split_once('@') {
+                pins.push((number(db)?, SlotId::new(number(slot)?).ok_or(Invalid)?));
+                continue;
+            }
             let (count, groups) = run.split_once(':').ok_or(Invalid)?;
             let (group, source) = groups.split_once(':').unwrap_or((groups, "0"));
             let (count, group, source) = (number(count)?, number(group)?, number(source)?);
@@ -286,6 +315,7 @@ impl FromStr for Layout {
             revision,
             leases,
             routes,
+            pins: pins.into_iter().collect(),
         })
     }
 }

@@ -7,6 +7,7 @@ use codis_core::api::Slot;
 use codis_core::table::Layout;
 
 use super::fill_order::FillNumber;
+use super::fill_queue::FillPermit;
 use super::{APPLY_MAX, Control, Error};
 use crate::data::shared::Port;
 use crate::route::{Hold, RouteState};
@@ -37,6 +38,10 @@ impl Control {
     ) -> Result<(), Error> {
         self.check_open()?;
         RouteState::check(&slots)?;
+        let is_unaware = |slot: &Slot| slot.forward_method != Slot::FORWARD_PINNED;
+        if layout.is_none() && slots.iter().any(is_unaware) && self.route_state().is_pinned() {
+            return Err(Error::Pinned);
+        }
         let control = self.clone();
         let filled = tokio::spawn(async move {
             control
@@ -54,8 +59,7 @@ impl Control {
         number: Option<FillNumber>,
         layout: Option<&Layout>,
     ) -> Result<(), Error> {
-        let all = slots.iter().map(|slot| slot.id).collect();
-        let _permit = self.fill_queue.take(all).await.ok_or(Error::Crowded)?;
+        let _permit = self.permit_for(slots).await?;
         if number.is_some_and(|number| !self.fill_order.take(number, slots)) {
             return Err(Error::Overtaken);
         }
@@ -87,6 +91,7 @@ impl Control {
                 return outcome;
             }
             routes.fill(slots);
+            routes.release(&moving);
             self.publish(&mut routes)
         };
         tracing::debug!(
@@ -106,6 +111,17 @@ impl Control {
         } else {
             Err(Error::Workers(APPLY_MAX))
         }
+    }
+
+    /// Waits for the earlier fills of `slots`, or of all slots if pins change.
+    async fn permit_for(&self, slots: &[Slot]) -> Result<FillPermit<'_>, Error> {
+        let own = slots.iter().map(|slot| slot.id).collect();
+        let permit = self.fill_queue.take(own).await.ok_or(Error::Crowded)?;
+        if !self.route_state().changes_pins(slots) {
+            return Ok(permit);
+        }
+        drop(permit);
+        self.permit_for_all().await
     }
 
     /// Waits until no request for `slots` is in flight. A hung backend cannot block this: the

@@ -78,6 +78,11 @@ impl Control {
             let (epoch, addr) = (held.epoch.0, held.master.clone());
             (*group, Master { epoch, addr })
         };
+        let mut slots = self.shared.table.load().wire();
+        // A product without leases stores no layout that would hold these slots.
+        for slot in &mut slots {
+            slot.locked |= routes.fence().lacks_pins();
+        }
         Snapshot {
             product: self.settings().product_name.clone(),
             online: self.is_online(),
@@ -85,7 +90,7 @@ impl Control {
             write_ack: self.shared.product_write_ack.load(Ordering::Relaxed),
             layout: routes.fence().layout().cloned(),
             groups: routes.groups().iter().map(master).collect(),
-            slots: self.shared.table.load().wire(),
+            slots,
         }
     }
 

@@ -24,7 +24,7 @@ pub enum Problem {
     /// Not 0..=1023.
     #[error("use of invalid slot id")]
     SlotId,
-    /// Neither sync nor semi-async.
+    /// Neither sync, semi-async, nor that of a product with pins.
     #[error("use of invalid forwarder method")]
     ForwardMethod,
     /// An address without host or port.
@@ -86,7 +86,7 @@ impl RouteState {
     pub fn check(slots: &[api::Slot]) -> Result<(), Problem> {
         for slot in slots {
             SlotId::new(slot.id).ok_or(Problem::SlotId)?;
-            if slot.forward_method > 1 {
+            if slot.forward_method > api::Slot::FORWARD_PINNED {
                 return Err(Problem::ForwardMethod);
             }
             for address in addresses(slot) {
@@ -103,10 +103,27 @@ impl RouteState {
         Ok(())
     }
 
+    /// Returns true if `slots` pin or unpin a database.
+    pub fn changes_pins(&self, slots: &[api::Slot]) -> bool {
+        let differs = |new: &api::Slot| self.slots[usize::from(new.id)].pinned != new.pinned;
+        slots.iter().any(differs)
+    }
+
+    /// Returns true if the slots come from a dashboard whose product has pins.
+    pub fn is_pinned(&self) -> bool {
+        let is_marked = |slot: &api::Slot| slot.forward_method == api::Slot::FORWARD_PINNED;
+        let mut pinned = self.slots.iter().filter(|slot| !slot.pinned.is_empty());
+        pinned.any(is_marked)
+    }
+
     /// Returns the slots that must drain before `slots` are filled: those with a planned change of
     /// owner, and those that become locked. There is no wait for a master that an election
-    /// replaced.
+    /// replaced. A change of pins drains all slots, because any may have keys of that database.
     pub fn barrier(&self, slots: &[api::Slot]) -> Vec<u16> {
+        if self.changes_pins(slots) {
+            let online = self.slots.iter().filter(|it| !it.backend_addr.is_empty());
+            return online.map(|slot| slot.id).collect();
+        }
         let planned = |new: &&api::Slot| {
             let old = &self.slots[usize::from(new.id)];
             if old.backend_addr.is_empty() {
@@ -351,6 +368,7 @@ impl RouteState {
             let mut stopped = groups_of(slot).into_iter();
             let stopped = stopped.find_map(|group| self.stopped.get(&group));
             let hold = self.holds.get(&slot.id).or(stopped).copied();
+            let hold = hold.or(self.fence.lacks_pins().then_some(Hold::Held));
             let hold = hold.unwrap_or(open);
             routes.push(Route {
                 wire: slot.clone(),

@@ -121,7 +121,7 @@ fn what_cannot_be_routed_is_refused_and_nothing_is_applied() {
     let fixture = Fixture::online(settings(), &[&server]);
     let mut migrating = slot(3, 2, "127.0.0.1:1", 0);
     migrating.migrate_from = server.addr();
-    migrating.forward_method = 2;
+    migrating.forward_method = 3;
     let refused = fixture
         .fill(&[slot(2, 2, "127.0.0.1:1", 0), migrating])
         .unwrap_err();

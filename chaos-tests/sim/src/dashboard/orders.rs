@@ -76,8 +76,8 @@ impl Process {
                     },
                 );
             }
-            // No sentinel is removed.
-            Call::Forget { .. } => return None,
+            // No sentinel is removed, and no database is pinned.
+            Call::Forget { .. } | Call::CheckPins { .. } => return None,
             Call::Quiesce { source, .. } => {
                 limit = ANSWER_MAX;
                 (Kind::Slot, source, ServerCall::Ping)

@@ -34,8 +34,7 @@ pub struct Batch {
 impl Batch {
     /// The writes for `changes`; none when there is nothing to store.
     pub fn new(guard: TermRecord, changes: &[Change]) -> Option<Self> {
-        let stored =
-            |change: &&Change| !matches!(change, Change::Hold { .. } | Change::Lock { .. });
+        let stored = |change: &&Change| change.is_stored();
         let records: Vec<Change> = changes.iter().filter(stored).cloned().collect();
         if records.is_empty() {
             return None;

@@ -161,10 +161,13 @@ impl<'a> Calls<'a> {
             "slots/action/cancel-range/X/320/321",
             "slots/action/disabled/X/0",
             "write-ack/X/file",
+            "db/unpin/X/1",
         ];
         for change in changes {
             self.put(change, "", End::Well).await;
         }
+        // The server that hangs may have keys in the database.
+        self.put("db/pin/X/1", "", End::Refused).await;
         for by in ["slots", "memory"] {
             let path = format!("slots/rebalance/X/0?by={by}");
             let answer = self.timed("PUT", &path, "").await;

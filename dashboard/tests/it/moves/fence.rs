@@ -6,6 +6,8 @@ use codis_bed::relay::{Mode, Relay};
 use codis_core::model::SlotAction;
 use codis_core::slot::SlotId;
 
+use crate::pins;
+
 /// Two groups and a covered proxy; the key `k` is in group 1.
 struct Stage {
     bed: Bed,
@@ -110,6 +112,25 @@ async fn a_proxy_that_misses_a_move_serves_nothing_from_the_old_owner() {
     stage.answers(&["APPEND", "k", "3"], "int(2)").await;
     let value = stage.servers[1].call(&["GET", "k"]).await.unwrap();
     assert_eq!(value, redis::Value::BulkString(b"13".to_vec()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proxy_that_misses_a_pin_writes_nothing_by_the_hash() {
+    let stage = Stage::new("").await;
+    let mut client = pins::connect(&format!("127.0.0.1:{}", stage.ports.1), 3).await;
+    stage.relay.make(Mode::Dark).await;
+    assert_eq!(pins::change(&stage.board, "db/pin/X/3?group=2").await, None);
+    let reply = pins::ask::<()>(&mut client, &["SET", "k", "2"]).await;
+    let reply = reply.unwrap_err().to_string();
+    assert!(reply.contains("slot table of this proxy"), "{reply}");
+    stage.relay.make(Mode::Pass).await;
+    stage.answers(&["SET", "k", "3"], "ok").await;
+    let () = pins::ask(&mut client, &["SET", "k", "4"]).await.unwrap();
+    for (server, expected) in stage.servers.iter().zip([None, Some(4_u8)]) {
+        let mut direct = pins::connect(&server.addr, 3).await;
+        let value: Option<u8> = pins::ask(&mut direct, &["GET", "k"]).await.unwrap();
+        assert_eq!(value, expected);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

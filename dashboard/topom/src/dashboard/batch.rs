@@ -14,7 +14,7 @@ use codis_core::time::Time;
 use super::effect::{Edited, Recorded};
 use super::input::{Audit, Decide, EditError, StoreFailure, View};
 use super::records::{Caller, Ended};
-use crate::{Change, Cluster, Refusal};
+use crate::{Change, Cluster, Refusal, arrivals};
 
 /// A change that is asked for.
 pub struct Asked {
@@ -108,6 +108,14 @@ impl Batch {
         None
     }
 
+    /// Adds the record of arrivals if the decisions change it. No decision may follow.
+    pub fn close(&mut self) {
+        if let Some(change) = arrivals::follow(&self.before.cluster, &self.cluster) {
+            Arc::make_mut(&mut self.cluster).apply(&change);
+            self.changes.push(change);
+        }
+    }
+
     /// It is stored: gives the records to publish, the entry for the audit log, and the
     /// answers.
     pub fn stored(self, now: Time) -> (View, Recorded, Vec<Ended>) {
@@ -183,6 +191,9 @@ fn is_known(cluster: &Cluster, change: &Change) -> bool {
         | Change::PutMaintenance(_)
         | Change::PutTopology(_)
         | Change::PutSlotActions(_)
+        | Change::PutPins(_)
+        | Change::PutArrivals(_)
+        | Change::HoldAll(_)
         | Change::Hold { .. }
         | Change::Lock { .. } => true,
     }

@@ -46,6 +46,8 @@ pub enum Purpose {
     CanMove(u16),
     /// Whether the target of a slot has keys of it.
     Search(u16),
+    /// Whether pins may change.
+    Pins,
     /// A server of a promotion.
     Promotion {
         /// The group.

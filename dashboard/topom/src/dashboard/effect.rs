@@ -91,6 +91,16 @@ pub enum Call {
         /// The server.
         server: String,
     },
+    /// Check that databases are empty on all masters, and that nothing else forbids a change of
+    /// their pins: [`Answer::Done`](super::Answer::Done).
+    CheckPins {
+        /// The databases.
+        databases: Vec<u16>,
+        /// They are pinned afterwards.
+        is_pinning: bool,
+        /// All slots are held, so the proxies need no check.
+        is_held: bool,
+    },
     /// Delete all keys of a slot at a server: [`Answer::Slot`](super::Answer::Slot).
     Sweep {
         /// The slot.

@@ -47,13 +47,22 @@ enum Reply {
     Failed(String),
 }
 
+/// What waits for fences.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Held {
+    /// A migrating slot.
+    Slot(u16),
+    /// All slots, for a change of pins.
+    All,
+}
+
 #[derive(Debug)]
 struct Fence {
     request: FenceRequest,
     began: Time,
     replies: BTreeMap<String, Reply>,
     /// The slots that wait for this fence; empty if slots were reassigned without a migration.
-    slots: BTreeSet<u16>,
+    slots: BTreeSet<Held>,
 }
 
 /// All fences in progress.
@@ -98,7 +107,21 @@ impl Fences {
         let mut has_begun = false;
         for (group, floor) in groups {
             if !view.cluster.master(group).is_empty() {
-                self.fence(cx, group, floor).slots.insert(slot);
+                self.fence(cx, group, floor).slots.insert(Held::Slot(slot));
+                has_begun = true;
+            }
+        }
+        has_begun
+    }
+
+    /// Fences all groups while all slots are held. Returns false if no fence is needed.
+    pub fn begin_all(&mut self, cx: &Context) -> bool {
+        let view = cx.records.view();
+        let mut has_begun = false;
+        for group in view.cluster.groups() {
+            if view.layout.leases && !group.servers.is_empty() {
+                let fence = self.fence(cx, group.id, view.layout.revision);
+                fence.slots.insert(Held::All);
                 has_begun = true;
             }
         }
@@ -130,7 +153,7 @@ impl Fences {
     }
 
     /// Sends the calls that are due. Returns the slots whose fences have finished.
-    pub fn run(&mut self, cx: &mut Context) -> Vec<(u16, Result<(), String>)> {
+    pub fn run(&mut self, cx: &mut Context) -> Vec<(Held, Result<(), String>)> {
         self.fence_reassigned(cx);
         let mut ended = Vec::new();
         let results = self.open.iter().filter_map(|(number, fence)| {
@@ -159,8 +182,8 @@ impl Fences {
         ended
     }
 
-    /// Drops the second fence of a slot after its first one has failed.
-    fn forget(&mut self, slot: u16) {
+    /// Drops the other fences of a slot after one has failed.
+    fn forget(&mut self, slot: Held) {
         self.open
             .retain(|_, fence| !(fence.slots.remove(&slot) && fence.slots.is_empty()));
     }
@@ -265,8 +288,7 @@ impl Fence {
         };
         let reasons: Vec<String> = self.replies.iter().filter_map(reason).collect();
         Some(Err(format!(
-            "no majority of the sentinels confirms the slot fence of group-[{}]: {}; the \
-             migration continues by itself when they do",
+            "no majority of the sentinels confirms the slot fence of group-[{}]: {}",
             self.request.group,
             reasons.join(", ")
         )))

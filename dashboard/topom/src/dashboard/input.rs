@@ -20,6 +20,7 @@ use crate::adopt::Seen;
 use crate::edit::Edit;
 use crate::inquiry::{ServerState, Silent};
 use crate::leader::LockOutcome;
+use crate::pins::PinChange;
 use crate::pulse::{CallResult, Liveness};
 use crate::watchlist::Leasing;
 use crate::{Cluster, Records, Refusal, form, mover};
@@ -196,6 +197,8 @@ pub enum Request {
     },
     /// What sentinels say against the records is to be looked into now: [`Reply::Done`].
     Settle,
+    /// A change of pins: [`Reply::Done`].
+    Pins(Audit, PinChange),
 }
 
 /// Which slots proxies are to hold, and how long that is waited for.
@@ -221,6 +224,7 @@ impl fmt::Debug for Request {
             Self::Start { token, .. } => write!(f, "start {token}"),
             Self::Remove { token, .. } => write!(f, "remove {token}"),
             Self::Settle => f.write_str("settle"),
+            Self::Pins(_, change) => write!(f, "{change:?}"),
         }
     }
 }
@@ -258,12 +262,13 @@ impl View {
         let routes = cluster.slots().iter().map(|it| form::route(&cluster, it));
         let routes: Vec<_> = routes.collect();
         let mut layout = self.layout.clone();
-        if layout.leases != leases || layout.routes != routes {
+        if layout.leases != leases || layout.routes != routes || layout.pins != *cluster.pins() {
             let (term, count) = (layout.revision.term, revision);
             layout = Arc::new(Layout {
                 revision: Revision { term, count },
                 leases,
                 routes,
+                pins: cluster.pins().clone(),
             });
         }
         Self {

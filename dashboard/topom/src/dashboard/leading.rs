@@ -7,10 +7,11 @@ use super::Settings;
 use super::calls::{Calls, Purpose};
 use super::context::Context;
 use super::coverage::Coverage;
-use super::fences::Fences;
+use super::fences::{Fences, Held};
 use super::health::Health;
 use super::input::{Answer, Audit, Push, Reply, Request, Said, Ticket};
 use super::marks::Marks;
+use super::pinning::Pinning;
 use super::promotions::Promotions;
 use super::proxies::{Over, Proxies, Waiter};
 use super::records::{Caller, Ended, Owner};
@@ -34,6 +35,7 @@ pub struct Leading {
     pub promotions: Promotions,
     pub coverage: Coverage,
     fences: Fences,
+    pinning: Pinning,
     health: Health,
     starts: Starts,
     syncs: Syncs,
@@ -68,6 +70,7 @@ impl Leading {
             promotions: Promotions::default(),
             coverage: Coverage::new(!settings.lease.is_zero()),
             fences: Fences::new(settings.lease, layout),
+            pinning: Pinning::default(),
             health: Health::new(settings.proxy_silent_max),
             starts: Starts::default(),
             syncs: Syncs::new(settings.sync_parallel),
@@ -129,9 +132,13 @@ impl Leading {
         for token in self.starts.take_ended() {
             self.health.handle_started(now, &token);
         }
-        for (slot, result) in self.fences.run(cx) {
-            self.slots.handle_fenced(slot, result);
+        for (held, result) in self.fences.run(cx) {
+            match held {
+                Held::Slot(slot) => self.slots.handle_fenced(slot, result),
+                Held::All => self.pinning.handle_fenced(cx, result),
+            }
         }
+        self.pinning.run(cx);
         has_moved |= self.slots.run(cx);
         has_moved |= self.promotions.run(cx);
         has_moved |= self.syncs.run(cx);
@@ -153,6 +160,7 @@ impl Leading {
             self.sentinels.poll_timeout(),
             self.coverage.poll_timeout(),
             self.fences.poll_timeout(),
+            self.pinning.poll_timeout(),
             self.health.poll_timeout(),
             self.slots.poll_timeout(),
             self.promotions.poll_timeout(),
@@ -217,6 +225,7 @@ impl Leading {
                 force,
             } => self.removals.begin(cx, (ticket, audit), token, force),
             Request::Settle => self.sentinels.settle(cx, ticket),
+            Request::Pins(audit, change) => self.pinning.begin(cx, (ticket, audit), change),
         }
     }
 
@@ -248,6 +257,7 @@ impl Leading {
             Purpose::Slot(slot) => self.slots.handle(slot, answer),
             Purpose::CanMove(slot) => self.slots.handle_checked(cx, slot, answer),
             Purpose::Search(slot) => self.slots.handle_searched(cx, slot, answer),
+            Purpose::Pins => self.pinning.handle_checked(cx, answer),
             Purpose::Promotion { group, server } => {
                 self.promotions.handle(now, (group, server), answer);
             }
@@ -273,6 +283,7 @@ impl Leading {
             Caller::Overruling(group) => self.sentinels.handle_overruled(cx, group, outcome),
             Caller::Drift(group) => self.sentinels.handle_drift(cx, group, &outcome),
             Caller::Fence => self.coverage.handle_stored(cx.now, outcome),
+            Caller::Pins => self.pinning.handle_stored(cx, outcome),
             Caller::Nobody(what) => {
                 if let Err(error) = outcome {
                     tracing::warn!(%error, "{what}");
@@ -291,6 +302,7 @@ impl Leading {
                     self.slots.handle_pushed(slot, &over);
                 }
             }
+            Waiter::Pins => self.pinning.handle_pushed(cx, &mut self.fences, &over),
             Waiter::Promotion(group) => self.promotions.handle_pushed(cx.now, group, &over),
             Waiter::Fence { token, stalls } => {
                 let is_held = over.behind.is_empty();

@@ -32,6 +32,7 @@ mod health;
 mod input;
 mod leading;
 mod marks;
+mod pinning;
 mod promotions;
 mod proxies;
 mod records;

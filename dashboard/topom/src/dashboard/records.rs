@@ -50,6 +50,8 @@ pub enum Caller {
     Drift(u32),
     /// The slot fence.
     Fence,
+    /// The change of pins.
+    Pins,
     /// Nobody: it is tried again when it is due.
     Nobody(&'static str),
 }
@@ -205,7 +207,8 @@ impl Owner {
     /// Stores what waits.
     fn commit(&mut self, now: Time, calls: &mut Calls) {
         let mut batch = Batch::over(now, self.view.clone());
-        while batch.len() < self.commit_max
+        // One write is left for the record of arrivals.
+        while batch.len() < self.commit_max.saturating_sub(1).max(1)
             && let Some(waiting) = self.queue.pop_front()
         {
             match waiting {
@@ -219,6 +222,7 @@ impl Owner {
         if batch.is_empty() {
             return;
         }
+        batch.close();
         if batch.changes().iter().any(crate::Change::is_stored) {
             let changes = batch.changes().into();
             calls.call(Purpose::Records, STORE_MAX, Call::Commit(changes));

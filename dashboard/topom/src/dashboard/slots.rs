@@ -241,6 +241,8 @@ impl Slots {
 
     /// The sentinels have fenced a held slot, or have not.
     pub fn handle_fenced(&mut self, slot: u16, result: Result<(), String>) {
+        let result =
+            result.map_err(|why| format!("{why}; the migration continues by itself when they do"));
         self.end(
             slot,
             result.map_or_else(Outcome::Failed, |()| Outcome::Done),

@@ -22,7 +22,7 @@ pub fn create_action(cluster: &Cluster, sid: i64, gid: i64) -> Edit {
 }
 
 /// Queues the first `num` idle slots of group `from`; group 0 selects offline slots. It is not an
-/// error if there are fewer, or none.
+/// error if there are fewer, or none. Slots with pinned databases are taken last.
 pub fn create_some(cluster: &Cluster, from: i64, gid: i64, num: i64) -> Edit {
     let target = target(cluster, gid)?;
     let num = usize::try_from(num).unwrap_or(0);
@@ -31,7 +31,9 @@ pub fn create_some(cluster: &Cluster, from: i64, gid: i64, num: i64) -> Edit {
             && i64::from(slot.group_id) == from
             && slot.group_id != target
     });
-    Ok(queue(cluster, found.take(num).map(|slot| (slot, target))))
+    let mut found: Vec<_> = found.map(|slot| (slot, target)).collect();
+    found.sort_by_key(|(slot, _)| cluster.pinned(slot.id).next().is_some());
+    Ok(queue(cluster, found.into_iter().take(num)))
 }
 
 /// Queues all slots of a range, or none.

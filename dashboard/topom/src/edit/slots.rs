@@ -40,7 +40,7 @@ pub fn assign_doubted_slots(
             actions.forget_flip(slot.id);
             actions.forget_copy(group.id, slot.id);
         } else {
-            idle(held)?;
+            idle(cluster, held)?;
             if held.group_id != group.id && has_copies(cluster, group.id, slot.id) {
                 let (slot, group) = (slot.id, group.id);
                 return Err(Refusal::SlotOutdated { slot, group });
@@ -69,7 +69,7 @@ pub fn offline_slots(cluster: &Cluster, wanted: &[SlotMapping]) -> Edit {
             return Err(Refusal::SlotNotOffline(slot.id));
         }
         without_action(slot)?;
-        idle(held)?;
+        idle(cluster, held)?;
     }
     Ok(wanted.iter().map(|slot| assigned(slot.id, 0)).collect())
 }
@@ -95,9 +95,11 @@ fn without_action(slot: &SlotMapping) -> Result<(), Refusal> {
     }
 }
 
-/// Checks that a stored slot has no queued or running migration.
-fn idle(held: &SlotMapping) -> Result<(), Refusal> {
-    if held.action.state == ActionState::Nothing {
+/// Checks that a stored slot has no queued or running migration, and is not held for pins.
+fn idle(cluster: &Cluster, held: &SlotMapping) -> Result<(), Refusal> {
+    if cluster.is_all_held() {
+        Err(Refusal::PinsChanging)
+    } else if held.action.state == ActionState::Nothing {
         Ok(())
     } else {
         Err(Refusal::SlotBusy(held.id))

@@ -127,8 +127,11 @@ impl Step {
         }
     }
 
-    /// A slot does not set out while a promotion owns one of its groups.
+    /// A migration does not start during a promotion in one of its groups, or while pins change.
     fn quiet(&self, cluster: &Cluster) -> Result<(), Refusal> {
+        if cluster.is_all_held() {
+            return Err(Refusal::PinsChanging);
+        }
         let groups = [self.seen.group_id, self.seen.action.target_id];
         match groups.into_iter().find(|id| cluster.is_promoting(*id)) {
             Some(group) => Err(Refusal::GroupPromoting(group)),

@@ -36,7 +36,7 @@ pub fn by_memory(cluster: &Cluster, maxmemory: &BTreeMap<u32, u64>) -> Result<Pl
                     break;
                 };
                 if let Some(to) = held.get_mut(to) {
-                    to.pinned.push(slot);
+                    to.fixed.push(slot);
                 }
                 plan.insert(slot, *to);
             }
@@ -94,18 +94,18 @@ fn next_move(
 /// The slots that a group holds, ascending.
 #[derive(Default)]
 struct GroupSlots {
-    /// An action brings them; they stay.
-    pinned: Vec<u16>,
+    /// They stay: a migration brings them, or they have pinned databases.
+    fixed: Vec<u16>,
     movable: Vec<u16>,
 }
 
 impl GroupSlots {
     fn size(&self) -> usize {
-        self.pinned.len() + self.movable.len()
+        self.fixed.len() + self.movable.len()
     }
 
     fn slots(&self) -> impl Iterator<Item = u16> {
-        self.pinned.iter().chain(&self.movable).copied()
+        self.fixed.iter().chain(&self.movable).copied()
     }
 }
 
@@ -120,10 +120,10 @@ fn slots_by_group(cluster: &Cluster) -> Result<BTreeMap<u32, GroupSlots>, Refusa
     }
     for slot in cluster.slots() {
         let holder = held.get_mut(&goes_to(slot)).ok_or(Refusal::NotAllOnline)?;
-        if slot.action.state == ActionState::Nothing {
+        if slot.action.state == ActionState::Nothing && cluster.pinned(slot.id).next().is_none() {
             holder.movable.push(slot.id);
         } else {
-            holder.pinned.push(slot.id);
+            holder.fixed.push(slot.id);
         }
     }
     Ok(held)

@@ -101,8 +101,14 @@ impl SlotState {
     }
 
     /// The proxy shows `slot`.
-    pub fn handle_seen(&mut self, wanted: &Arc<Slot>, slot: Slot, poll: Poll) {
+    pub fn handle_seen(&mut self, wanted: &Arc<Slot>, mut slot: Slot, poll: Poll) {
         let Poll { first, epochs } = poll;
+        // An older proxy drops the fields for SCAN, and another fill would not change that.
+        if let Some(sent) = &self.seen
+            && (slot.arrival, slot.group_index) == (0, 0)
+        {
+            (slot.arrival, slot.group_index) = (sent.arrival, sent.group_index);
+        }
         let behind = epochs && is_behind(wanted, &slot);
         if agrees(wanted, &slot) || !is_same_plan(wanted, &slot) || behind {
             self.disputes = 0;
@@ -160,12 +166,13 @@ impl SlotState {
     }
 }
 
-/// Whether both name the same groups and the same lock. That is for the dashboard alone to say; the
-/// masters of groups a proxy may know better, and an original does not show all there is.
-const fn is_same_plan(wanted: &Slot, seen: &Slot) -> bool {
+/// Returns true if both have the same groups, lock and pins. Only the dashboard decides these; a
+/// proxy may have newer masters, and Codis 3.2 omits some fields.
+fn is_same_plan(wanted: &Slot, seen: &Slot) -> bool {
     wanted.backend_addr_group_id == seen.backend_addr_group_id
         && wanted.migrate_from_group_id == seen.migrate_from_group_id
         && wanted.locked == seen.locked
+        && wanted.pinned == seen.pinned
 }
 
 /// Whether it names a master of an epoch that is over. Who keeps epochs cannot know better then.

@@ -2,6 +2,7 @@
 
 mod health;
 mod leading;
+mod pins;
 
 use std::time::Duration;
 
@@ -34,6 +35,10 @@ struct Driver {
 impl Driver {
     /// One that has just begun to lead, with a group and a proxy.
     fn leading() -> Self {
+        Self::leading_with(records())
+    }
+
+    fn leading_with(records: Records) -> Self {
         let settings = Settings {
             product: "demo".to_owned(),
             slots: 4,
@@ -60,7 +65,7 @@ impl Driver {
         driver.handle(Input::Tick);
         driver.handle(Input::Locked(LockOutcome::Taken { until, term }));
         driver.handle(Input::Fenced(true));
-        driver.handle(Input::Loaded(Some(Box::new(records()))));
+        driver.handle(Input::Loaded(Some(Box::new(records))));
         assert!(driver.machine.term().is_some());
         driver
     }

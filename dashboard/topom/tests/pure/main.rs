@@ -7,6 +7,7 @@ mod adoption;
 mod dashboard;
 mod edits;
 mod forms;
+mod pins;
 mod shared_forms;
 
 use codis_core::model::{Group, GroupServer, SlotMapping};

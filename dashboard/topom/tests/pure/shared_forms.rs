@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use codis_core::model::{ActionState, Promoting, SlotAction, SlotMapping};
+use codis_core::slot::SlotId;
 use codis_topom::form::{self, Viewer};
 use codis_topom::forms::Forms;
 use codis_topom::{Change, Cluster};
@@ -20,6 +21,8 @@ enum Event {
     Lock(u32, bool),
     Hold(u16, bool),
     Adopt(u32),
+    Pin(u16),
+    HoldAll(bool),
     Nothing,
 }
 
@@ -35,6 +38,8 @@ fn event() -> impl Strategy<Value = Event> {
         (group.clone(), any::<bool>()).prop_map(|(id, on)| Event::Lock(id, on)),
         (0u16..12, any::<bool>()).prop_map(|(id, on)| Event::Hold(id, on)),
         group.prop_map(Event::Adopt),
+        (1020..1026_u16).prop_map(Event::Pin),
+        any::<bool>().prop_map(Event::HoldAll),
         Just(Event::Nothing),
     ]
 }
@@ -94,6 +99,11 @@ fn change(cluster: &Cluster, event: &Event) -> Option<Change> {
             let epoch = cluster.epoch(*id).0 + 1;
             Change::PutTopology(topology(*id, epoch, cluster.master(*id)))
         }
+        Event::Pin(slot) => {
+            let pins = SlotId::new(*slot).map(|slot| (3, slot));
+            Change::PutPins(pins.into_iter().collect())
+        }
+        Event::HoldAll(held) => Change::HoldAll(*held),
         Event::Nothing => return None,
     })
 }

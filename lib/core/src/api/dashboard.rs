@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ProxyStats, RemoteError};
 use crate::epoch::Epoch;
+use crate::pins::Pins;
 use crate::records::Pause;
 use crate::write_ack::WriteAck;
 use crate::{json, model};
@@ -55,6 +56,9 @@ pub struct Stats {
     /// Extension: when writes are acknowledged.
     #[serde(skip_serializing_if = "is_zero")]
     pub write_ack: WriteAckSection,
+    /// Extension: the slot of each pinned database.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub pins: Pins,
 }
 
 /// The acknowledgement mode of a product, and the in-sync sets.

@@ -42,15 +42,12 @@ pub struct Slot {
     /// The config epoch of `migrate_from`.
     #[serde(skip_serializing_if = "is_zero")]
     pub migrate_from_epoch: Epoch,
-    /// 0 sync, 1 semi-async.
+    /// 0 sync, 1 semi-async, or [`Slot::FORWARD_PINNED`].
     #[serde(skip_serializing_if = "is_zero")]
     pub forward_method: u8,
     /// Read candidates by priority.
     #[serde(skip_serializing_if = "is_zero")]
     pub replica_groups: Vec<Vec<String>>,
-    /// While a copied slot is held: the master that is about to receive it.
-    #[serde(skip_serializing_if = "is_zero")]
-    pub migrate_to: String,
     /// The databases that are pinned to this slot.
     #[serde(skip_serializing_if = "is_zero")]
     pub pinned: Vec<u16>,
@@ -60,6 +57,12 @@ pub struct Slot {
     /// A small number of the owner's group, which never changes; 0 if unknown.
     #[serde(skip_serializing_if = "is_zero")]
     pub group_index: u16,
+}
+
+impl Slot {
+    /// The `forward_method` of all slots of a product with pinned databases, whose slots never
+    /// migrate key by key. A proxy that does not support pins refuses it.
+    pub const FORWARD_PINNED: u8 = 2;
 }
 
 /// `GET /proxy/stats`.
@@ -92,6 +95,9 @@ pub struct ProxyStats {
     /// Extension: the slot fence covers this proxy.
     #[serde(skip_serializing_if = "is_zero")]
     pub fenced: bool,
+    /// Extension: it supports pinned databases.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub pins: bool,
     /// Extension: the number of replicas that the dashboard requires for a write. Proxies that omit
     /// it do not support `proxy_write_ack = "sync"`.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Finding, Overview, Severity, SlotActionSection, SlotRange, Stats};
+use super::{DatabaseStatus, Finding, Overview, Severity, SlotActionSection, SlotRange, Stats};
 use crate::findings::{Code, Info, Poll, votes_needed};
 use crate::model::{ActionState, Group, Proxy};
 use crate::paths::monitored_group;
@@ -38,6 +38,8 @@ pub struct Status {
     pub quorum: usize,
     /// All slots.
     pub slots: Vec<SlotRange>,
+    /// Database 0, the pinned databases, and all others that have keys.
+    pub databases: Vec<DatabaseStatus>,
     /// The settings and the progress of migrations.
     pub migration: SlotActionSection,
 }
@@ -197,6 +199,7 @@ impl Status {
                 .map(|addr| sentinel(addr.as_str()))
                 .collect(),
             slots: SlotRange::of(&stats.slots),
+            databases: DatabaseStatus::all(&stats),
             migration: stats.slot_action.clone(),
             product: model.product_name.clone(),
             dashboard: model.admin_addr.clone(),
@@ -280,14 +283,8 @@ fn group(stats: &Stats, group: &Group) -> GroupStatus {
 
 fn keys(info: Info<'_>) -> u64 {
     let databases = info.0.iter().filter(|(name, _)| name.starts_with("db"));
-    let count = |line: &String| {
-        line.strip_prefix("keys=")?
-            .split(',')
-            .next()?
-            .parse::<u64>()
-            .ok()
-    };
-    databases.filter_map(|(_, line)| count(line)).sum()
+    let counts = databases.filter_map(|(_, line)| super::databases::keys(line));
+    counts.sum()
 }
 
 fn proxy(stats: &Stats, proxy: &Proxy) -> ProxyStatus {

@@ -32,6 +32,24 @@ fn a_group_stays_behind_until_its_outdated_slots_are_closed() {
 }
 
 #[test]
+fn all_groups_stay_behind_until_the_slots_have_the_pins_of_the_layout() {
+    let mut held = slots(&[1, 2]);
+    let mut state = TableState::restored(Some(layout("1.1 leases 1:1 1:2")), &held);
+    state.announce(Some(&layout("1.5 leases 1:1 1:2 7@1")));
+    for (pinned, revision) in [
+        ([vec![], vec![]], "1.1"),
+        ([vec![7], vec![]], "1.1"),
+        ([vec![7], vec![7]], "1.1"),
+        ([vec![], vec![7]], "1.5"),
+    ] {
+        [held[0].pinned, held[1].pinned] = pinned;
+        state.settle(&held);
+        assert_eq!(named(&state), [revision; 2]);
+        assert_eq!(state.lacks_pins(), revision == "1.1");
+    }
+}
+
+#[test]
 fn stored_slots_that_contradict_the_layout_have_no_revision() {
     let state = TableState::restored(Some(layout("2.3 leases 1:2 1:1")), &slots(&[1, 1]));
     assert_eq!(named(&state), ["0.0", "2.3"]);
@@ -70,7 +88,9 @@ fn layouts_survive_their_text_and_damaged_text_never_panics() {
             let (group, source) = (below(3) as u32, below(2) as u32);
             routes.push(Route { group, source });
         }
+        let pin = |db| (db, SlotId::new(below(1024) as u16).unwrap());
         let layout = Layout {
+            pins: (0..seed as u16 % 4).map(pin).collect(),
             revision: Revision {
                 term: Term(below(9)),
                 count: below(u64::MAX),
@@ -81,7 +101,7 @@ fn layouts_survive_their_text_and_damaged_text_never_panics() {
         let mut text = layout.to_string();
         assert_eq!(text.parse(), Ok(layout), "seed {seed}");
         let at = below(text.len() as u64) as usize;
-        text.insert(at, [' ', ':', '.', '9', '-', 'é'][below(6) as usize]);
+        text.insert(at, [' ', ':', '.', '9', '-', '@', 'é'][below(7) as usize]);
         let damaged = text.parse::<Layout>().unwrap_or_default();
         assert!(damaged.routes.len() <= SLOTS, "seed {seed}");
     }

@@ -30,6 +30,22 @@ fn address(routes: &mut RouteState, id: u16) -> String {
 }
 
 #[test]
+fn all_slots_wait_for_the_pins_of_the_layout_and_drain_before_them() {
+    let mut routes = RouteState::new(true);
+    routes.fill(&[slot(0, 1, "a:1", 1), slot(1, 2, "b:1", 1)]);
+    routes.announce(Some(&"1.2 no-leases 1:1 1:2 5@1".parse().unwrap()));
+    assert_eq!(routes.table(0).routes[0].hold, Hold::Held);
+    let pinned = [api::Slot {
+        pinned: vec![5],
+        ..slot(1, 2, "b:1", 1)
+    }];
+    assert_eq!(routes.barrier(&pinned), [0, 1]);
+    routes.fill(&pinned);
+    assert!(!routes.table(0).any_held());
+    assert!(routes.barrier(&pinned).is_empty());
+}
+
+#[test]
 fn a_lower_or_equal_epoch_does_not_move_a_master() {
     let mut routes = RouteState::new(true);
     routes.fill(&[slot(1, 7, "a:1", 5), slot(2, 7, "a:1", 5)]);
@@ -118,7 +134,7 @@ fn what_cannot_be_routed_is_refused_whole() {
     let refused = RouteState::check(std::slice::from_ref(&migrating));
     assert!(matches!(refused, Err(Problem::Address { slot: 1, .. })));
     migrating.migrate_from = "b:1".to_owned();
-    migrating.forward_method = 2;
+    migrating.forward_method = 3;
     let refused = RouteState::check(std::slice::from_ref(&migrating));
     assert_eq!(refused, Err(Problem::ForwardMethod));
     migrating.forward_method = 1;

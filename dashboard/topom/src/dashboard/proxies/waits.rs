@@ -20,6 +20,8 @@ pub enum Waiter {
     Ticket(Ticket),
     /// A slot on its way.
     Slot(u16),
+    /// The change of pins. Each proxy must confirm, unless the slot fence covers it.
+    Pins,
     /// The promotion of a group.
     Promotion(u32),
     /// The fence of a proxy.
@@ -31,6 +33,13 @@ pub enum Waiter {
     },
     /// The start of a proxy.
     Start(u64),
+}
+
+impl Waiter {
+    /// Returns true if the slot fence is raised after the wait.
+    const fn has_fence(&self) -> bool {
+        matches!(self, Self::Slot(_) | Self::Pins)
+    }
 }
 
 /// One wait.
@@ -97,7 +106,7 @@ impl Proxies {
             }
         }
         self.waits.push(Wait {
-            fenced_until: matches!(who, Waiter::Slot(_)).then(|| now + max.min(FENCED_MAX)),
+            fenced_until: who.has_fence().then(|| now + max.min(FENCED_MAX)),
             who,
             only,
             slots,
@@ -127,14 +136,14 @@ impl Proxies {
         let mut over = Vec::new();
         for mut wait in std::mem::take(&mut self.waits) {
             let mut behind = self.behind(now, cluster, &wait);
-            if matches!(wait.who, Waiter::Slot(_)) {
+            if wait.who.has_fence() {
                 wait.fenced_until.take_if(|until| *until <= now);
                 let is_late = wait.fenced_until.is_none();
                 behind.retain(|it| !self.leaves_to_fence(cluster, &it.token, is_late));
             }
-            let is_done = match wait.only {
-                Some(_) => behind.is_empty(),
-                None => !behind.iter().any(|behind| behind.peer.blocks()),
+            let is_done = match wait.only.is_some() || wait.who == Waiter::Pins {
+                true => behind.is_empty(),
+                false => !behind.iter().any(|behind| behind.peer.blocks()),
             };
             if is_done || wait.until <= now {
                 let who = wait.who;
