@@ -8,9 +8,9 @@ use clap::{Args, Subcommand, ValueEnum};
 use codis_coordinator::Named;
 
 pub use objects::{
-    GroupCommand, ImportCommand, ProxyCommand, SentinelCommand, SlotsCommand, Source,
+    DbCommand, GroupCommand, ImportCommand, ProxyCommand, SentinelCommand, SlotsCommand, Source,
 };
-pub use values::{ProxyName, Slots};
+pub use values::{Databases, ProxyName, Slots};
 
 /// A validated command line.
 #[derive(Debug, clap::Parser)]
@@ -151,6 +151,9 @@ pub enum DashboardCommand {
     /// List, assign and migrate slots
     #[command(subcommand, after_help = objects::SLOTS_EXAMPLES)]
     Slots(SlotsCommand),
+    /// List, pin and migrate databases
+    #[command(subcommand, after_help = objects::DB_EXAMPLES)]
+    Db(DbCommand),
     /// List, add and remove proxies
     #[command(subcommand, alias = "proxies", after_help = objects::PROXY_EXAMPLES)]
     Proxy(ProxyCommand),
@@ -291,6 +294,7 @@ impl Command {
                     | Cmd::Slowlog { .. }
                     | Cmd::Group(GroupCommand::List)
                     | Cmd::Slots(SlotsCommand::List)
+                    | Cmd::Db(DbCommand::List)
                     | Cmd::Proxy(ProxyCommand::List)
                     | Cmd::Sentinel(SentinelCommand::List)
             )

@@ -2,6 +2,7 @@
 
 mod actions;
 mod addresses;
+mod databases;
 mod failovers;
 mod groups;
 mod import;
@@ -85,6 +86,7 @@ pub async fn run(
         Cmd::Slowlog { limit } => logs::slow(&connected?, *limit).await,
         Cmd::Group(command) => groups::run(&connected?, command).await,
         Cmd::Slots(command) => slots::run(&connected?, command, as_json).await,
+        Cmd::Db(command) => databases::run(&connected?, command).await,
         Cmd::Proxy(command) => proxies::run(&connected?, command, as_json).await,
         Cmd::Sentinel(command) => sentinels::run(&connected?, command).await,
         Cmd::Import(ImportCommand::Run {

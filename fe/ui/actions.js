@@ -201,15 +201,42 @@ export function moveSlots(status, selected) {
 /** @returns {Action} */
 export function rebalance() {
   /** @param {Values} values @returns {Record<string, string>} */
-  const query = ({ by }) => (by === "slots" ? {} : { by });
+  const query = ({ by, pinned }) => ({ ...(by === "slots" ? {} : { by }), ...(pinned ? { pinned: "1" } : {}) });
   return {
     title: t("Rebalance"),
-    fields: [{ name: "by", label: t("Balance by"), choices: [["slots", t("Slots")], ["memory", t("Memory")], ["keys", t("Keys")]] }],
+    fields: [{ name: "by", label: t("Balance by"), choices: [["slots", t("Slots")], ["memory", t("Memory")], ["keys", t("Keys")]] },
+      { name: "pinned", kind: "checkbox", label: t("Also migrate slots that have pinned databases") }],
     plan: (v) => ({ route: "slots/rebalance", parameters: [0], query: query(v) }),
-    steps: (v) => [step("slots/rebalance", [1], ["slots", "rebalance", v.by !== "slots" && `--by=${v.by}`, "--confirm"], query(v))],
+    steps: (v) => [step("slots/rebalance", [1], ["slots", "rebalance", v.by !== "slots" && `--by=${v.by}`, Boolean(v.pinned) && "--move-pinned", "--confirm"], query(v))],
     effect: () => [t("The slots migrate with their keys, and clients are served meanwhile.")],
   };
 }
+
+/** @param {Status} status @returns {Action} */
+export const pinDatabases = (status) => ({
+  title: t("Pin databases"),
+  fields: [
+    { name: "dbs", label: t("Databases, such as 3 or 1-15") },
+    { name: "gid", label: t("Group"), choices: [["", t("Spread over all groups")],
+      ...status.groups.filter(({ slots }) => slots > 0).map(({ id }) => /** @type {[number, string]} */ ([id, groupName(id)]))] },
+    { name: "slot", label: t("Or one slot for all of them"), optional: true },
+  ],
+  steps({ dbs, gid, slot }) {
+    const list = dbs.replace(/[\s,]+/g, ",");
+    const [name, value] = slot ? ["slot", slot] : ["group", gid];
+    return [step("db/pin", [list], ["db", "pin", list, value !== "" && `--${name}=${value}`], value === "" ? {} : { [name]: value })];
+  },
+  effect: () => [t("All keys of each database are kept in one slot, so every command works there."),
+    t("A pin changes only while its database is empty. Proxies hold all requests for a moment.")],
+});
+
+/** @param {Database} database @returns {Action} */
+export const unpinDatabase = ({ db }) => ({
+  title: t("Unpin"),
+  steps: () => [step("db/unpin", [db], ["db", "unpin", db])],
+  effect: () => [t("Database {db} is sharded over all slots again.", { db }),
+    t("A pin changes only while its database is empty. Proxies hold all requests for a moment.")],
+});
 
 /** @param {[number, number]} range @returns {Action} */
 export const cancelMigration = ([first, last]) => ({

@@ -32,10 +32,13 @@ interface Sentinel extends Health { addr: string; groups: number }
 
 interface SlotRange { begin: number; end: number; group_id: number; state?: string; target_id?: number }
 
+/** A sharded database has no slot. */
+interface Database { db: number; slot: number | null; group: number | null; migrating_to: number | null; keys: number | null }
+
 interface Status {
   product: string; ok: boolean; time: number; dashboard: string; version: string; coordinator: string;
   write_ack: string; findings: Finding[]; groups: Group[]; proxies: ProxyRow[]; sentinels: Sentinel[];
-  quorum: number; slots: SlotRange[];
+  quorum: number; slots: SlotRange[]; databases?: Database[];
   migration: {
     interval: number; disabled: boolean; progress: { status: string };
     copies?: { keys: number; keys_left: number; keys_per_second: number }[];

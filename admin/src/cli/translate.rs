@@ -182,6 +182,7 @@ fn slots(action: &str, options: &Options) -> anyhow::Result<SlotsCommand> {
         },
         "rebalance" => SlotsCommand::Rebalance {
             by: options.optional("by"),
+            move_pinned: false,
             confirm,
             wait,
         },

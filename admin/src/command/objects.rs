@@ -1,8 +1,8 @@
-//! The sub-commands for groups, slots, proxies, sentinels and imports.
+//! The sub-commands for groups, slots, databases, proxies, sentinels and imports.
 
 use clap::{Args, Subcommand};
 
-use super::values::{ProxyName, Slots, seconds};
+use super::values::{Databases, ProxyName, Slots, seconds};
 
 pub const GROUP_EXAMPLES: &str = "Examples:
   codis-admin group list
@@ -15,6 +15,11 @@ pub const SLOTS_EXAMPLES: &str = "Examples:
   codis-admin slots move 0-127 --to 4 --wait
   codis-admin slots move --from 1 --count 64 --to 4
   codis-admin slots rebalance --by memory --confirm --wait";
+pub const DB_EXAMPLES: &str = "Examples:
+  codis-admin db list
+  codis-admin db pin 1-15
+  codis-admin db pin 3 4 --slot 17
+  codis-admin db move 3 --to 2 --wait";
 pub const PROXY_EXAMPLES: &str = "Examples:
   codis-admin proxy list
   codis-admin proxy add 10.0.0.23:11080
@@ -158,6 +163,9 @@ pub enum SlotsCommand {
         /// What to balance [default: slots]
         #[arg(long, value_name = "WHAT", value_parser = ["slots", "memory", "keys"])]
         by: Option<String>,
+        /// Also migrate slots that have pinned databases
+        #[arg(long)]
+        move_pinned: bool,
         /// Migrate the slots
         #[arg(long)]
         confirm: bool,
@@ -199,6 +207,42 @@ pub enum SlotsCommand {
     /// Pauses migrations with any value but 0, and resumes them with 0.
     #[command(skip)]
     SetDisabled(i64),
+}
+
+/// A command for databases.
+#[derive(Debug, Subcommand)]
+pub enum DbCommand {
+    /// List the databases with their slot, group and number of keys
+    List,
+    /// Keep all keys of an empty database in one slot, so that every command works there
+    Pin {
+        /// Databases or ranges, such as 1-15
+        #[arg(required = true, value_name = "DB")]
+        dbs: Vec<Databases>,
+        /// Pin them all to this slot
+        #[arg(long, value_name = "N")]
+        slot: Option<u16>,
+        /// Pin each to a slot of this group [default: spread them over all groups]
+        #[arg(long, value_name = "GROUP", conflicts_with = "slot")]
+        group: Option<u32>,
+    },
+    /// Shard an empty database over all slots again
+    Unpin {
+        /// Databases or ranges, such as 1-15
+        #[arg(required = true, value_name = "DB")]
+        dbs: Vec<Databases>,
+    },
+    /// Migrate the slot of a pinned database, with all its keys, to another group
+    Move {
+        /// The database
+        db: u16,
+        /// The target group
+        #[arg(long, value_name = "GROUP")]
+        to: u32,
+        /// Wait until the slot has migrated
+        #[arg(long)]
+        wait: bool,
+    },
 }
 
 /// A command for proxies.

@@ -39,6 +39,28 @@ impl FromStr for Slots {
     }
 }
 
+/// One database or a range, as it was typed. The dashboard checks the bounds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Databases(String);
+
+impl Databases {
+    /// Returns the text.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl FromStr for Databases {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text.split(',').all(|part| part.parse::<Slots>().is_ok()) {
+            true => Ok(Self(text.to_owned())),
+            false => Err("expected a database (7) or a range (1-15)"),
+        }
+    }
+}
+
 /// How a registered proxy is named.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProxyName {

@@ -12,6 +12,7 @@ use crate::output::Answer;
 /// How far a rebalance goes, and how its plan is printed.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
+    pub move_pinned: bool,
     pub confirm: bool,
     pub wait: bool,
     pub as_json: bool,
@@ -32,6 +33,10 @@ pub async fn run(
         knows_weights(dashboard).await?;
         path.push_str("?by=");
         path.push_str(by);
+    }
+    if options.move_pinned {
+        path.push_str(if by.is_some() { "&" } else { "?" });
+        path.push_str("pinned=1");
     }
     let plan: BTreeMap<u16, u32> =
         with_advice(dashboard.put_path(&path).await).context("cannot rebalance the slots")?;

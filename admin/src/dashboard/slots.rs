@@ -42,10 +42,12 @@ pub async fn run(
         }
         SlotsCommand::Rebalance {
             ref by,
+            move_pinned,
             confirm,
             wait,
         } => {
             let options = rebalance::Options {
+                move_pinned,
                 confirm,
                 wait,
                 as_json,

@@ -57,6 +57,8 @@ export function describe({ what, order, to }) {
     "slots/action/create-some": (v) => t("Migrated {c} slots from group {a} to group {b}", v),
     "slots/action/cancel-range": (v) => t("Cancelled the migration of slots {a} to {b}", v),
     "slots/action/disabled": ({ a }) => (a === "0" ? t("Resumed migration") : t("Paused migration")),
+    "db/pin": (v) => t("Pinned database {a}", v),
+    "db/unpin": (v) => t("Unpinned database {a}", v),
     "proxy/create": (v) => t("Added proxy {a}", v),
     "proxy/online": (v) => t("Brought proxy {a} online", v),
     "proxy/remove": (v) => t("Removed proxy {a}", v),

@@ -1,4 +1,4 @@
-// The map of all slots, their owners, and the progress of a migration.
+// The map of all slots, their owners, the pinned databases, and the progress of a migration.
 
 import * as actions from "../actions.js";
 import { h, svg } from "../dom.js";
@@ -47,6 +47,7 @@ function map({ status, replace }, selected) {
     select(selected ? cursor + KEYS[event.key] : 0, event.shiftKey && selected !== null);
   }
   const slots = bySlot(status.slots);
+  const pinned = new Set((status.databases ?? []).flatMap(({ slot }) => slot ?? []));
   const place = (/** @type {number} */ slot) => [slot % SIDE, Math.floor(slot / SIDE)];
   return svg("svg", { class: "map", viewBox: `0 0 ${SIDE} ${SIDE}`, tabindex: 0, role: "application", "aria-describedby": "selection",
     "aria-label": t("Map of the slots"), onpointerdown: point, onpointermove: point, onkeydown: key },
@@ -57,7 +58,8 @@ function map({ status, replace }, selected) {
       class: [isDim && "dimmed", !range.group_id && "offline"].filter(Boolean).join(" ") }, svg("title", {}, `${slot}: ${owner(range)}`));
   }),
   slots.map(({ target_id: target }, slot) => target !== undefined
-    && svg("circle", { cx: place(slot)[0] + 0.5, cy: place(slot)[1] + 0.5, r: 0.25, fill: colour(target) })));
+    && svg("circle", { cx: place(slot)[0] + 0.5, cy: place(slot)[1] + 0.5, r: 0.25, fill: colour(target) })),
+  [...pinned].map((slot) => svg("rect", { class: "pin", x: place(slot)[0] + 0.2, y: place(slot)[1] + 0.2, width: 0.6, height: 0.6, rx: 0.1 })));
 }
 
 /** @param {View} view */
@@ -77,6 +79,22 @@ function owners({ status, product }) {
     ] };
   });
   return table([t("Group"), numeric(t("Slots")), numeric(t("Share")), t("Ranges")], rows);
+}
+
+/** @param {View} view */
+function databases({ status, product, action }) {
+  if (!status.databases) return null;
+  const rows = status.databases.map((database) => {
+    const { db, slot, group, migrating_to: target, keys } = database;
+    const total = keys === null ? "?" : count(keys);
+    if (slot === null) return { key: db, cells: [db, h("span", { class: "dim" }, t("Sharded")), "", total, ""] };
+    return { key: db, cells: [db, h("a", { class: "mono", href: href(product, "slots", slot) }, slot),
+      owner({ begin: slot, end: slot, group_id: group ?? 0, target_id: target ?? undefined }), total,
+      h("div", { class: "tools" }, target === null && action(actions.moveSlots(status, [slot, slot]), t("Migrate")),
+        !keys && action(actions.unpinDatabase(database)))] };
+  });
+  return section("databases", t("Databases"), action(actions.pinDatabases(status)),
+    table([t("Database"), t("Pinned to slot"), t("Group"), numeric(t("Keys")), ""], rows));
 }
 
 /** The progress of the migration, if there is one. @param {View} view */
@@ -113,5 +131,6 @@ export function slots(view) {
           selected && chosen.some((range) => range.state) && action(actions.cancelMigration(selected)),
           action(actions.moveSlots(status, selected))))),
       owners(view))),
+    databases(view),
   ];
 }
