@@ -168,6 +168,8 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
             } => {
                 let mut options = cluster.options(state)?;
                 options.settings.write_ack = write_ack;
+                options.settings.allows_flush = true;
+                options.settings.pins_databases = true;
                 up::run(&options, &progress).await
             }
             Command::Run {

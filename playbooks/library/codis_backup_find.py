@@ -31,7 +31,9 @@ def needed_files(folder: Path, what: str, is_dated: bool) -> list[str]:
         return ["records.json"]
     if is_dated:
         slots = json.loads((folder / "slots.json").read_text())
-        return ["slots.json", *sorted({f"group-{group}.rdb" for groups in slots for group in groups})]
+        # The records have the pins, which decide the slots of keys.
+        records = ["records.json"] if "records.json" in (folder / "SHA256SUMS").read_text() else []
+        return ["slots.json", *records, *sorted({f"group-{group}.rdb" for groups in slots for group in groups})]
     names = {file.name for file in folder.glob("group-*.rdb")}
     if (folder / "records.json").exists():
         groups = json.loads((folder / "records.json").read_text()).get("group") or []

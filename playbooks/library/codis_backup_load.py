@@ -11,7 +11,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.codis import CodisError, Redis, slot_of
+from ansible.module_utils.codis import CodisError, Redis, pins_in, slot_of
 
 DOCUMENTATION = r"""
 module: codis_backup_load
@@ -26,30 +26,31 @@ options:
 SAVE_SECONDS = 3600
 
 
-def delete_foreign(server: Redis, slots: set[int]) -> int:
+def delete_foreign(server: Redis, slots: set[int], pin: int | None) -> int:
     deleted, cursor = 0, b"0"
     while True:
         cursor, keys = server.call("SCAN", cursor, "COUNT", "1000")
-        if foreign := [key for key in keys if slot_of(key) not in slots]:
+        if foreign := [key for key in keys if (slot_of(key) if pin is None else pin) not in slots]:
             deleted += server.call("DEL", *foreign)
         if cursor == b"0":
             return deleted
 
 
-def clean(server: Redis, slots: set[int] | None) -> int:
+def clean(server: Redis, slots: set[int] | None, pins: dict[int, int]) -> int:
     count = deleted = 0
     for line in server.call("INFO", "keyspace").splitlines():
         if line.startswith(b"db"):
-            server.call("SELECT", line[2:].partition(b":")[0])
+            db = line[2:].partition(b":")[0]
+            server.call("SELECT", db)
             if slots is not None:
-                deleted += delete_foreign(server, slots)
+                deleted += delete_foreign(server, slots, pins.get(int(db)))
             count += server.call("DBSIZE")
     if deleted:
         server.call("SAVE")
     return count
 
 
-def load(file: Path, slots: set[int] | None) -> int:
+def load(file: Path, slots: set[int] | None, pins: dict[int, int]) -> int:
     path, log = file.with_suffix(".sock"), file.with_suffix(".log")
     command = [shutil.which("redis-server") or "valkey-server", "--port", "0", "--unixsocket", str(path)]
     command += ["--dir", str(file.parent), "--dbfilename", file.name, "--logfile", str(log)]
@@ -66,7 +67,7 @@ def load(file: Path, slots: set[int] | None) -> int:
                 reason = " ".join(log.read_text(errors="replace").splitlines()[-3:])
                 raise CodisError(f"{file.name} cannot be loaded: {reason}")
             with closing(Redis(str(path), timeout=SAVE_SECONDS)) as server:
-                return clean(server, slots)
+                return clean(server, slots, pins)
         finally:
             process.kill()
 
@@ -78,9 +79,11 @@ def main() -> None:
     try:
         table = folder / "slots.json"
         owners = json.loads(table.read_text()) if table.exists() else []
+        records = folder / "records.json"
+        pins = pins_in(json.loads(records.read_text())) if records.exists() else {}
         for file in sorted(folder.glob("group-*.rdb")):
             slots = {slot for slot, groups in enumerate(owners) if file.stem in map("group-{}".format, groups)}
-            counts[file.name] = load(file, slots if owners else None)
+            counts[file.name] = load(file, slots if owners else None, pins)
     except (CodisError, OSError) as error:
         module.fail_json(msg=str(error))
     module.exit_json(changed=False, counts=counts)

@@ -3,6 +3,7 @@
 
 import json
 import os
+import time
 
 from ansible.module_utils.basic import AnsibleModule
 
@@ -42,6 +43,10 @@ options:
     description: Assign the slots if no group has any.
     type: bool
     default: true
+  pin:
+    description: Pin the databases 1 to 15 when the slots are assigned.
+    type: bool
+    default: false
   write_ack:
     description: C(proxy_write_ack) of the inventory. It replaces a stored mode. Without it a new product gets C(sync).
     type: str
@@ -62,6 +67,8 @@ acts:
 """
 
 SLOTS = 1024
+PIN = ("db", "pin", "1-15")
+PIN_ATTEMPTS = 10
 
 
 class Product:
@@ -126,6 +133,19 @@ class Product:
                 "--slots-assign", f"--beg={first}", f"--end={last}", f"--gid={gid}", "--confirm"
             )
 
+    def pin_databases(self):
+        """Pins the databases of a new product. A refusal is a warning: the product works without pins."""
+        if self.module.run_command(["codis-admin", "db", "list"])[0] != 0:
+            self.module.warn("These packages are too old for pinned databases. Upgrade, then pin them.")
+            return
+        for _ in range(PIN_ATTEMPTS):
+            status, _, error = (0, "", "") if self.module.check_mode else self.module.run_command(["codis-admin", *PIN])
+            if status == 0:
+                self.acts.append(" ".join(PIN))
+                return
+            time.sleep(1)
+        self.module.warn(f"{error.strip()}. Fix the cause, then run codis-admin {' '.join(PIN)}.")
+
     def add_sentinels(self, addresses):
         known = self.stats["sentinels"]["model"].get("servers") or []
         for address in addresses:
@@ -162,6 +182,7 @@ def main():
             "remove_host": {"type": "str"},
             "has_served": {"type": "bool", "default": False},
             "assign": {"type": "bool", "default": True},
+            "pin": {"type": "bool", "default": False},
             "write_ack": {"type": "str"},
         },
         supports_check_mode=True,
@@ -184,6 +205,8 @@ def main():
     product.set_write_ack(module.params["write_ack"], is_new and any(module.params["sentinels"]))
     if is_new:
         product.assign_slots()
+        if module.params["pin"]:
+            product.pin_databases()
     module.exit_json(changed=bool(product.acts), acts=product.acts)
 
 

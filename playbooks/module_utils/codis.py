@@ -167,6 +167,12 @@ def slot_of(key: bytes) -> int:
     return binascii.crc32(tag if closed else key) % SLOTS
 
 
+def pins_in(records: dict[str, Any]) -> dict[int, int]:
+    """Returns the slot of each pinned database in a dump of the records."""
+    pins = records.get("ha", {}).get("group-pins", {}).get("databases", {})
+    return {int(db): slot for db, slot in pins.items()}
+
+
 def wait_for(module: Any, what: str, find_faults: Callable[[], list[str]]) -> None:
     """Polls until there are no faults, and fails the module after its parameter `seconds`."""
     deadline = time.monotonic() + module.params["seconds"]

@@ -1,7 +1,8 @@
 """Takes a backup, for backup.yml and for the timer. It needs only Python's standard library.
 
 Slot migrations are suspended meanwhile. A suspended migration can leave keys in two groups, so
-`slots.json` lists the groups whose keys count for each slot.
+`slots.json` lists the groups whose keys count for each slot. The pins in `records.json` decide the
+slots of keys in pinned databases.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from .codis import Admin, CodisError, Redis
+from .codis import Admin, CodisError, Redis, pins_in
 
 CHUNK = 1 << 20
 # A server sends a newline each second while it prepares a snapshot.
@@ -151,6 +152,8 @@ def take(admin: Admin, folder: Path, product: str, coordinator: str) -> dict[str
             SUSPENDED.mkdir()
             admin("--slot-action", "--disabled=1")
         sources = save(admin, folder)
+        if pins_in(admin("--config-dump", f"--product={product}", coordinator)) != pins_in(records):
+            raise CodisError("databases were pinned or unpinned during the backup: run it again")
     finally:
         resume(admin)
     files = sorted(folder.iterdir())

@@ -11,7 +11,9 @@ import subprocess
 import sys
 import tempfile
 import tomllib
+import types
 import unittest
+from contextlib import closing
 from pathlib import Path
 from unittest import mock
 
@@ -158,6 +160,30 @@ class Timer(unittest.TestCase):
         self.assertEqual(self.newest(), "1577923200")
         self.settings["folder"] = self.folder / "none"
         self.assertEqual(self.newest(), "0")
+
+
+class Restore(unittest.TestCase):
+    def test_keys_of_a_pinned_database_belong_to_its_slot(self):
+        shared = types.ModuleType("codis")
+        vars(shared).update(runpy.run_path(str(PLAYBOOKS / "module_utils/codis.py")))
+        with mock.patch.dict(sys.modules, {"ansible.module_utils.basic": mock.Mock(), "ansible.module_utils.codis": shared}):
+            module = runpy.run_path(str(PLAYBOOKS / "library/codis_backup_load.py"))
+        folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        socket = folder / "socket"
+        command = ["redis-server", "--port", "0", "--unixsocket", socket, "--dir", folder, "--dbfilename", "group-1.rdb"]
+        with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
+            try:
+                next(line for line in process.stdout if b"ready to accept" in line.lower())
+                with closing(shared.Redis(str(socket))) as server:
+                    for db in "012":
+                        server.call("SELECT", db)
+                        server.call("MSET", "a", "1", "b", "1", "c", "1")
+                    server.call("SAVE")
+            finally:
+                process.kill()
+        pins = shared.pins_in({"ha": {"group-pins": {"databases": {"1": 7, "2": 8}}}})
+        # The key `a` of database 0, all of database 1, and nothing of database 2.
+        self.assertEqual(module["load"](folder / "group-1.rdb", {7, shared.slot_of(b"a")}, pins), 4)
 
 
 class Source(unittest.TestCase):

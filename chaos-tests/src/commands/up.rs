@@ -100,6 +100,7 @@ fn hints(layout: &Layout, masters: &Masters, programs: &Path) -> String {
     }
     lines.push(format!("  export CODIS_DASHBOARD={dashboards}"));
     lines.push(format!("  {admin} status"));
+    lines.push(format!("  {admin} db list"));
     for board in layout.dashboards() {
         lines.push(format!("  curl http://{}/topom/leader", board.addr));
     }

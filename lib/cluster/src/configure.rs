@@ -23,6 +23,8 @@ pub const AGREE_MAX: Duration = Duration::from_secs(60);
 const CHANGE_MAX: Duration = Duration::from_secs(45);
 /// What a change that is asked for again is refused with when the first one was carried out.
 const DONE: &str = "already exist";
+/// The databases that a new product pins.
+const PINNED: &str = "1-15";
 /// How long a sync action may take.
 const SYNC_MAX: Duration = Duration::from_secs(30);
 
@@ -43,6 +45,12 @@ pub async fn run(cluster: &Cluster, progress: &Progress) -> anyhow::Result<()> {
     }
     progress.step("assigning slots");
     assign_slots(control, &stats, layout).await?;
+    let is_new = stats.slots.iter().all(|slot| slot.group_id == 0);
+    if is_new && cluster.planner().settings().pins_databases {
+        progress.step("pinning databases");
+        let done = insist(async || control.pin(PINNED).await).await;
+        done.context("pin databases")?;
+    }
     progress.step("registering sentinels");
     register_sentinels(cluster, &stats).await
 }

@@ -140,6 +140,11 @@ impl Control {
         self.order("slots/action/create-some", &object).await
     }
 
+    /// `db pin`, for a list such as `1,3-5`.
+    pub async fn pin(&self, databases: &str) -> Answer<()> {
+        self.order("db/pin", databases).await
+    }
+
     /// `online-proxy`, by the proxy's admin address.
     pub async fn online_proxy(&self, admin: &Addr) -> Answer<()> {
         self.order("proxy/online", &admin.to_string()).await

@@ -41,6 +41,10 @@ pub struct Settings {
     pub write_ack: WriteAck,
     /// `ha_read_lease` of the proxies.
     pub has_read_lease: bool,
+    /// `proxy_allow_flush` of the proxies.
+    pub allows_flush: bool,
+    /// Whether a new product gets the pinned databases 1 to 15.
+    pub pins_databases: bool,
 }
 
 impl Default for Settings {
@@ -52,6 +56,8 @@ impl Default for Settings {
             has_spare: false,
             write_ack: WriteAck::default(),
             has_read_lease: false,
+            allows_flush: false,
+            pins_databases: false,
         }
     }
 }
@@ -187,6 +193,9 @@ impl Planner {
         }
         if self.settings.has_read_lease {
             spec = spec.set_flag("ha_read_lease", true);
+        }
+        if self.settings.allows_flush {
+            spec = spec.set_flag("proxy_allow_flush", true);
         }
         spec
     }

@@ -14,6 +14,10 @@ codis_groups:
   2: [codis02:6379, codis03:6380]
   3: [codis03:6379, codis01:6380]
 
+# Whether a new product pins the databases 1 to 15, spread over its groups. Every Redis command works
+# in a pinned database, which is limited to one group. An existing product is never changed.
+codis_pin_databases: true
+
 # Passwords; empty: none. Redis servers, clients of the proxies, HTTP ports, sentinels.
 codis_product_auth: ""
 codis_session_auth: ""

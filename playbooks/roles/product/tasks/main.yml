@@ -6,6 +6,7 @@
     sentinels: "{{ codis_sentinel_addresses.split(',') }}"
     remove_host: "{{ product_remove_host | default(omit) }}"
     has_served: "{{ proxies_run | default(false) }}"
+    pin: "{{ codis_pin_databases }}"
     write_ack: "{{ product_write_ack | string if product_write_ack | string else omit }}"
   vars:
     product_write_ack: "{{ codis_dashboard_settings.proxy_write_ack
