@@ -22,7 +22,7 @@ use tokio::task::JoinHandle;
 use crate::control::jodis::{self, Registration};
 use crate::control::metrics::SAMPLE_PERIOD;
 use crate::control::{Control, admin, report};
-use crate::data::net::socket::{self, Bound, Wanted};
+use crate::data::net::socket::{self, Bound, Listener, Wanted};
 use crate::data::shared::Shared;
 use crate::settings::Settings;
 pub use inherit::Inherited;
@@ -59,13 +59,15 @@ pub struct Proxy {
     pub control: Arc<Control>,
     /// Where clients connect.
     pub addr: Bound,
+    /// Where the clients of `proxy_pinned_database` connect.
+    pub pinned_addr: Option<Bound>,
     /// Where the admin API listens.
     pub admin_addr: std::net::SocketAddr,
     pool: Arc<Mutex<WorkerPool>>,
     growing: JoinHandle<()>,
     admin: Admin,
-    /// The file of a Unix socket, to be removed at the end.
-    file: Option<SocketFile>,
+    /// The files of Unix sockets, to be removed at the end.
+    files: Vec<SocketFile>,
 }
 
 /// The admin API, before and while it is served.
@@ -109,19 +111,15 @@ impl Proxy {
         let workers_max = options.workers_max.max(workers);
         let inherited = options.inherited.take().unwrap_or_default();
         let had_clients = !inherited.clients.is_empty();
-        let listeners = match inherited.clients {
-            held if !held.is_empty() => held,
-            _ => socket::bind(Wanted {
-                proto: &settings.proto_type,
-                address: &settings.proxy_addr,
-                mode: settings.unix_mode(),
-                count: workers,
-                may_grow: workers_max > workers,
-            })?,
+        let mut listeners = inherited.clients;
+        let mut listen = |is_pinned| {
+            let counts = (workers, workers_max);
+            listen_for_clients(&settings, &mut listeners, is_pinned, counts)
         };
-        let addr = listeners[0]
-            .bound()
-            .context("address of the client listener")?;
+        let addr = listen(false)?;
+        let has_pinned = !settings.proxy_pinned_addr.is_empty();
+        let pinned_addr = has_pinned.then(|| listen(true).context("proxy_pinned_addr"));
+        let pinned_addr = pinned_addr.transpose()?;
         let listener = match inherited.admin {
             Some(held) => tokio::net::TcpListener::from_std(held)?,
             None => http::bind(&host::to_listen(&settings.admin_addr)).await?,
@@ -132,6 +130,7 @@ impl Proxy {
         let model = identity(&settings, &options, &addr, admin_addr)?;
         tracing::info!(
             proxy = model.proxy_addr,
+            pinned = pinned_addr.as_ref().map(tracing::field::display),
             admin = model.admin_addr,
             workers,
             "starting"
@@ -144,10 +143,12 @@ impl Proxy {
         let control = Control::new(shared.clone(), model, shutdown, options.log, jodis);
         let pool = WorkerPool::start(shared, listeners, workers).await?;
         let pool = Arc::new(Mutex::new(pool));
+        let addrs = pinned_addr.iter().chain([&addr]);
         Ok(Self {
             control,
-            file: SocketFile::of(&addr),
+            files: addrs.filter_map(SocketFile::of).collect(),
             addr,
+            pinned_addr,
             admin_addr,
             growing: tokio::spawn(workers::grow(pool.clone())),
             pool,
@@ -220,14 +221,42 @@ impl Proxy {
                 "drain_timeout expired: closing the remaining sessions"
             );
         }
-        if let Some(file) = self.file.take().filter(|_| !handed_over) {
-            file.remove();
+        if !handed_over {
+            self.files.drain(..).for_each(SocketFile::remove);
         }
         self.admin.end.request("drained");
         if let Some(serving) = self.admin.serving.take() {
             let _ = serving.await;
         }
     }
+}
+
+/// Opens the sockets of `proxy_addr` or `proxy_pinned_addr`, unless `listeners` has inherited them.
+/// Returns their address.
+fn listen_for_clients(
+    settings: &Settings,
+    listeners: &mut Vec<Listener>,
+    is_pinned: bool,
+    (workers, workers_max): (usize, usize),
+) -> anyhow::Result<Bound> {
+    if let Some(inherited) = listeners.iter().find(|it| it.is_pinned == is_pinned) {
+        return inherited.bound().context("address of the client listener");
+    }
+    let mut opened = socket::bind(Wanted {
+        proto: &settings.proto_type,
+        address: if is_pinned {
+            &settings.proxy_pinned_addr
+        } else {
+            &settings.proxy_addr
+        },
+        mode: settings.unix_mode(),
+        count: workers,
+        may_grow: workers_max > workers,
+    })?;
+    let bound = opened[0].bound();
+    opened.iter_mut().for_each(|it| it.is_pinned = is_pinned);
+    listeners.append(&mut opened);
+    bound.context("address of the client listener")
 }
 
 /// Leaves clients in the queue until the proxy is online; but not for ever.

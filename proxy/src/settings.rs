@@ -44,7 +44,11 @@ pub struct Settings {
     pub proto_type: String,
     /// Where clients connect: `host:port`, or a path with `unix` and `unixpacket`.
     pub proxy_addr: String,
-    /// The permissions of that path, in octal; empty leaves them to the umask of the process.
+    /// A second such address, whose database 0 is `proxy_pinned_database`; empty for none.
+    pub proxy_pinned_addr: String,
+    /// The pinned database that clients of `proxy_pinned_addr` use as database 0.
+    pub proxy_pinned_database: u16,
+    /// The permissions of those paths, in octal; empty leaves them to the umask of the process.
     pub proxy_unix_mode: String,
     /// The socket path through which a successor, started with `--takeover`, receives the listening
     /// sockets; empty disables handover.
@@ -223,6 +227,8 @@ static DEFAULTS: LazyLock<Settings> = LazyLock::new(|| Settings {
     admin_hosts: String::new(),
     proto_type: "tcp4".to_owned(),
     proxy_addr: "0.0.0.0:19000".to_owned(),
+    proxy_pinned_addr: String::new(),
+    proxy_pinned_database: 1,
     proxy_unix_mode: String::new(),
     proxy_handover: String::new(),
     drain_delay: seconds(0),

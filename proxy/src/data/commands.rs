@@ -49,6 +49,7 @@ impl Call<'_> {
         match command.handling() {
             Handling::Local(local) => self.local(local, command),
             _ if !self.client.authenticated => Action::answer(reply::NO_AUTH),
+            _ if self.lacks_pin() => self.not_pinned(),
             Handling::Forward => self.forward(command),
             Handling::Unblocked if command::block_option(self).is_none() => self.forward(command),
             Handling::Databases(Databases::Copy) => self.forward(command),
@@ -87,6 +88,24 @@ impl Call<'_> {
             Access::Write => Access::Write,
         };
         Action::Send(access, Destination::Together(command.slots(self)))
+    }
+
+    /// Returns true if the client came through `proxy_pinned_addr`, and would get a sharded
+    /// database as its database 0.
+    #[inline]
+    fn lacks_pin(&self) -> bool {
+        let client = &self.client;
+        client.first_db != 0 && client.db == client.first_db && self.pin().is_none()
+    }
+
+    #[cold]
+    fn not_pinned(&self) -> Action {
+        let db = self.client.first_db;
+        let text = format!(
+            "ERR proxy_pinned_addr serves database {db}, which is not pinned: run codis-admin db \
+             pin {db}"
+        );
+        Action::Reply(reply::error(&text), Outcome::Refused)
     }
 
     fn split(&self, split: command::Split, command: Command) -> Action {

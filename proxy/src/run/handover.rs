@@ -37,8 +37,8 @@ use crate::settings::Settings;
 const STEP_MAX: Duration = Duration::from_secs(10);
 /// Sockets in one message; the kernel takes up to 253.
 const FDS_PER_MESSAGE: usize = 64;
-/// The maximum number of sockets to take over: one for each worker, and the admin API's.
-const FDS_MAX: usize = 2048;
+/// The maximum number of sockets to take over: two for each worker, and the admin API's.
+const FDS_MAX: usize = 4096;
 /// The maximum size of a snapshot.
 const STATE_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// How long the loop that accepts admin calls takes to end.
@@ -98,10 +98,7 @@ fn receive(stream: UnixStream, settings: &Settings) -> anyhow::Result<(Inherited
         fds <= FDS_MAX && bytes <= STATE_BYTES_MAX,
         "too many sockets or too many bytes: {head}"
     );
-    let mut inherited = Inherited::default();
-    for fd in receive_fds(&stream, fds)? {
-        inherited.sort_in(settings, fd)?;
-    }
+    let inherited = Inherited::from_predecessor(settings, receive_fds(&stream, fds)?)?;
     let mut state = vec![0; bytes];
     (&stream).read_exact(&mut state)?;
     let snapshot: Snapshot = json::decode(&state)?;

@@ -3,7 +3,7 @@
 use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
 use std::os::fd::OwnedFd;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, anyhow, ensure};
 use listenfd::ListenFd;
 
 use crate::data::net::socket::{Bound, Listener};
@@ -12,7 +12,7 @@ use crate::settings::Settings;
 /// Listening sockets, by purpose.
 #[derive(Debug, Default)]
 pub struct Inherited {
-    /// For clients; opened here when empty.
+    /// For clients. An address that has none is opened here.
     pub clients: Vec<Listener>,
     /// For the admin API; opened here when `None`.
     pub admin: Option<TcpListener>,
@@ -42,37 +42,58 @@ impl Inherited {
         }
         let mut inherited = Self::default();
         for fd in sockets {
-            inherited.sort_in(settings, fd).context("LISTEN_FDS")?;
+            if let Some(bound) = inherited.sort_in(settings, fd).context("LISTEN_FDS")? {
+                return Err(unexpected(settings, &bound).context("LISTEN_FDS"));
+            }
         }
         Ok(Some(inherited))
     }
 
-    /// Classifies a socket by its address.
-    pub(super) fn sort_in(&mut self, settings: &Settings, fd: OwnedFd) -> anyhow::Result<()> {
-        let listener = Listener::adopt(fd)?;
-        let bound = listener.bound()?;
-        match &bound {
-            Bound::Unix(path) if path.as_os_str() == settings.proxy_addr.as_str() => {
-                self.clients.push(listener);
-                return Ok(());
-            }
-            Bound::Tcp(addr) if is_at(*addr, &settings.proxy_addr) => {
-                self.clients.push(listener);
-                return Ok(());
-            }
-            Bound::Tcp(addr) if is_at(*addr, &settings.admin_addr) => {
-                ensure!(self.admin.is_none(), "two sockets for admin_addr {bound}");
-                self.admin = Some(listener.into());
-                return Ok(());
-            }
-            Bound::Unix(_) | Bound::Tcp(_) => {}
+    /// The sockets of a predecessor. Its pinned listener is closed if the settings no longer have
+    /// that address.
+    pub(super) fn from_predecessor(settings: &Settings, fds: Vec<OwnedFd>) -> anyhow::Result<Self> {
+        let (mut inherited, mut unused) = (Self::default(), None);
+        for fd in fds {
+            unused = inherited.sort_in(settings, fd)?.or(unused);
         }
-        bail!(
-            "a socket listens on {bound}, which is neither proxy_addr {} nor admin_addr {}",
-            settings.proxy_addr,
-            settings.admin_addr
-        )
+        if let Some(bound) = unused {
+            let has_clients = inherited.clients.iter().any(|it| !it.is_pinned);
+            if !has_clients || inherited.admin.is_none() {
+                return Err(unexpected(settings, &bound));
+            }
+            tracing::warn!(%bound, "closing the proxy_pinned_addr of the old proxy");
+        }
+        Ok(inherited)
     }
+
+    /// Classifies a socket by its address. Returns the address if no setting has it.
+    fn sort_in(&mut self, settings: &Settings, fd: OwnedFd) -> anyhow::Result<Option<Bound>> {
+        let mut listener = Listener::adopt(fd)?;
+        let bound = listener.bound()?;
+        let is_for = |wanted: &str| match &bound {
+            Bound::Unix(path) => path.as_os_str() == wanted,
+            Bound::Tcp(addr) => is_at(*addr, wanted),
+        };
+        listener.is_pinned = is_for(&settings.proxy_pinned_addr);
+        if listener.is_pinned || is_for(&settings.proxy_addr) {
+            self.clients.push(listener);
+        } else if matches!(bound, Bound::Tcp(_)) && is_for(&settings.admin_addr) {
+            ensure!(self.admin.is_none(), "two sockets for admin_addr {bound}");
+            self.admin = Some(listener.into());
+        } else {
+            return Ok(Some(bound));
+        }
+        Ok(None)
+    }
+}
+
+fn unexpected(settings: &Settings, bound: &Bound) -> anyhow::Error {
+    anyhow!(
+        "a socket listens on {bound}, which is neither proxy_addr {} nor admin_addr {} nor \
+         proxy_pinned_addr",
+        settings.proxy_addr,
+        settings.admin_addr
+    )
 }
 
 /// Whether a socket that is bound to `addr` is one for `wanted`, as `host:port`.
@@ -113,10 +134,11 @@ mod tests {
             ..Settings::default()
         };
         let other = TcpListener::bind("127.0.0.1:0").unwrap();
-        let mut inherited = Inherited::default();
-        inherited.sort_in(&settings, held.into()).unwrap();
+        let own = vec![held.try_clone().unwrap().into()];
+        let inherited = Inherited::from_predecessor(&settings, own).unwrap();
         assert_eq!(inherited.clients.len(), 1);
-        let error = inherited.sort_in(&settings, other.into()).unwrap_err();
+        let both = vec![held.into(), other.into()];
+        let error = Inherited::from_predecessor(&settings, both).unwrap_err();
         assert!(error.to_string().contains("proxy_addr"), "{error}");
     }
 }

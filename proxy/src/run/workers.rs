@@ -44,20 +44,18 @@ impl WorkerPool {
             listeners: Vec::new(),
             threads: Vec::new(),
         };
-        for listener in &listeners {
-            pool.listeners.push(listener.try_clone()?);
-        }
         let mut shares: Vec<Vec<Listener>> = (0..count).map(|_| Vec::new()).collect();
         // A queue without a worker would keep its clients waiting forever.
-        for (n, listener) in listeners.into_iter().enumerate() {
+        for listener in listeners {
+            let earlier = pool.listeners.iter();
+            let n = earlier
+                .filter(|it| it.is_pinned == listener.is_pinned)
+                .count();
+            pool.listeners.push(listener.try_clone()?);
             shares[n % count].push(listener);
         }
         for share in shares {
-            if share.is_empty() {
-                pool.add().await?;
-            } else {
-                pool.add_with(share).await?;
-            }
+            pool.add_with(share).await?;
         }
         Ok(pool)
     }
@@ -67,18 +65,26 @@ impl WorkerPool {
     /// # Errors
     /// As [`WorkerPool::start`].
     pub(super) async fn add(&mut self) -> anyhow::Result<()> {
-        let Some(pattern) = self.listeners.first() else {
-            return Ok(());
-        };
-        if self.threads.len() >= self.shared.ports.len() {
+        if self.listeners.is_empty() || self.threads.len() >= self.shared.ports.len() {
             return Ok(());
         }
-        let listener = pattern.sibling().context("listen for another worker")?;
-        self.listeners.push(listener.try_clone()?);
-        self.add_with(vec![listener]).await
+        self.add_with(Vec::new()).await
     }
 
-    async fn add_with(&mut self, listeners: Vec<Listener>) -> anyhow::Result<()> {
+    /// Starts a worker with `listeners`, and with a new socket for each address that they lack.
+    async fn add_with(&mut self, mut listeners: Vec<Listener>) -> anyhow::Result<()> {
+        let given = listeners.len();
+        for is_pinned in [false, true] {
+            let is_alike = |it: &Listener| it.is_pinned == is_pinned;
+            if !listeners.iter().any(is_alike)
+                && let Some(pattern) = self.listeners.iter().find(|it| is_alike(it))
+            {
+                listeners.push(pattern.sibling().context("listen for another worker")?);
+            }
+        }
+        for listener in &listeners[given..] {
+            self.listeners.push(listener.try_clone()?);
+        }
         let index = self.threads.len();
         let thread = spawn_worker(self.shared.clone(), index, listeners).await?;
         self.threads.push(thread);

@@ -54,6 +54,7 @@ impl Settings {
         s.read_sizes(d);
         s.read_spans(d);
         s.read_numbers(d);
+        s.read_pinned_listener(d);
         match (s.jodis_name.as_str(), s.jodis_addr.is_empty()) {
             ("", true) => {}
             (_, true) => d.problem("jodis_addr", "required when jodis_name is set"),
@@ -88,6 +89,29 @@ impl Settings {
         }
         doc.finish()?;
         Ok(s)
+    }
+
+    fn read_pinned_listener(&mut self, d: &mut Document) {
+        d.text("proxy_pinned_addr", &mut self.proxy_pinned_addr, |_| Ok(()));
+        d.integer(
+            "proxy_pinned_database",
+            &mut self.proxy_pinned_database,
+            1..,
+        );
+        let addr = &self.proxy_pinned_addr;
+        if addr.is_empty() {
+            return;
+        }
+        // With port 0 each listener gets a port of its own.
+        if [&self.proxy_addr, &self.admin_addr].contains(&addr) && !addr.ends_with(":0") {
+            let text = "expected an address other than proxy_addr and admin_addr";
+            d.problem("proxy_pinned_addr", text);
+        }
+        let databases = self.backend_number_databases;
+        if self.proxy_pinned_database >= databases {
+            let text = format!("expected less than backend_number_databases, which is {databases}");
+            d.problem("proxy_pinned_database", text);
+        }
     }
 
     fn read_texts(&mut self, d: &mut Document) {

@@ -49,7 +49,7 @@ fn ask_once(addr: &str) -> Result<(), String> {
 }
 
 /// Runs `restarts` while clients connect, and shows that none was refused, reset or left alone.
-fn without_a_refused_client(addr: &str, restarts: impl FnOnce(&dyn Fn())) {
+pub fn without_a_refused_client(addr: &str, restarts: impl FnOnce(&dyn Fn())) {
     let (stop, served) = (AtomicBool::new(false), AtomicUsize::new(0));
     let wrong: Vec<String> = std::thread::scope(|scope| {
         let clients: Vec<_> = (0..3)

@@ -40,6 +40,7 @@ mod migrating_failover;
 mod model;
 mod moving;
 mod ordering;
+mod pinned_listener;
 mod process;
 mod protocol;
 mod ready;

@@ -53,12 +53,17 @@ pub(super) fn start(
     clients: &Rc<Clients>,
     stream: Stream,
     peer: Option<SocketAddr>,
+    first_db: u16,
     alive: Alive,
 ) -> io::Result<()> {
     let (local, session) = (&clients.local, clients.new_session(peer));
     let id = local.peers.add(Box::new(Client {
         io: Io::new(clients.router.clone(), session.clone(), stream),
-        state: ClientState::new(&local.settings),
+        state: ClientState {
+            db: first_db,
+            first_db,
+            ..ClientState::new(&local.settings)
+        },
         is_blocked: false,
         share: Share::new(local.shared.clone()),
         clients: clients.clone(),

@@ -1,4 +1,4 @@
-//! Accepts clients. Each worker accepts from a listening socket of its own.
+//! Accepts clients. Each worker has a listening socket of its own for each address.
 
 use std::io;
 use std::net::SocketAddr;
@@ -27,7 +27,13 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Accepts clients until the worker stops accepting. Those that wait in the kernel's queue then
 /// are still taken, unless a successor listens on the same socket.
 pub(crate) async fn accept(clients: Rc<Clients>, listener: Listener) {
-    let period = clients.local.settings.session_keepalive_period.duration();
+    let settings = &clients.local.settings;
+    let period = settings.session_keepalive_period.duration();
+    let first_db = if listener.is_pinned {
+        settings.proxy_pinned_database
+    } else {
+        0
+    };
     let acceptor = match Acceptor::new(listener, period) {
         Ok(acceptor) => acceptor,
         Err(error) => return tracing::error!(%error, "cannot accept clients"),
@@ -48,7 +54,7 @@ pub(crate) async fn accept(clients: Rc<Clients>, listener: Listener) {
         match accepted {
             Ok((accepted, peer)) => {
                 failing = false;
-                greet(&clients, accepted, peer);
+                greet(&clients, accepted, peer, first_db);
             }
             Err(error) => {
                 if !std::mem::replace(&mut failing, true) {
@@ -60,7 +66,7 @@ pub(crate) async fn accept(clients: Rc<Clients>, listener: Listener) {
     }
     if !clients.local.shared.handed_over.load(Ordering::Relaxed) {
         while let Ok((accepted, peer)) = acceptor.accept_now() {
-            greet(&clients, accepted, peer);
+            greet(&clients, accepted, peer, first_db);
         }
     }
 }
@@ -108,7 +114,7 @@ impl Acceptor {
     }
 }
 
-fn greet(clients: &Rc<Clients>, accepted: OwnedFd, peer: Option<SocketAddr>) {
+fn greet(clients: &Rc<Clients>, accepted: OwnedFd, peer: Option<SocketAddr>, first_db: u16) {
     clients.local.tick();
     let settings = &clients.local.settings;
     let counters = clients.local.counters();
@@ -131,7 +137,7 @@ fn greet(clients: &Rc<Clients>, accepted: OwnedFd, peer: Option<SocketAddr>) {
             refuse(clients, stream, refusal);
         }
         None => {
-            if let Err(error) = connection::start(clients, stream, peer, alive_guard) {
+            if let Err(error) = connection::start(clients, stream, peer, first_db, alive_guard) {
                 tracing::warn!(%error, "cannot start a session");
             }
         }

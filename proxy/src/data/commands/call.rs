@@ -84,6 +84,11 @@ impl ClientState {
         }
     }
 
+    /// Returns the selected database under the number that the client uses for it.
+    pub(super) const fn shown_db(&self) -> u16 {
+        if self.db == self.first_db { 0 } else { self.db }
+    }
+
     /// Sets the name. An empty one removes it.
     pub(super) fn set_name(&mut self, name: &[u8]) {
         self.name = (!name.is_empty()).then(|| Rc::from(name));

@@ -138,7 +138,7 @@ impl Call<'_> {
             ("age", connection.age_seconds.to_string()),
             ("idle", "0".to_owned()),
             ("flags", "N".to_owned()),
-            ("db", self.client.db.to_string()),
+            ("db", self.client.shown_db().to_string()),
             ("sub", "0".to_owned()),
             ("psub", "0".to_owned()),
             ("ssub", "0".to_owned()),

@@ -63,39 +63,50 @@ pub struct Wanted<'a> {
 
 /// A listening socket.
 #[derive(Debug)]
-pub struct Listener(Socket);
+pub struct Listener {
+    socket: Socket,
+    /// Whether it listens on `proxy_pinned_addr`.
+    pub(crate) is_pinned: bool,
+}
 
 impl AsFd for Listener {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        self.0.as_fd()
+        self.socket.as_fd()
     }
 }
 
 impl From<Listener> for OwnedFd {
     fn from(listener: Listener) -> Self {
-        listener.0.into()
+        listener.socket.into()
     }
 }
 
 impl From<Listener> for std::net::TcpListener {
     fn from(listener: Listener) -> Self {
-        listener.0.into()
+        listener.socket.into()
     }
 }
 
 impl Listener {
+    const fn new(socket: Socket) -> Self {
+        Self {
+            socket,
+            is_pinned: false,
+        }
+    }
+
     /// A listening socket that somebody else opened.
     ///
     /// # Errors
     /// It does not listen, or is of an unknown family.
     pub fn adopt(fd: OwnedFd) -> io::Result<Self> {
-        let listener = Self(Socket::from(fd));
-        if !listener.0.is_listener()? {
+        let listener = Self::new(Socket::from(fd));
+        if !listener.socket.is_listener()? {
             return Err(io::Error::other("it is not a listening socket"));
         }
         listener.bound()?;
-        listener.0.set_cloexec(true)?;
-        listener.0.set_nonblocking(true)?;
+        listener.socket.set_cloexec(true)?;
+        listener.socket.set_nonblocking(true)?;
         Ok(listener)
     }
 
@@ -104,7 +115,7 @@ impl Listener {
     /// # Errors
     /// It is of an unknown family.
     pub fn bound(&self) -> io::Result<Bound> {
-        let addr = self.0.local_addr()?;
+        let addr = self.socket.local_addr()?;
         if let Some(addr) = addr.as_socket() {
             return Ok(Bound::Tcp(addr));
         }
@@ -118,7 +129,7 @@ impl Listener {
     /// # Errors
     /// The socket cannot be asked.
     pub fn has_packets(&self) -> io::Result<bool> {
-        Ok(self.0.r#type()? == Type::SEQPACKET)
+        Ok(self.socket.r#type()? == Type::SEQPACKET)
     }
 
     /// The same socket, for another worker or another process.
@@ -126,7 +137,10 @@ impl Listener {
     /// # Errors
     /// No more file descriptors.
     pub fn try_clone(&self) -> io::Result<Self> {
-        self.0.try_clone().map(Self)
+        Ok(Self {
+            socket: self.socket.try_clone()?,
+            is_pinned: self.is_pinned,
+        })
     }
 
     /// Another socket on the same address if the kernel lets them share it, else the same one.
@@ -135,20 +149,22 @@ impl Listener {
     /// The address cannot be used any more.
     pub fn sibling(&self) -> io::Result<Self> {
         match self.bound()? {
-            Bound::Tcp(addr) if self.0.reuse_port()? => {
-                tcp(addr, true, self.only_v6()).and_then(|socket| Self::listen(socket, BACKLOG))
+            Bound::Tcp(addr) if self.socket.reuse_port()? => {
+                let mut sibling = Self::listen(tcp(addr, true, self.only_v6())?, BACKLOG)?;
+                sibling.is_pinned = self.is_pinned;
+                Ok(sibling)
             }
             Bound::Tcp(_) | Bound::Unix(_) => self.try_clone(),
         }
     }
 
     fn only_v6(&self) -> bool {
-        self.0.only_v6().unwrap_or(false)
+        self.socket.only_v6().unwrap_or(false)
     }
 
     fn listen(socket: Socket, backlog: i32) -> io::Result<Self> {
         socket.listen(backlog)?;
-        Ok(Self(socket))
+        Ok(Self::new(socket))
     }
 }
 
