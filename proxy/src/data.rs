@@ -7,6 +7,7 @@
 //! | [`worker`] | one thread: the event loop, timers, changes from the control side |
 //! | [`client`] | reads requests from a socket, and carries out the action for each |
 //! | [`commands`] | turns a request and the client's state into an action; no I/O |
+//! | `pubsub` | subscriber connections to the masters; questions to other proxies |
 //! | `jobs` | commands that take several steps, as tasks: transactions, blocking reads, scans |
 //! | [`routing`] | chooses the server; held and migrating slots; split commands |
 //! | [`backend`] | connections to servers, leases, write acknowledgements, retries |
@@ -24,6 +25,7 @@ pub mod client;
 pub mod commands;
 pub(crate) mod jobs;
 pub mod net;
+pub(crate) mod pubsub;
 pub mod reply;
 pub mod request;
 pub mod routing;

@@ -141,6 +141,8 @@ pub struct Settings {
     pub session_max_push_bytes: ByteSize,
     /// The most connections to one server that serve a single client at a time.
     pub backend_max_exclusive: usize,
+    /// The `notify-keyspace-events` of all masters; empty leaves their own setting.
+    pub backend_notify_keyspace_events: String,
     /// How many replicas must have a write before its client gets the reply; 0 disables waiting.
     pub proxy_write_ack: u16,
     /// How long a write waits for those replicas.
@@ -272,6 +274,7 @@ static DEFAULTS: LazyLock<Settings> = LazyLock::new(|| Settings {
     proxy_max_subscribers: 20_000,
     session_max_push_bytes: ByteSize::from_mib(32),
     backend_max_exclusive: 256,
+    backend_notify_keyspace_events: String::new(),
     proxy_write_ack: 0,
     proxy_write_ack_timeout: seconds(1),
     ha_hold: HaHold::Auto,

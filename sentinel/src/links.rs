@@ -147,11 +147,27 @@ impl Links {
     /// Queues a command. When the connection cannot take it, the connection is closed and what the
     /// machine must be told is returned.
     pub fn send(&mut self, link: LinkId, id: CommandId, command: &Command) -> Option<Input> {
-        let channel = command.channel();
+        self.queue(link, command.channel(), |renames| {
+            command::encode(id, command, renames)
+        })
+    }
+
+    /// Like [`Self::send`], for the promotion of a replica whose group has leases.
+    pub fn promote(&mut self, link: LinkId, id: CommandId) -> Option<Input> {
+        self.queue(link, Channel::Command, |renames| {
+            command::promotion(id, renames)
+        })
+    }
+
+    fn queue(
+        &mut self,
+        link: LinkId,
+        channel: Channel,
+        encode: impl FnOnce(&BTreeMap<String, String>) -> Outgoing,
+    ) -> Option<Input> {
         let key = (link, channel);
         let open = self.open.get(&key)?;
-        let outgoing = command::encode(id, command, &open.renames);
-        if open.outbox.try_send(outgoing).is_ok() {
+        if open.outbox.try_send(encode(&open.renames)).is_ok() {
             return None;
         }
         self.open.remove(&key);

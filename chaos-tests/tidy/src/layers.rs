@@ -6,7 +6,7 @@ const DATA: &str = "proxy/src/data/";
 /// Lowest first.
 const LAYERS: &[&str] = &[
     "net", "stats", "reply", "shared", "session", "request", "backend", "routing", "jobs",
-    "commands", "client", "worker",
+    "pubsub", "commands", "client", "worker",
 ];
 /// The modules outside the data path that it may use.
 const BELOW: &[&str] = &["route", "settings"];

@@ -12,6 +12,9 @@ use crate::epoch::Epoch;
 
 /// The channel that carries records on every change.
 pub const CHANNEL: &str = "+topology";
+/// The channel of a server on which its promotion is marked, if its group has leases. Earlier
+/// messages are those of the old master.
+pub const PROMOTED_CHANNEL: &str = "codis:pubsub:promoted";
 
 /// A monitored master as one sentinel knows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use codis_core::api::Slot;
 use codis_core::table::Layout;
@@ -11,6 +12,9 @@ use super::fill_queue::FillPermit;
 use super::{APPLY_MAX, Control, Error};
 use crate::data::shared::Port;
 use crate::route::{Hold, RouteState};
+
+/// How long a fill waits for the subscriptions at a new master.
+const SUBSCRIBE_MAX: Duration = Duration::from_secs(1);
 
 impl Control {
     /// Applies a dashboard's fill. Once started it runs to completion, even if the caller
@@ -100,6 +104,8 @@ impl Control {
             version,
             "slots filled"
         );
+        // Other proxies may publish at a new group as soon as this fill is confirmed.
+        let _ = tokio::time::timeout(SUBSCRIBE_MAX, self.shared.pubsub.connect(None)).await;
         if self
             .wait(
                 |port| port.applied.load(Ordering::Acquire) >= version,

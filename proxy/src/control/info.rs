@@ -35,6 +35,7 @@ impl Control {
         let sections = [
             self.about(),
             self.clients(),
+            self.pubsub(),
             self.requests(),
             self.errors(),
             self.times(),
@@ -69,6 +70,17 @@ impl Control {
                 "total_connections_received",
                 self.metrics.sum(|c| &c.sessions),
             )
+    }
+
+    fn pubsub(&self) -> Section {
+        let totals = self.shared.pubsub.totals();
+        Section::new("Pubsub")
+            .line("pubsub_clients", totals.clients)
+            .line("pubsub_channels", totals.channels)
+            .line("pubsub_patterns", totals.patterns)
+            .line("pubsubshard_channels", totals.shard_channels)
+            .line("total_pubsub_messages", totals.delivered)
+            .line("total_pubsub_gaps", totals.gaps)
     }
 
     fn requests(&self) -> Section {

@@ -15,12 +15,12 @@ use codis_core::lease::{Answer, Claim, Leases, WritePermit};
 use codis_core::paths::{monitor_name, monitored_group};
 use codis_core::table::Revisions;
 use codis_core::time::Time;
-use codis_core::topology::Topology;
+use codis_core::topology::{Replica, Topology};
 use codis_runtime::peer::{Error, Login};
 use codis_runtime::sentinels;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout_at};
+use tokio::time::{sleep, timeout, timeout_at};
 
 use super::{APPLY_MAX, Control};
 use crate::data::shared::Port;
@@ -58,6 +58,8 @@ struct State {
     shown: BTreeMap<u32, Arc<WriteLease>>,
     /// The sentinels that report a group's master as down.
     down: BTreeMap<u32, BTreeSet<String>>,
+    /// The replicas of each group that were up in the last record.
+    replicas: BTreeMap<u32, Vec<String>>,
     /// Groups whose requests are parked for an election.
     stopped: BTreeSet<u32>,
 }
@@ -187,6 +189,21 @@ impl LeaseManager {
             .collect()
     }
 
+    /// Returns the replicas that an election may promote, without members that delay writes.
+    fn candidates(&self, group: u32) -> Vec<String> {
+        let state = self.state();
+        let mut replicas = state.replicas.get(&group).cloned().unwrap_or_default();
+        if let Some(lease) = state.shown.get(&group)
+            && let Some(set) = lease.in_sync()
+        {
+            let members = set.members.iter().enumerate();
+            for (_, late) in members.filter(|(index, _)| lease.late() >> index & 1 == 1) {
+                replicas.retain(|replica| *replica != late.addr.to_string());
+            }
+        }
+        replicas
+    }
+
     fn may_write(&self, group: u32) -> bool {
         self.state().may_write(self.now(), group)
     }
@@ -277,6 +294,11 @@ impl Control {
         {
             let mut state = self.leases.state();
             state.leases.record_vote(group, record.fence_epoch);
+            let is_up = |it: &&Replica| !it.flags.iter().any(|flag| flag == "s_down");
+            let up = record.replicas.iter().filter(is_up);
+            state
+                .replicas
+                .insert(group, up.map(|it| it.addr.to_string()).collect());
             let by = state.down.entry(group).or_default();
             if record.flags.iter().any(|flag| flag == "s_down") {
                 by.insert(record.sentinel.clone());
@@ -299,7 +321,9 @@ impl Control {
         let mut events = self.leases.events.subscribe();
         let began = Instant::now();
         let until = tokio::time::Instant::now() + self.shared.hold.duration();
-        let is_quiet = self.park(group, is_down).await;
+        let candidates = Some((group, self.leases.candidates(group)));
+        let subscribed = timeout(DRAIN_MAX, self.shared.pubsub.connect(candidates));
+        let (is_quiet, _) = tokio::join!(self.park(group, is_down), subscribed);
         loop {
             events.mark_unchanged();
             if let Some(epoch) = self.leases.vote(group).filter(|_| is_quiet) {

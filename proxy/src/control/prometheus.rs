@@ -1,6 +1,7 @@
 //! The proxy's Prometheus metrics. Counters are never reset.
 
 mod failovers;
+mod pubsub;
 mod slots;
 mod stalls;
 mod write_acks;
@@ -41,6 +42,7 @@ impl Collector for ProxyCollector {
         stalls::encode(&self.0, out)?;
         failovers::encode(&self.0, out)?;
         write_acks::encode(&self.0, out)?;
+        pubsub::encode(&self.0, out)?;
         backends(out, metrics)?;
         epochs(out, &self.0)?;
         leases(out, &self.0)

@@ -46,6 +46,11 @@ pub(crate) fn interpret(mut call: Call<'_>) -> (u16, Action) {
 impl Call<'_> {
     #[inline]
     fn run(&mut self, command: Command) -> Action {
+        if self.client.subscriptions.is_some()
+            && let Some(action) = self.subscriber_command(command)
+        {
+            return action;
+        }
         match command.handling() {
             Handling::Local(local) => self.local(local, command),
             _ if !self.client.authenticated => Action::answer(reply::NO_AUTH),

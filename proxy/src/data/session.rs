@@ -11,6 +11,7 @@ mod listening;
 pub mod local;
 pub(crate) mod memory;
 pub mod ring;
+mod subscriptions;
 pub(crate) mod unread;
 
 use std::cell::{Cell, RefCell};
@@ -150,6 +151,7 @@ impl Session {
     pub(crate) fn close(&self) -> bool {
         self.closed.set(true);
         self.hang_up();
+        self.drop_subscriptions();
         self.peer_id.set(None);
         let busy = self.state.borrow_mut().busy.take();
         busy.is_some_and(|busy| busy.part_bytes > 0)

@@ -6,6 +6,7 @@
 pub mod drained;
 pub mod fence;
 pub mod held;
+pub mod pubsub;
 pub mod scripts;
 
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, AtomicUsize, Ordering};
@@ -18,6 +19,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::data::shared::drained::Drained;
 use crate::data::shared::fence::Fence;
+use crate::data::shared::pubsub::PubSub;
 use crate::data::shared::scripts::Scripts;
 use crate::data::stats::counters::Counters;
 use crate::data::stats::metrics::{Info, LinkMetrics, Refusals};
@@ -74,6 +76,8 @@ pub struct Shared {
     pub noted: watch::Sender<u64>,
     /// What clients loaded with `SCRIPT LOAD`.
     pub scripts: Scripts,
+    /// The pub/sub hub and its figures.
+    pub pubsub: PubSub,
     /// Lets through what is logged of browsers.
     pub(super) browsers: Seldom,
     /// Lets through what is logged of keys in several slots.
@@ -157,6 +161,7 @@ impl Shared {
             refusals: Refusals::default(),
             noted: watch::Sender::default(),
             scripts: Scripts::default(),
+            pubsub: PubSub::default(),
             browsers: Seldom::default(),
             crossing: Seldom::default(),
         }
@@ -199,6 +204,9 @@ impl Shared {
     pub fn wake_workers(&self) {
         for port in &self.ports {
             port.wake.notify_one();
+        }
+        if self.pubsub.is_active() {
+            self.pubsub.wake.notify_one();
         }
     }
 }

@@ -17,6 +17,7 @@ use self::sweep::Sweeper;
 use crate::data::client::listen;
 use crate::data::client::registry::Clients;
 use crate::data::net::socket::Listener;
+use crate::data::pubsub::Hub;
 use crate::data::routing::dispatch::Router;
 pub use crate::data::session::local::Local;
 pub use crate::data::shared::{Port, Shared};
@@ -67,6 +68,9 @@ impl Worker {
         let runtime = tokio::runtime::Handle::current();
         let _ = self.local.port.runtime.set(runtime.metrics());
         tokio::task::spawn_local(Sweeper::new(self.clients.clone()).run());
+        if Arc::ptr_eq(&self.local.port, &self.local.shared.ports[0]) {
+            tokio::task::spawn_local(Hub::run(self.router.clone()));
+        }
         let accept = |listener| listen::accept(self.clients.clone(), listener);
         let accepting: Vec<_> = listeners
             .into_iter()
@@ -91,6 +95,7 @@ impl Worker {
             if is_stopping {
                 let _ = tokio::time::timeout(DRAIN_POLL, woken).await;
                 self.clients.close_quiet();
+                self.local.close_subscribers();
             } else {
                 woken.await;
             }

@@ -19,6 +19,12 @@ impl SlotSet {
         }
     }
 
+    /// Returns true if the slot is in the set.
+    pub fn contains(&self, slot: u16) -> bool {
+        let word = self.0.get(usize::from(slot) / BITS);
+        word.is_some_and(|word| word >> (usize::from(slot) % BITS) & 1 == 1)
+    }
+
     /// Whether any slot is in both sets.
     pub fn overlaps(&self, other: &SlotSet) -> bool {
         self.0.iter().zip(&other.0).any(|(a, b)| a & b != 0)

@@ -50,6 +50,8 @@ impl Settings {
         d.text("proxy_unix_mode", &mut s.proxy_unix_mode, octal);
         d.text("sentinel_auth_user", &mut s.sentinel_auth_user, one_word);
         d.text("jodis_twemproxy", &mut s.jodis_twemproxy, node_name);
+        let flags = &mut s.backend_notify_keyspace_events;
+        d.text("backend_notify_keyspace_events", flags, event_flags);
         s.read_texts(d);
         s.read_sizes(d);
         s.read_spans(d);
@@ -307,6 +309,16 @@ fn one_word(text: &str) -> Result<(), String> {
         Err("expected the name of one user, without spaces".to_owned())
     } else {
         Ok(())
+    }
+}
+
+/// The servers decide which letters they know.
+fn event_flags(text: &str) -> Result<(), String> {
+    let is_flag = |flag: char| flag.is_ascii_alphabetic() || flag == '$';
+    if text.is_empty() || (text.chars().all(is_flag) && text.contains(['K', 'E'])) {
+        Ok(())
+    } else {
+        Err("expected flags of notify-keyspace-events that include K or E, such as \"Ex\"".into())
     }
 }
 

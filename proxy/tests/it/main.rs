@@ -43,6 +43,7 @@ mod ordering;
 mod pinned_listener;
 mod process;
 mod protocol;
+mod pubsub;
 mod ready;
 mod replicas;
 mod reporters;

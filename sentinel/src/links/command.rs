@@ -7,6 +7,7 @@ use std::time::Duration;
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
 use codis_core::resp::{Value, encode_command};
+use codis_core::topology::PROMOTED_CHANNEL;
 use codis_sentinel_proto::effect::WRITE_PROBE_KEY;
 use codis_sentinel_proto::hello::CHANNEL;
 use codis_sentinel_proto::ids::{CommandId, SentinelId};
@@ -165,8 +166,26 @@ pub fn encode(id: CommandId, command: &Command, renames: &BTreeMap<String, Strin
             (vec![words], Expect::WriteProbed)
         }
     };
+    outgoing(id, &commands, expect)
+}
+
+/// Encodes a promotion that keeps the server's subscribers, and publishes a marker for them.
+/// Proxies subscribe before the promotion, and use the messages that follow the marker.
+pub fn promotion(id: CommandId, renames: &BTreeMap<String, String>) -> Outgoing {
+    let word = |name: &str| renamed(renames, name);
+    let [role, rewrite, kill_normal, _] = reconfiguration(None, renames);
+    let marker = vec![word("PUBLISH"), PROMOTED_CHANNEL.into(), Vec::new()];
+    let (begin, end) = (vec![word("MULTI")], vec![word("EXEC")]);
+    outgoing(
+        id,
+        &[begin, role, marker, rewrite, kill_normal, end],
+        Expect::Reconfigured,
+    )
+}
+
+fn outgoing(id: CommandId, commands: &[Words], expect: Expect) -> Outgoing {
     let mut bytes = Vec::new();
-    for words in &commands {
+    for words in commands {
         encode_command(&mut bytes, words);
     }
     Outgoing { id, bytes, expect }

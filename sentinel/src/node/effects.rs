@@ -7,7 +7,7 @@ use codis_core::addr::Addr;
 use codis_core::topology::{self, Topology};
 use codis_sentinel_proto::event::{Event, Level, Notification};
 use codis_sentinel_proto::ids::LinkId;
-use codis_sentinel_proto::{Auth, Effect, Input, ReconfigScript};
+use codis_sentinel_proto::{Auth, Command, Effect, Input, ReconfigScript};
 use jiff::Timestamp;
 
 use super::{End, Node};
@@ -48,7 +48,14 @@ impl Node {
             Effect::Resolve { host } => self.resolve(host),
             Effect::Disconnect { link, channel } => self.links.disconnect(link, channel),
             Effect::Send { link, id, command } => {
-                if let Some(lost) = self.links.send(link, id, &command) {
+                let is_marked = matches!(command, Command::Reconfigure { follow: None })
+                    && (self.machine.settings_behind(link)).is_some_and(|it| !it.lease.is_zero());
+                let lost = if is_marked {
+                    self.links.promote(link, id)
+                } else {
+                    self.links.send(link, id, &command)
+                };
+                if let Some(lost) = lost {
                     self.machine.handle_input(self.now(), lost);
                 }
             }

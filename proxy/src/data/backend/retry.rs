@@ -118,6 +118,11 @@ pub fn lacks_script(reply: &[u8]) -> bool {
     .contains(&reply)
 }
 
+/// Returns true if an error reply says that the server lacks or forbids a command.
+pub(crate) fn is_unsupported(reply: &[u8]) -> bool {
+    reply.starts_with(b"-NOPERM") || reply.starts_with(b"-ERR unknown command")
+}
+
 /// Returns true if a reply to `HELLO 3` shows that the server never speaks RESP3, rather than not
 /// now.
 pub fn lacks_resp3(reply: &[u8]) -> bool {

@@ -48,6 +48,8 @@ pub(super) struct Io {
     pub input: Input,
     /// The last request is a job, which later ones wait for.
     pub job: Option<Rc<Changes>>,
+    /// The place in the ring behind the last `PUBLISH` or `SPUBLISH`.
+    pub after_publish: u64,
     /// Which of the parallel connections to a backend the session uses.
     pub lane: u16,
     /// When the client connected, in microseconds of the worker's clock.
@@ -94,6 +96,7 @@ impl Io {
             scanner: RequestScanner::new(Limits::default()),
             input: Input::Open,
             job: None,
+            after_publish: 0,
             readable: true,
             ended: false,
             writable: true,

@@ -15,6 +15,7 @@ use crate::data::jobs::{self, Job};
 use crate::data::reply::{self, Outcome};
 use crate::data::routing::split::Kind;
 use crate::data::shared::Shared;
+use crate::data::shared::pubsub::Tally;
 use crate::route::{BackendId, Table};
 use crate::settings::Settings;
 
@@ -59,6 +60,8 @@ pub(crate) enum Destination {
     AnyMaster,
     /// To every master, with the text of the script if it is a `SCRIPT LOAD`.
     AllMasters(Script, Bytes),
+    /// To the master of a slot, as a message for a channel or a shard channel.
+    Publish { slot: SlotId, is_shard: bool },
     /// This request replaces it, and goes to this server.
     Server(BackendId, Bytes),
 }
@@ -73,6 +76,8 @@ pub(crate) struct ClientState {
     pub authenticated: bool,
     pub name: Option<Rc<[u8]>>,
     pub library: Option<Box<Library>>,
+    /// `None` unless the client has subscribed recently.
+    pub subscriptions: Option<Rc<Tally>>,
 }
 
 impl ClientState {

@@ -4,7 +4,7 @@
 //! that leave no trace) is refused, and so is everything about other connections.
 
 use bytes::Bytes;
-use codis_core::command::{Args, Client};
+use codis_core::command::{Args, Channels, Client};
 use codis_core::resp::Value;
 
 use super::call::Call;
@@ -100,7 +100,14 @@ impl Call<'_> {
                 let kind = self.arg_text(3);
                 return reply::error(&format!("ERR Unknown client type '{kind}'"));
             }
-            is(3, "normal")
+            is(
+                3,
+                if self.is_subscriber() {
+                    "pubsub"
+                } else {
+                    "normal"
+                },
+            )
         } else if self.count() > 3 && is(2, "ID") {
             let ids = (3..self.count()).map(|index| {
                 let text = std::str::from_utf8(self.get(index));
@@ -123,6 +130,7 @@ impl Call<'_> {
         let library = self.client.library.as_deref();
         let connection = self.env.connection();
         let address = connection.local_addr;
+        let flags = if self.is_subscriber() { "P" } else { "N" };
         let pairs = [
             ("id", self.env.client_id().to_string()),
             ("addr", connection.peer),
@@ -137,11 +145,11 @@ impl Call<'_> {
             ),
             ("age", connection.age_seconds.to_string()),
             ("idle", "0".to_owned()),
-            ("flags", "N".to_owned()),
+            ("flags", flags.to_owned()),
             ("db", self.client.shown_db().to_string()),
-            ("sub", "0".to_owned()),
-            ("psub", "0".to_owned()),
-            ("ssub", "0".to_owned()),
+            ("sub", self.subscriptions(Channels::Plain).to_string()),
+            ("psub", self.subscriptions(Channels::Pattern).to_string()),
+            ("ssub", self.subscriptions(Channels::Shard).to_string()),
             ("multi", "-1".to_owned()),
             ("watch", "0".to_owned()),
             ("qbuf", connection.query_bytes.to_string()),

@@ -8,6 +8,7 @@ use std::time::Instant;
 use tokio::sync::Notify;
 
 use super::buffer_pool::BufferPool;
+use super::subscriptions::Subscriptions;
 use crate::data::net::peers::Peers;
 use crate::data::net::ready_set::ReadySet;
 use crate::data::shared::fence::{self, WorkerFence};
@@ -30,6 +31,7 @@ pub struct Local {
     /// Unused buffers.
     pub buffers: BufferPool,
     pub(crate) peers: Peers,
+    pub(super) subscriptions: Subscriptions,
     /// Servers for which a `WAIT` round starts at the end of this loop iteration.
     pub(crate) acks_due: RefCell<Vec<BackendId>>,
     /// Replicas that must have a write before it is confirmed.
@@ -54,6 +56,7 @@ impl Local {
             ready_set: ReadySet::default(),
             buffers: BufferPool::default(),
             peers: Peers::new()?,
+            subscriptions: Subscriptions::default(),
             acks_due: RefCell::default(),
             write_ack: Cell::new(shared.write_ack()),
             is_idle: Cell::new(false),

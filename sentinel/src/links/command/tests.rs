@@ -20,6 +20,20 @@ fn a_reconfiguration_is_six_commands() {
     assert_eq!(out.expect.count(), 6);
 }
 
+#[test]
+fn a_promotion_with_leases_marks_the_stream_and_keeps_subscribers() {
+    let out = promotion(CommandId(1), &BTreeMap::new());
+    let text = String::from_utf8(out.bytes).unwrap();
+    let is_word = |word: &&str| !word.is_empty() && !word.starts_with(['*', '$']);
+    let words: Vec<&str> = text.split("\r\n").filter(is_word).collect();
+    assert_eq!(
+        words.join(" "),
+        "MULTI SLAVEOF NO ONE PUBLISH codis:pubsub:promoted CONFIG REWRITE \
+         CLIENT KILL TYPE normal EXEC"
+    );
+    assert_eq!(out.expect.count(), 6);
+}
+
 fn words_of(command: &Command, renames: &BTreeMap<String, String>) -> (String, Expect) {
     let out = encode(CommandId(1), command, renames);
     let text = String::from_utf8(out.bytes).unwrap();

@@ -1,0 +1,153 @@
+//! What happens on one link: it opens, receives frames, and is lost.
+
+use bytes::Bytes;
+use codis_core::command::Channels;
+use codis_core::topology::PROMOTED_CHANNEL;
+
+use super::{Effect, Link, LinkId, Links, RETRY, Role, State};
+use crate::data::backend::retry;
+use crate::data::shared::pubsub::message::{Frame, Message};
+use crate::data::shared::pubsub::names::{self, Notification};
+use crate::route::Table;
+
+pub(super) const UNANNOUNCED: &str = "the proxy was not subscribed at its promotion";
+const RECONNECTED: &str = "the connection was lost";
+/// The messages of a promoted replica that may wait until the proxy adopts it.
+const KEPT_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+impl Link {
+    /// Returns false for a keyspace notification that a copy or the proxy itself has caused.
+    pub(super) fn passes(&self, table: &Table, message: &Message) -> bool {
+        let notification = Notification::parse(&message.channel, &message.payload);
+        let notification = notification.filter(|_| message.topic.0 != Channels::Shard);
+        notification.is_none_or(|it| {
+            !it.is_temporary() && self.passing.contains(it.slot(&table.pins).get())
+        })
+    }
+
+    fn pong(&mut self, number: u64) {
+        self.ponged = number;
+        self.retry = RETRY.0;
+        while let Some((_, share)) = self.changes.pop_front_if(|it| it.0 <= number) {
+            let words = self.passing.0.iter_mut().zip(share.owned.0);
+            for ((passing, owned), locked) in words.zip(share.locked.0) {
+                *passing = owned | (*passing & locked);
+            }
+        }
+    }
+
+    /// Handles the dashboard's marker: from here on, clients write these slots at this server.
+    fn gain(&mut self, payload: &[u8]) {
+        let text = String::from_utf8_lossy(payload);
+        let slots = text.strip_prefix("gained ").unwrap_or_default().split(',');
+        for slot in slots.filter_map(|slot| slot.parse().ok()) {
+            self.passing.insert(slot);
+        }
+    }
+}
+
+impl Links {
+    /// Handles a new connection.
+    pub fn opened(&mut self, now: u64, id: LinkId, is_master: bool) {
+        let Some(link) = self.all.get_mut(&id) else {
+            return;
+        };
+        if link.role == Role::Master {
+            if !is_master {
+                // It would repeat the messages of another server.
+                return self.lost(now, id);
+            }
+            let gap = link.gap.take();
+            let gap = gap.map(|reason| Effect::Gap(link.address.clone(), reason));
+            self.effects.extend(gap);
+        }
+        (link.state, link.is_silent, link.gap) = (State::Up, false, None);
+        link.passing = link.share.owned;
+        self.effects.push_back(Effect::Subscribe(id));
+        self.ping(now, id);
+    }
+
+    /// Handles the end of a connection, or a failed attempt to open one.
+    pub fn lost(&mut self, now: u64, id: LinkId) {
+        if let Some(mut link) = self.remove(id).filter(|it| it.role != Role::Retiring) {
+            if matches!(link.role, Role::Successor { .. }) {
+                link.role = Role::Master;
+            }
+            if !matches!(link.state, State::Down { .. }) {
+                link.state = State::Down { since: Some(now) };
+            }
+            (link.pinged, link.ponged, link.kept) = (0, 0, None);
+            link.gap = link.gap.or(Some(RECONNECTED));
+            link.changes.clear();
+            let pause = link.retry;
+            link.retry = (pause * 2).min(RETRY.1);
+            self.connect(link, pause);
+        }
+        self.settle(now);
+    }
+
+    /// Handles what a server has sent.
+    pub fn received(&mut self, now: u64, id: LinkId, frames: Vec<Frame>) {
+        for frame in frames {
+            let Some(link) = self.all.get_mut(&id) else {
+                break;
+            };
+            (link.active_at, link.is_silent) = (now, false);
+            let is_intact = match frame {
+                Frame::Pong(number) => {
+                    link.pong(number);
+                    // A retiring link ends here, and a confirmation precedes later messages.
+                    self.settle(now);
+                    true
+                }
+                Frame::Error(error) => {
+                    let ponged = link.ponged;
+                    self.refuse(ponged, error)
+                }
+                Frame::Message(message) => self.take(id, message),
+            };
+            if !is_intact {
+                return self.lost(now, id);
+            }
+        }
+        self.settle(now);
+    }
+
+    /// Assigns an error to the first change after `ponged`. Returns false if the link is broken.
+    fn refuse(&mut self, ponged: u64, error: Bytes) -> bool {
+        if !retry::is_unsupported(&error) {
+            return false;
+        }
+        if let Some((_, refusal)) = self.changes.iter_mut().find(|it| it.0 > ponged) {
+            refusal.get_or_insert(error);
+        }
+        true
+    }
+
+    /// Delivers, keeps or drops a message. Returns false if the link must not be read further.
+    fn take(&mut self, id: LinkId, message: Message) -> bool {
+        let Some(link) = self.all.get_mut(&id) else {
+            return true;
+        };
+        let (kind, channel) = (message.topic.0, &message.channel);
+        let is_current = matches!(link.role, Role::Master | Role::Retiring);
+        if kind == Channels::Pattern && names::is_hidden(channel) {
+            return true;
+        }
+        if kind == Channels::Plain && channel == PROMOTED_CHANNEL {
+            // At an old master, the marker arrives by replication, and duplicates follow it.
+            link.kept = Some((Vec::new(), 0));
+            return !is_current;
+        }
+        if kind == Channels::Plain && channel == names::SLOTS {
+            link.gain(&message.payload);
+        } else if is_current && link.passes(&self.table, &message) {
+            self.effects.push_back(Effect::Deliver(message));
+        } else if let Some((kept, bytes)) = &mut link.kept {
+            *bytes += message.frame.len() + size_of::<Message>();
+            kept.push(message);
+            return *bytes <= KEPT_BYTES_MAX;
+        }
+        true
+    }
+}

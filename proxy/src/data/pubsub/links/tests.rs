@@ -1,0 +1,229 @@
+//! The links, driven by hand.
+
+use codis_core::api::Slot;
+use codis_core::epoch::Epoch;
+use codis_core::slot::SlotId;
+use codis_core::topology::PROMOTED_CHANNEL;
+
+use super::*;
+use crate::data::shared::pubsub::message::Frame;
+use crate::data::shared::pubsub::names;
+use crate::route::RouteState;
+
+const HOLD: u64 = 3_000_000;
+const EVENT: &str = "__keyevent@0__:set";
+
+/// Logs what clients would notice.
+struct World {
+    links: Links,
+    routes: RouteState,
+    now: u64,
+    log: Vec<String>,
+}
+
+fn slot(id: u16, group: u32, master: &str, epoch: u64) -> Slot {
+    Slot {
+        id,
+        backend_addr: master.to_owned(),
+        backend_addr_group_id: group,
+        backend_addr_epoch: Epoch(epoch),
+        ..Slot::default()
+    }
+}
+
+impl World {
+    /// Server `a` has slot 0 and the slot of the key `k`.
+    fn new() -> Self {
+        let mut world = Self {
+            links: Links::new(),
+            routes: RouteState::new(false),
+            now: 0,
+            log: Vec::new(),
+        };
+        world.fill(slot(0, 1, "a", 1));
+        world.fill(slot(SlotId::of_key(b"k").get(), 1, "a", 1));
+        world.open("a", true);
+        world
+    }
+
+    /// A replica `b` is subscribed at too.
+    fn with_candidate() -> Self {
+        let mut world = Self::new();
+        world.links.add_candidates(0, 1, &["b".to_owned()]);
+        world.open("b", false);
+        world
+    }
+
+    fn fill(&mut self, slot: Slot) {
+        self.routes.fill(&[slot]);
+        self.links
+            .set_table(self.now, Arc::new(self.routes.table(0)));
+    }
+
+    fn id(&self, address: &str) -> LinkId {
+        let found = self.links.all.iter().find(|it| &*it.1.address == address);
+        *found.unwrap().0
+    }
+
+    fn open(&mut self, address: &str, is_master: bool) {
+        self.links.opened(self.now, self.id(address), is_master);
+        self.pong(address);
+    }
+
+    fn receive(&mut self, address: &str, frame: Frame) {
+        self.links.received(self.now, self.id(address), vec![frame]);
+    }
+
+    fn pong(&mut self, address: &str) {
+        self.receive(
+            address,
+            Frame::Pong(self.links.all[&self.id(address)].pinged),
+        );
+    }
+
+    fn publish(&mut self, address: &str, channel: &str, payload: &str) {
+        let frame = crate::data::request::raw::encode(&["message", channel, payload]);
+        self.receive(address, Frame::parse(frame).unwrap());
+    }
+
+    fn pass(&mut self, micros: u64) {
+        self.now += micros;
+        assert!(
+            self.links
+                .poll_timeout(HOLD)
+                .is_some_and(|at| at <= self.now)
+        );
+        self.links.handle_timeout(self.now, HOLD);
+        assert!(self.links.poll_timeout(HOLD).is_none_or(|at| at > self.now));
+    }
+
+    fn seen(&mut self) -> String {
+        while let Some(effect) = self.links.poll_effect() {
+            self.log.push(match effect {
+                Effect::Deliver(it) => String::from_utf8_lossy(&it.payload).into_owned(),
+                Effect::Gap(..) => "gap".to_owned(),
+                Effect::Done(_, None) => "done".to_owned(),
+                Effect::Done(_, Some(_)) => "refused".to_owned(),
+                _ => continue,
+            });
+        }
+        std::mem::take(&mut self.log).join(" ")
+    }
+}
+
+#[test]
+fn a_change_waits_for_all_masters_that_respond() {
+    let mut world = World::new();
+    world.fill(slot(1, 2, "b", 1));
+    world.links.change(0, &Bytes::new());
+    world.pong("a");
+    assert_eq!(world.seen(), "");
+    world.open("b", true);
+    assert_eq!(world.seen(), "done");
+    world.links.change(0, &Bytes::new());
+    world.receive("a", Frame::Error("-NOPERM no\r\n".into()));
+    world.pong("a");
+    assert_eq!(world.seen(), "");
+    world.pass(SILENCE_MAX);
+    assert_eq!(world.seen(), "refused");
+}
+
+#[test]
+fn a_switchover_delivers_each_message_once_and_in_order() {
+    let mut world = World::with_candidate();
+    world.publish("a", "c", "1");
+    world.publish("b", "c", "1");
+    world.publish("b", "c", "2");
+    world.publish("b", PROMOTED_CHANNEL, "");
+    world.publish("b", "c", "3");
+    world.fill(slot(0, 1, "b", 2));
+    world.publish("b", "c", "4");
+    world.publish("a", "c", "2");
+    assert_eq!(world.seen(), "1 2");
+    world.pong("a");
+    world.publish("b", "c", "5");
+    assert_eq!(world.seen(), "3 4 5");
+    assert_eq!(world.links.all.len(), 1);
+}
+
+#[test]
+fn an_old_master_is_not_read_beyond_the_replicated_marker() {
+    let mut world = World::with_candidate();
+    let marker = crate::data::request::raw::encode(&["message", PROMOTED_CHANNEL, ""]);
+    let copy = crate::data::request::raw::encode(&["message", "c", "1"]);
+    for server in ["b", "a"] {
+        let frames = [&marker, &copy].map(|it| Frame::parse(it.clone()).unwrap());
+        world.links.received(0, world.id(server), frames.into());
+    }
+    world.links.opened(0, world.id("a"), false);
+    world.fill(slot(0, 1, "b", 2));
+    assert_eq!(world.seen(), "1");
+}
+
+#[test]
+fn a_frozen_master_delays_its_successor_briefly() {
+    let mut world = World::with_candidate();
+    world.publish("b", PROMOTED_CHANNEL, "");
+    world.fill(slot(0, 1, "b", 2));
+    world.publish("b", "c", "1");
+    assert_eq!(world.seen(), "");
+    world.pass(SWITCH_MAX);
+    assert_eq!(world.seen(), "1");
+}
+
+#[test]
+fn a_promotion_without_its_marker_is_a_gap() {
+    let mut world = World::with_candidate();
+    world.fill(slot(0, 1, "b", 2));
+    world.pong("a");
+    world.pass(SWITCH_MAX);
+    assert_eq!(world.seen(), "gap");
+    world.fill(slot(0, 1, "c", 3));
+    world.open("c", true);
+    assert_eq!(world.seen(), "gap");
+}
+
+#[test]
+fn a_lost_link_is_a_gap_after_the_hold_and_when_it_returns() {
+    let mut world = World::new();
+    world.links.lost(0, world.id("a"));
+    world.links.change(0, &Bytes::new());
+    assert_eq!(world.seen(), "done");
+    world.pass(HOLD);
+    world.links.lost(HOLD, world.id("a"));
+    assert_eq!(world.links.poll_timeout(HOLD), None);
+    assert_eq!(world.seen(), "gap");
+    world.open("a", true);
+    assert_eq!(world.seen(), "gap");
+}
+
+#[test]
+fn notifications_follow_the_owner_at_positions_of_the_streams() {
+    let (mut world, id) = (World::new(), SlotId::of_key(b"k").get());
+    let passing = |world: &mut World| {
+        ["a", "b"].map(|server| {
+            world.publish(server, EVENT, "k");
+            world.seen() == "k"
+        })
+    };
+    let held = Slot {
+        locked: true,
+        migrate_from: "a".to_owned(),
+        migrate_from_group_id: 1,
+        ..slot(id, 2, "b", 1)
+    };
+    world.fill(slot(1, 2, "b", 1));
+    world.open("b", true);
+    for (owner, expected) in [(slot(id, 1, "a", 1), "a"), (slot(id, 2, "b", 1), "b")] {
+        world.fill(held.clone());
+        ["a", "b"].into_iter().for_each(|it| world.pong(it));
+        assert_eq!(passing(&mut world), [true, false]);
+        world.publish("b", names::SLOTS, &format!("gained 7,{id}"));
+        world.fill(owner);
+        assert_eq!(passing(&mut world), [true, true]);
+        ["a", "b"].into_iter().for_each(|it| world.pong(it));
+        assert_eq!(passing(&mut world), ["a", "b"].map(|it| it == expected));
+    }
+    world.publish("b", EVENT, "codis:tmp:{k}");
+    assert_eq!(world.seen(), "");
+}

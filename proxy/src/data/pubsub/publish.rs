@@ -1,0 +1,67 @@
+//! `PUBLISH` and `SPUBLISH`: a request for one slot, whose reply counts clients instead of proxies.
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+use codis_core::command::Access;
+use codis_core::slot::SlotId;
+
+use crate::data::reply::{self, Outcome, Reply};
+use crate::data::request::{Caller, Composite, Request};
+use crate::data::routing::dispatch::{Router, Target};
+use crate::data::session::Session;
+
+/// Such a request in progress.
+#[derive(Debug)]
+pub(crate) struct Publish {
+    pub router: Rc<Router>,
+    pub caller: Caller,
+    pub slot: SlotId,
+    pub is_shard: bool,
+    pub channel: Bytes,
+}
+
+impl Composite for Publish {
+    fn session(&self) -> &Rc<Session> {
+        &self.caller.session
+    }
+
+    fn on_reply(
+        &self,
+        _: u32,
+        request: &Request,
+        backend: &str,
+        reply: Reply<'_>,
+        outcome: Outcome,
+    ) {
+        let digits = reply.bytes().strip_prefix(b":");
+        let digits = digits.and_then(|digits| std::str::from_utf8(digits).ok());
+        let reply = match digits.and_then(|digits| digits.trim_end().parse().ok()) {
+            Some(counted) => {
+                let pubsub = &self.router.local.shared.pubsub;
+                let receivers = pubsub.receivers(self.is_shard, &self.channel, counted);
+                Reply::Shared(reply::integer(receivers))
+            }
+            None => reply,
+        };
+        self.caller.complete(request, backend, reply, outcome);
+    }
+
+    fn dispatch(self: Rc<Self>, _: u32, request: Request) {
+        let router = &self.router;
+        let target = match router.target(self.slot, Access::Write, request.db, request.lane) {
+            // A channel is not a key that has to be migrated first.
+            Target::Migrate(slot) => {
+                let master = router.backends.table.borrow().route(slot).master;
+                master.map_or(Target::Offline, Target::To)
+            }
+            target => target,
+        };
+        router.send(request, target);
+    }
+
+    /// Subscribers receive the message from the master, so its replicas need not confirm it.
+    fn acknowledges(&self) -> bool {
+        false
+    }
+}

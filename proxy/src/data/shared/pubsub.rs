@@ -1,0 +1,314 @@
+//! The handle through which workers and the control side reach the pub/sub hub.
+//!
+//! The hub runs on the first worker. Orders wait here for it. Their number is bounded by their
+//! senders: a client or a fill waits for its order before it sends another, and questions have a
+//! limit of their own.
+
+pub(crate) mod message;
+pub(crate) mod names;
+
+use std::cell::Cell;
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use codis_core::command::Channels;
+use codis_core::glob;
+use tokio::sync::{Notify, mpsc, oneshot};
+
+use self::message::Message;
+use self::names::Topic;
+
+/// The memory that the names of all subscriptions of a proxy may take.
+pub(crate) const TOPICS_BYTES_MAX: usize = 256 * 1024 * 1024;
+/// What a subscription takes beside its name.
+const TOPIC_OVERHEAD_BYTES: usize = 128;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub struct PubSub {
+    orders: Mutex<Orders>,
+    pub(crate) wake: Notify,
+    /// The hub keeps links to the masters.
+    is_active: AtomicBool,
+    counts: Mutex<Counts>,
+    /// Clients that have a subscription, or wait for their first.
+    pub(crate) clients: AtomicUsize,
+    topic_bytes: AtomicUsize,
+    /// Messages that were queued for clients.
+    pub(crate) delivered: AtomicU64,
+    /// How often subscribers were closed because messages may be missing.
+    pub(crate) gaps: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct Orders {
+    queue: Vec<Order>,
+    is_closed: bool,
+}
+
+/// Something for the hub to do.
+#[derive(Debug)]
+pub(crate) enum Order {
+    /// One more client for each of `add`, and one less for each of `remove`. The receipt is sent
+    /// when the masters have the change.
+    Change {
+        add: Vec<Topic>,
+        remove: Vec<Topic>,
+        receipt: Option<Receipt>,
+    },
+    /// Subscribes at the masters of the current table, and at these replicas of a group.
+    Connect {
+        candidates: Option<(u32, Vec<String>)>,
+        done: oneshot::Sender<()>,
+    },
+    /// Asks the other proxies.
+    Ask {
+        question: Question,
+        answers: oneshot::Sender<Result<Answers, Bytes>>,
+    },
+}
+
+/// Where the outcome of a change goes: through the worker's inbox, behind all earlier messages.
+#[derive(Debug)]
+pub(crate) struct Receipt {
+    pub inbox: mpsc::Sender<Delivery>,
+    pub done: oneshot::Sender<Confirmation>,
+}
+
+/// The outcome of a change.
+#[derive(Debug)]
+pub(crate) struct Confirmation {
+    /// A server's error reply.
+    pub refusal: Option<Bytes>,
+    /// [`Totals::gaps`] at that moment.
+    pub gaps: u64,
+}
+
+/// What the hub sends to a worker.
+#[derive(Debug)]
+pub(crate) enum Delivery {
+    Messages(Arc<[Message]>),
+    Done(oneshot::Sender<Confirmation>, Confirmation),
+    /// Messages may be missing. The number is [`Totals::gaps`].
+    Gap(u64),
+}
+
+/// What one proxy asks the others.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Question {
+    /// The number of subscribers of each channel, or of each shard channel.
+    Subscribers { is_shard: bool, names: Vec<Bytes> },
+    /// The text of the script with this hash.
+    Script(Bytes),
+    /// An order to forget all scripts.
+    FlushScripts,
+}
+
+/// What the other proxies have answered.
+#[derive(Debug, Default)]
+pub(crate) struct Answers {
+    pub received: Vec<Vec<Bytes>>,
+    /// The number of proxies that have not answered in time.
+    pub missing: usize,
+}
+
+/// The figures of pub/sub in one proxy.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Totals {
+    /// Clients with a subscription.
+    pub clients: usize,
+    /// Channels with a subscriber.
+    pub channels: usize,
+    /// Patterns with a subscriber.
+    pub patterns: usize,
+    /// Shard channels with a subscriber.
+    pub shard_channels: usize,
+    /// Messages that were queued for clients.
+    pub delivered: u64,
+    /// How often subscribers were closed because messages may be missing.
+    pub gaps: u64,
+}
+
+/// The number of clients of each topic, by kind. A topic stays, with 0, until the masters have
+/// confirmed its removal.
+#[derive(Debug, Default)]
+pub(crate) struct Counts(pub [HashMap<Bytes, usize>; 3]);
+
+impl Counts {
+    pub fn of(&self, kind: Channels, name: &[u8]) -> Option<usize> {
+        self.0[kind as usize].get(name).copied()
+    }
+
+    /// Replaces this proxy's share in a server's count by the number of its clients.
+    fn receivers(&self, is_shard: bool, channel: &[u8], counted: u64) -> u64 {
+        let kind = if is_shard {
+            Channels::Shard
+        } else {
+            Channels::Plain
+        };
+        let patterns = self.0[Channels::Pattern as usize]
+            .iter()
+            .filter(|_| !is_shard);
+        let patterns = patterns.filter(|(pattern, _)| glob::matches(pattern, channel));
+        let own = patterns.map(|(_, n)| *n).chain(self.of(kind, channel));
+        let (topics, clients) = own.fold((0, 0), |sum, n| (sum.0 + 1, sum.1 + n as u64));
+        counted.saturating_sub(topics) + clients
+    }
+}
+
+/// The number of subscriptions of one client, by kind.
+#[derive(Debug, Default)]
+pub(crate) struct Tally([Cell<usize>; 3]);
+
+impl Tally {
+    pub fn of(&self, kind: Channels) -> usize {
+        self.0[kind as usize].get()
+    }
+
+    /// Returns the count in a confirmation: channels and patterns are counted together.
+    pub fn confirmed(&self, kind: Channels) -> usize {
+        match kind {
+            Channels::Shard => self.of(kind),
+            Channels::Plain | Channels::Pattern => {
+                self.of(Channels::Plain) + self.of(Channels::Pattern)
+            }
+        }
+    }
+
+    pub fn add(&self, kind: Channels, count: isize) {
+        self.0[kind as usize].update(|it| it.saturating_add_signed(count));
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.iter().all(|count| count.get() == 0)
+    }
+
+    pub fn clear(&self) {
+        self.0.iter().for_each(|count| count.set(0));
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn cost(topics: &[Topic]) -> usize {
+    let costs = topics.iter().map(|it| it.1.len() + TOPIC_OVERHEAD_BYTES);
+    costs.sum()
+}
+
+impl PubSub {
+    /// Returns the current figures.
+    pub fn totals(&self) -> Totals {
+        let [channels, patterns, shard_channels] = self.counts().0.each_ref().map(HashMap::len);
+        Totals {
+            clients: self.clients.load(Ordering::Relaxed),
+            channels,
+            patterns,
+            shard_channels,
+            delivered: self.delivered.load(Ordering::Relaxed),
+            gaps: self.gaps.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Returns the reply to a `PUBLISH` or `SPUBLISH` for which a server has `counted` receivers.
+    /// Each other proxy counts once for the channel, and once for each matching pattern.
+    pub(crate) fn receivers(&self, is_shard: bool, channel: &[u8], counted: u64) -> u64 {
+        if counted == 0 {
+            return 0;
+        }
+        self.counts().receivers(is_shard, channel, counted)
+    }
+
+    pub(crate) fn counts(&self) -> MutexGuard<'_, Counts> {
+        lock(&self.counts)
+    }
+
+    /// Reserves memory for subscriptions. Returns false at the limit.
+    pub(crate) fn reserve(&self, topics: &[Topic]) -> bool {
+        let cost = cost(topics);
+        let add = |bytes| Some(bytes + cost).filter(|sum| *sum <= TOPICS_BYTES_MAX);
+        let bytes = &self.topic_bytes;
+        let added = bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+        added.is_ok()
+    }
+
+    /// Undoes [`Self::reserve`].
+    pub(crate) fn release(&self, topics: &[Topic]) {
+        self.topic_bytes.fetch_sub(cost(topics), Ordering::Relaxed);
+    }
+
+    /// Makes the hub connect to the masters, and stay connected.
+    pub(crate) fn activate(&self) {
+        if !self.is_active() && !self.is_active.swap(true, Ordering::SeqCst) {
+            self.wake.notify_one();
+        }
+    }
+
+    pub(crate) fn is_active(&self) -> bool {
+        self.is_active.load(Ordering::SeqCst)
+    }
+
+    /// Queues an order. After the hub has ended, the order is dropped, and with it its sender.
+    pub(crate) fn send(&self, order: Order) {
+        let mut orders = lock(&self.orders);
+        if !orders.is_closed {
+            orders.queue.push(order);
+            self.wake.notify_one();
+        }
+    }
+
+    pub(crate) fn take_orders(&self) -> Vec<Order> {
+        std::mem::take(&mut lock(&self.orders).queue)
+    }
+
+    /// Records that the hub has ended.
+    pub(crate) fn close(&self) {
+        lock(&self.orders).is_closed = true;
+        self.take_orders();
+    }
+
+    /// Subscribes at the new masters of the current table, and at the `candidates` of a group's
+    /// election. Waits for that only if the proxy has subscribers.
+    pub(crate) async fn connect(&self, candidates: Option<(u32, Vec<String>)>) {
+        if !self.is_active() {
+            return;
+        }
+        let (done, connected) = oneshot::channel();
+        self.send(Order::Connect { candidates, done });
+        if self.clients.load(Ordering::Relaxed) > 0 {
+            let _ = connected.await;
+        }
+    }
+
+    /// Asks the other proxies. The error is a reply for a client.
+    pub(crate) async fn ask(&self, question: Question) -> Result<Answers, Bytes> {
+        let (answers, answered) = oneshot::channel();
+        self.send(Order::Ask { question, answers });
+        let stopped = || crate::data::reply::backend_failure("the proxy is stopping");
+        answered.await.unwrap_or_else(|_| Err(stopped()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_own_share_of_a_count_is_replaced_by_the_own_clients() {
+        let mut counts = Counts::default();
+        let mut set = |kind, name: &'static str, n| counts.0[kind as usize].insert(name.into(), n);
+        set(Channels::Plain, "news", 3);
+        set(Channels::Pattern, "n*", 2);
+        set(Channels::Pattern, "x*", 7);
+        set(Channels::Shard, "news", 4);
+        set(Channels::Plain, "left", 0);
+        assert_eq!(counts.receivers(false, b"news", 2), 5);
+        assert_eq!(counts.receivers(false, b"news", 3), 6, "another proxy");
+        assert_eq!(counts.receivers(true, b"news", 1), 4, "without patterns");
+        assert_eq!(counts.receivers(false, b"left", 1), 0);
+        assert_eq!(counts.receivers(false, b"other", 2), 2);
+    }
+}
