@@ -20,7 +20,7 @@ use crate::slot::SlotId;
 
 pub use about::describe;
 pub use families::{
-    Blocking, Channels, Cluster, Databases, Function, Keyspace, PubSub, Transaction,
+    Blocking, Channels, Cluster, Databases, Function, Keyspace, Masters, PubSub, Transaction,
 };
 pub use keys::{Args, Keys, Positions, block_option};
 pub use name::{BadName, NAME_LEN_MAX, Name};
@@ -150,6 +150,8 @@ pub enum Special {
     Function(Function),
     /// `CONFIG GET pattern ...`.
     ConfigGet,
+    /// Another command whose replies from all masters are merged.
+    Masters(Masters),
     /// A command of Redis Cluster.
     Cluster(Cluster),
 }

@@ -9,6 +9,7 @@ mod cluster;
 mod handshake;
 mod keyspace;
 mod local;
+mod lua;
 pub mod mapping;
 mod pubsub;
 mod slowlog;
@@ -17,7 +18,9 @@ mod special;
 mod tests;
 mod tracking;
 
-use codis_core::command::{self, Access, Args, Command, CrossSlot, Databases, Handling, Name};
+use codis_core::command::{
+    self, Access, Args, Command, CrossSlot, Databases, Handling, Keys, Name,
+};
 
 pub(crate) use self::call::{Action, Call, ClientState, Connection, Destination, Environment};
 use crate::data::reply::{self, Outcome};
@@ -36,7 +39,10 @@ pub(crate) fn interpret(mut call: Call<'_>) -> (u16, Action) {
     };
     let counters = command.index().unwrap_or(COMMAND_UNKNOWN) as u16;
     let action = match command.resolve(&call) {
-        Ok(command) => call.run(command),
+        Ok(command) => {
+            call.note(command);
+            call.run(command)
+        }
         Err(_) if command.is_http() => Action::RejectHttp,
         Err(refusal) => Action::Reply(reply::error(&refusal.to_string()), Outcome::Refused),
     };
@@ -44,6 +50,17 @@ pub(crate) fn interpret(mut call: Call<'_>) -> (u16, Action) {
 }
 
 impl Call<'_> {
+    /// Records what later commands depend on, whether this one is sent now or queued.
+    #[inline]
+    fn note(&mut self, command: Command) {
+        if command.access() == Access::Write {
+            self.note_write();
+        }
+        if matches!(command.keys(), Keys::Counted { .. }) {
+            self.note_script(command);
+        }
+    }
+
     #[inline]
     fn run(&mut self, command: Command) -> Action {
         if self.client.subscriptions.is_some()

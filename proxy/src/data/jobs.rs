@@ -5,6 +5,7 @@
 //! commands. It sends its requests through a [`Task`].
 
 mod awaited;
+pub(crate) mod keyspace;
 mod task;
 
 use std::cell::Cell;
@@ -33,6 +34,8 @@ pub(crate) struct Job(Box<dyn FnOnce(Task) -> Steps>);
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
     pub db: Cell<Option<u16>>,
+    /// A `WAIT` has confirmed the earlier writes, or has reported that they may be lost.
+    pub forgets_writes: Cell<bool>,
 }
 
 impl Job {

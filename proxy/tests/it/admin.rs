@@ -33,7 +33,7 @@ fn a_dashboard_brings_a_proxy_online() {
     for _ in 0..10 {
         client.run(&["SET", "k", "v"]);
     }
-    client.run(&["KEYS", "*"]);
+    client.run(&["BGSAVE"]);
     let stats = get(&format!("/api/proxy/stats/{xauth}/5")).unwrap();
     assert_eq!(stats["ops"]["total"], 11);
     assert_eq!(stats["ops"]["redis"]["errors"], 1);

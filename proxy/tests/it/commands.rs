@@ -38,7 +38,18 @@ fn entries(client: &mut Client) -> BTreeMap<String, Known> {
 }
 
 /// Reads of the server that go to a master, and reads for the server that Codis takes for writes.
-const ON_PURPOSE_NOT_READ: &[&str] = &["EVALSHA_RO", "EVAL_RO", "HSCAN", "SSCAN", "ZSCAN", "TOUCH"];
+const ON_PURPOSE_NOT_READ: &[&str] = &[
+    "DBSIZE",
+    "EVALSHA_RO",
+    "EVAL_RO",
+    "HSCAN",
+    "KEYS",
+    "RANDOMKEY",
+    "SCAN",
+    "SSCAN",
+    "ZSCAN",
+    "TOUCH",
+];
 /// The original forwards it, and it is harmless.
 const ON_PURPOSE_NOT_REFUSED: &[&str] = &["PFSELFTEST", "PFDEBUG"];
 /// Their keys are known here, where the server cannot say them in three numbers.
@@ -281,8 +292,6 @@ const REFUSED: &[&str] = &[
     "BZMPOP 0 1 k MIN",
     "XREAD BLOCK 0 STREAMS k $",
     "XREADGROUP GROUP g c BLOCK 0 STREAMS k >",
-    "WAIT 1 0",
-    "WAITAOF 1 0 0",
     "MONITOR",
     "MULTI",
     "EXEC",
@@ -312,12 +321,10 @@ const REFUSED: &[&str] = &[
     "SLOTSRESTORE-ASYNC-SELECT 1",
     "SLOTSMGRTTAGONE-ASYNC-DUMP 1 1 k",
     "RESTORE-ASKING k 0 x",
-    "SCRIPT KILL",
     "SCRIPT DEBUG YES",
-    "FUNCTION FLUSH",
-    "ACL WHOAMI",
-    "MODULE LIST",
-    "CONFIG GET save",
+    "ACL LIST",
+    "MODULE UNLOAD x",
+    "CONFIG SET save 1",
     "MSETNX a 1",
     "BITOP NOT a b",
     "RENAME a b",

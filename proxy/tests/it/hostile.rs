@@ -141,7 +141,7 @@ fn nothing_runs_after_a_failure_that_breaks_the_session() {
     with.session_break_on_failure = true;
     let fixture = Fixture::online(with, &[&server]);
     let mut client = fixture.client();
-    client.send_raw(b"SET before v\r\nKEYS *\r\nSET after v\r\n");
+    client.send_raw(b"SET before v\r\nBGSAVE\r\nSET after v\r\n");
     assert_eq!(client.read().text(), "OK");
     assert!(client.read().text().contains("not allowed"));
     assert!(client.try_read().is_none());

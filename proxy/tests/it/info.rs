@@ -1,5 +1,7 @@
 //! `INFO` of the proxy itself, of any server and of a certain one.
 
+use codis_bed::process::Signal;
+
 use super::harness::{Fixture, Server, Text, key_on, patient, settings, wait_for};
 
 /// A client reads the state of the proxy as it reads that of a server.
@@ -115,4 +117,89 @@ fn a_group_that_is_down_answers_no_info() {
             .text(&["INFO", "server"])
             .contains(&port(&servers[1]))
     );
+}
+
+/// Returns the value of a field in a reply to `INFO`.
+fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    text.lines()
+        .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+}
+
+#[test]
+fn info_sums_the_groups_that_answer() {
+    let servers = [(); 2].map(|()| Server::start(&["--maxmemory", "64mb"]));
+    let fixture = Fixture::online(patient(), &servers.each_ref());
+    let mut client = fixture.client();
+    for n in 0..2 {
+        client.run(&["SET", &key_on(n, 2, 0), "v"]);
+    }
+    let _direct = servers[0].client();
+    let sums = [
+        ("db0", "keys=2,expires=0,avg_ttl=0"),
+        ("maxmemory_human", "128.00M"),
+        ("connected_clients", "1"),
+        ("blocked_clients", "0"),
+        ("role", "master"),
+        ("groups", "2"),
+        ("groups_counted", "2"),
+    ];
+    for protocol in ["2", "3"] {
+        client.run(&["HELLO", protocol]);
+        wait_for("the sums", || {
+            let text = client.text(&["INFO", "all"]);
+            let calls = field(&text, "cmdstat_set").unwrap_or_default();
+            calls.starts_with("calls=2,") && sums.iter().all(|it| field(&text, it.0) == Some(it.1))
+        });
+    }
+    wait_for("one section", || {
+        client.text(&["INFO", "keyspace"]) == "# Keyspace\r\ndb0:keys=2,expires=0,avg_ttl=0\r\n"
+    });
+    servers[0].signal(Signal::STOP);
+    let text = client.text(&["INFO"]);
+    assert_eq!(field(&text, "role"), Some("master"));
+    assert_eq!(field(&text, "groups_counted"), Some("1"));
+    let text = client.text(&["INFO", "keyspace"]);
+    assert!(
+        text.contains("db0:keys=1,") && text.contains("groups_counted:1"),
+        "{text}"
+    );
+    servers[0].signal(Signal::CONT);
+}
+
+#[test]
+fn config_get_shows_only_listed_parameters() {
+    let args = [
+        "--maxmemory",
+        "1gb",
+        "--masterauth",
+        "secret",
+        "--databases",
+        "32",
+    ];
+    let servers = [(); 2].map(|()| Server::start(&args));
+    let fixture = Fixture::online(settings(), &servers.each_ref());
+    let mut client = fixture.client();
+    for protocol in ["2", "3"] {
+        client.run(&["HELLO", protocol]);
+        let all = client.run(&["CONFIG", "GET", "*"]);
+        assert_eq!(all.as_map().is_some(), protocol == "3");
+        let all = all.text();
+        for pair in [
+            "databases 16",
+            "timeout 1800",
+            "maxmemory-policy noeviction",
+            "appendonly",
+        ] {
+            assert!(all.contains(pair), "{pair} in {all}");
+        }
+        assert!(
+            !all.contains("secret") && !all.contains("requirepass"),
+            "{all}"
+        );
+        let secrets = ["CONFIG", "GET", "MasterAuth", "requirepass", "dir"];
+        assert_eq!(client.text(&secrets), "");
+        wait_for("the sum", || {
+            client.text(&["config", "get", "maxmemory"]) == format!("maxmemory {}", 2_u64 << 30)
+        });
+    }
 }

@@ -34,8 +34,7 @@ fn redis_benchmark_ends_without_an_error() {
         let told = String::from_utf8_lossy(&run.stderr);
         assert!(run.status.success(), "{text}{told}");
         for line in text.lines().chain(told.lines()) {
-            let is_warning = line.contains("CONFIG");
-            assert!(is_warning || !line.contains("rror"), "{line}");
+            assert!(!line.contains("CONFIG") && !line.contains("rror"), "{line}");
         }
         assert!(text.contains("GET: "), "{text}");
     }

@@ -39,7 +39,7 @@ fn requests_are_timed_by_class() {
         &["SELECT", "0"],
         &["PING"],
         &["NOSUCH", &a],
-        &["KEYS", "*"],
+        &["BGSAVE"],
         &["LPUSH", &a, "v"],
     ] {
         client.run(call);

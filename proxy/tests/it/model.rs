@@ -92,7 +92,7 @@ fn run(traffic: &Traffic, addr: &str, target: Target) -> Result<(), String> {
     for pipeline in &traffic.pipelines {
         let requests: Vec<&(Request, Form)> = pipeline
             .iter()
-            .filter(|(request, _)| target == Target::Proxy || !matches!(request, Request::Keys))
+            .filter(|(request, _)| target == Target::Proxy || !matches!(request, Request::Save))
             .collect();
         let mut bytes = Vec::new();
         for (request, form) in &requests {

@@ -102,15 +102,15 @@ const TEXTS: &[(&[&str], &str)] = &[
         "-ERR handle request, slot is not ready, may be offline",
     ),
     (
-        &["KEYS", "*"],
-        "-ERR handle request, command 'KEYS' is not allowed",
+        &["BGSAVE"],
+        "-ERR handle request, command 'BGSAVE' is not allowed",
     ),
     (
         &["CLIENT", "KILL", "x"],
         "-ERR handle request, command 'CLIENT' is not allowed",
     ),
     (
-        &["CONFIG", "GET", "save"],
+        &["CONFIG", "SET", "save", ""],
         "-ERR handle request, command 'CONFIG' is not allowed",
     ),
     (
@@ -236,8 +236,8 @@ fn passwords_of_clients_and_of_backends_are_two_things() {
         (&["PING"], "-NOAUTH Authentication required"),
         (&["SELECT", "1"], "-NOAUTH Authentication required"),
         (
-            &["KEYS", "*"],
-            "-ERR handle request, command 'KEYS' is not allowed",
+            &["BGSAVE"],
+            "-ERR handle request, command 'BGSAVE' is not allowed",
         ),
         (
             &["AUTH"],

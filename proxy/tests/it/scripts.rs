@@ -217,7 +217,7 @@ fn what_is_wrong_with_a_script_is_told() {
             format!("-ERR wrong number of arguments for 'script|{part}' command")
         );
     }
-    for part in ["KILL", "DEBUG", "HELP"] {
+    for part in ["DEBUG", "HELP"] {
         let told = client.text(&["SCRIPT", part]);
         assert_eq!(told, "-ERR handle request, command 'SCRIPT' is not allowed");
     }

@@ -166,7 +166,7 @@ fn idle_sessions_end_and_failures_break_sessions_if_wanted() {
     assert!(idle.try_read().is_none(), "closed after a while");
     let mut client = fixture.client();
     client.send(&["SET", "k", "v"]);
-    client.send(&["KEYS", "*"]);
+    client.send(&["BGSAVE"]);
     client.send(&["GET", "k"]);
     assert_eq!(client.read().text(), "OK");
     assert!(client.read().text().contains("not allowed"));

@@ -224,7 +224,7 @@ fn every_kind_of_write_waits() {
     assert_eq!(client.text(&["SET", &a, "9"]), "OK");
     assert_eq!(ones[0].run(&["GET", &a]).text(), "9");
     assert_eq!(client.text(&["SCRIPT", "EXISTS", &sha]), "1");
-    for call in [&["MULTI"][..], &["BLPOP", &b, "0"], &["WAIT", "1", "0"]] {
+    for call in [&["MULTI"][..], &["BLPOP", &b, "0"]] {
         assert!(client.text(call).contains("is not allowed"), "{call:?}");
     }
 }

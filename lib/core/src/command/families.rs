@@ -83,6 +83,17 @@ pub enum Keyspace {
     WaitAof,
 }
 
+/// Commands about a server as a whole that all masters answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Masters {
+    /// `SCRIPT KILL` or `FUNCTION KILL`.
+    Kill,
+    /// `LASTSAVE`.
+    LastSave,
+    /// `LATENCY LATEST`.
+    LatestLatency,
+}
+
 /// Commands that may name a second database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Databases {

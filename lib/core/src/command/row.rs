@@ -1,7 +1,7 @@
 //! One row of the table, and short ways to write one down.
 
 use super::keys::Keys;
-use super::{Access, Blocking, Databases, Handling, Keyspace, Local, Special, Split};
+use super::{Access, Blocking, Databases, Handling, Keyspace, Local, Masters, Special, Split};
 
 /// What is known of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -195,6 +195,11 @@ pub(super) const fn blocking(name: &'static str, arity: i8, keys: Keys, kind: Bl
 /// For a database as a whole.
 pub(super) const fn keyspace(name: &'static str, arity: i8, access: Access, kind: Keyspace) -> Row {
     family(name, arity, access, NONE, Handling::Keyspace(kind))
+}
+
+/// Answered by all masters.
+pub(super) const fn masters(name: &'static str, arity: i8, kind: Masters) -> Row {
+    special(name, arity, Access::ReadMaster, Special::Masters(kind))
 }
 
 /// Writes to a second database.

@@ -44,12 +44,12 @@ const REFUSED_BESIDES: &str = "\
     REPLICAOF FAILOVER ACL MODULE FUNCTION HIMPORT HOTKEYS COMMANDLOG CLUSTERSCAN TRIMSLOTS \
     TS.MGET TS.QUERYINDEX FT.SEARCH FT.CREATE SLOTSRESTORE-ASYNC-NEW SLOTSANYTHING";
 /// Refused by the original; here only some of their sub-commands are.
-const PARTLY_ALLOWED_HERE: [&str; 4] = ["CLIENT", "CONFIG", "OBJECT", "SCRIPT"];
+const PARTLY_ALLOWED_HERE: [&str; 5] = ["CLIENT", "CONFIG", "LATENCY", "OBJECT", "SCRIPT"];
 /// Refused by the original, and not here.
 const ALLOWED_HERE: &str = "\
     ASKING BITOP BLPOP BRPOP BRPOPLPUSH CLUSTER DBSIZE DISCARD EXEC FLUSHALL FLUSHDB KEYS MOVE \
     MSETNX MULTI PSUBSCRIBE PUBLISH PUNSUBSCRIBE RANDOMKEY READONLY READWRITE RENAME RENAMENX \
-    RESTORE SCAN SLOWLOG SUBSCRIBE TIME UNSUBSCRIBE UNWATCH WAIT WATCH";
+    LASTSAVE RESTORE SCAN SLOWLOG SUBSCRIBE TIME UNSUBSCRIBE UNWATCH WAIT WATCH";
 
 fn find(name: &str) -> Command {
     lookup(name.as_bytes()).unwrap()
@@ -164,7 +164,7 @@ fn sub_commands_are_decided_one_by_one() {
         ("client pause 5", "CLIENT"),
         ("CONFIG SET save 1", "CONFIG"),
         ("CLIENT kill x", "CLIENT"),
-        ("OBJECT HELP", "OBJECT"),
+        ("ACL LIST", "ACL"),
         ("MEMORY PURGE", "MEMORY"),
         ("MEMORY", "MEMORY"),
         ("OBJECT \r\n", "OBJECT"),

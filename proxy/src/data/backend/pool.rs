@@ -11,6 +11,7 @@ use super::conn::{self, Conn};
 use super::exclusive;
 use super::notices::Tracker;
 use super::refused::Refused;
+use super::scripts::KnownScripts;
 use crate::data::request::wait_queue::WaitQueue;
 use crate::data::request::{Lane, Request};
 use crate::data::session::Session;
@@ -35,6 +36,9 @@ pub struct Backends {
     pub(crate) table: RefCell<Arc<Table>>,
     pub(super) lanes: RefCell<Vec<Lanes>>,
     pub(super) refused: RefCell<WaitQueue<Refused>>,
+    pub(super) known_scripts: RefCell<KnownScripts>,
+    /// By slot: the version of the table in which its group last had a new master.
+    pub(super) replaced: RefCell<HashMap<u16, u64>>,
     /// The version of the table whose held slots still have requests in flight.
     pub(super) draining: Cell<Option<u64>>,
     pub(crate) exclusive: exclusive::Pool,
@@ -52,6 +56,8 @@ impl Backends {
             local,
             lanes: RefCell::default(),
             refused: RefCell::default(),
+            known_scripts: RefCell::default(),
+            replaced: RefCell::default(),
             draining: Cell::new(None),
             exclusive: exclusive::Pool::default(),
             trackers: RefCell::default(),

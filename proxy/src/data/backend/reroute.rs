@@ -24,7 +24,19 @@ const REASON: &str = "the slot has a new master";
 impl Backends {
     /// Follows `next` from now on.
     pub(crate) fn set_table(&self, next: Arc<Table>) {
-        *self.table.borrow_mut() = next;
+        let before = self.table.replace(next.clone());
+        for (old, new) in before.routes.iter().zip(&next.routes) {
+            let stays = old.wire.backend_addr_group_id == new.wire.backend_addr_group_id;
+            if stays && old.master.is_some() && old.master != new.master {
+                self.replaced.borrow_mut().insert(new.wire.id, next.version);
+            }
+        }
+    }
+
+    /// Returns the version of the table in which the group of a slot last had a new master, or 0.
+    pub(crate) fn replaced_at(&self, slot: SlotId) -> u64 {
+        let replaced = self.replaced.borrow();
+        replaced.get(&slot.get()).copied().unwrap_or(0)
     }
 
     /// Removes and returns the requests that must be routed again by the current table.

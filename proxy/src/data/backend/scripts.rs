@@ -1,18 +1,69 @@
 //! Loads the scripts of clients on servers that lack them.
 
-use std::cell::RefCell;
+use std::cell::{RefCell, RefMut};
 use std::collections::HashSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use codis_core::resp::{Limits, encode_command};
 
 use super::conn::Conn;
 use super::pool::Backends;
 use crate::data::request::{Lane, Origin, Outcome, ReplyHandler, Request};
-use crate::data::shared::scripts::Name;
+use crate::data::shared::Shared;
+use crate::data::shared::scripts::{Name, SEEN_MAX, parse_name};
+
+/// The scripts that a worker has handled, so that a repeated call takes neither a lock nor a SHA-1.
+#[derive(Debug, Default)]
+pub(super) struct KnownScripts {
+    generation: u64,
+    /// Texts that the shared cache has.
+    texts: Vec<Bytes>,
+    /// Names for which nothing has to be sent.
+    names: HashSet<Name>,
+}
 
 impl Backends {
+    fn known_scripts(&self) -> RefMut<'_, KnownScripts> {
+        let mut known = self.known_scripts.borrow_mut();
+        let generation = self.shared.scripts.generation();
+        if known.generation != generation || known.texts.len().max(known.names.len()) > SEEN_MAX {
+            known.generation = generation;
+            known.texts.clear();
+            known.names.clear();
+        }
+        known
+    }
+
+    /// Keeps the script of an `EVAL`.
+    pub(crate) fn see_script(&self, text: &[u8]) {
+        let mut known = self.known_scripts();
+        if !known.texts.iter().any(|it| it == text) {
+            known.texts.extend(self.shared.scripts.see(text));
+        }
+    }
+
+    /// Loads a script on all masters if it was only seen in an `EVAL`. Requests that a session
+    /// sends afterwards follow on the same connections.
+    pub(crate) fn spread_seen_script(self: &Rc<Self>, name: &[u8], db: u16, lane: Lane) {
+        let name = parse_name(name).filter(|name| self.known_scripts().names.insert(*name));
+        let Some((name, text)) =
+            name.and_then(|it| Some((it, self.shared.scripts.find_seen(&it)?)))
+        else {
+            return;
+        };
+        let shared = self.shared.clone();
+        let request = Request {
+            origin: Origin::Internal(Some(Rc::new(SeenScript { name, shared }))),
+            is_patient: false,
+            ..Request::internal(load(&text).into(), self.local.now())
+        };
+        for master in self.masters(db, lane).iter().filter(|it| !it.is_down()) {
+            master.push(self, request.clone());
+        }
+    }
+
     /// Connects to unused masters, which loads the scripts there: clients of another proxy may call
     /// them. The first worker does this for all.
     pub(super) fn spread_scripts(self: &Rc<Self>) {
@@ -42,6 +93,22 @@ impl Backends {
             conn.push(self, load);
         }
         true
+    }
+}
+
+/// Counts a seen script as loaded once a server has accepted it, unless it was flushed meanwhile.
+#[derive(Debug)]
+struct SeenScript {
+    name: Name,
+    shared: Arc<Shared>,
+}
+
+impl ReplyHandler for SeenScript {
+    fn on_reply(&self, reply: &[u8], _: Outcome) {
+        let scripts = &self.shared.scripts;
+        if let (Some(text), true) = (scripts.find_seen(&self.name), reply.starts_with(b"$")) {
+            scripts.keep(&self.name, text);
+        }
     }
 }
 

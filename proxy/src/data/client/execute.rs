@@ -106,6 +106,10 @@ impl Io {
             return false;
         };
         client.db = changes.db.get().unwrap_or(client.db);
+        client
+            .writes
+            .since
+            .take_if(|_| changes.forgets_writes.get());
         true
     }
 
@@ -327,6 +331,20 @@ impl Environment for Io {
 
     fn is_answered(&self) -> bool {
         self.session.is_answered()
+    }
+
+    fn see_script(&self, text: &[u8]) {
+        self.router.backends.see_script(text);
+    }
+
+    fn spread_script(&self, name: &[u8], client: &ClientState) {
+        let lane = Lane {
+            number: self.lane,
+            protocol: client.protocol,
+        };
+        self.router
+            .backends
+            .spread_seen_script(name, client.db, lane);
     }
 
     /// The first call dials a master with RESP3. The session is woken when that has ended.

@@ -11,6 +11,7 @@ use codis_core::pins::Pins;
 use codis_core::resp::{Protocol, Value};
 use codis_core::slot::SlotId;
 
+use super::keyspace::Writes;
 use crate::data::jobs::{self, Job};
 use crate::data::reply::{self, Outcome};
 use crate::data::routing::split::Kind;
@@ -78,6 +79,7 @@ pub(crate) struct ClientState {
     pub library: Option<Box<Library>>,
     /// `None` unless the client has subscribed recently.
     pub subscriptions: Option<Rc<Tally>>,
+    pub writes: Writes,
 }
 
 impl ClientState {
@@ -131,6 +133,12 @@ pub(crate) trait Environment {
 
     /// Returns true if all earlier requests of the client have their replies.
     fn is_answered(&self) -> bool;
+
+    /// Keeps the script of an `EVAL`.
+    fn see_script(&self, text: &[u8]);
+
+    /// Loads a kept script of an `EVAL` on all masters, ahead of the client's next request.
+    fn spread_script(&self, name: &[u8], client: &ClientState);
 
     /// Returns true while the proxy is finding out whether the servers support RESP3.
     fn is_probing_resp3(&self) -> bool;

@@ -1,11 +1,94 @@
-//! Commands for all keys of a database.
+//! Commands for all keys of a database, and `WAIT`.
 
+use bytes::Bytes;
 use codis_core::command::{Command, Keyspace};
 
 use super::call::{Action, Call};
+use crate::data::jobs::keyspace::wait::{self, Wait};
+use crate::data::jobs::keyspace::{keys, scan, writes};
+use crate::data::jobs::{Answer, Job, Task};
+use crate::data::reply;
+
+/// What `WAIT` needs to know about the earlier writes of a client.
+#[derive(Debug, Default)]
+pub(crate) struct Writes {
+    /// The database of the last one.
+    db: Option<u16>,
+    /// They have not all gone to that database.
+    is_mixed: bool,
+    /// The version of the table at the first one that no `WAIT` has confirmed.
+    pub since: Option<u64>,
+}
 
 impl Call<'_> {
-    pub(super) fn keyspace(&mut self, _: Keyspace, _: Command) -> Action {
-        self.not_allowed()
+    pub(super) fn keyspace(&mut self, kind: Keyspace, command: Command) -> Action {
+        if let Err(error) = self.check_arity(command) {
+            return Action::answer(error);
+        }
+        let is_flush = matches!(kind, Keyspace::FlushAll | Keyspace::FlushDb);
+        if is_flush && !self.settings().proxy_allow_flush {
+            let name = command.name();
+            return Action::refuse(reply::error(&format!(
+                "ERR handle request, command '{name}' is not allowed: set proxy_allow_flush"
+            )));
+        }
+        match (kind, self.pin()) {
+            (Keyspace::Scan, _) => {
+                let args = self.args().skip(1).map(Bytes::copy_from_slice).collect();
+                self.run_job(|task, _| scan::scan(task, args))
+            }
+            (Keyspace::Wait | Keyspace::WaitAof, _) => self.wait_for_writes(),
+            (Keyspace::FlushAll, _) | (Keyspace::FlushDb, None) => {
+                self.note_write_everywhere();
+                self.run_job(writes::flush)
+            }
+            (_, Some(slot)) => Action::Forward(command.access(), slot),
+            (Keyspace::Keys, None) => self.run_job(keys::keys),
+            (Keyspace::DbSize, None) => self.run_job(|task, _| keys::size(task)),
+            (Keyspace::RandomKey, None) => self.run_job(|task, _| keys::random_key(task)),
+        }
+    }
+
+    /// Runs `steps` with a copy of the request, once the earlier requests are answered.
+    pub(super) fn run_job<F>(&mut self, steps: impl FnOnce(Task, Bytes) -> F + 'static) -> Action
+    where
+        F: Future<Output = Answer> + 'static,
+    {
+        self.barrier(|call| {
+            let raw = call.request();
+            Action::Run(Job::new(move |task| steps(task, raw)))
+        })
+    }
+
+    fn wait_for_writes(&mut self) -> Action {
+        let writes = &self.client.writes;
+        let pin = self.pins.slot(writes.db.unwrap_or(self.client.db));
+        let request = Wait {
+            args: self.args().map(Bytes::copy_from_slice).collect(),
+            pin: pin.filter(|_| !writes.is_mixed),
+            has_written: writes.db.is_some(),
+            since: writes.since,
+        };
+        self.run_job(|task, _| wait::wait(task, request))
+    }
+
+    /// Records a write for a later `WAIT`.
+    #[inline]
+    pub(super) fn note_write(&mut self) {
+        let writes = &self.client.writes;
+        if writes.since.is_none() || writes.db != Some(self.client.db) {
+            self.note_first_write();
+        }
+    }
+
+    #[cold]
+    fn note_first_write(&mut self) {
+        let (db, env, writes) = (self.client.db, self.env, &mut self.client.writes);
+        writes.is_mixed |= writes.db.replace(db).is_some_and(|before| before != db);
+        writes.since.get_or_insert_with(|| env.table().version);
+    }
+
+    pub(super) fn note_write_everywhere(&mut self) {
+        self.client.writes.is_mixed = true;
     }
 }

@@ -5,16 +5,17 @@
 
 use bytes::Bytes;
 use codis_core::addr::Addr;
-use codis_core::command::{Access, Args, Command, Script, Special};
+use codis_core::command::{Access, Args, Command, Masters, Special};
 use codis_core::resp::encode_command;
 use codis_core::slot::SlotId;
 
 use super::call::{Action, Call, Destination};
-use crate::data::reply::{self, Outcome};
-use crate::data::shared::scripts::SCRIPTS_BYTES_MAX;
+use crate::data::jobs::keyspace::info::{self, Query};
+use crate::data::jobs::keyspace::{config, survey};
+use crate::data::reply;
 
 impl Call<'_> {
-    pub(super) fn special(&self, special: Special, command: Command) -> Action {
+    pub(super) fn special(&mut self, special: Special, command: Command) -> Action {
         let words = self.count() - 1;
         match special {
             Special::Ping if words == 0 => Action::answer(reply::PONG),
@@ -24,9 +25,7 @@ impl Call<'_> {
             Special::Info if words == 1 && self.get(1).eq_ignore_ascii_case(b"proxy") => {
                 Action::answer(self.verbatim(&self.env.shared().info.text()))
             }
-            Special::Info if words == 0 || !self.names_server(1) => {
-                Action::Send(Access::ReadMaster, Destination::AnyMaster)
-            }
+            Special::Info if words == 0 || !self.names_server(1) => self.info(),
             Special::SlotsInfo if words != 1 => Action::answer(reply::wrong_arguments("SLOTSINFO")),
             Special::Ping | Special::Info | Special::SlotsInfo => self.send_to_address(command),
             Special::SlotsScan if words < 2 => Action::answer(reply::wrong_arguments("SLOTSSCAN")),
@@ -36,7 +35,12 @@ impl Call<'_> {
             },
             Special::Script(script) => self.script(script, command),
             Special::Cluster(kind) => self.cluster(kind, command),
-            Special::Function(_) | Special::ConfigGet => self.not_allowed(),
+            Special::Function(kind) => self.function(kind, command),
+            Special::ConfigGet => match self.check_arity(command) {
+                Ok(()) => self.run_job(config::get),
+                Err(error) => Action::answer(error),
+            },
+            Special::Masters(kind) => self.ask_masters(kind, command),
         }
     }
 
@@ -59,19 +63,37 @@ impl Call<'_> {
         Action::Send(command.access(), Destination::Server(backend, raw.into()))
     }
 
-    fn script(&self, script: Script, command: Command) -> Action {
-        if !command.takes(self.count()) {
-            let part = self.arg_text(1).to_ascii_lowercase();
-            return Action::answer(reply::wrong_arguments(&format!("script|{part}")));
+    /// Sums the figures of all groups, unless the sections describe a single server.
+    fn info(&mut self) -> Action {
+        let sections = || self.args().skip(1);
+        if self.count() > 1 && sections().all(info::is_of_one_server) {
+            return Action::Send(Access::ReadMaster, Destination::AnyMaster);
         }
-        let text = match script {
-            Script::Load if self.get(2).len() > SCRIPTS_BYTES_MAX => {
-                return Action::Reply(reply::SCRIPT_TOO_LARGE, Outcome::Refused);
-            }
-            Script::Load => Bytes::copy_from_slice(self.get(2)),
-            Script::Exists | Script::Flush => Bytes::new(),
-        };
-        Action::Send(command.access(), Destination::AllMasters(script, text))
+        let is = |section: &[u8], name: &str| section.eq_ignore_ascii_case(name.as_bytes());
+        let wide = ["all", "codis", "default", "everything"];
+        let lists_groups =
+            self.count() == 1 || sections().any(|it| wide.iter().any(|name| is(it, name)));
+        let first_db = self.client.first_db;
+        self.run_job(move |task, raw| {
+            let query = Query {
+                raw,
+                lists_groups,
+                first_db,
+            };
+            info::info(task, query)
+        })
+    }
+
+    fn ask_masters(&mut self, kind: Masters, command: Command) -> Action {
+        if let Err(error) = self.check_arity(command) {
+            return Action::answer(error);
+        }
+        match (kind, self.pin()) {
+            (Masters::LastSave, Some(slot)) => Action::Forward(command.access(), slot),
+            (Masters::LastSave, None) => self.run_job(survey::last_save),
+            (Masters::LatestLatency, _) => self.run_job(survey::latest_latency),
+            (Masters::Kill, _) => self.run_job(survey::kill),
+        }
     }
 
     /// Parses argument `index` as a slot. The error is the reply for the client.

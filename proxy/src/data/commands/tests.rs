@@ -37,6 +37,10 @@ impl Environment for Offline {
         self.is_answered
     }
 
+    fn see_script(&self, _: &[u8]) {}
+
+    fn spread_script(&self, _: &[u8], _: &ClientState) {}
+
     fn is_probing_resp3(&self) -> bool {
         false
     }

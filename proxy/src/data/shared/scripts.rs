@@ -4,11 +4,18 @@
 //! server that restarts, joins, or becomes master lacks them. Each new connection to a server loads
 //! those that are kept here, and a later `SCRIPT LOAD` is sent to every server. The names of
 //! scripts come from the servers.
+//!
+//! A script that was only *seen* in `EVAL` is kept apart, and counts as loaded once a client uses
+//! its name. Some applications generate a script for each call, and those must neither reach all
+//! servers nor displace loaded scripts.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
+use std::fmt::Write as _;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 use crate::data::stats::seldom::Seldom;
 
@@ -17,6 +24,8 @@ use crate::data::stats::seldom::Seldom;
 pub const SCRIPTS_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// What a script takes beside its text.
 const OVERHEAD_BYTES: usize = 128;
+/// The number of seen scripts that are kept, as in Redis 7.4.
+pub(crate) const SEEN_MAX: usize = 500;
 
 /// The SHA-1 of a script in hexadecimal digits, in lower case.
 pub type Name = [u8; 40];
@@ -25,6 +34,8 @@ pub type Name = [u8; 40];
 #[derive(Debug, Default)]
 pub struct Scripts {
     kept: Mutex<Kept>,
+    /// Increases when a script is first seen, or any is forgotten.
+    generation: AtomicU64,
     forgotten: Seldom,
 }
 
@@ -34,13 +45,38 @@ struct Kept {
     all: HashMap<Name, (u64, Bytes)>,
     turn: u64,
     bytes: usize,
+    /// Oldest first. They have a budget of their own.
+    seen: VecDeque<(Name, Bytes)>,
 }
 
 const fn cost(text: &Bytes) -> usize {
     text.len() + OVERHEAD_BYTES
 }
 
+/// Parses a name in letters of any case.
+pub(crate) fn parse_name(name: &[u8]) -> Option<Name> {
+    let name = Name::try_from(name).ok()?;
+    Some(name.map(|byte| byte.to_ascii_lowercase()))
+}
+
+fn name_of(text: &[u8]) -> Option<Name> {
+    let mut name = String::new();
+    for byte in digest(&SHA1_FOR_LEGACY_USE_ONLY, text).as_ref() {
+        write!(name, "{byte:02x}").ok()?;
+    }
+    parse_name(name.as_bytes())
+}
+
 impl Kept {
+    fn find_seen(&self, name: &Name) -> Option<&Bytes> {
+        self.seen.iter().find(|it| it.0 == *name).map(|it| &it.1)
+    }
+
+    fn find(&self, name: &Name) -> Option<&Bytes> {
+        let loaded = self.all.get(name).map(|(_, text)| text);
+        loaded.or_else(|| self.find_seen(name))
+    }
+
     fn remove(&mut self, name: &Name) {
         if let Some((_, text)) = self.all.remove(name) {
             self.bytes -= cost(&text);
@@ -60,6 +96,7 @@ impl Scripts {
         };
         let mut kept = self.kept();
         kept.remove(&name);
+        kept.seen.retain(|it| it.0 != name);
         kept.turn += 1;
         kept.bytes += cost(&text);
         let turn = kept.turn;
@@ -71,6 +108,7 @@ impl Scripts {
                 break;
             };
             kept.remove(&oldest);
+            self.generation.fetch_add(1, Ordering::Release);
             forgets = true;
         }
         if forgets && self.forgotten.is_due() {
@@ -81,24 +119,50 @@ impl Scripts {
         }
     }
 
-    /// A script, by a name in letters of any case.
-    pub fn find(&self, name: &[u8]) -> Option<(Name, Bytes)> {
-        let name = Name::try_from(name)
-            .ok()?
-            .map(|byte| byte.to_ascii_lowercase());
-        let kept = self.kept();
-        let (_, text) = kept.all.get(&name)?;
-        Some((name, text.clone()))
+    /// Keeps the script of an `EVAL`, and returns the copy. Returns `None` if it is too large.
+    pub(crate) fn see(&self, text: &[u8]) -> Option<Bytes> {
+        if text.len() + OVERHEAD_BYTES > SCRIPTS_BYTES_MAX {
+            return None;
+        }
+        let name = name_of(text)?;
+        let mut kept = self.kept();
+        if let Some(known) = kept.find(&name) {
+            return Some(known.clone());
+        }
+        let text = Bytes::copy_from_slice(text);
+        kept.seen.push_back((name, text.clone()));
+        let mut bytes: usize = kept.seen.iter().map(|it| cost(&it.1)).sum();
+        while bytes > SCRIPTS_BYTES_MAX || kept.seen.len() > SEEN_MAX {
+            bytes -= cost(&kept.seen.pop_front()?.1);
+        }
+        self.generation.fetch_add(1, Ordering::Release);
+        Some(text)
     }
 
-    /// All scripts.
+    /// Returns a script that was seen, and is not loaded.
+    pub(crate) fn find_seen(&self, name: &Name) -> Option<Bytes> {
+        self.kept().find_seen(name).cloned()
+    }
+
+    /// Returns a number that changes when what a worker has cached may be outdated.
+    pub(crate) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Acquire)
+    }
+
+    /// A loaded or seen script, by a name in letters of any case.
+    pub fn find(&self, name: &[u8]) -> Option<(Name, Bytes)> {
+        let name = parse_name(name)?;
+        Some((name, self.kept().find(&name)?.clone()))
+    }
+
+    /// All loaded scripts.
     pub fn all(&self) -> Vec<(Name, Bytes)> {
         let kept = self.kept();
         let copy = |(name, (_, text)): (&Name, &(u64, Bytes))| (*name, text.clone());
         kept.all.iter().map(copy).collect()
     }
 
-    /// Returns true if there are none.
+    /// Returns true if none is loaded.
     pub fn is_empty(&self) -> bool {
         self.kept().all.is_empty()
     }
@@ -106,6 +170,7 @@ impl Scripts {
     /// Forgets all of them.
     pub fn clear(&self) {
         *self.kept() = Kept::default();
+        self.generation.fetch_add(1, Ordering::Release);
     }
 }
 
@@ -131,6 +196,29 @@ mod tests {
         }
         scripts.clear();
         assert!(scripts.is_empty() && scripts.all().is_empty());
+    }
+
+    #[test]
+    fn seen_scripts_are_found_and_displace_only_each_other() {
+        let scripts = Scripts::default();
+        scripts.keep(&name(1), Bytes::from("loaded"));
+        scripts.see(b"return 1");
+        let first = b"e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
+        assert_eq!(scripts.find(first).unwrap().1, "return 1");
+        let generation = scripts.generation();
+        scripts.see(b"return 1");
+        assert_eq!(scripts.generation(), generation);
+        for n in 0..SEEN_MAX {
+            scripts.see(&name(n));
+        }
+        assert_eq!(scripts.find(first), None);
+        assert_eq!(
+            (scripts.all().len(), scripts.kept().seen.len()),
+            (1, SEEN_MAX)
+        );
+        scripts.see(&vec![b'x'; SCRIPTS_BYTES_MAX - OVERHEAD_BYTES]);
+        assert_eq!(scripts.kept().seen.len(), 1);
+        assert_eq!(scripts.see(&vec![b'x'; SCRIPTS_BYTES_MAX]), None);
     }
 
     #[test]

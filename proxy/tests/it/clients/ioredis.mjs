@@ -27,7 +27,7 @@ async function commands(c) {
   assert.equal(await c.eval('return KEYS[1]', 1, 'k'), 'k');
   c.defineCommand('twice', { numberOfKeys: 1, lua: 'return redis.call("INCRBY", KEYS[1], 2)' });
   assert.equal(await c.twice('n'), 2);
-  await assert.rejects(c.keys('*'), /not allowed/);
+  await assert.rejects(c.save(), /not allowed/);
   const big = Buffer.alloc(8 * 1024 * 1024, 'x');
   await c.set('big', big);
   assert.ok(big.equals(await c.getBuffer('big')));

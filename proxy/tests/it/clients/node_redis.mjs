@@ -28,7 +28,7 @@ async function commands(c) {
   assert.deepEqual(await c.mGet(names), names);
   assert.equal(await c.del(names), 100);
   assert.equal(await c.eval('return KEYS[1]', { keys: ['k'] }), 'k');
-  await assert.rejects(c.keys('*'), /not allowed/);
+  await assert.rejects(c.sendCommand(['SAVE']), /not allowed/);
   const big = 'x'.repeat(8 * 1024 * 1024);
   await c.set('big', big);
   assert.equal(await c.get('big'), big);

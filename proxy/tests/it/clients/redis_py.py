@@ -40,8 +40,8 @@ def commands(r):
     assert r.eval("return {KEYS[1], ARGV[1]}", 1, "k", "a") == [b"k", b"a"]
     assert list(r.hscan_iter("h")) == [(b"a", b"1"), (b"b", b"2")]
     try:
-        r.keys("*")
-        raise AssertionError("KEYS went through")
+        r.save()
+        raise AssertionError("SAVE went through")
     except redis.ResponseError as error:
         assert "not allowed" in str(error)
     big = os.urandom(8 * 1024 * 1024)

@@ -42,7 +42,7 @@ pub enum Request {
     Touch(Vec<u8>),
     Echo(Bytes),
     /// Refused by the proxy; the model says so too.
-    Keys,
+    Save,
 }
 
 /// A reply. How long a key still lives is known only roughly.
@@ -171,8 +171,8 @@ impl Redis {
             }
             Request::IncrBy(key, by) => self.count(*key, *by),
             Request::Echo(text) => Reply::Bulk(Some(text.clone())),
-            Request::Keys => {
-                Reply::Error("ERR handle request, command 'KEYS' is not allowed".to_owned())
+            Request::Save => {
+                Reply::Error("ERR handle request, command 'SAVE' is not allowed".to_owned())
             }
             other => unreachable!("{other:?}"),
         }

@@ -62,7 +62,7 @@ fn texts() -> impl Strategy<Value = Request> {
         key().prop_map(Request::Strlen),
         (key(), -9..9i32).prop_map(|(k, by)| Request::IncrBy(k, by)),
         text().prop_map(Request::Echo),
-        Just(Request::Keys),
+        Just(Request::Save),
     ]
 }
 
@@ -157,7 +157,7 @@ fn arguments(request: &Request, owner: &str) -> Vec<Vec<u8>> {
         Request::Exists(keys) => all("EXISTS", keys),
         Request::Touch(keys) => all("TOUCH", keys),
         Request::Echo(text) => vec![word("ECHO"), text.clone()],
-        Request::Keys => vec![word("KEYS"), word("*")],
+        Request::Save => vec![word("SAVE")],
     }
 }
 

@@ -1,7 +1,7 @@
 //! Commands for keys of any type.
 
 use crate::command::row::{
-    ALL, KEY, KEY_2, Row, SORT, SORT_RO, TWO, databases, keyspace, parts, read, read_master,
+    ALL, KEY, KEY_2, NONE, Row, SORT, SORT_RO, TWO, databases, keyspace, parts, read, read_master,
     refuse, split, write,
 };
 use crate::command::{Access, Databases, Keyspace, Split};
@@ -41,9 +41,10 @@ pub(super) const KEYS: &[Row] = &[
 ];
 
 /// Replicas may reply differently, so these go to the master.
-const OBJECT: [Row; 4] = [
+const OBJECT: [Row; 5] = [
     read_master("ENCODING", 3, KEY_2),
     read_master("FREQ", 3, KEY_2),
+    read_master("HELP", 2, NONE),
     read_master("IDLETIME", 3, KEY_2),
     read_master("REFCOUNT", 3, KEY_2),
 ];

@@ -1,7 +1,7 @@
 //! Scripts and functions.
 
-use crate::command::row::{Row, SCRIPT, parts, read, read_master, special, write};
-use crate::command::{Access, Function, Script, Special};
+use crate::command::row::{Row, SCRIPT, masters, parts, read, read_master, special, write};
+use crate::command::{Access, Function, Masters, Script, Special};
 
 /// Scripts and functions.
 pub(super) const SCRIPTS: &[Row] = &[
@@ -15,9 +15,10 @@ pub(super) const SCRIPTS: &[Row] = &[
     parts("SCRIPT", -2, &PARTS),
 ];
 
-const PARTS: [Row; 3] = [
+const PARTS: [Row; 4] = [
     everywhere("EXISTS", -3, Script::Exists),
     everywhere("FLUSH", -2, Script::Flush),
+    masters("KILL", 2, Masters::Kill),
     everywhere("LOAD", 3, Script::Load),
 ];
 
@@ -25,10 +26,11 @@ const fn everywhere(name: &'static str, arity: i8, part: Script) -> Row {
     special(name, arity, Access::Write, Special::Script(part))
 }
 
-const FUNCTION: [Row; 7] = [
+const FUNCTION: [Row; 8] = [
     function("DELETE", 3, Access::Write, Function::Delete),
     function("DUMP", 2, Access::ReadMaster, Function::Dump),
     function("FLUSH", -2, Access::Write, Function::Flush),
+    masters("KILL", 2, Masters::Kill),
     function("LIST", -2, Access::ReadMaster, Function::List),
     function("LOAD", -3, Access::Write, Function::Load),
     function("RESTORE", -3, Access::Write, Function::Restore),

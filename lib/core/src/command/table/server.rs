@@ -1,13 +1,14 @@
 //! Commands for a server as a whole.
 
 use crate::command::row::{
-    KEY_2, NONE, Row, databases, keyspace, local, parts, read, read_master, refuse, special,
+    KEY_2, NONE, Row, databases, keyspace, local, masters, parts, read, read_master, refuse,
+    special,
 };
-use crate::command::{Access, Cluster, Databases, Keyspace, Local, Special};
+use crate::command::{Access, Cluster, Databases, Keyspace, Local, Masters, Special};
 
 /// The server as a whole.
 pub(super) const SERVER: &[Row] = &[
-    refuse("ACL"),
+    parts("ACL", -2, &ACL),
     cluster("ASKING", 1, Cluster::Mode),
     refuse("BGREWRITEAOF"),
     refuse("BGSAVE"),
@@ -24,11 +25,11 @@ pub(super) const SERVER: &[Row] = &[
     refuse("HOST:"),
     refuse("HOTKEYS"),
     special("INFO", -1, Access::Read, Special::Info),
-    refuse("LASTSAVE"),
-    refuse("LATENCY"),
+    masters("LASTSAVE", 1, Masters::LastSave),
+    parts("LATENCY", -2, &LATENCY),
     local("LOLWUT", -1, Local::Lolwut),
     parts("MEMORY", -2, &MEMORY),
-    refuse("MODULE"),
+    parts("MODULE", -2, &MODULE),
     refuse("MONITOR"),
     refuse("POST"),
     refuse("PSYNC"),
@@ -46,6 +47,12 @@ pub(super) const SERVER: &[Row] = &[
     local("TIME", 1, Local::Time),
     refuse("TRIMSLOTS"),
 ];
+
+const ACL: [Row; 1] = [read_master("WHOAMI", 2, NONE)];
+
+const LATENCY: [Row; 1] = [masters("LATEST", 2, Masters::LatestLatency)];
+
+const MODULE: [Row; 1] = [read_master("LIST", 2, NONE)];
 
 const MEMORY: [Row; 1] = [read_master("USAGE", -3, KEY_2)];
 

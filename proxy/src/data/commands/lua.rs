@@ -1,0 +1,61 @@
+//! Scripts and functions, which every group must have.
+
+use bytes::Bytes;
+use codis_core::command::{Args, Command, Function, Handling, Script};
+
+use super::call::{Action, Call, Destination};
+use crate::data::jobs::keyspace::writes;
+use crate::data::reply::{self, Outcome};
+use crate::data::shared::scripts::SCRIPTS_BYTES_MAX;
+
+impl Call<'_> {
+    pub(super) fn script(&self, script: Script, command: Command) -> Action {
+        if let Err(error) = self.check_arity(command) {
+            return Action::answer(error);
+        }
+        let text = match script {
+            Script::Load if self.get(2).len() > SCRIPTS_BYTES_MAX => {
+                return Action::Reply(reply::SCRIPT_TOO_LARGE, Outcome::Refused);
+            }
+            Script::Load => Bytes::copy_from_slice(self.get(2)),
+            Script::Exists => {
+                for name in self.args().skip(2) {
+                    self.env.spread_script(name, self.client);
+                }
+                Bytes::new()
+            }
+            Script::Flush => Bytes::new(),
+        };
+        Action::Send(command.access(), Destination::AllMasters(script, text))
+    }
+
+    /// Keeps the script of an `EVAL`, or makes sure that all masters have that of an `EVALSHA`.
+    #[inline(never)]
+    pub(super) fn note_script(&self, command: Command) {
+        let is_valid = command.handling() == Handling::Forward && command.takes(self.count());
+        match command.name() {
+            _ if !is_valid || !self.client.authenticated => {}
+            "EVAL" | "EVAL_RO" => self.env.see_script(self.get(1)),
+            "EVALSHA" | "EVALSHA_RO" => self.env.spread_script(self.get(1), self.client),
+            _ => {}
+        }
+    }
+
+    pub(super) fn function(&mut self, kind: Function, command: Command) -> Action {
+        if let Err(error) = self.check_arity(command) {
+            return Action::answer(error);
+        }
+        match (kind, self.pin()) {
+            (Function::Dump | Function::List | Function::Stats, Some(slot)) => {
+                Action::Forward(command.access(), slot)
+            }
+            (Function::Dump | Function::List | Function::Stats, None) => {
+                Action::Send(command.access(), Destination::AnyMaster)
+            }
+            (Function::Delete | Function::Flush | Function::Load | Function::Restore, _) => {
+                self.note_write_everywhere();
+                self.run_job(move |task, raw| writes::change_functions(task, kind, raw))
+            }
+        }
+    }
+}
