@@ -1,5 +1,7 @@
 //! What connections cost that have been used and are idle: memory, and no processor time.
 
+mod waiters;
+
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
@@ -12,6 +14,7 @@ use serde::Serialize;
 use super::arena::{Arena, Entrant};
 use super::contender::Contender;
 use super::load::{self, Reply, Script, Stop, Work};
+use super::shape::{Shape, Waiting};
 
 /// Requests that each connection sends, in one write, before it is idle.
 const REQUESTS: u32 = 8;
@@ -19,6 +22,8 @@ const REQUESTS: u32 = 8;
 const WARM_UP: usize = 50;
 /// Files that are left for other things than connections.
 const FILES_SPARE: u64 = 200;
+/// The timeout of a reply.
+const REPLY_MAX: Duration = Duration::from_secs(20);
 /// How long a contender may take to release memory.
 const SETTLE: Duration = Duration::from_secs(2);
 /// KiB of a connection of ours, at most.
@@ -32,6 +37,10 @@ const CROWD: usize = 100;
 /// What idle connections cost one contender.
 #[derive(Clone, Debug, Serialize)]
 pub struct Idle {
+    /// The name of the shape.
+    pub shape: &'static str,
+    #[serde(skip)]
+    waiting: Waiting,
     /// Its name.
     pub contender: String,
     /// How many there were.
@@ -76,7 +85,11 @@ impl Idle {
                 CPU_MAX,
             ),
         ];
-        let verdicts = limits.into_iter().map(|(what, found, limit)| Verdict {
+        // The limit on memory is for connections without state.
+        let limits = limits
+            .into_iter()
+            .skip(usize::from(self.waiting != Waiting::Nothing));
+        let verdicts = limits.map(|(what, found, limit)| Verdict {
             target: format!("{what} of ours <= {limit:.2}"),
             found,
             is_met: found <= limit,
@@ -86,39 +99,47 @@ impl Idle {
 }
 
 /// Who has an answer: a process with one worker thread that keeps clients and servers apart.
-pub const fn is_asked(contender: Contender) -> bool {
-    matches!(
-        contender,
-        Contender::Ours(1) | Contender::Baseline(1) | Contender::Twemproxy
-    )
+pub fn is_asked(contender: Contender, waiting: Waiting) -> bool {
+    match contender {
+        Contender::Ours(1) => true,
+        // Neither twemproxy nor an earlier release lets clients block or subscribe.
+        Contender::Baseline(1) | Contender::Twemproxy => waiting == Waiting::Nothing,
+        _ => false,
+    }
 }
 
-/// Opens `wanted` connections, uses each once, and watches for `watch` what they cost.
+/// Opens `wanted` connections, uses each once, and watches for `watch` what they cost. Those
+/// that wait for something are then served.
 ///
 /// # Errors
-/// A connection breaks or a reply is wrong.
+/// A connection breaks, or a reply is wrong or missing.
 pub async fn measure(
     arena: &Arena,
     entrant: &Entrant,
-    work: Work,
+    shape: &Shape,
+    waiting: Waiting,
     wanted: usize,
     watch: Duration,
 ) -> anyhow::Result<Idle> {
+    let (addr, work) = (entrant.addr, shape.work);
     let pid = entrant.pid().context("a direct server has no proxy")?;
     let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     let wanted = wanted.min(files.saturating_sub(FILES_SPARE) as usize);
-    drop(open(arena, entrant.addr, work, WARM_UP).await?);
+    drop(open(arena, addr, work, WARM_UP).await?);
     tokio::time::sleep(SETTLE.min(watch)).await;
     let memory_before = usage::memory_kib(pid, "VmRSS")?;
     let cpu_before = cpu_each_second(pid, watch).await?;
-    let connections = open(arena, entrant.addr, work, wanted).await?;
+    let connections = open(arena, addr, work, wanted).await?;
+    let connections = waiters::begin(addr, connections, waiting).await?;
     tokio::time::sleep(SETTLE.min(watch)).await;
     let cpu_with = cpu_each_second(pid, watch).await?;
     let memory_with = usage::memory_kib(pid, "VmRSS")?;
     let count = connections.len();
-    drop(connections);
+    waiters::serve(addr, connections, waiting).await?;
     let growth = memory_with as f64 - memory_before as f64;
     Ok(Idle {
+        shape: shape.name,
+        waiting,
         contender: entrant.contender.name(),
         connections: count,
         memory_each: growth / count as f64,
@@ -154,7 +175,6 @@ fn use_each(
     count: usize,
     stop: &Stop,
 ) -> anyhow::Result<Vec<TcpStream>> {
-    const REPLY_MAX: Duration = Duration::from_secs(20);
     let script = Script::new(work);
     let mut open = Vec::with_capacity(count);
     for client in 0..count as u64 {

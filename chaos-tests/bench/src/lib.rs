@@ -26,7 +26,7 @@ use codis_harness::state;
 use arena::{Arena, Entrant};
 use idle::Idle;
 use measure::Sample;
-use shape::Pace;
+use shape::{Pace, Waiting};
 
 pub use contender::{Contender, Programs};
 pub use figure::Figure;
@@ -71,7 +71,7 @@ impl Plan {
     fn contenders(&self, shape: &Shape) -> Vec<Contender> {
         let all = self.contenders.iter().copied();
         all.filter(|one| match shape.pace {
-            Pace::Idle => idle::is_asked(*one),
+            Pace::Idle(waiting) => idle::is_asked(*one, waiting),
             // It dials a server for each client, and the kernel has no ports for so many.
             Pace::Churn if *one == Contender::Haproxy => false,
             _ => shape.two_workers || !one.has_many_workers(),
@@ -81,7 +81,7 @@ impl Plan {
 
     fn rounds(&self, shape: &Shape) -> usize {
         match self.size {
-            _ if shape.pace == Pace::Idle => 1,
+            _ if matches!(shape.pace, Pace::Idle(_)) => 1,
             Size::Quick => shape.rounds.div_ceil(3),
             Size::Smallest => 1,
             Size::Fixed { rounds, .. } => rounds.unwrap_or(shape.rounds),
@@ -90,7 +90,7 @@ impl Plan {
 
     fn requests(&self, shape: &Shape) -> u64 {
         match self.size {
-            Size::Quick if shape.pace == Pace::Idle => shape.requests,
+            Size::Quick if matches!(shape.pace, Pace::Idle(_)) => shape.requests,
             Size::Quick => shape.requests / 2,
             Size::Smallest => REQUESTS_SMALLEST.min(shape.requests),
             Size::Fixed { requests, .. } => requests.unwrap_or(shape.requests),
@@ -132,8 +132,9 @@ pub async fn run(plan: &Plan, progress: &Progress) -> anyhow::Result<Results> {
     let mut results = Results::new(&plan.programs)?;
     for shape in &plan.shapes {
         progress.note(&bar, shape.about);
-        if shape.pace == Pace::Idle {
-            results.idle = measure_idle(&arena, plan, shape, &bar).await?;
+        if let Pace::Idle(waiting) = shape.pace {
+            let measured = measure_idle(&arena, plan, shape, waiting, &bar).await?;
+            results.idle.extend(measured);
         } else {
             let samples = measure_shape(&arena, plan, shape, &bar).await?;
             results.add(shape, plan.requests(shape), &samples);
@@ -173,13 +174,14 @@ async fn measure_idle(
     arena: &Arena,
     plan: &Plan,
     shape: &Shape,
+    waiting: Waiting,
     bar: &indicatif::ProgressBar,
 ) -> anyhow::Result<Vec<Idle>> {
     let (wanted, watch) = (plan.requests(shape) as usize, plan.idle_watch());
     let mut found = Vec::new();
     for contender in plan.contenders(shape) {
         let entrant = arena.enter(contender, &shape.work).await?;
-        let measured = idle::measure(arena, &entrant, shape.work, wanted, watch).await;
+        let measured = idle::measure(arena, &entrant, shape, waiting, wanted, watch).await;
         let named = || format!("{} of {}", shape.name, contender.name());
         found.push(measured.with_context(named)?);
         bar.inc(1);

@@ -91,7 +91,7 @@ impl Task {
         match shape.pace {
             Pace::Closed { .. } | Pace::Open { .. } => load.connect(shape.connections)?,
             Pace::Churn => {}
-            Pace::Idle => anyhow::bail!("no requests are sent over idle connections"),
+            Pace::Idle(_) => anyhow::bail!("no requests are sent over idle connections"),
         }
         self.send(&mut load, (self.requests / WARM_UP_PART).max(1))?;
         let _busy = shape.busy_host.then(occupy_processors).transpose()?;
@@ -121,7 +121,7 @@ impl Task {
         match self.shape.pace {
             Pace::Closed { pipeline } => load.closed(requests, pipeline),
             Pace::Open { rate } => load.open(requests, rate),
-            Pace::Churn | Pace::Idle => load.churn(requests, self.shape.connections),
+            Pace::Churn | Pace::Idle(_) => load.churn(requests, self.shape.connections),
         }
     }
 

@@ -24,7 +24,7 @@ pub struct Results {
     pub machine: Machine,
     /// One for each shape.
     pub shapes: Vec<ShapeResults>,
-    /// What idle connections cost, one for each contender that was asked.
+    /// What idle connections cost, for each shape and each contender that was asked.
     pub idle: Vec<Idle>,
 }
 
@@ -126,7 +126,7 @@ impl Results {
     ) {
         let pipeline = match shape.pace {
             Pace::Closed { pipeline } => Some(pipeline),
-            Pace::Open { .. } | Pace::Churn | Pace::Idle => None,
+            Pace::Open { .. } | Pace::Churn | Pace::Idle(_) => None,
         };
         let lines = samples.iter().map(|(contender, own)| {
             let others = samples.iter().filter(|(other, _)| *other != contender);

@@ -31,7 +31,18 @@ pub enum Pace {
     /// Each request on a connection of its own, so many at a time.
     Churn,
     /// None: connections are used once and then idle, as many as there are requests.
-    Idle,
+    Idle(Waiting),
+}
+
+/// What idle connections wait for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Waiting {
+    /// Nothing.
+    Nothing,
+    /// An element: each is in `BLPOP` on a list of its own, without a timeout.
+    Element,
+    /// A message: each has subscribed to a channel of its own.
+    Message,
 }
 
 /// One shape.
@@ -127,8 +138,17 @@ const fn closed(name: &'static str, about: &'static str, work: Work, pipeline: u
     }
 }
 
+const fn idle(name: &'static str, about: &'static str, waiting: Waiting) -> Shape {
+    Shape {
+        pace: Pace::Idle(waiting),
+        requests: 10_000,
+        targets: &[],
+        ..closed(name, about, one_key(Command::Get), 1)
+    }
+}
+
 /// All shapes, in the order in which they are measured and shown.
-pub const SHAPES: [Shape; 15] = [
+pub const SHAPES: [Shape; 17] = [
     closed("get-1", "GET, 64 B, -P 1", one_key(Command::Get), 1),
     closed("set-1", "SET, 64 B, -P 1", one_key(Command::Set), 1),
     closed("get-16", "GET, 64 B, -P 16", one_key(Command::Get), 16),
@@ -195,17 +215,9 @@ pub const SHAPES: [Shape; 15] = [
         targets: NO_SLOWER,
         ..closed("churn", "connect, GET, close", one_key(Command::Get), 1)
     },
-    Shape {
-        pace: Pace::Idle,
-        requests: 10_000,
-        targets: &[],
-        ..closed(
-            "idle",
-            "connections that are idle",
-            one_key(Command::Get),
-            1,
-        )
-    },
+    idle("idle", "connections that are idle", Waiting::Nothing),
+    idle("blocked", "clients in BLPOP", Waiting::Element),
+    idle("subscribed", "clients in SUBSCRIBE", Waiting::Message),
 ];
 
 impl Shape {

@@ -96,11 +96,11 @@ impl Results {
         if self.idle.is_empty() {
             return;
         }
-        let header = ["idle connections", "of", "KiB each", "CPU ms a second"];
+        let header = ["connections", "of", "KiB each", "CPU ms a second"];
         write_header(out, &header);
         for idle in &self.idle {
             let cells = [
-                idle.connections.to_string(),
+                format!("{} {}", idle.connections, idle.shape),
                 idle.contender.clone(),
                 format!("{:.2}", idle.memory_each),
                 format!("{:.2} ({:.2} without)", idle.cpu_with, idle.cpu_before),

@@ -8,7 +8,6 @@ use comfy_table::{CellAlignment, Table};
 use super::{ContenderResults, Ratios, Results};
 use crate::contender::Contender;
 use crate::figure::Figure;
-use crate::idle::Idle;
 
 const HEADER: [&str; 14] = [
     "shape",
@@ -55,7 +54,8 @@ impl Results {
 
     fn idle(&self) -> Table {
         let mut table = table(&[
-            "idle connections",
+            "shape",
+            "connections",
             "of",
             "KiB each",
             "MiB without them",
@@ -64,6 +64,7 @@ impl Results {
         ]);
         for idle in &self.idle {
             table.add_row([
+                idle.shape.to_owned(),
                 idle.connections.to_string(),
                 idle.contender.clone(),
                 format!("{:.2}", idle.memory_each),
@@ -72,7 +73,7 @@ impl Results {
                 format!("{:.2}", idle.cpu_with),
             ]);
         }
-        numbers_right(&mut table, 2);
+        numbers_right(&mut table, 3);
         table
     }
 
@@ -90,14 +91,16 @@ impl Results {
                 ]);
             }
         }
-        for verdict in self.idle.iter().flat_map(Idle::verdicts) {
-            table.add_row([
-                "idle".to_owned(),
-                "1".to_owned(),
-                verdict.target,
-                format!("{:.2}", verdict.found),
-                word(verdict.is_met).to_owned(),
-            ]);
+        for idle in &self.idle {
+            for verdict in idle.verdicts() {
+                table.add_row([
+                    idle.shape.to_owned(),
+                    "1".to_owned(),
+                    verdict.target,
+                    format!("{:.2}", verdict.found),
+                    word(verdict.is_met).to_owned(),
+                ]);
+            }
         }
         table
     }

@@ -25,9 +25,9 @@ async fn every_shape_gives_its_figures() {
     let plan = plan(state.path());
     let results = codis_bench::run(&plan, &Progress::silent()).await.unwrap();
     assert_eq!(
-        results.shapes.len() + 1,
+        results.shapes.len() + 3,
         SHAPES.len(),
-        "and idle connections"
+        "and idle, blocked and subscribed connections"
     );
     for shape in &results.shapes {
         let two_workers = shape.lines.iter().any(|line| line.contender == "ours-2");
@@ -43,8 +43,14 @@ async fn every_shape_gives_its_figures() {
             assert_eq!(line.ratios.len(), lines - 1);
         }
     }
-    let names = results.idle.iter().map(|idle| idle.contender.as_str());
-    assert_eq!(names.collect::<Vec<_>>(), ["ours", "baseline", "twemproxy"]);
+    let names = results
+        .idle
+        .iter()
+        .map(|it| format!("{} {}", it.shape, it.contender));
+    assert_eq!(
+        names.collect::<Vec<_>>().join(", "),
+        "idle ours, idle baseline, idle twemproxy, blocked ours, subscribed ours"
+    );
     assert!(results.idle.iter().all(|idle| idle.connections == 300));
     for text in [results.markdown(), results.to_string()] {
         assert!(text.contains("twemproxy"), "{text}");
