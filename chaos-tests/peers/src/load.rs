@@ -8,13 +8,17 @@
 //!   compares it with the last write that was acknowledged before the read was sent.
 //! - A counter client increments many keys in turn, to cover many slots and databases. [`counters`]
 //!   has its checks.
+//! - Transactions, queues and channels carry the same numbers as the lists. [`deliveries`] has the
+//!   checks that they need in addition.
 //!
 //! A test that needs other commands runs its own loop in [`Clients`].
 
 pub mod checker;
 mod clients;
 pub mod counters;
+pub mod deliveries;
 mod history;
+mod operations;
 #[cfg(test)]
 mod tests;
 
@@ -29,7 +33,7 @@ use codis_core::resp::Value;
 use crate::session::{Session, Timed};
 
 pub use clients::{Clients, Control};
-pub use history::{History, Lane, LaneKind, Op, Outcome};
+pub use history::{Channel, History, Lane, LaneKind, Op, Outcome, Queue};
 
 /// The most operations of one writer or reader: enough for several minutes.
 const OPS_MAX: usize = 100_000;
@@ -57,7 +61,7 @@ struct Progress {
     lane: Lane,
     /// The number of the last acknowledged write.
     acked: AtomicU64,
-    /// How many writes were acknowledged.
+    /// How many writes were acknowledged, or how many elements or messages were received.
     count: AtomicU64,
     /// How many operations failed.
     errors: AtomicU64,
@@ -79,9 +83,12 @@ impl Workload {
         Ok(Self { lanes, clients })
     }
 
-    /// Returns how many writes of each writing lane were acknowledged.
+    /// Returns how many writes of each writing lane were acknowledged, and how much each consumer
+    /// and subscriber has received.
     pub fn counts(&self) -> Vec<u64> {
-        self.writers().map(|it| get(&it.count)).collect()
+        let all = self.lanes.iter();
+        let counted = all.filter(|it| it.lane.kind != LaneKind::Reader);
+        counted.map(|it| get(&it.count)).collect()
     }
 
     /// Returns the number of the last acknowledged write of each writing lane of `group`.
@@ -109,19 +116,18 @@ impl Workload {
     }
 
     fn writers(&self) -> impl Iterator<Item = &Progress> {
+        use LaneKind::{Consumer, Reader, Subscriber};
         let all = self.lanes.iter();
-        all.filter(|it| it.lane.kind != LaneKind::Reader)
+        all.filter(|it| !matches!(it.lane.kind, Reader | Consumer(_) | Subscriber(_)))
     }
 }
 
 impl Progress {
     fn run(&self, all: &[Self], options: Options, control: &Control) -> Vec<Op> {
-        let (db, ops_max) = match self.lane.kind {
-            LaneKind::Counters { db, .. } => (db, usize::MAX),
-            LaneKind::Writer { .. } | LaneKind::Reader => (0, OPS_MAX),
-        };
-        let session = Session::new(self.lane.proxy.clone());
-        let mut session = session.with_patience(options.patience).with_db(db);
+        let is_unlimited = matches!(self.lane.kind, LaneKind::Counters { .. });
+        let ops_max = if is_unlimited { usize::MAX } else { OPS_MAX };
+        let session = Session::new(self.lane.proxy.clone()).with_db(self.lane.kind.db());
+        let (mut session, mut subscription) = (session.with_patience(options.patience), None);
         let watched: Vec<_> = all.iter().filter_map(|it| self.watches(it)).collect();
         let (mut watched, mut ops) = (watched.into_iter().cycle(), Vec::new());
         while control.is_running() && ops.len() < ops_max {
@@ -140,9 +146,36 @@ impl Progress {
                     }
                     None => break,
                 },
+                LaneKind::Transactions { keys, .. } => {
+                    operations::transaction(&mut session, keys, number)
+                }
+                LaneKind::Producer(queue) => Op {
+                    length: None,
+                    ..write(&["RPUSH", &queue.key, &number.to_string()])
+                },
+                LaneKind::Consumer(queue) => operations::consume(&mut session, queue),
+                LaneKind::Publisher(channel) => {
+                    let publish = if channel.is_shard {
+                        "SPUBLISH"
+                    } else {
+                        "PUBLISH"
+                    };
+                    write(&[publish, &channel.name, &number.to_string()])
+                }
+                LaneKind::Subscriber(channel) => match &mut subscription {
+                    None => operations::subscribe(&mut session, channel, &mut subscription),
+                    Some(client) => {
+                        let op = operations::listen(client, options.patience);
+                        subscription.take_if(|_| op.error().is_some());
+                        op
+                    }
+                },
             };
+            let has_received = op.received().is_some();
             if op.outcome == Outcome::Written(number) {
                 self.acked.store(number, Ordering::Relaxed);
+                self.count.fetch_add(1, Ordering::Relaxed);
+            } else if has_received {
                 self.count.fetch_add(1, Ordering::Relaxed);
             } else if op.error().is_some() {
                 self.errors.fetch_add(1, Ordering::Relaxed);
@@ -151,7 +184,10 @@ impl Progress {
             if options.reconnects {
                 session.disconnect();
             }
-            std::thread::sleep(options.pause);
+            // Consumers and subscribers spend their time waiting at the proxy.
+            if !has_received {
+                std::thread::sleep(options.pause);
+            }
         }
         ops
     }
@@ -170,7 +206,12 @@ impl Progress {
 /// Reads a writer's whole list through `proxy`. Retries until `deadline`, then returns the last
 /// error.
 pub fn read_list(proxy: &Addr, key: &str, deadline: Instant) -> io::Result<Vec<u64>> {
-    let mut session = Session::new(proxy.clone());
+    read_list_in(proxy, 0, key, deadline)
+}
+
+/// Like [`read_list`], in database `db`.
+pub fn read_list_in(proxy: &Addr, db: u32, key: &str, deadline: Instant) -> io::Result<Vec<u64>> {
+    let mut session = Session::new(proxy.clone()).with_db(db);
     let numbers = |list: &Value| list.as_array()?.iter().map(number).collect();
     loop {
         match session.call_as(&["LRANGE", key, "0", "-1"], numbers).answer {

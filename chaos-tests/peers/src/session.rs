@@ -75,8 +75,17 @@ impl Session {
     /// Sends a command and converts its reply. A reply that `convert` rejects is a connection
     /// failure: it may belong to another command.
     pub fn call_as<T>(&mut self, words: &[&str], convert: fn(&Value) -> Option<T>) -> Timed<T> {
+        self.pipeline(&[words], convert)
+    }
+
+    /// Like [`Session::call_as`] for several commands. Only the reply to the last one counts.
+    pub fn pipeline<T>(
+        &mut self,
+        commands: &[&[&str]],
+        convert: fn(&Value) -> Option<T>,
+    ) -> Timed<T> {
         let sent = Instant::now();
-        let answer = self.exchange(words, convert);
+        let answer = self.exchange(commands, convert);
         Timed {
             sent,
             done: Instant::now(),
@@ -84,16 +93,24 @@ impl Session {
         }
     }
 
+    /// Takes the connection out of the session, for example after `SUBSCRIBE`.
+    pub const fn take_client(&mut self) -> Option<Client> {
+        self.client.take()
+    }
+
     fn exchange<T>(
         &mut self,
-        words: &[&str],
+        commands: &[&[&str]],
         convert: fn(&Value) -> Option<T>,
     ) -> io::Result<Result<T, String>> {
         let mut client = match self.client.take() {
             Some(client) => client,
             None => self.connect()?,
         };
-        client.write(words)?;
+        commands.iter().try_for_each(|words| client.write(words))?;
+        for _ in 1..commands.len() {
+            client.receive()?;
+        }
         let reply = client.receive()?;
         let answer = match reply.as_error() {
             Some(text) => Err(text.into_owned()),

@@ -40,7 +40,19 @@ pub struct Script {
     /// If set, the only client errors allowed are on one write in flight per client of this group.
     /// Group 0 has no clients.
     errors_only_in: Option<u32>,
+    /// The groups whose moving slot also has transactions, queues and subscribers.
+    applications: Vec<u32>,
     steps: Vec<Step>,
+}
+
+impl Script {
+    /// Whether all faults are switchovers and migrations, which must lose nothing.
+    fn is_planned(&self) -> bool {
+        self.steps.iter().all(|step| match step {
+            Step::Inject(fault) => matches!(fault, Fault::Move(..) | Fault::Switchover(_)),
+            _ => true,
+        })
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -58,7 +70,8 @@ enum Step {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Condition {
-    /// Every writer has had a write acknowledged since the step began.
+    /// Every writer has had a write acknowledged since the step began, and every consumer and
+    /// subscriber has received something.
     WritesResume,
     /// No slot is moving.
     SlotsIdle,

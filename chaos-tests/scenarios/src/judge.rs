@@ -107,7 +107,12 @@ fn says_unknown(op: &Op) -> bool {
     match &op.outcome {
         Outcome::WriteFailed(_, text) => text.contains("unknown"),
         Outcome::ReadFailed(_) => true,
-        Outcome::Written(_) | Outcome::Read | Outcome::ReadStale { .. } => false,
+        Outcome::Written(_)
+        | Outcome::Read
+        | Outcome::ReadStale { .. }
+        | Outcome::Aborted
+        | Outcome::Subscribed
+        | Outcome::Received(_) => false,
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use codis_cluster::layout::Layout;
 use codis_core::slot::SlotId;
-use codis_peers::load::{Lane, LaneKind, Options, Workload};
+use codis_peers::load::{Channel, Lane, LaneKind, Options, Queue, Workload};
 use codis_peers::session::PATIENCE;
 
 /// Writers for each proxy and group.
@@ -58,22 +58,23 @@ pub(crate) fn start_on(
         pause,
         patience: PATIENCE,
     };
-    start_paced(layout, ranges, run, pace)
+    start_paced(layout, ranges, run, pace, Vec::new())
 }
 
-/// Starts traffic to slots of these ranges at `pace`.
+/// Starts traffic to slots of these ranges at `pace`, together with the lanes of `more`.
 pub(crate) fn start_paced(
     layout: &Layout,
     ranges: &[SlotRange],
     run: &str,
     pace: Pace,
+    more: Vec<Lane>,
 ) -> io::Result<Workload> {
     let options = Options {
         pause: pace.pause,
         patience: pace.patience,
         reconnects: false,
     };
-    Workload::start(lanes(layout, ranges, run, pace), options)
+    Workload::start([lanes(layout, ranges, run, pace), more].concat(), options)
 }
 
 /// Returns the groups of the layout that start with slots.
@@ -106,6 +107,49 @@ fn lanes(layout: &Layout, ranges: &[SlotRange], run: &str, pace: Pace) -> Vec<La
         }
     }
     [writers, readers].concat()
+}
+
+/// Returns transactions, queues and channels for the one slot of `range`: in database 0 with a hash
+/// tag, and without one in `pinned_db`, which must be pinned to that slot. Each element and message
+/// passes two proxies. `has_pops` adds queues that are read with `BLPOP`.
+pub fn application_lanes(
+    layout: &Layout,
+    range: SlotRange,
+    pinned_db: u32,
+    has_pops: bool,
+) -> Vec<Lane> {
+    let mut proxies: Vec<_> = layout.proxies().map(|it| it.addr.clone()).collect();
+    let (group, mut lanes) = (range.group, Vec::new());
+    let tagged = key_in(range, "app", group);
+    for (db, prefix) in [(0, tagged), (pinned_db, format!("drill:app:{group}"))] {
+        let key = |name: &str| format!("{prefix}:{name}");
+        let mut add = |proxy: usize, kind| {
+            let proxy = proxies[proxy % proxies.len()].clone();
+            lanes.push(Lane { proxy, group, kind });
+        };
+        let keys = [key("first"), key("second")];
+        add(0, LaneKind::Transactions { db, keys });
+        let moved = (key("moved"), Some(key("done")));
+        let popped = has_pops.then(|| (key("popped"), None));
+        for (n, (key, done)) in [moved].into_iter().chain(popped).enumerate() {
+            add(
+                n,
+                LaneKind::Producer(Queue {
+                    db,
+                    key: key.clone(),
+                    done: done.clone(),
+                }),
+            );
+            add(n + 1, LaneKind::Consumer(Queue { db, key, done }));
+        }
+        // In a sharded database only shard channels follow a hash tag.
+        let (name, is_shard) = (key("channel"), db == 0);
+        let channel = Channel { db, name, is_shard };
+        add(1, LaneKind::Publisher(channel.clone()));
+        add(0, LaneKind::Subscriber(channel));
+        proxies.reverse();
+    }
+    lanes
 }
 
 /// Returns a key whose hash tag maps to a slot of `range`. Each number has its own tags, so that

@@ -50,6 +50,7 @@ fn some_seeds_and_scenarios_pass() {
     let lines = [
         "run pairs --seed 1-2 --jobs 2",
         "run move-past-firewalled-proxy",
+        "run planned-changes",
         "run proxy-restart-in-minority",
     ];
     let runs = lines.map(|line| {

@@ -36,14 +36,11 @@ pub struct Findings {
 pub fn check(history: &History, lists: &BTreeMap<String, Vec<u64>>) -> Findings {
     let mut findings = Findings::default();
     for (lane, ops) in &history.lanes {
-        match &lane.kind {
-            LaneKind::Writer { key } => {
-                let held = lists.get(key).map_or(&[][..], Vec::as_slice);
-                findings.check_list(key, ops, held);
-            }
-            LaneKind::Reader => findings.check_reads(ops),
-            LaneKind::Counters { .. } => {}
+        if let Some(&key) = lane.kind.lists().first() {
+            let held = lists.get(key).map_or(&[][..], Vec::as_slice);
+            findings.check_list(key, ops, held);
         }
+        findings.check_reads(ops);
     }
     findings
 }
@@ -71,7 +68,7 @@ pub struct Gap {
 pub fn gaps(history: &History, lists: &BTreeMap<String, Vec<u64>>) -> Vec<Gap> {
     let mut writers = Vec::new();
     for (lane, ops) in &history.lanes {
-        if let LaneKind::Writer { key } = &lane.kind
+        if let Some(&key) = lane.kind.lists().first()
             && let Some(list) = lists.get(key)
         {
             let kept: BTreeSet<_> = list.iter().collect();
@@ -92,7 +89,8 @@ pub fn gaps(history: &History, lists: &BTreeMap<String, Vec<u64>>) -> Vec<Gap> {
         for run in writes.chunk_by(|a, b| a.2 == b.2).filter(|run| !run[0].2) {
             // Writes are in the same list while number and length grow alike.
             let skew = |(op, number, _): &(&Op, u64, bool)| op.length.map(|it| *number as i64 - it);
-            let mut branches = run.chunk_by(|a, b| skew(a) == skew(b));
+            let branches = run.chunk_by(|a, b| skew(a) == skew(b));
+            let mut branches = branches.filter(|it| it[0].0.length.is_some());
             gaps.push(Gap {
                 lane: *lane,
                 writes: run.len() as u64,
@@ -148,7 +146,12 @@ impl Findings {
                     self.unknown += 1;
                     self.unknown_present += u64::from(present.contains(number));
                 }
-                Outcome::Read | Outcome::ReadStale { .. } | Outcome::ReadFailed(_) => {}
+                Outcome::Read
+                | Outcome::ReadStale { .. }
+                | Outcome::ReadFailed(_)
+                | Outcome::Aborted
+                | Outcome::Subscribed
+                | Outcome::Received(_) => {}
             }
         }
         let doubled = held.len() - present.len();

@@ -23,6 +23,43 @@ pub enum LaneKind {
         /// The counters; at least one.
         keys: Vec<String>,
     },
+    /// Appends each number to two lists in one transaction, every second time after `WATCH`.
+    Transactions {
+        /// The database.
+        db: u32,
+        /// The lists.
+        keys: [String; 2],
+    },
+    /// Appends to a queue.
+    Producer(Queue),
+    /// Waits for the elements of a queue. A queue has one consumer.
+    Consumer(Queue),
+    /// Publishes numbers. A channel has one publisher.
+    Publisher(Channel),
+    /// Receives the messages of a channel.
+    Subscriber(Channel),
+}
+
+/// A list that a consumer empties.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Queue {
+    /// The database.
+    pub db: u32,
+    /// The list.
+    pub key: String,
+    /// The destination of `BLMOVE`. Without one, the consumer uses `BLPOP`.
+    pub done: Option<String>,
+}
+
+/// A pub/sub channel.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Channel {
+    /// The database that its clients select.
+    pub db: u32,
+    /// The name.
+    pub name: String,
+    /// Whether its clients use `SPUBLISH` and `SSUBSCRIBE`.
+    pub is_shard: bool,
 }
 
 /// One client. Its operations never overlap.
@@ -45,7 +82,8 @@ pub struct Op {
     pub done: Instant,
     /// Its result.
     pub outcome: Outcome,
-    /// The reply to an acknowledged write: the length of the list, or the value of the counter.
+    /// The reply to an acknowledged write: the length of a list that only grows, or the value of
+    /// the counter.
     pub length: Option<i64>,
 }
 
@@ -67,6 +105,38 @@ pub enum Outcome {
     },
     /// The read received an error or no reply.
     ReadFailed(String),
+    /// `EXEC` returned null: the transaction must have had no effect.
+    Aborted,
+    /// A subscription was confirmed. It lasts until the next failure.
+    Subscribed,
+    /// An element of a queue or a message arrived.
+    Received(u64),
+}
+
+impl LaneKind {
+    /// Returns the database that the client selects.
+    pub const fn db(&self) -> u32 {
+        match self {
+            Self::Writer { .. } | Self::Reader => 0,
+            Self::Counters { db, .. } | Self::Transactions { db, .. } => *db,
+            Self::Producer(queue) | Self::Consumer(queue) => queue.db,
+            Self::Publisher(channel) | Self::Subscriber(channel) => channel.db,
+        }
+    }
+
+    /// Returns the lists that the checks need for this lane. It appends to the first one.
+    pub fn lists(&self) -> Vec<&String> {
+        match self {
+            Self::Writer { key } => vec![key],
+            Self::Transactions { keys, .. } => keys.iter().collect(),
+            Self::Producer(queue) => [&queue.key].into_iter().chain(&queue.done).collect(),
+            Self::Reader
+            | Self::Counters { .. }
+            | Self::Consumer(_)
+            | Self::Publisher(_)
+            | Self::Subscriber(_) => Vec::new(),
+        }
+    }
 }
 
 impl Lane {
@@ -106,7 +176,7 @@ impl Op {
         Self::at(timed, outcome)
     }
 
-    fn at<T>(timed: &Timed<T>, outcome: Outcome) -> Self {
+    pub(super) fn at<T>(timed: &Timed<T>, outcome: Outcome) -> Self {
         Self {
             sent: timed.sent,
             done: timed.done,
@@ -119,7 +189,20 @@ impl Op {
     pub fn error(&self) -> Option<&str> {
         match &self.outcome {
             Outcome::WriteFailed(_, text) | Outcome::ReadFailed(text) => Some(text),
-            Outcome::Written(_) | Outcome::Read | Outcome::ReadStale { .. } => None,
+            Outcome::Written(_)
+            | Outcome::Read
+            | Outcome::ReadStale { .. }
+            | Outcome::Aborted
+            | Outcome::Subscribed
+            | Outcome::Received(_) => None,
+        }
+    }
+
+    /// Returns the element or message that arrived, if any.
+    pub const fn received(&self) -> Option<u64> {
+        match self.outcome {
+            Outcome::Received(number) => Some(number),
+            _ => None,
         }
     }
 }

@@ -15,7 +15,8 @@ use super::{Script, Step};
 
 /// All named scripts.
 pub fn named() -> Vec<Script> {
-    [moves(), last_copy(), one_writer(), recovery(), status()].concat()
+    let scripts = [moves(), last_copy(), one_writer(), recovery(), status()];
+    [scripts.concat(), vec![planned_changes()]].concat()
 }
 
 fn script(name: &'static str, about: &str, replicas: u8, steps: &[Step]) -> Script {
@@ -25,6 +26,7 @@ fn script(name: &'static str, about: &str, replicas: u8, steps: &[Step]) -> Scri
         write_ack: WriteAck::Replicas(replicas),
         has_read_lease: false,
         errors_only_in: None,
+        applications: Vec::new(),
         steps: steps.to_vec(),
     }
 }
@@ -42,6 +44,25 @@ fn on(number: usize, role: Role) -> Member {
     let mut members = members(role);
     members.retain(|member| member.host == host(number));
     members.swap_remove(0)
+}
+
+fn planned_changes() -> Script {
+    let changes = [
+        Fault::Switchover(1),
+        Fault::Move(1, 2),
+        Fault::Switchover(2),
+        Fault::Move(1, 1),
+    ];
+    let steps = changes.map(|change| {
+        let (idle, resume) = (Expect(SlotsIdle, secs(30)), Expect(WritesResume, secs(30)));
+        [Inject(change), idle, resume, Pause(secs(2))]
+    });
+    let about = "switchovers and migrations under transactions, queues and subscribers";
+    Script {
+        errors_only_in: Some(0),
+        applications: vec![1],
+        ..script("planned-changes", about, 0, &steps.concat())
+    }
 }
 
 fn moves() -> Vec<Script> {

@@ -32,12 +32,18 @@ pub fn pairs(seed: u64) -> Script {
         }
     }
     let texts: Vec<_> = faults.iter().map(ToString::to_string).collect();
+    let migrates = |from: u32| {
+        faults
+            .iter()
+            .any(|it| matches!(it, Fault::Move(n, _) if *n == from))
+    };
     Script {
         name: "pairs",
         about: texts.join("; "),
         write_ack: WriteAck::Replicas((seed % 2) as u8),
         errors_only_in: None,
         has_read_lease: false,
+        applications: (1..=3).filter(|it| *it == group || migrates(*it)).collect(),
         steps: draw.schedule(faults),
     }
 }
@@ -168,5 +174,17 @@ mod tests {
             }
         }
         assert_eq!(pairs(7).steps, pairs(7).steps);
+    }
+
+    #[test]
+    fn every_slot_that_migrates_has_applications() {
+        for script in (1..=200).map(pairs) {
+            assert!(!script.applications.is_empty());
+            for step in &script.steps {
+                if let Step::Inject(Fault::Move(from, _)) = step {
+                    assert!(script.applications.contains(from), "{}", script.about);
+                }
+            }
+        }
     }
 }

@@ -100,6 +100,7 @@ fn script((name, has_two): (&'static str, bool), faults: &[Fault], hits_master: 
         write_ack: WriteAck::Sync,
         has_read_lease: false,
         errors_only_in: Some(if hits_master { GROUP } else { 0 }),
+        applications: Vec::new(),
         steps,
     }
 }

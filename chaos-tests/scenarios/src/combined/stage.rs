@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use codis_cluster::Cluster;
-use codis_cluster::layout::{Group, Host};
+use codis_cluster::layout::{Group, Host, Layout};
 use codis_core::addr::Addr;
 use codis_core::topology::Topology;
 use codis_harness::programs::Programs;
 use codis_harness::query;
-use codis_peers::load::Workload;
-use codis_peers::session::Session;
+use codis_peers::load::{Lane, Workload};
+use codis_peers::session::{PATIENCE, Session};
 use tokio::task::{JoinHandle, JoinSet};
 
 use super::fault::Fault;
@@ -60,6 +60,45 @@ const fn moving_slot(group: &Group) -> u16 {
     group.slots.0
 }
 
+/// Pins a database to the moving slot of each group with applications, and returns their lanes.
+async fn prepare_applications(
+    layout: &Layout,
+    operator: &Operator,
+    script: &Script,
+) -> anyhow::Result<Vec<Lane>> {
+    let mut lanes = Vec::new();
+    // `--bin-dir` may name a release that has neither pins nor these commands.
+    if script.applications.is_empty() || !operator.run("db --help").await.is_ok {
+        return Ok(lanes);
+    }
+    for &group in &script.applications {
+        let slot = moving_slot(&layout.groups[group as usize - 1]);
+        let line = format!("db pin {group} --slot {slot}");
+        let deadline = Instant::now() + WARM_UP_MAX;
+        // It is refused while a proxy or a master of the new cluster is slow to answer.
+        while let Printed {
+            is_ok: false,
+            notes,
+            ..
+        } = operator.run(&line).await
+        {
+            anyhow::ensure!(Instant::now() < deadline, "codis-admin {line}: {notes}");
+            tokio::time::sleep(POLL).await;
+        }
+        let range = SlotRange {
+            group: group + MOVING,
+            slots: (slot, slot),
+        };
+        lanes.extend(workload::application_lanes(
+            layout,
+            range,
+            group,
+            script.is_planned(),
+        ));
+    }
+    Ok(lanes)
+}
+
 impl<'a> Stage<'a> {
     /// Starts the workload, and returns when its first writes are on both disks of each group.
     pub async fn new(
@@ -85,11 +124,18 @@ impl<'a> Stage<'a> {
             has_readers: script.has_read_lease,
             // Several writes of each client must fall into 100 ms without replication.
             pause: Duration::from_millis(script.errors_only_in.map_or(100, |_| 30)),
-            patience: Duration::from_secs(3),
+            // A consumer that abandons its connection may lose an element.
+            patience: if script.is_planned() {
+                PATIENCE
+            } else {
+                Duration::from_secs(3)
+            },
         };
+        let operator = Operator::new(&layout, programs);
+        let applications = prepare_applications(&layout, &operator, script).await?;
         let mut stage = Self {
-            operator: Operator::new(&layout, programs),
-            workload: workload::start_paced(&layout, &ranges, "x", pace)?,
+            operator,
+            workload: workload::start_paced(&layout, &ranges, "x", pace, applications)?,
             cluster,
             facts,
             active: Vec::new(),
@@ -110,6 +156,7 @@ impl<'a> Stage<'a> {
             stage.first_runs.insert(group, record.run_id);
         }
         stage.facts.began = Instant::now();
+        stage.facts.no_loss_from = script.is_planned().then_some(stage.facts.began);
         stage.facts.timeline.clear();
         Ok(stage)
     }

@@ -11,7 +11,7 @@ use codis_cluster::layout::Host;
 use codis_core::addr::Addr;
 use codis_core::write_ack::WriteAck;
 use codis_peers::load::checker::{self, Gap};
-use codis_peers::load::{self, History, Lane, LaneKind, Op};
+use codis_peers::load::{self, History, Lane, LaneKind, Op, deliveries};
 use serde::{Deserialize, Serialize};
 
 use super::Script;
@@ -215,10 +215,43 @@ impl Facts {
         Ok(Outcome::LossReported)
     }
 
+    /// The promises to transactions, queues and subscribers that were broken, besides lost writes.
+    fn broken_deliveries(
+        &mut self,
+        is_planned: bool,
+        history: &History,
+        lists: &BTreeMap<String, Vec<u64>>,
+    ) -> Vec<String> {
+        let mut broken = deliveries::half_applied(history, lists);
+        broken.extend(deliveries::early_timeouts(history));
+        let mut messages = deliveries::messages(history);
+        broken.append(&mut messages.unexpected);
+        if is_planned {
+            broken.extend(deliveries::undelivered(history, lists));
+            broken.append(&mut messages.closed);
+        }
+        for gap in messages.gaps {
+            let (from, to) = (self.seconds(gap.first), self.seconds(gap.last_sent));
+            let Gap { writes, lane, .. } = gap;
+            let text = format!(
+                "a subscriber of lane {lane} missed {writes} messages from {from:.1} s to \
+                 {to:.1} s and stayed connected"
+            );
+            let mut owners = self.owners.get(&lane).into_iter().flatten();
+            let has_lost_master = owners.any(|it| self.disturbed.contains(it));
+            if !is_planned && has_lost_master && is_tail(&gap) {
+                self.timeline.push(text);
+            } else {
+                broken.push(text);
+            }
+        }
+        broken.iter().map(|text| format!("P6: {text}")).collect()
+    }
+
     /// What status and `/ready` concealed.
     fn concealed(&self, history: &History) -> Option<String> {
-        let writers = history.lanes.iter();
-        let writers: Vec<_> = writers.filter(|it| it.0.kind != LaneKind::Reader).collect();
+        let is_writer = |it: &&(Lane, _)| matches!(it.0.kind, LaneKind::Writer { .. });
+        let writers: Vec<_> = history.lanes.iter().filter(is_writer).collect();
         for sample in &self.samples {
             let from = sample.began.checked_sub(STATUS_DELAY)?;
             let until = sample.ended + Duration::from_secs(1);
@@ -323,6 +356,7 @@ pub fn judge(
             .errors_only_in
             .and_then(|group| avoidable_error(history, group)),
     );
+    broken.extend(facts.broken_deliveries(script.is_planned(), history, lists));
     broken.extend(facts.concealed(history));
     broken.append(&mut facts.broken);
     if !broken.is_empty() {

@@ -1,5 +1,6 @@
 //! Clients and the checker against a plain Redis server.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use codis_cluster::layout::{Layout, Member, Net};
@@ -7,7 +8,7 @@ use codis_cluster::plans::{Planner, Settings};
 use codis_cluster::process::Process;
 use codis_harness::programs::Programs;
 use codis_harness::query;
-use codis_peers::load::{LaneKind, Workload, checker, read_list};
+use codis_peers::load::{Options, Workload, checker, deliveries, read_list, read_list_in};
 use codis_scenarios::workload;
 
 const SOON: Duration = Duration::from_secs(20);
@@ -80,14 +81,8 @@ async fn the_checker_finds_what_is_taken_away_behind_the_writers() {
     let workload = workload::start(&layout, "t", workload::PAUSE).unwrap();
     wait_acked(&workload, 20).await;
     let history = workload.stop().unwrap();
-    let keys = history
-        .lanes
-        .iter()
-        .filter_map(|(lane, _)| match &lane.kind {
-            LaneKind::Writer { key } => Some(key.clone()),
-            LaneKind::Reader | LaneKind::Counters { .. } => None,
-        });
-    let keys: Vec<_> = keys.collect();
+    let keys = history.lanes.iter().flat_map(|(lane, _)| lane.kind.lists());
+    let keys: Vec<_> = keys.cloned().collect();
     let read = || {
         let deadline = Instant::now() + SOON;
         let list = |key: &String| read_list(&server.member.addr, key, deadline);
@@ -106,6 +101,44 @@ async fn the_checker_finds_what_is_taken_away_behind_the_writers() {
     let (_, gone) = &history.lanes[5];
     assert_eq!(found.lost, 1 + gone.len() as u64);
     assert_eq!((found.doubled, found.disordered, found.foreign), (1, 1, 0));
+}
+
+#[tokio::test]
+async fn transactions_queues_and_channels_pass_on_one_server() {
+    let net = Net::loopback(21, 4);
+    let server = Server::start(net).await;
+    let range = workload::SlotRange {
+        group: 1,
+        slots: (0, 0),
+    };
+    let lanes = workload::application_lanes(&direct(&server, net), range, 1, true);
+    let options = Options {
+        pause: workload::PAUSE,
+        patience: SOON,
+        reconnects: false,
+    };
+    let workload = Workload::start(lanes, options).unwrap();
+    let deadline = Instant::now() + SOON;
+    while workload.counts().iter().any(|count| *count < 20) {
+        assert!(Instant::now() < deadline, "{:?}", workload.counts());
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    assert_eq!(workload.errors(), 0);
+    let history = workload.stop().unwrap();
+    let mut lists = BTreeMap::new();
+    for (lane, _) in &history.lanes {
+        for key in lane.kind.lists() {
+            let list = read_list_in(&lane.proxy, lane.kind.db(), key, Instant::now() + SOON);
+            lists.insert(key.clone(), list.unwrap());
+        }
+    }
+    deliveries::add_consumed(&history, &mut lists);
+    let found = checker::check(&history, &lists);
+    assert!(found.acknowledged >= 6 * 20, "{found:?}");
+    assert!(found.examples.is_empty(), "{found:?}");
+    assert!(deliveries::half_applied(&history, &lists).is_empty());
+    assert!(deliveries::undelivered(&history, &lists).is_empty());
+    assert_eq!(deliveries::messages(&history), Default::default());
 }
 
 #[tokio::test]

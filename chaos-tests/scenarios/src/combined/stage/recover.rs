@@ -10,7 +10,7 @@ use codis_cluster::layout::{Group, Member, Role};
 use codis_core::api::Problem;
 use codis_core::write_ack::WriteAck;
 use codis_harness::query;
-use codis_peers::load::{LaneKind, checker, read_list};
+use codis_peers::load::{checker, deliveries, read_list_in};
 
 use super::{Condition, Fault, POLL, RESTART_AFTER, Script, Stage};
 use crate::combined::verdict::{self, Verdict};
@@ -33,10 +33,9 @@ impl Stage<'_> {
         self.inspect().await;
         let history = self.workload.stop()?;
         let (mut lists, deadline) = (BTreeMap::new(), Instant::now() + READ_MAX);
-        for (lane, _) in &history.lanes {
-            let LaneKind::Writer { key } = &lane.kind else {
-                continue;
-            };
+        let lanes = history.lanes.iter().map(|(lane, _)| lane);
+        let keys = lanes.flat_map(|lane| lane.kind.lists().into_iter().map(move |key| (lane, key)));
+        for (lane, key) in keys {
             // Through the other proxy: one with old routes would confirm its own lost writes.
             let mut proxies = history.lanes.iter().map(|(other, _)| &other.proxy);
             let other = proxies.find(|addr| **addr != lane.proxy);
@@ -44,7 +43,7 @@ impl Stage<'_> {
             let list = loop {
                 // A removed proxy may get its order to stop only now.
                 self.cluster.supervise(RESTART_AFTER)?;
-                let list = read_list(other, key, Instant::now() + POLL);
+                let list = read_list_in(other, lane.kind.db(), key, Instant::now() + POLL);
                 if list.is_ok() || Instant::now() >= deadline {
                     break list;
                 }
@@ -54,6 +53,7 @@ impl Stage<'_> {
                 Err(error) => self.facts.broken.push(format!("P4: {error}")),
             }
         }
+        deliveries::add_consumed(&history, &mut lists);
         if !checker::gaps(&history, &lists).iter().all(verdict::is_tail) {
             self.facts.reported = reported_losses(self.cluster.control()).await;
             self.facts.set_aside = groups_set_aside(self.cluster).await;

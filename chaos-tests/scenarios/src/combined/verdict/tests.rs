@@ -131,3 +131,46 @@ fn failing_writes_must_show_in_the_status_and_in_ready_after_a_delay() {
     case.facts.samples = vec![sample(case.at(20), false)];
     case.breaks("P5: /ready answered 200");
 }
+
+#[test]
+fn a_connected_subscriber_may_miss_only_the_last_moments_of_a_lost_master() {
+    let broken = |case: &mut Case, is_planned, missed: Range<u64>| {
+        let channel = load::Channel {
+            db: 0,
+            name: "c".to_owned(),
+            is_shard: false,
+        };
+        let op = |second, outcome| Op {
+            sent: case.at(second),
+            done: case.at(second),
+            outcome,
+            length: None,
+        };
+        let lane = |kind| Lane {
+            proxy: Addr::new("a", 1),
+            group: 1,
+            kind,
+        };
+        let published = (1..=30).map(|it| op(it, load::Outcome::Written(it)));
+        let received = (1..=30).filter(|it| !missed.contains(it));
+        let mut seen = vec![op(0, load::Outcome::Subscribed)];
+        seen.extend(received.map(|it| op(it, load::Outcome::Received(it))));
+        let mut history = History::default();
+        history.add(
+            lane(LaneKind::Publisher(channel.clone())),
+            published.collect(),
+        );
+        history.add(lane(LaneKind::Subscriber(channel)), seen);
+        let lists = BTreeMap::new();
+        case.facts
+            .broken_deliveries(is_planned, &history, &lists)
+            .len()
+    };
+    let mut case = Case::new(0, 0..0);
+    assert_eq!(broken(&mut case, true, 0..0), 0);
+    assert_eq!(broken(&mut case, true, 10..11), 1);
+    assert_eq!(broken(&mut case, false, 10..12), 0);
+    assert_eq!(broken(&mut case, false, 10..20), 1);
+    case.facts.disturbed.clear();
+    assert_eq!(broken(&mut case, false, 10..12), 1);
+}
