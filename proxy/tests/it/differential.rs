@@ -1,0 +1,107 @@
+//! Random sessions get the same replies through two proxies as from one server.
+//!
+//! A session is a list of steps on several connections, drawn from a seed. Each step runs on both
+//! sides and is complete before the next one starts, so no reply depends on timing. Unlike in
+//! [`model`](super::model), the reference is a real server and the connections share their keys.
+//!
+//! `CODIS_TEST_SEEDS=1-500` runs more seeds, and `CODIS_TEST_SEEDS=7` one of them.
+
+mod compare;
+mod player;
+mod sessions;
+mod templates;
+
+use std::ops::RangeInclusive;
+
+use codis_proxy::settings::Settings;
+
+use super::harness::{Fixture, Server, patient, spread};
+use player::Player;
+
+const SEEDS: RangeInclusive<u64> = 1..=8;
+const GROUPS: usize = 3;
+/// A high `hz` makes blocking reads time out promptly.
+const SERVER_ARGS: [&str; 2] = ["--hz", "200"];
+
+/// The kind of the databases that a session uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Pinned,
+    Sharded,
+}
+
+impl Kind {
+    const fn databases(self) -> [&'static str; 2] {
+        match self {
+            Self::Pinned => ["1", "2"],
+            Self::Sharded => ["0", "3"],
+        }
+    }
+}
+
+/// Two proxies in front of three groups, and the server that they are compared with.
+struct Sides {
+    proxies: [Fixture; 2],
+    groups: [Server; GROUPS],
+    reference: Server,
+}
+
+impl Sides {
+    fn start() -> Self {
+        let groups = [(); GROUPS].map(|()| Server::start(&SERVER_ARGS));
+        let mut slots = spread(&groups.each_ref(), 0);
+        for slot in &mut slots {
+            slot.arrival = 1;
+            slot.group_index = slot.backend_addr_group_id as u16;
+        }
+        // Not at the owner of slot 0, which gets the requests that have no keys.
+        slots[1].pinned = vec![1, 2];
+        let proxies = [(); 2].map(|()| {
+            let proxy = Fixture::start(Settings {
+                proxy_allow_flush: true,
+                ..patient()
+            });
+            proxy.fill(&slots).unwrap();
+            proxy.put("start").unwrap();
+            proxy
+        });
+        Self {
+            proxies,
+            groups,
+            reference: Server::start(&SERVER_ARGS),
+        }
+    }
+}
+
+#[test]
+fn a_pinned_database_replies_like_one_server() {
+    run(Kind::Pinned);
+}
+
+#[test]
+fn a_sharded_database_replies_like_one_server_or_refuses() {
+    run(Kind::Sharded);
+}
+
+fn run(kind: Kind) {
+    let sides = Sides::start();
+    for seed in seeds() {
+        let mut player = Player::new(&sides, kind);
+        let steps = sessions::draw(seed, kind);
+        if let Err(difference) = steps.iter().try_for_each(|step| player.play(step)) {
+            panic!(
+                "{}\nCODIS_TEST_SEEDS={seed}: {difference}",
+                player.transcript
+            );
+        }
+    }
+}
+
+fn seeds() -> RangeInclusive<u64> {
+    let Ok(text) = std::env::var("CODIS_TEST_SEEDS") else {
+        return SEEDS;
+    };
+    let (first, last) = text.split_once('-').unwrap_or((&text, &text));
+    let number = |text: &str| text.parse().expect("CODIS_TEST_SEEDS is N or N-M");
+    number(first)..=number(last)
+}

@@ -1,0 +1,78 @@
+//! When two replies count as the same. Every difference that the test accepts is in this file.
+
+use codis_core::resp::Value;
+
+use super::Kind;
+use super::sessions::Command;
+
+const TROUBLESHOOTING: &str = include_str!("../../../../docs/troubleshooting.md");
+/// The length of the beginning of an error by which the troubleshooting page lists it.
+const ERROR_BEGINNING: usize = 20;
+
+/// Returns true for a documented error that names both remedies for keys on several groups.
+pub fn is_refusal(reply: &Value) -> bool {
+    reply.as_error().is_some_and(|text| {
+        let beginning: String = text.chars().take(ERROR_BEGINNING).collect();
+        text.contains("pin") && TROUBLESHOOTING.contains(&format!("`{beginning}"))
+    })
+}
+
+/// Compares the replies to `command`. For `EXEC`, `queued` has the commands of the transaction.
+pub fn is_same(command: &Command, queued: &[Command], got: &Value, expected: &Value) -> bool {
+    if got == expected {
+        return true;
+    }
+    match (command.name(), got, expected) {
+        ("EXEC", Value::Array(Some(got)), Value::Array(Some(expected))) => {
+            let mut parts = queued.iter().zip(got.iter().zip(expected));
+            got.len() == expected.len() && parts.all(|(it, (a, b))| is_same(it, &[], a, b))
+        }
+        // The subscribers of another proxy count as one.
+        ("PUBLISH" | "SPUBLISH", Value::Integer(got), Value::Integer(expected)) => {
+            (1..=*expected).contains(got)
+        }
+        // They describe the server and the connection.
+        ("HELLO", Value::Map(_), Value::Map(_)) => true,
+        ("RANDOMKEY", Value::Bulk(Some(key)), Value::Bulk(Some(_))) => key.starts_with(b"{"),
+        ("KEYS" | "SMEMBERS" | "SUNION" | "SINTER" | "SDIFF", ..) => {
+            sorted(got) == sorted(expected)
+        }
+        ("PUBSUB", ..) if command.words[1] == "CHANNELS" => sorted(got) == sorted(expected),
+        _ => false,
+    }
+}
+
+/// Orders the confirmations of an `UNSUBSCRIBE` without arguments, which come in the order of a
+/// hash table. Their counts stay in place.
+pub fn order_confirmations(frames: &mut [Value]) {
+    let name = |frame: &Value| frame.as_array()?.get(1).cloned();
+    let mut names: Vec<_> = frames.iter().filter_map(name).collect();
+    names.sort_by_key(debug);
+    for (frame, name) in frames.iter_mut().zip(names) {
+        if let Value::Array(Some(parts)) | Value::Push(parts) = frame {
+            parts[1] = name;
+        }
+    }
+}
+
+/// Orders the copies of one message for several patterns. In a sharded database, also messages that
+/// were published in one step, since they may come from different groups.
+pub fn order_messages(messages: &mut [Value], kind: Kind) {
+    let payload = |message: &Value| message.as_array()?.last().cloned();
+    for unordered in messages.chunk_by_mut(|a, b| kind == Kind::Sharded || payload(a) == payload(b))
+    {
+        unordered.sort_by_key(debug);
+    }
+}
+
+fn sorted(reply: &Value) -> Value {
+    let mut reply = reply.clone();
+    if let Value::Array(Some(elements)) | Value::Set(elements) = &mut reply {
+        elements.sort_by_key(debug);
+    }
+    reply
+}
+
+fn debug(value: &Value) -> String {
+    format!("{value:?}")
+}
