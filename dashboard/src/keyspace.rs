@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use codis_core::pins::Pins;
 use codis_core::slot::SlotId;
 use codis_runtime::peer::{self, Peer};
+use codis_transfer::Slots;
 
 /// Keys that a server looks at in one go: a millisecond's work.
 const SCAN_COUNT: u32 = 2000;
@@ -17,20 +19,21 @@ pub async fn read(peer: &mut Peer) -> Result<BTreeMap<u32, u64>, peer::Error> {
     Ok(parse(&text))
 }
 
-/// Whether a server has a key of a slot, in any database. It walks through all of them, which any
-/// server can.
+/// Returns true if a server has a key of a slot. It uses `SCAN`, which any server has.
 ///
 /// # Errors
 /// See [`peer::Error`].
-pub async fn has_slot(peer: &mut Peer, slot: u16) -> Result<bool, peer::Error> {
-    for db in read(peer).await?.into_keys() {
+pub async fn has_slot(peer: &mut Peer, pins: &Pins, slot: u16) -> Result<bool, peer::Error> {
+    let slots = Slots::new(pins, SlotId::new(slot));
+    let databases = read(peer).await?.into_keys();
+    for db in databases.filter(|db| slots.has_database(*db)) {
         let () = peer.call(redis::cmd("SELECT").arg(db)).await?;
         let mut cursor = 0_u64;
         loop {
             let mut scan = redis::cmd("SCAN");
             scan.arg(cursor).arg("COUNT").arg(SCAN_COUNT);
             let (next, keys): (u64, Vec<Vec<u8>>) = peer.call(&scan).await?;
-            if keys.iter().any(|key| SlotId::of_key(key).get() == slot) {
+            if keys.iter().any(|key| slots.has_key(db, key)) {
                 return Ok(true);
             }
             cursor = next;

@@ -10,6 +10,7 @@
 mod claim;
 mod confirm;
 mod files;
+mod masters;
 mod members;
 mod pause;
 mod preflight;
@@ -17,21 +18,18 @@ mod running;
 mod sources;
 mod unfinished;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use claim::Claim;
-use codis_core::api::Stats;
-use codis_core::model::ActionState;
-use codis_core::slot::{SLOTS, SlotId};
 use codis_runtime::peer::{self, Login};
 use codis_runtime::secret::Secret;
 use codis_runtime::signals::{self, SIGHUP, SIGINT, SIGTERM, Signals};
-use codis_transfer::{Comparison, Error, Manifest, Names, Obstacle, Progress, Route, compare};
+use codis_transfer::{Comparison, Error, Manifest, Names, Obstacle, Progress, Route, compare_pinned};
 use futures_util::future::{FutureExt as _, join_all, select_all};
+use masters::{Masters, PinsChanged};
 use pause::{Pause, SWITCH};
 use running::Running;
 use serde_json::json;
@@ -50,9 +48,6 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const COMPARE_EVERY: u64 = 100;
 /// The maximum number of attempts.
 const TRIES_MAX: u32 = 20;
-
-/// The master of each slot.
-type Masters = BTreeMap<SlotId, String>;
 
 /// How far an import goes, and how its result is printed.
 #[derive(Clone, Copy, Debug)]
@@ -104,7 +99,7 @@ async fn import(
     sources: &mut [Source],
     product: &Login,
 ) -> anyhow::Result<Answer> {
-    let first = masters(dashboard).await?;
+    let first = Masters::of(&dashboard.fresh_stats().await?)?;
     preflight::check_roles(sources, product, &first).await?;
     let is_asked = !options.cut_over && !sources.iter().all(Source::is_file);
     ensure!(
@@ -143,7 +138,7 @@ async fn import(
         manifests,
         is_asked,
     };
-    import.retry().await.map_err(|error| {
+    import.retry(&first).await.map_err(|error| {
         // After `Changed` the product may have the last copy, which must not be flushed.
         match error.is::<Incomplete>() || error.is::<Leftovers>() || error.is::<sources::Changed>()
         {
@@ -156,7 +151,8 @@ async fn import(
 /// `--verify`: only compares.
 pub async fn verify(dashboard: &Dashboard, source: &command::Source) -> anyhow::Result<Answer> {
     let (sources, product) = open(source).await?;
-    report(&sources, &product, &masters(dashboard).await?).await
+    let masters = Masters::of(&dashboard.fresh_stats().await?)?;
+    report(&sources, &product, &masters).await
 }
 
 /// Returns the sources, and the login of the product's servers.
@@ -183,39 +179,10 @@ fn is_permanent(error: &anyhow::Error) -> bool {
         || error.is::<Obstacle>()
         || error.is::<Leftovers>()
         || error.is::<sources::Changed>()
+        || error.is::<PinsChanged>()
         || error.is::<claim::Taken>()
         || error.downcast_ref().is_some_and(is_obstacle)
         || error.downcast_ref().is_some_and(is_denied)
-}
-
-/// Returns the master of each slot. Fails if a slot has none, or migrates.
-async fn masters(dashboard: &Dashboard) -> anyhow::Result<Masters> {
-    masters_in(&dashboard.fresh_stats().await?)
-}
-
-fn masters_in(stats: &Stats) -> anyhow::Result<Masters> {
-    let first = |id: u32| {
-        let group = stats.group.models.iter().find(|group| group.id == id)?;
-        Some(group.servers.first()?.addr.clone())
-    };
-    let mut masters = Masters::new();
-    for slot in &stats.slots {
-        ensure!(
-            slot.action.state == ActionState::Nothing,
-            "slot {} is migrating: import when all migrations have finished",
-            slot.id
-        );
-        let master = first(slot.group_id);
-        let master = master.with_context(|| {
-            format!(
-                "slot {} has no server: assign all slots to groups with servers first",
-                slot.id
-            )
-        })?;
-        masters.extend(SlotId::new(slot.id).map(|id| (id, master)));
-    }
-    ensure!(masters.len() == SLOTS, "not all slots are assigned");
-    Ok(masters)
 }
 
 /// The state that all attempts of an import share.
@@ -233,12 +200,12 @@ struct Import<'a> {
 }
 
 impl Import<'_> {
-    async fn retry(&self) -> anyhow::Result<Answer> {
+    async fn retry(&self, first: &Masters) -> anyhow::Result<Answer> {
         let mut tries = 0;
         loop {
             tries += 1;
             let outcome = match self.dashboard.fresh_stats().await {
-                Ok(stats) => self.attempt(&masters_in(&stats)?).await,
+                Ok(stats) => self.attempt(&first.refreshed(&stats)?).await,
                 Err(error) => Err(error),
             };
             match outcome {
@@ -335,7 +302,7 @@ impl Import<'_> {
             }
             self.check_sources().await?;
             let stats = self.dashboard.fresh_stats().await?;
-            compare_masters(&stats, masters)?;
+            masters.check_unchanged(&stats)?;
             note(&members::confirm(&stats, self.product).await?);
             let imported = sources::keys(self.sources).await?;
             let product = (masters, self.product);
@@ -378,7 +345,7 @@ impl Import<'_> {
         pause.check().await?;
         let answer = compared?;
         self.check_sources().await?;
-        compare_masters(&self.dashboard.fresh_stats().await?, masters)?;
+        masters.check_unchanged(&self.dashboard.fresh_stats().await?)?;
         pause.extend().await?;
         self.unfinished.finish((masters, self.product)).await?;
         Ok(answer)
@@ -388,7 +355,7 @@ impl Import<'_> {
 /// Returns the number of keys of all masters.
 async fn product_keys(masters: &Masters, login: &Login) -> anyhow::Result<usize> {
     let mut keys = 0;
-    for addr in masters.values().collect::<BTreeSet<_>>() {
+    for addr in masters.addrs() {
         keys += sources::keys_at(addr, login).await?;
     }
     Ok(keys)
@@ -403,18 +370,10 @@ async fn watch(dashboard: &Dashboard, masters: &Masters, mut each: impl FnMut())
         let Ok(stats) = dashboard.fresh_stats().await else {
             continue;
         };
-        if let Err(changed) = compare_masters(&stats, masters) {
+        if let Err(changed) = masters.check_unchanged(&stats) {
             return changed;
         }
     }
-}
-
-fn compare_masters(stats: &Stats, masters: &Masters) -> anyhow::Result<()> {
-    ensure!(
-        masters_in(stats)? == *masters,
-        "a master of the product was replaced, or slots have migrated"
-    );
-    Ok(())
 }
 
 /// Compares all sources with the product.
@@ -430,8 +389,8 @@ async fn report(sources: &[Source], product: &Login, masters: &Masters) -> anyho
         let show = |found: &Comparison| {
             bar.at(before + usize::try_from(found.keys).unwrap_or(usize::MAX));
         };
-        let (from, to) = (source.server(), (masters, product));
-        let found = compare(from, to, COMPARE_EVERY, show).await?;
+        let (from, to) = (source.server(), (&masters.by_slot, product));
+        let found = compare_pinned(from, to, &masters.pins, COMPARE_EVERY, show).await?;
         before += usize::try_from(found.keys).unwrap_or(usize::MAX);
         is_same &= found.found == found.keys && found.different == 0;
         lines.push_str(&format!(

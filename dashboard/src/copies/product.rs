@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use codis_core::copy::Unconfirmed;
 use codis_core::model::ActionState;
+use codis_core::pins::Pins;
 use codis_core::slot::SlotId;
 use codis_transfer::{Copying, Limits, Obstacle, Product, Witness};
 
@@ -71,6 +72,10 @@ impl Product for Leader {
 
     fn copying(&self) -> &Copying {
         &self.context.copying
+    }
+
+    fn pins(&self) -> Pins {
+        self.context.state.cluster().pins().clone()
     }
 
     fn limits(&self) -> Limits {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use bytes::Bytes;
+use codis_core::pins::Pins;
 use codis_core::resp::Value;
 use codis_core::slot::SlotId;
 use codis_runtime::peer::Login;
@@ -13,6 +14,7 @@ use codis_runtime::peer::Login;
 use crate::error::Error;
 use crate::link::Link;
 use crate::scan::Page;
+use crate::slots::slot_of;
 use crate::sweep::databases;
 
 const SCAN_COUNT: &str = "1000";
@@ -44,13 +46,28 @@ pub struct Comparison {
     pub named: Vec<String>,
 }
 
-/// Compares all keys of a source, and the value of every `every`-th key.
+/// [`compare_pinned`] for a product without pins.
 ///
 /// # Errors
 /// A server cannot be reached.
 pub async fn compare(
+    source: (&str, &Login),
+    targets: (&BTreeMap<SlotId, String>, &Login),
+    every: u64,
+    progress: impl FnMut(&Comparison),
+) -> Result<Comparison, Error> {
+    compare_pinned(source, targets, &Pins::default(), every, progress).await
+}
+
+/// Compares all keys of a source with the targets of their slots, and the value of every
+/// `every`-th key.
+///
+/// # Errors
+/// A server cannot be reached.
+pub async fn compare_pinned(
     (source, login): (&str, &Login),
     (targets, target_login): (&BTreeMap<SlotId, String>, &Login),
+    pins: &Pins,
     every: u64,
     mut progress: impl FnMut(&Comparison),
 ) -> Result<Comparison, Error> {
@@ -72,7 +89,9 @@ pub async fn compare(
         let mut cursor = "0".to_owned();
         loop {
             let page = Page::call(&mut source, (&cursor, SCAN_COUNT), |_| true).await?;
-            let keys = exist(&mut links, targets, page.keys).await?;
+            let target = |key: Bytes| Some((targets.get(&slot_of(pins, db, &key))?, key));
+            let keys = page.keys.into_iter().filter_map(target).collect();
+            let keys = exist(&mut links, keys).await?;
             for (key, addr, is_there) in keys {
                 if let Some(link) = links.get_mut(addr) {
                     let of = (&key[..], is_there);
@@ -92,11 +111,8 @@ pub async fn compare(
 /// Keys with their targets, and whether these have them.
 async fn exist<'a>(
     links: &mut BTreeMap<String, Link>,
-    targets: &'a BTreeMap<SlotId, String>,
-    keys: Vec<Bytes>,
+    keys: Vec<(&'a String, Bytes)>,
 ) -> Result<Vec<(Bytes, &'a String, bool)>, Error> {
-    let target = |key: Bytes| Some((targets.get(&SlotId::of_key(&key))?, key));
-    let keys: Vec<_> = keys.into_iter().filter_map(target).collect();
     for (addr, key) in &keys {
         if let Some(link) = links.get_mut(*addr) {
             link.push(&[&b"EXISTS"[..], key]);

@@ -14,9 +14,11 @@ mod reads;
 mod requests;
 
 use std::collections::VecDeque;
+use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use codis_core::pins::Pins;
 use codis_core::time::Time;
 use tokio::sync::mpsc;
 
@@ -47,6 +49,7 @@ pub struct Copier {
     machine: Machine<Done>,
     route: Route,
     name: Name,
+    pins: CurrentPins,
     /// The connection on which values are read.
     source: Link,
     /// The features of that server.
@@ -76,8 +79,17 @@ pub struct Copier {
     probed: Instant,
 }
 
+/// Returns the pins of the product.
+struct CurrentPins(Box<dyn Fn() -> Pins + Send + Sync>);
+
+impl fmt::Debug for CurrentPins {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        (self.0)().fmt(f)
+    }
+}
+
 impl Copier {
-    /// Connects to the source.
+    /// Connects to the source. For a product with pins, call [`Self::use_pins`] next.
     ///
     /// # Errors
     /// The source cannot be reached, or is a cluster with several databases.
@@ -108,6 +120,7 @@ impl Copier {
             machine: Machine::new(Time::ZERO),
             route,
             name,
+            pins: CurrentPins(Box::new(Pins::default)),
             source,
             features,
             selected: 0,
@@ -126,6 +139,12 @@ impl Copier {
             ticked: now,
             probed: now,
         })
+    }
+
+    /// Maps keys to slots by the pins that `current` returns. It is called for each request, and a
+    /// change ends all copies.
+    pub fn use_pins(&mut self, current: impl Fn() -> Pins + Send + Sync + 'static) {
+        self.pins = CurrentPins(Box::new(current));
     }
 
     /// Lists each key in a manifest before it is copied, and deletes no other key at a target.

@@ -90,7 +90,7 @@ impl Copy<'_> {
     /// Returns the target of a key. `None` if its slot stays, or if the key was written since the
     /// scan found it: then it is read separately.
     fn target_of(&self, keys: &Keys, key: &[u8]) -> Option<usize> {
-        let target = self.ledger.routes.of(key)?;
+        let target = self.ledger.routes.of(keys.db, key)?;
         let is_read = !keys.is_found || !self.ledger.has(keys.db, key);
         is_read.then_some(target)
     }

@@ -5,6 +5,9 @@ use codis_runtime::peer;
 use crate::obstacle::Obstacle;
 use crate::progress::OVERTAKEN;
 
+/// Why a copy or a sweep ends that began with other pins than the current ones.
+pub const PINS_CHANGED: &str = "a database was pinned or unpinned; restarting";
+
 /// Why a copy, a check or a comparison failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {

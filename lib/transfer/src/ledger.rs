@@ -6,17 +6,19 @@
 //! memory depends on the number of written keys. A command that overwrites a key, such as `SET`,
 //! needs no read.
 
+mod routes;
 mod unconfirmed;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
 
 use codis_core::command::Args;
-use codis_core::slot::{SLOTS, SlotId};
 use codis_core::time::Time;
 
 use crate::meaning::{self, Expiry, Meaning};
 use crate::pieces::{Followed, Pieces};
+use crate::slots::Slots;
+pub use routes::Routes;
 use unconfirmed::Unconfirmed;
 
 /// A key close to its TTL may have expired at only one of the servers, and the same command would
@@ -33,38 +35,6 @@ const IN_SYNC_MAX: usize = if cfg!(test) { 100 } else { 500_000 };
 /// How often reading a collection in pieces may fail because a command changed unknown elements,
 /// such as `ZPOPMIN`. Then the collection is dumped.
 const DIVIDED_MAX: u32 = 3;
-
-/// The index of the target of each slot.
-#[derive(Clone, Debug)]
-pub struct Routes(Vec<Option<usize>>);
-
-impl Default for Routes {
-    fn default() -> Self {
-        Self(vec![None; SLOTS])
-    }
-}
-
-impl Routes {
-    /// The target of a key, if its slot is copied.
-    pub fn of(&self, key: &[u8]) -> Option<usize> {
-        self.0[SlotId::of_key(key).index()]
-    }
-
-    /// The target of a slot.
-    pub fn get(&self, slot: SlotId) -> Option<usize> {
-        self.0[slot.index()]
-    }
-
-    /// Whether no slot is copied.
-    pub fn is_empty(&self) -> bool {
-        self.0.iter().all(Option::is_none)
-    }
-
-    /// Sets or removes the target of a slot.
-    pub fn set(&mut self, slot: SlotId, target: Option<usize>) {
-        self.0[slot.index()] = target;
-    }
-}
 
 /// The current time by both clocks: the replication stream has absolute times.
 #[derive(Clone, Copy, Debug, Default)]
@@ -154,7 +124,7 @@ impl Ledger {
     fn change<A: Args + ?Sized>(&mut self, clock: Clock, args: &A, keys: &[usize]) -> Verdict {
         let routes: Vec<_> = keys
             .iter()
-            .map(|at| self.routes.of(args.get(*at)))
+            .map(|at| self.routes.of(self.db, args.get(*at)))
             .collect();
         let Some(target) = routes.iter().copied().flatten().next() else {
             return Verdict::Drop;
@@ -252,7 +222,7 @@ impl Ledger {
 
     /// Marks a key as stale.
     pub fn mark_stale(&mut self, db: u32, key: &[u8]) {
-        if self.routes.of(key).is_none() {
+        if self.routes.of(db, key).is_none() {
             return;
         }
         let keys = self.keys.entry(db).or_default();
@@ -330,7 +300,7 @@ impl Ledger {
 
     /// Reads a key from the start.
     pub fn restart(&mut self, db: u32, key: &[u8]) {
-        if self.routes.of(key).is_some() {
+        if self.routes.of(db, key).is_some() {
             let keys = self.keys.entry(db).or_default();
             match keys.insert(key.into(), Known::Stale) {
                 Some(Known::Stale) => return,
@@ -355,7 +325,7 @@ impl Ledger {
     pub fn stale(
         &mut self,
         max: usize,
-        slots: Option<&BTreeSet<SlotId>>,
+        slots: Option<&Slots>,
     ) -> Option<(u32, Vec<Box<[u8]>>)> {
         let mut found: Option<(u32, Vec<Box<[u8]>>)> = None;
         let mut others = VecDeque::new();
@@ -364,7 +334,7 @@ impl Ledger {
             if !matches!(known, Some(Known::Stale)) {
                 continue;
             }
-            if slots.is_some_and(|slots| !slots.contains(&SlotId::of_key(&key))) {
+            if slots.is_some_and(|slots| !slots.has_key(db, &key)) {
                 others.push_back((db, key));
                 continue;
             }
@@ -390,12 +360,12 @@ impl Ledger {
     /// Drops the entries of slots without a target.
     pub fn forget(&mut self) {
         let routes = &self.routes;
-        for keys in self.keys.values_mut() {
-            keys.retain(|key, _| routes.of(key).is_some());
+        for (db, keys) in &mut self.keys {
+            keys.retain(|key, _| routes.of(*db, key).is_some());
         }
-        self.stale.retain(|(_, key)| routes.of(key).is_some());
+        self.stale.retain(|(db, key)| routes.of(*db, key).is_some());
         self.interrupted
-            .retain(|(_, key), _| routes.of(key).is_some());
+            .retain(|(db, key), _| routes.of(*db, key).is_some());
         let all = self.keys.values().flat_map(HashMap::values);
         self.in_sync = all
             .filter(|known| matches!(known, Known::InSync { .. }))

@@ -49,7 +49,7 @@ mod sweep;
 mod target;
 mod witness;
 
-pub use compare::{Comparison, compare};
+pub use compare::{Comparison, compare, compare_pinned};
 pub use copier::Copier;
 #[doc(hidden)]
 pub use copier::Copier as Carrier;
@@ -63,5 +63,6 @@ pub use pace::{Limits, Pace};
 pub use preflight::{Memory, Survey, check_migration, needed_memory, sentinels};
 pub use progress::{Figures, OVERTAKEN, Progress};
 pub use request::{Done, Failure, Request, Route};
-pub use sweep::{Act, sweep};
+pub use slots::Slots;
+pub use sweep::{Act, sweep, sweep_pinned};
 pub use witness::{Records, Witness};

@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use codis_core::copy::{Mark, Unconfirmed};
+use codis_core::pins::Pins;
 use codis_core::slot::SlotId;
 use codis_runtime::peer::Login;
 
@@ -40,6 +41,8 @@ pub trait Product: Debug + Send + Sync + 'static {
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static);
     /// Returns the status that the copies update.
     fn copying(&self) -> &Copying;
+    /// Returns the current pins.
+    fn pins(&self) -> Pins;
     /// Returns the current limits of a copy.
     fn limits(&self) -> Limits;
     /// Returns true if targets may evict keys to make room.

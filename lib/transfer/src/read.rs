@@ -8,17 +8,16 @@
 mod piece;
 mod whole;
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
 use codis_core::resp::Value;
-use codis_core::slot::SlotId;
 
 use crate::error::{Error, Refusal};
 use crate::link::{Link, broken, refused};
 use crate::replication;
 use crate::scan::Page;
+use crate::slots::Slots;
 pub use piece::{Kind, Large, Piece};
 pub use whole::Outline;
 
@@ -107,15 +106,14 @@ impl Read {
     }
 
     /// Whether the copy of these slots is incomplete without it.
-    pub fn concerns(&self, slots: &BTreeSet<SlotId>) -> bool {
-        let is_held = |key: &Bytes| slots.contains(&SlotId::of_key(key));
+    pub fn concerns(&self, slots: &Slots) -> bool {
         match self {
             // The scan for these slots has ended, so none of its reads is left.
             Self::Scan { .. } => false,
             Self::Keys(keys, _) | Self::Whole(keys, _) => {
-                !keys.is_found && keys.keys.iter().any(is_held)
+                !keys.is_found && keys.keys.iter().any(|key| slots.has_key(keys.db, key))
             }
-            Self::Piece(of, _) => is_held(&of.key),
+            Self::Piece(of, _) => slots.has_key(of.db, &of.key),
         }
     }
 

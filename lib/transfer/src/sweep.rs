@@ -2,15 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use codis_core::pins::Pins;
 use codis_core::slot::SlotId;
 use codis_runtime::peer::Login;
 
-use crate::error::{Error, Refusal};
+use crate::error::{Error, PINS_CHANGED, Refusal};
 use crate::fence::Name;
 use crate::link::Link;
 use crate::read::command;
 use crate::replicas::replicate;
 use crate::scan::Page;
+use crate::slots::Slots;
 
 /// `COUNT` of a `SCAN`: it takes a fraction of a millisecond.
 const SCAN_COUNT: &str = "200";
@@ -54,25 +56,48 @@ pub fn keys_by_database(info: &str) -> BTreeMap<u32, u64> {
     info.lines().filter_map(keys).collect()
 }
 
-/// Scans all keys of a server once. Returns the number of keys in each of `slots`.
+/// [`sweep_pinned`] for a product without pins. In any other it would pick the wrong keys.
 pub async fn sweep(
-    (addr, login): (&str, &Login),
+    server: (&str, &Login),
     name: &Name,
     slots: &BTreeSet<SlotId>,
     act: Act,
 ) -> Result<BTreeMap<SlotId, u64>, Error> {
+    sweep_pinned(server, name, slots, Pins::default, act).await
+}
+
+/// Scans the databases of a server that can have keys of `slots`, once. Returns the number of keys
+/// in each slot. `current_pins` returns the pins of the product.
+///
+/// # Errors
+/// The server fails, this process may no longer write, or the pins change.
+pub async fn sweep_pinned(
+    (addr, login): (&str, &Login),
+    name: &Name,
+    slots: &BTreeSet<SlotId>,
+    current_pins: impl Fn() -> Pins,
+    act: Act,
+) -> Result<BTreeMap<SlotId, u64>, Error> {
+    let pins = current_pins();
+    let slots = Slots::new(&pins, slots.iter().copied());
     let mut link = Link::open(addr, login).await?;
     name.take(&mut link).await?;
     let mut found = BTreeMap::new();
     for (db, _) in databases(&mut link).await? {
+        if !slots.has_database(db) {
+            continue;
+        }
         link.call(&["SELECT", &db.to_string()]).await?;
         let mut cursor = "0".to_owned();
         loop {
-            let is_wanted = |key: &[u8]| slots.contains(&SlotId::of_key(key));
+            let is_wanted = |key: &[u8]| slots.has_key(db, key);
             let page = Page::call(&mut link, (&cursor, SCAN_COUNT), is_wanted).await?;
+            if current_pins() != pins {
+                return Err(Error::Fenced(PINS_CHANGED.to_owned()));
+            }
             let keys = page.keys;
             for key in &keys {
-                *found.entry(SlotId::of_key(key)).or_insert(0) += 1;
+                *found.entry(slots.slot_of(db, key)).or_insert(0) += 1;
             }
             if act == Act::Delete && !keys.is_empty() {
                 name.check()?;

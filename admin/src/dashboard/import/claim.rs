@@ -36,7 +36,7 @@ impl Claim {
         (masters, login): (&Masters, &Login),
     ) -> anyhow::Result<Self> {
         let mut held = JoinSet::new();
-        let master = masters.values().next().map_or("", String::as_str);
+        let master = masters.by_slot.values().next().map_or("", String::as_str);
         for source in sources.iter().filter(|it| !it.is_file()) {
             let mut peer = Peer::connect_as(master, login, ANSWER_MAX).await?;
             let prefix = format!("codis-import:{}:", source.process());

@@ -1,10 +1,9 @@
 //! Checks the sources and the product before an import writes anything.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use anyhow::{bail, ensure};
-use codis_core::slot::SlotId;
 use codis_runtime::peer::Login;
 use codis_transfer::{Error, Obstacle, Survey, duplicates, needed_memory};
 use serde_json::{Value, json};
@@ -51,7 +50,7 @@ pub async fn check_roles(
     masters: &Masters,
 ) -> anyhow::Result<()> {
     let mut own = BTreeMap::new();
-    for addr in masters.values().collect::<BTreeSet<_>>() {
+    for addr in masters.addrs() {
         let info = sources::info(addr, product).await?;
         own.extend(info.get("run_id").map(|id| (id.clone(), addr)));
     }
@@ -102,13 +101,13 @@ pub async fn run(
         report.refuse(source.watched_by(sentinels.unwrap_or_default()));
     }
     let is_readable = report.obstacles.is_empty();
-    for addr in masters.values().collect::<BTreeSet<_>>() {
+    for addr in masters.addrs() {
         let survey = Survey::of_target(addr, product).await?;
         let (mut needed, mut note) = (0, String::new());
+        let slots = masters.slots_of(addr);
         if is_readable && survey.memory.free().is_some() {
-            let is_wanted = |key: &[u8]| masters.get(&SlotId::of_key(key)) == Some(addr);
             for source in &*sources {
-                needed += needed_memory(source.server(), (addr, product), is_wanted).await?;
+                needed += needed_memory(source.server(), (addr, product), &slots).await?;
             }
             note = format!("; receives about {} KiB", needed >> 10);
         }

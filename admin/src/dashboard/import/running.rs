@@ -42,6 +42,8 @@ impl Running {
         let pace = Pace::new(Limits::default);
         let copier = Copier::begin(route, name, pace, progress).await;
         let mut copier = copier.map_err(|why| error(Failure::of(&why)))?;
+        let Masters { by_slot, pins } = masters;
+        copier.use_pins(move || pins.clone());
         if is_idle {
             copier.assume_idle();
         }
@@ -54,7 +56,7 @@ impl Running {
         });
         let mut running = Self { requests, ended };
         let mut slots: BTreeMap<String, Vec<SlotId>> = BTreeMap::new();
-        for (slot, master) in masters {
+        for (slot, master) in by_slot {
             slots.entry(master).or_default().push(slot);
         }
         // All requests are sent before the first answer, so that one scan serves all.

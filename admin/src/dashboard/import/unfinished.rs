@@ -8,7 +8,6 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
-use codis_core::slot::SlotId;
 use codis_runtime::peer::{Login, Peer};
 use redis::{Cmd, FromRedisValue, Value};
 
@@ -92,13 +91,13 @@ pub struct Leftovers {
     markers: String,
 }
 
-/// Runs a command at the master that owns `key`.
+/// Runs a command at the master that owns `key` of database 0.
 async fn call<T: FromRedisValue>(
     (masters, login): (&Masters, &Login),
     key: &str,
     command: &Cmd,
 ) -> anyhow::Result<T> {
-    let master = masters.get(&SlotId::of_key(key.as_bytes()));
+    let master = masters.of_key(0, key.as_bytes());
     let master = master.context("not all slots are assigned")?;
     let mut peer = Peer::connect_as(master, login, ANSWER_MAX).await?;
     Ok(peer.call(command).await?)

@@ -5,15 +5,16 @@ use crate::error::Error;
 use crate::obstacle::Obstacle;
 use crate::preflight::{Survey, needed_memory};
 use crate::request::Failure;
+use crate::slots::Slots;
 use crate::sweep;
 
 impl Copier {
     /// Fails the requested slots whose target cannot take them. `info` is that of the source.
     pub(super) async fn check_targets(&mut self, info: &str) {
         let by_target = self.machine.by_target(self.machine.requested().iter());
-        let last_db = sweep::databases_in(info).last().map_or(0, |(db, _)| *db);
         for (number, slots) in by_target {
-            let failure = match self.obstacle_at(number, last_db).await {
+            let own = self.machine.ledger.routes.slots(slots.iter().copied());
+            let failure = match self.obstacle_at(number, &own, info).await {
                 Ok(None) => continue,
                 Ok(Some(obstacle)) => Failure::Stopped(obstacle),
                 Err(error) => Failure::of(&error),
@@ -23,17 +24,19 @@ impl Copier {
         }
     }
 
-    async fn obstacle_at(&self, number: usize, last_db: u32) -> Result<Option<Obstacle>, Error> {
+    async fn obstacle_at(&self, number: usize, slots: &Slots, info: &str) -> Result<Option<Obstacle>, Error> {
         let target = (self.targets[number].addr(), &self.route.target_login);
         let survey = Survey::of_target(target.0, target.1).await?;
         let may_overflow = self.may_evict && survey.memory.evicts();
         let mut needed = 0;
         if survey.memory.free().is_some() && !may_overflow {
-            let (slots, routes) = (self.machine.requested(), &self.machine.ledger.routes);
-            let is_wanted = |key: &[u8]| slots.has_key(key) && routes.of(key) == Some(number);
             let source = (self.source.addr(), &self.route.login);
-            needed = needed_memory(source, target, is_wanted).await?;
+            needed = needed_memory(source, target, slots).await?;
         }
+        // Clients select a pinned database at the new owner even if it is empty now.
+        let used = sweep::databases_in(info).into_iter().map(|(db, _)| db);
+        let used = used.filter(|db| slots.has_database(*db));
+        let last_db = used.chain(slots.last_pinned()).max().unwrap_or(0);
         let obstacles = survey.obstacles_as_target(last_db, needed);
         Ok(obstacles.into_iter().next())
     }

@@ -10,13 +10,15 @@ mod pass;
 mod phase;
 mod reads;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use codis_core::pins::Pins;
 use codis_core::slot::SlotId;
 use codis_core::time::Time;
 
-use crate::ledger::Ledger;
+use crate::error::PINS_CHANGED;
+use crate::ledger::{Ledger, Routes};
 use crate::read::Read;
 use crate::request::Failure;
 use crate::slots::Slots;
@@ -68,7 +70,7 @@ pub struct Machine<T> {
     pass: Option<Pass<T>>,
     /// The pass that gathers requests.
     next: Pass<T>,
-    /// The databases that had keys when the last pass began, and whether any had a TTL.
+    /// The databases of the last pass that had keys when it began, and whether any had a TTL.
     databases: BTreeMap<u32, bool>,
     /// When the copier ends, unless a slot is followed by then.
     ends: Time,
@@ -87,7 +89,7 @@ impl<T> Machine<T> {
             has_garbage: false,
             lost: BTreeMap::new(),
             pass: None,
-            next: Pass::default(),
+            next: Pass::new(&Pins::default()),
             databases: BTreeMap::new(),
             ends: now + FIRST_SLOT_MAX,
             effects: VecDeque::new(),
@@ -120,6 +122,19 @@ impl<T> Machine<T> {
             self.ends = now + NEXT_SLOT_MAX;
         }
         self.ends <= now
+    }
+
+    /// Adopts the current pins of the product. If they have changed, all copies end: they have
+    /// picked their keys by the old ones.
+    pub fn handle_pins(&mut self, pins: Pins) {
+        if *self.ledger.routes.pins() == pins {
+            return;
+        }
+        let followed: Vec<SlotId> = self.ledger.routes.followed().iter().collect();
+        self.fail(&followed, &Failure::Lost(PINS_CHANGED.to_owned()));
+        self.collect_garbage();
+        self.next.slots = Slots::new(&pins, []);
+        self.ledger.routes = Routes::new(pins);
     }
 
     /// Adds slots to the next pass. `queued` is the number of all slots that will be requested.
@@ -276,7 +291,7 @@ impl<T> Machine<T> {
 }
 
 /// Slots whose clients wait for a completion; `None` outside a completion.
-pub type Held<'a> = Option<&'a BTreeSet<SlotId>>;
+pub type Held<'a> = Option<&'a Slots>;
 
 #[cfg(test)]
 mod tests;

@@ -80,17 +80,21 @@ impl Copier {
     }
 
     /// Requests a snapshot for the next pass, if it is allowed and costs less than a scan. The
-    /// keys of the first database are the sample for all.
+    /// largest sharded database is the sample for all sharded ones.
     async fn request_snapshot(&mut self, info: &str) -> Result<Option<Loading>, Error> {
         if !self.machine.may_snapshot(info, self.pace.snapshot_memory()) {
             return Ok(None);
         }
-        let db = sweep::databases_in(info).first().map_or(0, |(db, _)| *db);
-        self.source.call(&["SELECT", &db.to_string()]).await?;
-        self.selected = db;
-        let slots = self.machine.requested();
-        let sample = Page::call(&mut self.source, ("0", SAMPLE), |key| slots.has_key(key)).await?;
-        if !snapshot_pays(&sample) {
+        let (slots, keys) = (self.machine.requested(), sweep::keys_by_database(info));
+        let sharded = keys.iter().filter(|(db, _)| slots.pin_of(**db).is_none());
+        let mut sample = None;
+        if let Some((&db, _)) = sharded.max_by_key(|(_, keys)| **keys) {
+            self.source.call(&["SELECT", &db.to_string()]).await?;
+            self.selected = db;
+            let is_wanted = |key: &[u8]| slots.has_key(db, key);
+            sample = Some(Page::call(&mut self.source, ("0", SAMPLE), is_wanted).await?);
+        }
+        if !snapshot_pays(slots, &keys, sample.as_ref()) {
             return Ok(None);
         }
         let server = self.source.addr();

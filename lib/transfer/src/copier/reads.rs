@@ -53,7 +53,7 @@ impl Copier {
         self.machine.handle_returned(&pending.read);
         self.source.flush().await?;
         if let Read::Scan { db, .. } = pending.read {
-            let is_wanted = |key: &[u8]| self.machine.is_wanted(key);
+            let is_wanted = |key: &[u8]| self.machine.is_wanted(db, key);
             let page = pending.page(&mut self.source, is_wanted).await?;
             self.machine.handle_page(db, page);
             self.execute_effects();

@@ -1,6 +1,6 @@
 //! Handles requests: connects to targets, and completes copies.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use codis_core::slot::SlotId;
 
@@ -10,11 +10,16 @@ use crate::functions;
 use crate::link::{broken, field};
 use crate::replication::Position;
 use crate::request::{Done, Failure, Request};
+use crate::slots::Slots;
 use crate::target::Target;
 
 impl Copier {
     /// Handles requests. Slots that are completed together share one wait.
     pub(super) async fn handle(&mut self, requests: Vec<Request>) -> Result<(), Error> {
+        if requests.is_empty() {
+            return Ok(());
+        }
+        self.adopt_pins();
         let mut complete = Vec::new();
         for request in requests {
             match request {
@@ -48,7 +53,9 @@ impl Copier {
             return Ok(());
         }
         let slots = complete.iter().flat_map(|(slots, _)| slots).copied();
-        let failures = self.complete(&slots.collect()).await?;
+        let slots = self.machine.ledger.routes.slots(slots);
+        let failures = self.complete(&slots).await?;
+        self.adopt_pins();
         for (slots, done) in complete {
             let outcome = self
                 .machine
@@ -57,6 +64,11 @@ impl Copier {
             let _gone = done.send(outcome);
         }
         Ok(())
+    }
+
+    fn adopt_pins(&mut self) {
+        self.machine.handle_pins((self.pins.0)());
+        self.execute_effects();
     }
 
     async fn copy(&mut self, slots: Vec<SlotId>, addr: &str, queued: Option<usize>, done: Done) {
@@ -116,7 +128,7 @@ impl Copier {
     /// The source fails, and all copies with it.
     async fn complete(
         &mut self,
-        slots: &BTreeSet<SlotId>,
+        slots: &Slots,
     ) -> Result<BTreeMap<usize, Failure>, Error> {
         let position = Position::of(&mut self.master).await?;
         let followed = self.stream.as_ref().map(|stream| &stream.position().id);
@@ -131,7 +143,7 @@ impl Copier {
         }
         self.finish_reads().await?;
         self.follow(Some(position.offset), |_| ()).await?;
-        let by_target = self.machine.by_target(slots.iter().copied());
+        let by_target = self.machine.by_target(slots.iter());
         for number in by_target.keys() {
             self.targets[*number].settle().await;
             self.machine.ledger.confirm(self.now(), *number);

@@ -38,7 +38,7 @@ impl Copy<'_> {
         let (db, key, ttl) = (of.db, &of.key[..], values.pop());
         // A key that has expired looks empty before the replication stream has its deletion, and at
         // a late replica it may return.
-        let number = self.ledger.routes.of(key).filter(|_| ttl != Some(GONE));
+        let number = self.ledger.routes.of(db, key).filter(|_| ttl != Some(GONE));
         let Some((number, pieces)) = number.zip(self.ledger.pieces(db, key)) else {
             self.ledger.restart(db, key);
             return Copied::default();

@@ -112,10 +112,10 @@ mod tests {
 
     #[test]
     fn a_key_that_may_have_been_written_never_gets_the_value_of_the_snapshot() {
-        let (mut ledger, mut slots) = (Ledger::default(), Slots::default());
+        let mut ledger = Ledger::default();
+        let slots = ledger.routes.slots(SlotId::all());
         for slot in SlotId::all() {
             ledger.routes.set(slot, Some(0));
-            slots.set(slot, true);
         }
         ledger.mark_stale(0, b"a");
         ledger.has_forgotten = true;

@@ -1,3 +1,5 @@
+use codis_core::slot::SlotId;
+
 use super::*;
 
 fn ledger() -> Ledger {
@@ -36,7 +38,7 @@ fn a_key_is_read_once_and_then_followed() {
     assert_eq!(take(&mut ledger, at(0), "INCR {a}1"), Verdict::Drop);
     assert_eq!(stale(&mut ledger), ["{a}1"]);
     ledger.copied(at(0), 0, b"{a}1", None);
-    let target = ledger.routes.of(b"{a}1").unwrap();
+    let target = ledger.routes.of(0, b"{a}1").unwrap();
     let forward = Verdict::Forward { target, db: 0 };
     assert_eq!(take(&mut ledger, at(0), "INCR {a}1"), forward);
     // The other key is not known, so neither is what becomes of both.
@@ -114,7 +116,7 @@ fn keys_that_clients_wait_for_are_read_without_the_others() {
     let mut ledger = ledger();
     ledger.reads_first = true;
     take(&mut ledger, at(0), "MSET a 1 b 2 c 3");
-    let held = BTreeSet::from([SlotId::of_key(b"b")]);
+    let held = ledger.routes.slots([SlotId::of_key(b"b")]);
     let (_, keys) = ledger.stale(9, Some(&held)).unwrap();
     assert_eq!(keys, [Box::from(&b"b"[..])]);
     assert_eq!(ledger.stale(9, Some(&held)), None);
@@ -187,7 +189,7 @@ fn keys_that_may_have_expired_at_a_late_target_are_read() {
                 .split(',')
                 .all(|it| is_forwarded(&mut ledger, 0, it))
         );
-        ledger.confirm(at(confirmed).now, ledger.routes.of(b"a").unwrap());
+        ledger.confirm(at(confirmed).now, ledger.routes.of(0, b"a").unwrap());
         assert_eq!(stale(&mut ledger), wanted);
     }
 }

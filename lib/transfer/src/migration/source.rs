@@ -62,10 +62,12 @@ impl Source {
                 target_login: own.login.clone(),
             };
             let allows_eviction = own.product.allows_eviction();
-            let pace = Pace::new(move || own.product.limits());
+            let limited = own.clone();
+            let pace = Pace::new(move || limited.product.limits());
             // The failure is stored before the channels close, as the waiting calls read it then.
             match Copier::begin(route, name, pace, progress).await {
                 Ok(mut copier) => {
+                    copier.use_pins(move || own.product.pins());
                     copier.confirm_by(records);
                     if allows_eviction {
                         copier.allow_eviction();

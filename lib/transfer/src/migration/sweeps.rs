@@ -8,7 +8,7 @@ use codis_core::slot::SlotId;
 use tokio::sync::oneshot;
 
 use super::{POLL, Product, Shared, SweepError, lock};
-use crate::sweep::{Act, sweep};
+use crate::sweep::{Act, sweep_pinned};
 use crate::witness::Witness;
 
 /// Requests within this time share one scan.
@@ -135,8 +135,9 @@ impl<P: Product> Sweeps<P> {
                     }
                 }
             };
+            let sweep = sweep_pinned((server, login), &name, &slots, || product.pins(), act);
             tokio::select! {
-                found = sweep((server, login), &name, &slots, act) => break found,
+                found = sweep => break found,
                 newly = watch, if act == Act::Delete => kept = newly,
             }
         };

@@ -7,6 +7,7 @@ use super::Memory;
 use crate::error::Error;
 use crate::link::Link;
 use crate::scan::Page;
+use crate::slots::Slots;
 use crate::sweep;
 
 /// Keys that are sampled in each database. `SCAN` returns them in the order of their hashes.
@@ -15,15 +16,15 @@ const SCAN_COUNT: &str = "500";
 /// The bytes of a key in the hash tables of a server, which `MEMORY USAGE` leaves out.
 const TABLE_BYTES: u64 = 32;
 
-/// Returns the bytes by which a target grows when it receives the wanted keys of a source. Keys
-/// that the target already has count with the difference.
+/// Returns the bytes by which a target grows when it receives the keys of `slots` from a source.
+/// Keys that the target already has count with the difference.
 ///
 /// # Errors
 /// A server cannot be reached, or the source refuses `SCAN`.
 pub async fn needed_memory(
     (source, login): (&str, &Login),
     (target, target_login): (&str, &Login),
-    is_wanted: impl Fn(&[u8]) -> bool,
+    slots: &Slots,
 ) -> Result<u64, Error> {
     let mut source = Link::open(source, login).await?;
     let mut target = Link::open(target, target_login).await?;
@@ -32,6 +33,10 @@ pub async fn needed_memory(
     let average = Memory::of(&info).used / sweep::keys(&info).max(1);
     let mut needed = 0_u64;
     for (db, keys) in sweep::keys_by_database(&info) {
+        if !slots.has_database(db) {
+            continue;
+        }
+        let is_wanted = |key: &[u8]| slots.has_key(db, key);
         let select = ["SELECT", &db.to_string()];
         if db > 0 {
             source.call(&select).await?;
@@ -43,7 +48,7 @@ pub async fn needed_memory(
         }
         let (mut cursor, mut seen, mut bytes) = ("0".to_owned(), 0_u64, 0_u64);
         loop {
-            let page = Page::call(&mut source, (&cursor, SCAN_COUNT), &is_wanted).await?;
+            let page = Page::call(&mut source, (&cursor, SCAN_COUNT), is_wanted).await?;
             let here = sizes(&mut source, &page.keys, average).await?;
             let there = sizes(&mut target, &page.keys, 0).await?;
             let growth = here.iter().zip(there).map(|(a, b)| a.saturating_sub(b));

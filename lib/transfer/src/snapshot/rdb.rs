@@ -236,7 +236,7 @@ impl<R: Read> Decoder<R> {
                     let value = layout::of(code, self.dialect)?;
                     let key = self.input.string()?;
                     self.keys_seen += 1;
-                    self.slot = SlotId::of_key(key);
+                    self.slot = self.slots.slot_of(self.db, key);
                     if self.slots.contains(self.slot) {
                         key.clone_into(&mut self.key);
                         return Ok(Some(code));

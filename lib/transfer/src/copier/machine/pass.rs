@@ -2,12 +2,14 @@
 //!
 //! If a snapshot fails for any reason, a scan replaces it and overwrites what was copied.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use codis_core::pins::Pins;
 use codis_core::slot::SlotId;
 use codis_core::time::Time;
 
-use super::phase::{CatchUp, Goals, Phase, Window, is_sparse};
+use super::phase::{CatchUp, Goals, Phase, SPARSE_BELOW, Window};
 use super::reads::STALE_MAX;
 use super::{Effect, Machine};
 use crate::ledger::Key;
@@ -61,18 +63,17 @@ pub enum Ending {
 #[derive(Debug, PartialEq, Eq)]
 pub struct Overloaded;
 
-impl<T> Default for Pass<T> {
-    fn default() -> Self {
+impl<T> Pass<T> {
+    /// Creates a pass without slots.
+    pub fn new(pins: &Pins) -> Self {
         Self {
-            slots: Slots::default(),
+            slots: Slots::new(pins, []),
             waiting: Vec::new(),
             phase: Phase::Gathering(None),
             behind: 0,
         }
     }
-}
 
-impl<T> Pass<T> {
     /// Waits for more slots after a request, unless it has as many as are `queued`.
     pub fn gather(&mut self, now: Time, queued: Option<usize>) {
         let Phase::Gathering(window) = &mut self.phase else {
@@ -106,7 +107,7 @@ impl<T> Machine<T> {
     pub fn discard_empty_pass(&mut self) -> bool {
         let is_empty = self.next.slots.is_empty();
         if is_empty {
-            self.next = Pass::default();
+            self.next = Pass::new(self.ledger.routes.pins());
         }
         is_empty
     }
@@ -122,8 +123,10 @@ impl<T> Machine<T> {
     /// idle. `databases` are those with keys, each with whether any key has a TTL.
     pub fn begin_pass(&mut self, databases: Vec<(u32, bool)>, has_snapshot: bool) {
         self.may_read = true;
+        let next = Pass::new(self.ledger.routes.pins());
+        let mut pass = std::mem::replace(&mut self.next, next);
         self.databases = databases.into_iter().collect();
-        let mut pass = std::mem::take(&mut self.next);
+        self.databases.retain(|db, _| pass.slots.has_database(*db));
         pass.phase = if has_snapshot {
             Phase::Snapshot { last: None }
         } else {
@@ -249,13 +252,20 @@ impl<T> Machine<T> {
         pass.phase = Phase::Draining;
     }
 
-    /// Returns the start of a scan of all databases that had keys when the pass began.
+    /// Returns the start of a scan of the databases of the pass.
     fn scan(&self) -> Phase {
         Phase::scan(self.databases.keys().copied().collect())
     }
 }
 
-/// Returns true if a snapshot costs less than a scan, judging by a sample of the source's keys.
-pub const fn snapshot_pays(sample: &Page) -> bool {
-    !sample.keys.is_empty() && !is_sparse(sample)
+/// Returns true if a snapshot costs less than a scan, because `slots` have a large share of the
+/// source's keys. `keys` has the size of each database, and `sample` is from a sharded one.
+pub fn snapshot_pays(slots: &Slots, keys: &BTreeMap<u32, u64>, sample: Option<&Page>) -> bool {
+    let wanted = |(db, keys): (&u32, &u64)| match (slots.pin_of(*db), sample) {
+        (Some(slot), _) if slots.contains(slot) => *keys,
+        (None, Some(page)) => keys * page.keys.len() as u64 / page.found.max(1) as u64,
+        (Some(_) | None, _) => 0,
+    };
+    let wanted: u64 = keys.iter().map(wanted).sum();
+    wanted > 0 && wanted >= keys.values().sum::<u64>() / SPARSE_BELOW as u64
 }

@@ -17,6 +17,8 @@ use crate::scan::Page;
 
 /// A sparse scan collects this many keys before they are read.
 const FOUND_MIN: usize = 100;
+/// Keys are sparse if less than one of this many is wanted.
+pub const SPARSE_BELOW: usize = 8;
 
 /// What a pass is doing.
 #[derive(Debug)]
@@ -126,6 +128,6 @@ impl Scan {
 }
 
 /// Returns true if most keys of a page belong to other slots.
-pub const fn is_sparse(page: &Page) -> bool {
-    page.keys.len() < page.found / 8
+const fn is_sparse(page: &Page) -> bool {
+    page.keys.len() < page.found / SPARSE_BELOW
 }

@@ -17,9 +17,7 @@ fn file() -> Vec<u8> {
 }
 
 fn slots(is_in: impl Fn(SlotId) -> bool) -> Slots {
-    let mut slots = Slots::default();
-    SlotId::all().for_each(|slot| slots.set(slot, is_in(slot)));
-    slots
+    Slots::new(&Default::default(), SlotId::all().filter(|it| is_in(*it)))
 }
 
 /// Returns at most this many bytes at a time.
@@ -137,7 +135,7 @@ fn a_file_that_is_cut_or_too_new_has_no_last_batch() {
     for len in 0..file.len() {
         assert!(decode(&file[..len], slots(|_| true)).is_err(), "{len}");
     }
-    let error = decode(&b"REDIS0099\x63\x01k\x00\xff"[..], Slots::default()).unwrap_err();
+    let error = decode(&b"REDIS0099\x63\x01k\x00\xff"[..], slots(|_| false)).unwrap_err();
     assert_eq!(error.to_string(), "unknown type 99");
 }
 

@@ -1,0 +1,82 @@
+//! Where the product expects each key.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context as _, ensure};
+use codis_core::api::Stats;
+use codis_core::model::ActionState;
+use codis_core::pins::Pins;
+use codis_core::slot::{SLOTS, SlotId};
+use codis_transfer::Slots;
+
+/// The master of each slot, and the pins that decide the slot of a key.
+#[derive(Clone, Debug)]
+pub struct Masters {
+    pub by_slot: BTreeMap<SlotId, String>,
+    pub pins: Pins,
+}
+
+/// The keys that were copied so far may be at other groups than proxies expect, so no retry helps.
+#[derive(Debug, thiserror::Error)]
+#[error("a database of the product was pinned or unpinned during the import")]
+pub struct PinsChanged;
+
+impl Masters {
+    /// Reads them from the statistics. Fails if a slot has no master, or migrates.
+    pub fn of(stats: &Stats) -> anyhow::Result<Self> {
+        let first = |id: u32| {
+            let group = stats.group.models.iter().find(|group| group.id == id)?;
+            Some(group.servers.first()?.addr.clone())
+        };
+        let mut by_slot = BTreeMap::new();
+        for slot in &stats.slots {
+            ensure!(
+                slot.action.state == ActionState::Nothing,
+                "slot {} is migrating: import when all migrations have finished",
+                slot.id
+            );
+            let master = first(slot.group_id);
+            let master = master.with_context(|| {
+                format!(
+                    "slot {} has no server: assign all slots to groups with servers first",
+                    slot.id
+                )
+            })?;
+            by_slot.extend(SlotId::new(slot.id).map(|id| (id, master)));
+        }
+        ensure!(by_slot.len() == SLOTS, "not all slots are assigned");
+        let pins = stats.pins.clone();
+        Ok(Self { by_slot, pins })
+    }
+
+    /// Returns the masters in newer statistics. Fails with [`PinsChanged`] if the pins differ.
+    pub fn refreshed(&self, stats: &Stats) -> anyhow::Result<Self> {
+        ensure!(stats.pins == self.pins, PinsChanged);
+        Self::of(stats)
+    }
+
+    /// Fails if newer statistics have other masters or pins.
+    pub fn check_unchanged(&self, stats: &Stats) -> anyhow::Result<()> {
+        ensure!(
+            self.refreshed(stats)?.by_slot == self.by_slot,
+            "a master of the product was replaced, or slots have migrated"
+        );
+        Ok(())
+    }
+
+    /// Returns the address of each master once.
+    pub fn addrs(&self) -> BTreeSet<&String> {
+        self.by_slot.values().collect()
+    }
+
+    /// Returns the slots of a master.
+    pub fn slots_of(&self, addr: &str) -> Slots {
+        let own = self.by_slot.iter().filter(|(_, it)| *it == addr);
+        Slots::new(&self.pins, own.map(|(slot, _)| *slot))
+    }
+
+    /// Returns the master of a key.
+    pub fn of_key(&self, db: u16, key: &[u8]) -> Option<&String> {
+        self.by_slot.get(&self.pins.slot_of(db, key))
+    }
+}
