@@ -1,5 +1,6 @@
 //! Translates the machine's calls for slot copies to [`codis_transfer::Migrations`].
 
+mod libraries;
 mod product;
 mod stops;
 
@@ -11,6 +12,7 @@ use codis_topom::mover::{Outcome, SlotCopy};
 use codis_transfer::{Failure, Migrations, Names, STOPPED, SlotCall};
 
 use crate::context::Context;
+pub use libraries::spread_libraries;
 use product::Leader;
 pub use stops::describe;
 

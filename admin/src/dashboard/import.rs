@@ -27,7 +27,9 @@ use claim::Claim;
 use codis_runtime::peer::{self, Login};
 use codis_runtime::secret::Secret;
 use codis_runtime::signals::{self, SIGHUP, SIGINT, SIGTERM, Signals};
-use codis_transfer::{Comparison, Error, Manifest, Names, Obstacle, Progress, Route, compare_pinned};
+use codis_transfer::{
+    Comparison, Error, Manifest, Names, Obstacle, Progress, Route, compare_pinned,
+};
 use futures_util::future::{FutureExt as _, join_all, select_all};
 use masters::{Masters, PinsChanged};
 use pause::{Pause, SWITCH};

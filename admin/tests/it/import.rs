@@ -3,6 +3,7 @@
 mod cut_over;
 mod files;
 mod moves;
+mod pinned;
 mod safety;
 mod slips;
 mod versions;

@@ -10,7 +10,7 @@ use codis_topom::edit::{self, Edit};
 use super::call::Call;
 use super::mappings::Mappings;
 use super::{App, Reply};
-use crate::groups;
+use crate::{copies, groups};
 
 /// Returns the routes of slots.
 pub fn routes() -> Router<App> {
@@ -40,10 +40,12 @@ async fn change(
 ) -> Reply {
     let context = &call.context;
     let ids: Vec<u16> = slots.iter().map(|slot| slot.id).collect();
+    let before = context.state.cluster();
     let stored = context
         .state
         .edit(call.audit(), move |cluster| decide(cluster, &slots));
     let revision = stored.await?.revision;
+    copies::spread_libraries(context, &before);
     groups::settled(context, &ids, revision).await?;
     Ok(ok())
 }

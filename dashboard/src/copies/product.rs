@@ -129,6 +129,14 @@ impl Product for Leader {
         others.filter(|addr| is_needed(addr)).cloned().collect()
     }
 
+    fn serves_slots(&self, master: &str) -> bool {
+        let cluster = self.context.state.cluster();
+        let serves = |id| cluster.slots().iter().any(|slot| slot.group_id == id);
+        cluster
+            .find_server(master)
+            .is_none_or(|(it, _)| serves(it.id))
+    }
+
     fn may_have_aof(&self, server: &str) -> bool {
         let info = self.context.polls.server(server);
         let enabled = info.as_ref().and_then(|it| it.get("aof_enabled"));

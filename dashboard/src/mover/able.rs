@@ -133,7 +133,10 @@ pub async fn stranded(context: &Context, slot: u16) -> Result<Option<u32>, Failu
     }
     let mut other = Peer::connect(cluster.master(target), auth, SCAN_MAX).await?;
     let here = keyspace::has_slot(&mut peer, cluster.pins(), slot).await?;
-    match (here, keyspace::has_slot(&mut other, cluster.pins(), slot).await?) {
+    match (
+        here,
+        keyspace::has_slot(&mut other, cluster.pins(), slot).await?,
+    ) {
         (true, true) => Err(Failure::new(format!(
             "group-[{source}] and group-[{target}] both have keys of slot-[{slot}], and \
              server-[{}] can't migrate them: delete the outdated keys, and the migration ends",

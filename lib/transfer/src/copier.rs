@@ -8,6 +8,8 @@
 //! clock.
 
 mod admit;
+mod complete;
+mod doubts;
 mod machine;
 mod pass;
 mod reads;
@@ -156,6 +158,9 @@ impl Copier {
 
     /// Completes a copy only when the replicas on record have it, whichever the target lists.
     /// [`Request::Copy`] then waits for no replica: the caller does, with a [`Witness`].
+    ///
+    /// This makes the copy a migration, whose targets do not serve the slots yet. They get canary
+    /// keys that detect a flush, their blocked pops are recalled, and each completion is published.
     pub fn confirm_by(&mut self, records: Arc<dyn Records>) {
         self.records = Some((records, Witness::new(self.route.target_login.clone())));
         self.machine.skip_replicas();
@@ -190,11 +195,12 @@ impl Copier {
             }
             self.tick().await?;
             self.unfollow_failed_targets();
+            self.resolve_doubts(None).await?;
             self.begin_pass().await?;
             self.take_batch().await?;
             let has_read = self.step(None).await?;
             self.end_pass().await;
-            if has_read {
+            if has_read || self.has_doubts(None) {
                 continue;
             }
             for target in &mut self.targets {

@@ -49,7 +49,7 @@ pub enum Error {
         /// Its reply to `PSYNC`.
         reply: String,
     },
-    /// A command at the source may have changed any key.
+    /// A command may have changed more keys than can be read again.
     #[error("{addr}: {cause}, so the copy restarts")]
     Invalidated {
         /// The source.

@@ -6,6 +6,7 @@
 //! memory depends on the number of written keys. A command that overwrites a key, such as `SET`,
 //! needs no read.
 
+mod doubts;
 mod routes;
 mod unconfirmed;
 
@@ -18,6 +19,7 @@ use codis_core::time::Time;
 use crate::meaning::{self, Expiry, Meaning};
 use crate::pieces::{Followed, Pieces};
 use crate::slots::Slots;
+use doubts::Doubts;
 pub use routes::Routes;
 use unconfirmed::Unconfirmed;
 
@@ -35,6 +37,9 @@ const IN_SYNC_MAX: usize = if cfg!(test) { 100 } else { 500_000 };
 /// How often reading a collection in pieces may fail because a command changed unknown elements,
 /// such as `ZPOPMIN`. Then the collection is dumped.
 const DIVIDED_MAX: u32 = 3;
+/// Stale keys of other databases that are skipped to fill one read. Writes to several databases
+/// alternate, and a read of only the adjacent keys would be too small to keep up with them.
+const SKIPPED_MAX: usize = 4000;
 
 /// The current time by both clocks: the replication stream has absolute times.
 #[derive(Clone, Copy, Debug, Default)]
@@ -75,8 +80,15 @@ pub enum Verdict {
         /// The database.
         db: u32,
     },
-    /// Copy all slots from the start, for this reason.
-    Restart(&'static str),
+    /// Remove one element from the list in argument 1 at the target.
+    Pop {
+        /// The index of the target.
+        target: usize,
+        /// The database.
+        db: u32,
+        /// `LPOP` or `RPOP`.
+        command: &'static str,
+    },
 }
 
 /// The state of the keys that were written.
@@ -84,6 +96,8 @@ pub enum Verdict {
 pub struct Ledger {
     /// The targets of the slots.
     pub routes: Routes,
+    /// The databases that must be compared again. No command is forwarded to them.
+    pub doubts: Doubts,
     db: u32,
     keys: BTreeMap<u32, HashMap<Box<[u8]>, Known>>,
     stale: VecDeque<Key>,
@@ -102,22 +116,22 @@ impl Ledger {
     /// Processes the next command of the replication stream.
     pub fn take<A: Args + ?Sized>(&mut self, clock: Clock, args: &A) -> Verdict {
         match meaning::of(args) {
-            Meaning::Nothing => Verdict::Drop,
-            Meaning::Select(db) => {
-                self.db = db;
-                Verdict::Drop
+            Meaning::Nothing => {}
+            Meaning::Select(db) => self.db = db,
+            Meaning::Flush => self.doubts.add([self.db]),
+            Meaning::Swap(databases) => self.doubts.add(databases),
+            Meaning::All => self.doubts.add_all(),
+            Meaning::Keys(keys) if self.doubts.contains(self.db) => {
+                self.mark_all_stale(self.db, args, &keys);
             }
-            Meaning::All(why) => Verdict::Restart(why),
-            Meaning::Keys(keys) => self.change(clock, args, &keys),
-            Meaning::Unknown { other_db } => {
+            Meaning::Keys(keys) => return self.change(clock, args, &keys),
+            Meaning::Opaque { keys, other_db } => {
                 for db in std::iter::once(self.db).chain(other_db) {
-                    for at in 1..args.count() {
-                        self.mark_stale(db, args.get(at));
-                    }
+                    self.mark_all_stale(db, args, &keys);
                 }
-                Verdict::Drop
             }
         }
+        Verdict::Drop
     }
 
     /// Forwards a command if all its keys go to one target, and are in sync or overwritten.
@@ -140,35 +154,88 @@ impl Ledger {
             return Verdict::Forward { target, db };
         }
         if is_alone && names.clone().all(|key| self.is_in_sync(clock, key)) {
-            let aged = names
-                .clone()
-                .filter_map(|key| self.age(clock, key, meaning::expiry(args)));
-            let until = aged.min().filter(|until| *until < clock.now + DELAY_NEVER);
-            let unconfirmed = self.unconfirmed.entry(target).or_default();
-            unconfirmed.add(
-                until.map(|it| it + DELAY_MAX),
-                names.map(|key| (db, key.into())),
-            );
+            self.await_target(clock, target, args, keys);
             return Verdict::Forward { target, db };
         }
-        for at in keys {
-            let pieces = self.pieces(db, args.get(*at));
-            match pieces.and_then(|pieces| pieces.follow(args, *at)) {
-                Some(Followed::Noted) => {}
-                Some(Followed::Forward) if keys.len() == 1 => {
-                    return Verdict::Forward { target, db };
-                }
-                Some(Followed::Forward) | None => self.mark_stale(db, args.get(*at)),
+        // A long queue would be read again whenever an element moves to a list that is not in sync.
+        if let (Some(command), Some(target)) = (meaning::pop(args), routes[0])
+            && self.is_in_sync(clock, args.get(1))
+        {
+            self.await_target(clock, target, args, &[1]);
+            self.follow_in_pieces(args, 2, false);
+            return Verdict::Pop {
+                target,
+                db,
+                command,
+            };
+        }
+        let changed = if meaning::stores(args) { &[1] } else { keys };
+        for at in changed {
+            if self.follow_in_pieces(args, *at, keys.len() == 1) {
+                return Verdict::Forward { target, db };
             }
         }
         Verdict::Drop
     }
 
+    /// Records a forwarded command for keys in sync. It is right only if they have not expired
+    /// when the target runs it.
+    fn await_target<A>(&mut self, clock: Clock, target: usize, args: &A, keys: &[usize])
+    where
+        A: Args + ?Sized,
+    {
+        let (db, names) = (self.db, keys.iter().map(|at| args.get(*at)));
+        let aged = names
+            .clone()
+            .filter_map(|key| self.age(clock, key, meaning::expiry(args)));
+        let until = aged.min().filter(|until| *until < clock.now + DELAY_NEVER);
+        let unconfirmed = self.unconfirmed.entry(target).or_default();
+        unconfirmed.add(
+            until.map(|it| it + DELAY_MAX),
+            names.map(|key| (db, key.into())),
+        );
+    }
+
+    /// Marks the key at argument `at` as stale, unless it is read in pieces that survive the
+    /// command. Returns true if these need the command to be forwarded.
+    fn follow_in_pieces<A: Args + ?Sized>(
+        &mut self,
+        args: &A,
+        at: usize,
+        may_forward: bool,
+    ) -> bool {
+        let pieces = self.pieces(self.db, args.get(at));
+        match pieces.and_then(|pieces| pieces.follow(args, at)) {
+            Some(Followed::Noted) => {}
+            Some(Followed::Forward) if may_forward => return true,
+            Some(Followed::Forward) | None => self.mark_stale(self.db, args.get(at)),
+        }
+        false
+    }
+
     /// Marks the keys of the last command as stale, because its target cannot run it.
     pub fn reject<A: Args + ?Sized>(&mut self, args: &A) {
         if let Meaning::Keys(keys) = meaning::of(args) {
-            for at in keys {
-                self.mark_stale(self.db, args.get(at));
+            self.mark_all_stale(self.db, args, &keys);
+        }
+    }
+
+    fn mark_all_stale<A: Args + ?Sized>(&mut self, db: u32, args: &A, keys: &[usize]) {
+        for at in keys {
+            self.mark_stale(db, args.get(*at));
+        }
+    }
+
+    /// Relies on no key of a database any longer. The caller must then mark as stale all keys
+    /// that the source or a target has there.
+    pub fn distrust(&mut self, db: u32) {
+        let keys = self.keys.entry(db).or_default();
+        let before = keys.len();
+        keys.retain(|_, known| !matches!(known, Known::InSync { .. }));
+        self.in_sync -= before - keys.len();
+        for known in keys.values_mut() {
+            if matches!(known, Known::InPieces(_)) {
+                *known = Known::Interrupted;
             }
         }
     }
@@ -322,33 +389,31 @@ impl Ledger {
     }
 
     /// Takes stale keys, all of one database; only those of `slots`, if given.
-    pub fn stale(
-        &mut self,
-        max: usize,
-        slots: Option<&Slots>,
-    ) -> Option<(u32, Vec<Box<[u8]>>)> {
+    pub fn stale(&mut self, max: usize, slots: Option<&Slots>) -> Option<(u32, Vec<Box<[u8]>>)> {
         let mut found: Option<(u32, Vec<Box<[u8]>>)> = None;
-        let mut others = VecDeque::new();
+        let (mut others, mut skipped) = (Vec::new(), 0);
         while let Some((db, key)) = self.stale.pop_front() {
             let known = self.keys.get(&db).and_then(|keys| keys.get(&key));
             if !matches!(known, Some(Known::Stale)) {
                 continue;
             }
-            if slots.is_some_and(|slots| !slots.has_key(db, &key)) {
-                others.push_back((db, key));
-                continue;
-            }
             match &mut found {
+                _ if slots.is_some_and(|slots| !slots.has_key(db, &key)) => others.push((db, key)),
                 None => found = Some((db, vec![key])),
-                Some((of, keys)) if *of == db && keys.len() < max => keys.push(key),
+                Some((of, keys)) if *of == db => keys.push(key),
                 Some(_) => {
-                    self.stale.push_front((db, key));
-                    break;
+                    others.push((db, key));
+                    skipped += 1;
                 }
             }
+            let is_full = found.as_ref().is_some_and(|(_, keys)| keys.len() >= max);
+            if is_full || skipped >= SKIPPED_MAX {
+                break;
+            }
         }
-        others.append(&mut self.stale);
-        self.stale = others;
+        for key in others.into_iter().rev() {
+            self.stale.push_front(key);
+        }
         found
     }
 

@@ -56,6 +56,7 @@ pub use copier::Copier as Carrier;
 pub use duplicates::{Duplicates, duplicates};
 pub use error::Error;
 pub use fence::{Name, Names};
+pub use functions::copy_libraries;
 pub use manifest::Manifest;
 pub use migration::{Copying, Migrations, Product, SlotCall, SweepError};
 pub use obstacle::{Obstacle, STOPPED, Unsupported};

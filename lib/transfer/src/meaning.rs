@@ -9,60 +9,98 @@ pub enum Meaning {
     Nothing,
     /// The next commands are for this database.
     Select(u32),
-    /// Any key may be changed, for this reason.
-    All(&'static str),
-    /// Only the keys at these arguments are changed.
+    /// Any key of the selected database may be changed.
+    Flush,
+    /// Any key of these databases may be changed.
+    Swap([u32; 2]),
+    /// Any key of any database may be changed.
+    All,
+    /// Only the keys at these arguments are read or changed, so a target that has them can run it.
     Keys(Vec<usize>),
-    /// Any argument may be a key that is changed.
-    Unknown {
-        /// A second database in which it is changed.
+    /// No target can run it: the keys that it may have changed must be read.
+    Opaque {
+        /// The arguments that may be such keys.
+        keys: Vec<usize>,
+        /// A second database in which they may be changed.
         other_db: Option<u32>,
     },
 }
 
 /// The effect of the command with these arguments.
 pub fn of<A: Args + ?Sized>(args: &A) -> Meaning {
+    let opaque = |keys: Vec<usize>, other_db| Meaning::Opaque { keys, other_db };
+    let unknown = || opaque((1..args.count()).collect(), None);
     let name = args.get(0).to_ascii_uppercase();
     match name.as_slice() {
         b"PING" | b"MULTI" | b"EXEC" | b"REPLCONF" | b"PUBLISH" | b"SPUBLISH" | b"SCRIPT" => {
-            return Meaning::Nothing;
+            Meaning::Nothing
         }
-        b"SELECT" => return number(args.get(1)).map_or(Meaning::Nothing, Meaning::Select),
-        b"FLUSHALL" | b"FLUSHDB" => return Meaning::All("a database was flushed"),
-        b"SWAPDB" => return Meaning::All("databases were swapped"),
-        b"FUNCTION" => return Meaning::All("the functions of the server were changed"),
-        b"MOVE" => {
-            return Meaning::Unknown {
-                other_db: number(args.get(2)),
-            };
-        }
+        // Libraries are compared when a copy is completed.
+        b"FUNCTION" => Meaning::Nothing,
+        b"SELECT" => number(args.get(1)).map_or(Meaning::Nothing, Meaning::Select),
+        b"FLUSHDB" => Meaning::Flush,
+        b"FLUSHALL" => Meaning::All,
+        b"SWAPDB" => match (number(args.get(1)), number(args.get(2))) {
+            (Some(one), Some(other)) => Meaning::Swap([one, other]),
+            _ => Meaning::All,
+        },
+        b"MOVE" => opaque(vec![1], number(args.get(2))),
         b"COPY" => {
+            // The last of several options counts.
             let is_db = |at: &usize| args.get(*at).eq_ignore_ascii_case(b"DB");
-            let db = (3..args.count()).find(is_db);
-            return Meaning::Unknown {
-                other_db: db.and_then(|at| number(args.get(at + 1))),
-            };
+            let db = (3..args.count()).rfind(is_db);
+            opaque(vec![2], db.and_then(|at| number(args.get(at + 1))))
         }
+        // The new key inherits a TTL, which the command does not show.
+        b"RENAME" | b"RENAMENX" => opaque(vec![1, 2], None),
+        // The target may refuse the dump.
+        b"RESTORE" | b"RESTORE-ASKING" => opaque(vec![1], None),
+        b"BITOP" => opaque(vec![2], None),
+        b"MSETNX" => opaque((1..args.count()).step_by(2).collect(), None),
         // Servers before Redis 5 may replicate the script instead of its commands.
-        b"EVAL" | b"EVALSHA" | b"FCALL" => return UNKNOWN,
+        b"EVAL" | b"EVALSHA" | b"FCALL" => unknown(),
         // `BY` and `GET` read keys that no argument names, and that the target may lack.
-        b"SORT" => return UNKNOWN,
-        _ => {}
-    }
-    let Ok(command) = lookup(&name) else {
-        return UNKNOWN;
-    };
-    let listed = command.index().is_some() && command.handling() != Handling::Refuse;
-    let Some(command) = command.resolve(args).ok().filter(|_| listed) else {
-        return UNKNOWN;
-    };
-    match command.keys().positions(args) {
-        Some(keys) => Meaning::Keys(keys.collect()),
-        None => UNKNOWN,
+        b"SORT" => unknown(),
+        _ => listed_keys(&name, args).map_or_else(unknown, Meaning::Keys),
     }
 }
 
-const UNKNOWN: Meaning = Meaning::Unknown { other_db: None };
+/// Returns the keys of a command that proxies pass to servers as it is. Any other command of the
+/// table may block, or act on more than its keys.
+fn listed_keys<A: Args + ?Sized>(name: &[u8], args: &A) -> Option<Vec<usize>> {
+    let command = lookup(name).ok().filter(|it| it.index().is_some())?;
+    let command = command.resolve(args).ok()?;
+    if !matches!(command.handling(), Handling::Forward | Handling::Split(_)) {
+        return None;
+    }
+    Some(command.keys().positions(args)?.collect())
+}
+
+/// Returns true if a command changes its first key, and only reads the others.
+pub fn stores<A: Args + ?Sized>(args: &A) -> bool {
+    matches!(
+        &args.get(0).to_ascii_uppercase()[..],
+        b"SUNIONSTORE"
+            | b"SINTERSTORE"
+            | b"SDIFFSTORE"
+            | b"ZUNIONSTORE"
+            | b"ZINTERSTORE"
+            | b"ZDIFFSTORE"
+            | b"ZRANGESTORE"
+            | b"GEOSEARCHSTORE"
+    )
+}
+
+/// If a command moves an element from one list to another, returns the command that has the same
+/// effect on the first list.
+pub fn pop<A: Args + ?Sized>(args: &A) -> Option<&'static str> {
+    let pop = match &args.get(0).to_ascii_uppercase()[..] {
+        b"LMOVE" if args.get(3).eq_ignore_ascii_case(b"LEFT") => "LPOP",
+        b"LMOVE" | b"RPOPLPUSH" => "RPOP",
+        _ => return None,
+    };
+    (args.get(1) != args.get(2)).then_some(pop)
+}
 
 /// Whether a command sets all its keys to a state that does not depend on the one before.
 pub fn overwrites<A: Args + ?Sized>(args: &A) -> bool {
@@ -155,12 +193,50 @@ mod tests {
         assert_eq!(of("MSET a 1 b 2"), Meaning::Keys(vec![1, 3]));
         assert_eq!(of("XGROUP CREATE s g 0"), Meaning::Keys(vec![2]));
         assert_eq!(of("SELECT 3"), Meaning::Select(3));
-        assert_eq!(of("MOVE a 3"), Meaning::Unknown { other_db: Some(3) });
-        assert_eq!(of("COPY a b DB 2"), Meaning::Unknown { other_db: Some(2) });
-        for unclear in ["RENAME a b", "NEW.SET a $ 1", "EVAL x 1 a", "RENAMENX a b"] {
-            assert_eq!(of(unclear), UNKNOWN, "{unclear}");
+        assert_eq!(of("flushdb ASYNC"), Meaning::Flush);
+        assert_eq!(of("SWAPDB 1 2"), Meaning::Swap([1, 2]));
+        assert_eq!(of("FLUSHALL"), Meaning::All);
+        for (text, keys) in [
+            ("DEL a b", [1, 2]),
+            ("LMOVE a b LEFT RIGHT", [1, 2]),
+            ("SUNIONSTORE a b", [1, 2]),
+            ("ZUNIONSTORE a 1 b", [1, 3]),
+        ] {
+            assert_eq!(of(text), Meaning::Keys(keys.into()), "{text}");
         }
-        assert!(matches!(of("FLUSHDB ASYNC"), Meaning::All(_)));
+    }
+
+    /// What a proxy does with these commands must not change what they mean here.
+    #[test]
+    fn commands_that_a_target_must_not_run_are_never_forwarded() {
+        for (text, keys, other_db) in [
+            ("MOVE a 3", &[1][..], Some(3)),
+            ("COPY a b", &[2], None),
+            ("COPY a b DB 1 REPLACE db 2", &[2], Some(2)),
+            ("RENAME a b", &[1, 2], None),
+            ("RENAMENX a b", &[1, 2], None),
+            ("RESTORE a 0 dump", &[1], None),
+            ("BITOP OR a b c", &[2], None),
+            ("MSETNX a 1 b 2", &[1, 3], None),
+            ("BLPOP a b 0", &[1, 2, 3], None),
+            ("BRPOPLPUSH a b 0", &[1, 2, 3], None),
+            ("BZPOPMIN a 0", &[1, 2], None),
+            ("EVAL x 1 a", &[1, 2, 3], None),
+            ("NEW.SET a 1", &[1, 2], None),
+        ] {
+            let keys = keys.to_vec();
+            let wanted = Meaning::Opaque { keys, other_db };
+            assert_eq!(of(words(text).as_slice()), wanted, "{text}");
+        }
+        for text in [
+            "MULTI",
+            "EXEC",
+            "PUBLISH a b",
+            "SPUBLISH a b",
+            "FUNCTION FLUSH",
+        ] {
+            assert_eq!(of(words(text).as_slice()), Meaning::Nothing, "{text}");
+        }
     }
 
     #[test]

@@ -51,6 +51,8 @@ pub trait Product: Debug + Send + Sync + 'static {
     fn other_servers(&self, master: &str) -> Vec<String>;
     /// Returns the replicas that must have a copy before the group of a master may serve it.
     fn required_replicas(&self, master: &str) -> Vec<String>;
+    /// Returns false if a master is on record, and its group owns no slot.
+    fn serves_slots(&self, master: &str) -> bool;
     /// Returns false if a server is known to have no append-only file.
     fn may_have_aof(&self, server: &str) -> bool;
     /// Returns the number of slots that are to leave a master, if it is on record.

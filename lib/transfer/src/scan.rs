@@ -6,6 +6,9 @@ use codis_core::resp::Value;
 use crate::error::Error;
 use crate::link::{Link, broken, refused};
 
+/// `COUNT` of a scan whose keys are collected.
+const COLLECT_COUNT: &str = "1000";
+
 /// One answer.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Page {
@@ -61,6 +64,24 @@ impl Page {
             found,
         })
     }
+}
+
+/// Returns the wanted keys of the selected database, or `None` if it has more than `max` keys.
+pub async fn collect(
+    link: &mut Link,
+    max: usize,
+    is_wanted: impl Fn(&[u8]) -> bool,
+) -> Result<Option<Vec<Bytes>>, Error> {
+    let (mut cursor, mut keys, mut found) = ("0".to_owned(), Vec::new(), 0);
+    while found <= max {
+        let page = Page::call(link, (&cursor, COLLECT_COUNT), &is_wanted).await?;
+        keys.extend(page.keys);
+        if page.cursor == "0" {
+            return Ok(Some(keys));
+        }
+        (cursor, found) = (page.cursor, found + page.found);
+    }
+    Ok(None)
 }
 
 fn length(rest: &mut &[u8], kind: u8) -> Option<usize> {

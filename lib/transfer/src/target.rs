@@ -1,6 +1,10 @@
 //! The connection to a server that receives copies.
 
+mod canaries;
+mod clients;
+
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 use codis_core::copy::Mark;
 use codis_core::resp::{encode_command, write_array, write_bulk};
@@ -10,12 +14,14 @@ use crate::error::{Error, Refusal};
 use crate::features::Features;
 use crate::fence::Name;
 use crate::format;
+use crate::functions::Library;
 use crate::link::{Link, broken, field};
 use crate::obstacle::{Obstacle, Unsupported};
 use crate::preflight::{Memory, count_databases};
 use crate::replicas;
 use crate::request::Failure;
 use crate::witness::{self, Records, Witness};
+use canaries::Canaries;
 
 /// Commands in flight.
 const AWAITED_MAX: usize = 4096;
@@ -61,8 +67,11 @@ pub struct Target {
     sent: usize,
     /// `evicted_keys` of the server when the connection was opened; `None` if it may evict.
     evicted: Option<u64>,
-    /// The server's [`flushes`] when the connection was opened.
-    flushes: u64,
+    canaries: Canaries,
+    /// When the blocking reads of proxies were last recalled.
+    recalled: Option<Instant>,
+    /// The libraries that the copy may replace or delete.
+    libraries: Vec<Library>,
     /// The bytes that may be queued before the memory is checked again.
     unchecked: u64,
     /// Whether the server reads dumps, by the version of their format.
@@ -86,7 +95,9 @@ impl Target {
             features: Features::of(&info),
             run_id: run_id.to_owned(),
             databases: count_databases(&mut link).await?,
-            flushes: flushes(&mut link).await?,
+            canaries: Canaries::new(&mut link).await?,
+            recalled: None,
+            libraries: Vec::new(),
             unchecked: unchecked(&info),
             link,
             failure: None,
@@ -188,9 +199,9 @@ impl Target {
             let target = self.addr().to_owned();
             return self.fail(Failure::Stopped(Obstacle::NoDatabase { target, db }));
         }
-        if self.db != db {
-            self.db = db;
-            self.link.push(&["SELECT", &db.to_string()]);
+        self.select(db);
+        if let Some(canary) = self.canaries.before_write(db) {
+            self.link.push(&["SET", &canary, ""]);
             self.awaited += 1;
         }
         let before = self.link.output().len();
@@ -198,6 +209,21 @@ impl Target {
         let written = self.link.output().len() - before;
         self.unchecked = self.unchecked.saturating_sub(written as u64);
         self.awaited += 1;
+    }
+
+    fn select(&mut self, db: u32) {
+        if self.db != db {
+            self.db = db;
+            self.link.push(&["SELECT", &db.to_string()]);
+            self.awaited += 1;
+        }
+    }
+
+    /// Selects a database, and waits for all answers. Returns false if the target has failed.
+    async fn enter(&mut self, db: u32) -> bool {
+        self.select(db);
+        self.settle().await;
+        self.failure.is_none()
     }
 
     /// Sends what is queued if there is enough of it, or if `all` is set. Limits the commands in
@@ -286,7 +312,7 @@ impl Target {
         witness: &mut Witness,
         records: &dyn Records,
     ) -> Result<Mark, Failure> {
-        self.check_memory().await;
+        self.settle().await;
         if let Some(failure) = &self.failure {
             return Err(failure.clone());
         }
@@ -302,7 +328,7 @@ impl Target {
 
     /// Waits until the server and its replicas have executed all commands.
     pub async fn replicate(&mut self) -> Result<(), Failure> {
-        self.check_memory().await;
+        self.settle().await;
         if let Some(failure) = &self.failure {
             return Err(failure.clone());
         }
@@ -334,23 +360,10 @@ impl Target {
         if self.evicted.is_some_and(|before| now > before) {
             let obstacle = Obstacle::Evicted(self.addr().to_owned());
             self.fail(Failure::Stopped(obstacle));
-        } else if flushes(&mut self.link).await? != self.flushes {
-            let why = "a client flushed or swapped a database during the copy";
-            return Err(broken(self.addr(), &why));
+            return Ok(());
         }
-        Ok(())
+        self.check_canaries().await
     }
-}
-
-/// Returns how often a server has run the commands that remove all keys from a database.
-async fn flushes(link: &mut Link) -> Result<u64, Error> {
-    let stats = link.info("commandstats").await?;
-    let calls = |name| {
-        let calls = field(&stats, name)?.strip_prefix("calls=")?;
-        calls.split(',').next()?.parse::<u64>().ok()
-    };
-    let names = ["cmdstat_flushdb", "cmdstat_flushall", "cmdstat_swapdb"];
-    Ok(names.into_iter().filter_map(calls).sum())
 }
 
 fn evicted(addr: &str, info: &str) -> Result<u64, Error> {

@@ -24,6 +24,8 @@ const POLL: Duration = Duration::from_millis(1);
 pub trait Records: Debug + Send + Sync {
     /// Returns the replicas on record of a master.
     fn replicas(&self, master: &str) -> Vec<String>;
+    /// Returns true if the group of a master owns a slot, so that proxies send it libraries.
+    fn serves_slots(&self, master: &str) -> bool;
     /// Receives the mark of slots before their completion is answered.
     fn completed(&self, slots: &[SlotId], mark: &Mark);
     /// Describes why the group of a master lacks a copy, and what to do.

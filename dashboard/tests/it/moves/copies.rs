@@ -1,6 +1,6 @@
 //! Slots of servers without commands for them, which move as whole copies.
 
-use codis_bed::plain::Client;
+use codis_bed::plain::{Client, Text as _};
 use codis_bed::product::{Bed, redis_call, until};
 use codis_core::model::{SlotAction, SlotMapping};
 
@@ -269,6 +269,41 @@ async fn scripts_and_functions_run_at_a_group_that_joined_after_they_were_loaded
     stage.send_to(2).await;
     assert_eq!(client.text(&["EVALSHA", &sha, "1", key]), "1");
     assert_eq!(client.text(&["FCALL", "up", "1", key]), "2");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pinned_database_migrates_with_its_slot_and_with_no_other() {
+    let stage = stage(&[Kind::Stock, Kind::Stock]).await;
+    stage.dashboard.put("db/pin/X/5?slot=700").await;
+    let mut client = Client::connect(&stage.proxies[0].2);
+    client.run(&["SELECT", "5"]);
+    let keys = keys_of(SLOTS, 3);
+    for key in &keys {
+        assert_eq!(client.text(&["SET", key, "1"]), "OK");
+    }
+    let found = || [0, 1].map(|site| stage.sites[site].has(5, &keys));
+    stage.send_to(2).await;
+    stage.is_clean().await;
+    assert_eq!(found(), [keys.len(), 0]);
+    stage.dashboard.put("slots/action/create/X/700/2").await;
+    until("the old keys are deleted", async || found()[0] == 0).await;
+    assert_eq!(found(), [0, keys.len()]);
+    assert_eq!(client.text(&["INCR", &keys[0]]), "2");
+    let keyspace = stage.sites[1].data.run(&["INFO", "keyspace"]).text();
+    let all = format!("db5:keys={},", keys.len());
+    assert!(keyspace.contains(&all), "a canary is left: {keyspace}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_gets_the_libraries_with_slots_that_are_empty_or_assigned() {
+    let stage = stage(&[Kind::Stock; 3]).await;
+    let code = "#!lua name=lib\nredis.register_function('one', function() return 1 end)";
+    stage.sites[0].data.run(&["FUNCTION", "LOAD", code]);
+    let has_it = |site: usize| stage.sites[site].data.run(&["FCALL", "one", "0"]).text() == "1";
+    stage.send_to(2).await;
+    assert!(has_it(1));
+    stage.dashboard.give(700..=700, 3).await;
+    until("the assigned group has it", async || has_it(2)).await;
 }
 
 impl Stage {

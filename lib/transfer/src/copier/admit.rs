@@ -24,7 +24,12 @@ impl Copier {
         }
     }
 
-    async fn obstacle_at(&self, number: usize, slots: &Slots, info: &str) -> Result<Option<Obstacle>, Error> {
+    async fn obstacle_at(
+        &self,
+        number: usize,
+        slots: &Slots,
+        info: &str,
+    ) -> Result<Option<Obstacle>, Error> {
         let target = (self.targets[number].addr(), &self.route.target_login);
         let survey = Survey::of_target(target.0, target.1).await?;
         let may_overflow = self.may_evict && survey.memory.evicts();

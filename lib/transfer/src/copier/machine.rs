@@ -6,6 +6,7 @@
 //! Invariants: each copy request is answered exactly once. It succeeds only after a pass that began
 //! after the request has found all keys of its slots, and their reads have returned.
 
+mod doubts;
 mod pass;
 mod phase;
 mod reads;
@@ -22,6 +23,7 @@ use crate::ledger::{Ledger, Routes};
 use crate::read::Read;
 use crate::request::Failure;
 use crate::slots::Slots;
+pub use doubts::FLUSHED;
 pub use pass::{Ending, Overloaded, snapshot_pays};
 use pass::{Pass, Waiting};
 pub use phase::Goals;

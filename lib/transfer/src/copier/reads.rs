@@ -152,9 +152,13 @@ impl Copier {
             match self.machine.ledger.take(clock, &entry) {
                 Verdict::Drop => {}
                 Verdict::Forward { target, db } => self.forward(target, db, &entry).await,
-                Verdict::Restart(cause) => {
-                    let addr = self.route.master.clone();
-                    return Err(Error::Invalidated { addr, cause });
+                Verdict::Pop {
+                    target,
+                    db,
+                    command,
+                } => {
+                    self.targets[target].push(db, &[command.as_bytes(), entry.get(1)]);
+                    self.targets[target].send(false).await;
                 }
             }
         }

@@ -1,14 +1,11 @@
-//! Handles requests: connects to targets, and completes copies.
-
-use std::collections::BTreeMap;
+//! Handles requests: starts and ends copies, and connects to targets.
 
 use codis_core::slot::SlotId;
 
 use super::Copier;
 use crate::error::Error;
 use crate::functions;
-use crate::link::{broken, field};
-use crate::replication::Position;
+use crate::link::Link;
 use crate::request::{Done, Failure, Request};
 use crate::slots::Slots;
 use crate::target::Target;
@@ -42,6 +39,8 @@ impl Copier {
                 Request::Leave { slots, done } => {
                     self.machine.unfollow(&slots);
                     self.execute_effects();
+                    // The slots are swept next, and their canaries would be deleted with them.
+                    self.place_canaries(None).await;
                     for target in &mut self.targets {
                         target.settle().await;
                     }
@@ -49,6 +48,7 @@ impl Copier {
                 }
             }
         }
+        self.place_canaries(None).await;
         if complete.is_empty() {
             return Ok(());
         }
@@ -63,6 +63,7 @@ impl Copier {
             self.execute_effects();
             let _gone = done.send(outcome);
         }
+        self.place_canaries(None).await;
         Ok(())
     }
 
@@ -74,6 +75,9 @@ impl Copier {
     async fn copy(&mut self, slots: Vec<SlotId>, addr: &str, queued: Option<usize>, done: Done) {
         match self.target(addr).await {
             Ok(target) => {
+                if self.records.is_some() {
+                    self.targets[target].recall_pops().await;
+                }
                 self.machine
                     .handle_copy(self.now(), slots, target, queued, done);
                 self.execute_effects();
@@ -106,9 +110,13 @@ impl Copier {
         }
         self.unfollow_failed_targets();
         let login = &self.route.target_login;
-        let target = Target::open(addr, login, &self.name, self.may_evict).await?;
-        let source = (self.source.addr(), &self.route.login);
-        functions::copy(source, (addr, login)).await?;
+        let mut target = Target::open(addr, login, &self.name, self.may_evict).await?;
+        let records = self.records.as_ref().map(|(records, _)| records);
+        let is_unused = records.is_some_and(|it| !it.serves_slots(addr));
+        // An error here fails only the request, so it must not leave `self.master` unusable.
+        let mut master = Link::open(&self.route.master, &self.route.login).await?;
+        let libraries = functions::libraries(&mut master).await?;
+        target.copy_libraries(&libraries, is_unused).await?;
         self.machine.ledger.reads_first |= !target.features.has_redis_6_2();
         match known {
             Some(number) => {
@@ -122,45 +130,15 @@ impl Copier {
         }
     }
 
-    /// Copies the last changes of slots that no client writes. Returns the targets that failed.
-    ///
-    /// # Errors
-    /// The source fails, and all copies with it.
-    async fn complete(
-        &mut self,
-        slots: &Slots,
-    ) -> Result<BTreeMap<usize, Failure>, Error> {
-        let position = Position::of(&mut self.master).await?;
-        let followed = self.stream.as_ref().map(|stream| &stream.position().id);
-        if !self.is_idle && followed != Some(&position.id) {
-            let why = "its replication history changed during the copy";
-            return Err(broken(&self.route.master, &why));
+    /// Keeps the canaries of a migration in followed slots, and out of those that are `leaving`.
+    pub(super) async fn place_canaries(&mut self, leaving: Option<&Slots>) {
+        if self.records.is_none() {
+            return;
         }
-        // A former master keeps its replication id until it has synchronised with the new one.
-        let info = self.master.info("replication").await?;
-        if field(&info, "role") != Some("master") {
-            return Err(broken(&self.route.master, &"it has become a replica"));
+        let routes = &self.machine.ledger.routes;
+        for (number, target) in self.targets.iter_mut().enumerate() {
+            let own = SlotId::all().filter(|slot| routes.get(*slot) == Some(number));
+            target.place_canaries(routes.slots(own), leaving).await;
         }
-        self.finish_reads().await?;
-        self.follow(Some(position.offset), |_| ()).await?;
-        let by_target = self.machine.by_target(slots.iter());
-        for number in by_target.keys() {
-            self.targets[*number].settle().await;
-            self.machine.ledger.confirm(self.now(), *number);
-        }
-        while self.step(Some(slots)).await? {}
-        let mut failures = BTreeMap::new();
-        for (number, own) in by_target {
-            let target = &mut self.targets[number];
-            let replicated = match &mut self.records {
-                Some((records, witness)) => {
-                    let mark = target.confirm(witness, &**records).await;
-                    mark.map(|mark| records.completed(&own, &mark))
-                }
-                None => target.replicate().await,
-            };
-            failures.extend(replicated.err().map(|failure| (number, failure)));
-        }
-        Ok(failures)
     }
 }

@@ -193,3 +193,50 @@ fn keys_that_may_have_expired_at_a_late_target_are_read() {
         assert_eq!(stale(&mut ledger), wanted);
     }
 }
+
+#[test]
+fn stale_keys_of_one_database_are_read_together_although_writes_alternate() {
+    let mut ledger = ledger();
+    for key in 0..50 {
+        for db in [0, 5] {
+            ledger.mark_stale(db, key.to_string().as_bytes());
+        }
+    }
+    let batches = std::iter::from_fn(|| ledger.stale(30, None));
+    let batches: Vec<_> = batches.map(|(db, keys)| (db, keys.len())).collect();
+    assert_eq!(batches, [(0, 30), (5, 30), (0, 20), (5, 20)]);
+}
+
+#[test]
+fn a_key_in_sync_stays_so_if_a_command_takes_from_it_for_another_key() {
+    for (text, pop) in [
+        ("RPOPLPUSH a b", Some("RPOP")),
+        ("LMOVE a b left RIGHT", Some("LPOP")),
+        ("LMOVE a b RIGHT LEFT", Some("RPOP")),
+        ("SUNIONSTORE b a", None),
+        ("COPY a b", None),
+    ] {
+        let mut ledger = ledger();
+        take(&mut ledger, at(0), "DEL a");
+        let (target, db) = (ledger.routes.of(0, b"a").unwrap(), 0);
+        let pop = pop.map(|command| Verdict::Pop {
+            target,
+            db,
+            command,
+        });
+        assert_eq!(take(&mut ledger, at(0), text), pop.unwrap_or(Verdict::Drop));
+        assert_eq!(stale(&mut ledger), ["b"], "{text}");
+    }
+}
+
+#[test]
+fn nothing_is_forwarded_to_a_database_in_doubt() {
+    let mut ledger = ledger();
+    assert!(is_forwarded(&mut ledger, 0, "SET a 1"));
+    take(&mut ledger, at(0), "SWAPDB 0 1");
+    assert!(!is_forwarded(&mut ledger, 0, "INCR a"));
+    take(&mut ledger, at(0), "SELECT 2");
+    assert!(is_forwarded(&mut ledger, 0, "SET a 1"));
+    take(&mut ledger, at(0), "FLUSHALL");
+    assert!(!is_forwarded(&mut ledger, 0, "SET b 1"));
+}

@@ -93,6 +93,10 @@ impl<P: Product> Records for Confirmations<P> {
         self.shared.product.required_replicas(master)
     }
 
+    fn serves_slots(&self, master: &str) -> bool {
+        self.shared.product.serves_slots(master)
+    }
+
     fn completed(&self, slots: &[SlotId], mark: &Mark) {
         lock(&self.marks).extend(slots.iter().map(|slot| (*slot, mark.clone())));
     }

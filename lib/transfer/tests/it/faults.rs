@@ -125,8 +125,8 @@ async fn a_flush_is_never_missed() {
         running.copy(&target, all()).await;
         // This thread also runs the copier, so it finds the flush and the request together.
         source.run(&["FLUSHALL"]);
-        let first = running.try_complete(all()).await;
-        assert!(!first && !running.try_complete(all()).await);
+        running.complete(all()).await;
+        assert_eq!(target.run(&["DBSIZE"]).text(), "0");
     }
 }
 

@@ -33,6 +33,15 @@ impl Running {
         names: &Names,
         pace: Pace,
     ) -> Self {
+        Self::prepared(source, replica, (names, pace), |_| ()).await
+    }
+
+    pub async fn prepared(
+        source: &Server,
+        replica: Option<&Server>,
+        (names, pace): (&Names, Pace),
+        prepare: impl FnOnce(&mut Copier),
+    ) -> Self {
         let route = Route {
             master: source.addr(),
             replica: replica.map(Server::addr),
@@ -43,6 +52,7 @@ impl Running {
         let progress = Arc::new(Progress::default());
         let copier = Copier::begin(route, names.hold(), pace, progress.clone());
         let mut copier = copier.await.unwrap();
+        prepare(&mut copier);
         tokio::spawn(async move {
             if let Err(error) = copier.run(&mut received).await {
                 eprintln!("the copier ended: {error}");
@@ -52,7 +62,7 @@ impl Running {
     }
 
     /// Sends a request, and returns whether it succeeds.
-    async fn ask(&self, request: impl FnOnce(codis_transfer::Done) -> Request) -> bool {
+    pub async fn ask(&self, request: impl FnOnce(codis_transfer::Done) -> Request) -> bool {
         let (done, answer) = oneshot::channel();
         // A request that is refused must not keep the channel of its answer open.
         drop(self.requests.send(request(done)).await);

@@ -4,8 +4,11 @@
 
 mod comparison;
 mod faults;
+mod flushes;
 mod follow;
 mod large;
 mod load;
+mod migrations;
+mod pins;
 mod replicas;
 mod snapshots;

@@ -69,7 +69,9 @@ impl<T> Machine<T> {
 
     /// Returns true if the pass in progress copies this key.
     pub fn is_wanted(&self, db: u32, key: &[u8]) -> bool {
-        self.pass.as_ref().is_some_and(|it| it.slots.has_key(db, key))
+        self.pass
+            .as_ref()
+            .is_some_and(|it| it.slots.has_key(db, key))
     }
 
     /// Returns true if the backlog allows the pass to find more keys.

@@ -1,3 +1,4 @@
+mod pins;
 mod random;
 
 use bytes::Bytes;

@@ -1,9 +1,10 @@
 //! Drives the machine with random requests, writes and faults, against a model of the servers.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
+use codis_core::pins::Pins;
 use codis_core::rng::SplitMix64;
 use codis_core::slot::SlotId;
 use codis_core::time::Time;
@@ -18,13 +19,22 @@ use crate::scan::Page;
 
 const TAGS: [&str; 4] = ["a", "b", "c", "d"];
 const KEYS_PER_SLOT: u64 = 8;
-const DATABASES: u32 = 2;
+/// The last one is pinned to the slot of the first tag.
+const DATABASES: u32 = 3;
 const TARGETS: usize = 2;
 /// Keys in a page of the scan, and in a batch of the snapshot.
 const PAGE: usize = 7;
 
 /// A server whose values are counters.
 type Server = BTreeMap<(u32, Bytes), u64>;
+
+fn slot_of((db, key): &(u32, Bytes)) -> SlotId {
+    if *db == DATABASES - 1 {
+        slot(TAGS[0])
+    } else {
+        SlotId::of_key(key)
+    }
+}
 
 struct World {
     seed: u64,
@@ -67,6 +77,7 @@ impl World {
             source.extend((0..KEYS_PER_SLOT).map(entry));
         }
         let mut machine = Machine::new(Time::ZERO);
+        machine.handle_pins(Pins::from_iter([(DATABASES as u16 - 1, slot(TAGS[0]))]));
         if seed.is_multiple_of(2) {
             machine.skip_replicas();
         }
@@ -100,17 +111,60 @@ impl World {
             17 => self.machine.handle_cancelled(|it| it.is_multiple_of(3)),
             18..21 => self.machine.abandon_snapshot("broken"),
             21 => self.machine.handle_tick().unwrap(),
+            22..25 => self.flush(target),
             _ => self.write(tag),
         }
         self.execute_effects();
     }
 
     fn request(&mut self, slot: SlotId, target: usize) {
-        self.targets[target].retain(|(_, key), _| SlotId::of_key(key) != slot);
+        self.targets[target].retain(|key, _| slot_of(key) != slot);
         self.requests += 1;
         self.open.insert(self.requests, slot);
         self.machine
             .handle_copy(self.clock.now, vec![slot], target, None, self.requests);
+    }
+
+    /// Flushes a database at a target or at the source, or swaps two there.
+    fn flush(&mut self, target: usize) {
+        let db = self.rng.below(DATABASES.into()) as u32;
+        let ledger = &mut self.machine.ledger;
+        ledger.take(self.clock, ["SELECT", &db.to_string()].as_slice());
+        let command: &[&str] = match self.rng.below(8) {
+            0..3 => {
+                self.targets[target].retain(|(of, _), _| *of != db);
+                return ledger.doubts.add([db]);
+            }
+            3..5 => {
+                self.source.retain(|(of, _), _| *of != db);
+                &["FLUSHDB"]
+            }
+            5 => {
+                self.source.clear();
+                &["FLUSHALL"]
+            }
+            _ => {
+                let swap = |((db, key), value): ((u32, Bytes), u64)| ((2 - db, key), value);
+                let old = std::mem::take(&mut self.source);
+                self.source = old.into_iter().map(swap).collect();
+                &["SWAPDB", "0", "2"]
+            }
+        };
+        ledger.take(self.clock, command);
+    }
+
+    fn resolve_doubts(&mut self, held: Held<'_>) {
+        if !self.machine.has_doubts(held) {
+            return;
+        }
+        while self.receive() {}
+        for db in self.machine.take_doubts(held, 0..DATABASES) {
+            let servers = self.targets.iter().chain([&self.source]);
+            let keys = servers.flat_map(Server::keys).filter(|(of, _)| *of == db);
+            let keys = keys.map(|(_, key)| key.clone()).collect();
+            self.machine.handle_listed(db, Some(keys));
+        }
+        self.execute_effects();
     }
 
     fn write(&mut self, tag: &str) {
@@ -132,11 +186,12 @@ impl World {
             return;
         }
         while self.receive() {}
-        let held = BTreeSet::from([slot]);
+        let held = self.machine.ledger.routes.slots([slot]);
+        self.resolve_doubts(Some(&held));
         while self.step(Some(&held)) {}
         let of_slot = |server: &Server| {
             let mut server = server.clone();
-            server.retain(|(_, key), _| SlotId::of_key(key) == slot);
+            server.retain(|key, _| slot_of(key) == slot);
             server
         };
         let target = &self.targets[self.machine.ledger.routes.get(slot).unwrap()];
@@ -152,6 +207,9 @@ impl World {
     fn work(&mut self) {
         self.clock.now += self.rng.span_below(Duration::from_millis(60));
         let now = self.clock.now;
+        if self.rng.percent(50) {
+            self.resolve_doubts(None);
+        }
         if self.machine.is_pass_due(now) {
             while self.receive() {}
             // A snapshot is outdated if the ledger has dropped entries.
@@ -186,8 +244,8 @@ impl World {
         let slots = self.machine.handle_batch(last, snapshot.is_empty());
         let slots = slots.expect("a snapshot is closed when its phase ends");
         for ((db, key), value) in batch {
-            if slots.has_key(&key) && !self.machine.ledger.has(db, &key) {
-                let target = self.machine.ledger.routes.of(&key).unwrap();
+            if slots.has_key(db, &key) && !self.machine.ledger.has(db, &key) {
+                let target = self.machine.ledger.routes.of(db, &key).unwrap();
                 self.targets[target].insert((db, key), value);
             }
         }
@@ -213,10 +271,13 @@ impl World {
                 let ledger = &mut self.machine.ledger;
                 for key in keys.keys {
                     let is_read = !keys.is_found || !ledger.has(keys.db, &key);
-                    if let Some(target) = ledger.routes.of(&key).filter(|_| is_read) {
+                    if let Some(target) = ledger.routes.of(keys.db, &key).filter(|_| is_read) {
                         ledger.copied(self.clock, keys.db, &key, None);
                         let key = (keys.db, key);
-                        self.targets[target].insert(key.clone(), self.source[&key]);
+                        match self.source.get(&key) {
+                            Some(value) => self.targets[target].insert(key, *value),
+                            None => self.targets[target].remove(&key),
+                        };
                     }
                 }
             }
@@ -229,7 +290,7 @@ impl World {
         let all = self.source.keys().filter(|(of, _)| *of == db);
         let mut keys: Vec<Bytes> = all.skip(cursor).take(PAGE).map(|it| it.1.clone()).collect();
         let found = keys.len();
-        keys.retain(|key| self.machine.is_wanted(key));
+        keys.retain(|key| self.machine.is_wanted(db, key));
         let cursor = if found < PAGE { 0 } else { cursor + PAGE }.to_string();
         let page = Page {
             cursor,
