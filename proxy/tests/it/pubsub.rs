@@ -156,6 +156,27 @@ fn pipelined_messages_share_a_round_trip_and_follow_earlier_writes() {
 }
 
 #[test]
+fn proxies_share_and_flush_their_scripts() {
+    let server = Server::start(&[]);
+    let proxies = [(); 3].map(|()| Fixture::online(patient(), &[&server]));
+    let [mut first, mut second, mut third] = proxies.each_ref().map(Fixture::client);
+    let name = first.text(&["SCRIPT", "LOAD", "return 7"]);
+    wait_for("the first proxy listens", || {
+        server.run(&["PUBSUB", "NUMSUB", "codis:pubsub:ask"]).text() == "codis:pubsub:ask 1"
+    });
+    server.run(&["SCRIPT", "FLUSH"]);
+    assert_eq!(second.text(&["EVALSHA", &name, "0"]), "7");
+    assert_eq!(third.text(&["SCRIPT", "FLUSH"]), "OK");
+    for client in [&mut first, &mut second, &mut third] {
+        assert!(
+            client
+                .text(&["EVALSHA", &name, "0"])
+                .starts_with("-NOSCRIPT")
+        );
+    }
+}
+
+#[test]
 fn the_channels_of_the_cluster_are_hidden() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(patient(), &[&server]);

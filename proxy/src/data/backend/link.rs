@@ -430,7 +430,7 @@ fn answer(backends: &Rc<Backends>, conn: &Conn, flight: &mut Flight, reply: Repl
 
 /// Returns true if the request is to be retried instead of failing with this error reply.
 #[cold]
-fn should_retry(backends: &Backends, conn: &Conn, request: &mut Request, reply: &[u8]) -> bool {
+fn should_retry(backends: &Rc<Backends>, conn: &Conn, request: &mut Request, reply: &[u8]) -> bool {
     if !request.is_routed() {
         return false;
     }

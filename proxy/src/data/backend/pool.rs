@@ -1,7 +1,7 @@
 //! The connections of one worker to its backends, and the route table that they follow.
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
@@ -17,6 +17,7 @@ use crate::data::request::{Lane, Request};
 use crate::data::session::Session;
 use crate::data::session::local::Local;
 use crate::data::shared::Shared;
+use crate::data::shared::scripts::Name;
 use crate::route::{BackendId, Table};
 use crate::settings::Settings;
 
@@ -42,6 +43,8 @@ pub struct Backends {
     /// The version of the table whose held slots still have requests in flight.
     pub(super) draining: Cell<Option<u64>>,
     pub(crate) exclusive: exclusive::Pool,
+    /// The scripts that other proxies are being asked for.
+    pub(super) script_searches: RefCell<BTreeSet<Name>>,
     pub(super) trackers: RefCell<HashMap<BackendId, Rc<Tracker>>>,
     /// Notified when the table or a lease has changed, a link has opened, or the fence has fallen.
     pub(crate) changed: Notify,
@@ -60,6 +63,7 @@ impl Backends {
             replaced: RefCell::default(),
             draining: Cell::new(None),
             exclusive: exclusive::Pool::default(),
+            script_searches: RefCell::default(),
             trackers: RefCell::default(),
             changed: Notify::new(),
             router,

@@ -138,12 +138,17 @@ impl Backends {
         if !self.has_refused() {
             return;
         }
-        for refused in self.remove_refused(|it| self.is_overdue(it) || it.is_moot()) {
-            refused.deliver();
-        }
+        self.deliver_refusals(|it| self.is_overdue(it) || it.is_moot());
         for request in self.take_refused() {
             self.local.counters().retries.add(1);
             self.reroute(request);
+        }
+    }
+
+    /// Stops retrying the requests for which `test` holds.
+    pub(super) fn deliver_refusals(&self, test: impl Fn(&Request) -> bool) {
+        for refused in self.remove_refused(test) {
+            refused.deliver();
         }
     }
 

@@ -1,5 +1,7 @@
 //! Loads the scripts of clients on servers that lack them.
 
+mod search;
+
 use std::cell::{RefCell, RefMut};
 use std::collections::HashSet;
 use std::rc::Rc;
@@ -76,12 +78,14 @@ impl Backends {
     }
 
     /// Loads the script that a request calls, once for all requests that call it. Returns false if
-    /// the script is unknown, or was already loaded for this request.
-    pub(super) fn load_script(&self, conn: &Conn, request: &mut Request) -> bool {
-        let called = called_script(&request.raw);
-        let script = called.and_then(|name| self.shared.scripts.find(name));
-        let Some((name, text)) = script.filter(|_| request.attempts == 0) else {
+    /// the request is not to be retried, because the script was already loaded for it.
+    pub(super) fn load_script(self: &Rc<Self>, conn: &Conn, request: &mut Request) -> bool {
+        let Some(called) = called_script(&request.raw).filter(|_| request.attempts == 0) else {
             return false;
+        };
+        let Some((name, text)) = self.shared.scripts.find(called) else {
+            let name = Name::try_from(called.to_ascii_lowercase());
+            return name.is_ok_and(|name| self.search_script(name));
         };
         request.attempts += 1;
         if conn.loading_scripts.borrow_mut().insert(name) {

@@ -17,6 +17,7 @@ use crate::data::reply::{self, Outcome, Reply};
 use crate::data::request::{Caller, Composite, Origin, Request};
 use crate::data::session::Session;
 use crate::data::shared::Shared;
+use crate::data::shared::pubsub::Question;
 
 /// An admitted broadcast that has not been sent yet.
 #[derive(Debug)]
@@ -69,11 +70,14 @@ impl Recipients {
             text,
             shared: backends.shared.clone(),
             merged: RefCell::new(MergedReply {
-                open: self.masters.len(),
+                open: self.masters.len() + usize::from(self.script == Script::Flush),
                 reply: None,
                 error: None,
             }),
         });
+        if self.script == Script::Flush {
+            tokio::task::spawn_local(whole.clone().flush_other_proxies());
+        }
         for master in self.masters {
             let copy = Request {
                 origin: Origin::Composite(whole.clone(), 0),
@@ -134,6 +138,20 @@ impl Composite for Broadcast {
 }
 
 impl Broadcast {
+    /// Clears the caches of the other proxies, which would load the scripts again. A paused one
+    /// does that when it resumes.
+    async fn flush_other_proxies(self: Rc<Self>) {
+        if let Err(error) = self.shared.pubsub.ask(Question::FlushScripts).await {
+            // Servers that forbid pub/sub must not make the command fail.
+            let error = String::from_utf8_lossy(&error);
+            tracing::warn!(
+                error = error.trim(),
+                "SCRIPT FLUSH has not reached other proxies"
+            );
+        }
+        self.merge(Reply::Shared(reply::OK), Outcome::Answered);
+    }
+
     /// Adds the reply of one server. After the last one, returns how long the command took.
     fn merge(&self, reply: Reply<'_>, outcome: Outcome) -> Option<u64> {
         let mut merged = self.merged.borrow_mut();
@@ -173,6 +191,7 @@ impl Broadcast {
                     .and_then(|name| name.get(..40));
                 if let Some(name) = name {
                     self.shared.scripts.keep(name, self.text.clone());
+                    self.shared.pubsub.activate();
                 }
                 reply
             }

@@ -1,0 +1,42 @@
+//! Asks the other proxies for a script that neither this proxy nor a server has.
+//!
+//! Meanwhile its calls wait with the other refused requests. Each is then retried, or receives the
+//! server's `NOSCRIPT`.
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+
+use super::called_script;
+use crate::data::backend::pool::Backends;
+use crate::data::shared::pubsub::Question;
+use crate::data::shared::scripts::Name;
+
+/// Searches of one worker that may be in progress.
+const SEARCHES_MAX: usize = 1024;
+
+impl Backends {
+    /// Starts a search, unless one is in progress. Returns true if a call should wait for it.
+    pub(super) fn search_script(self: &Rc<Self>, name: Name) -> bool {
+        let mut searches = self.script_searches.borrow_mut();
+        if searches.len() < SEARCHES_MAX && searches.insert(name) {
+            tokio::task::spawn_local(self.clone().search(name));
+        }
+        searches.contains(&name)
+    }
+
+    async fn search(self: Rc<Self>, name: Name) {
+        let question = Question::Script(Bytes::copy_from_slice(&name));
+        let answers = self.shared.pubsub.ask(question).await.unwrap_or_default();
+        self.script_searches.borrow_mut().remove(&name);
+        self.local.tick();
+        if let Some(text) = answers.received.into_iter().flatten().next() {
+            self.shared.scripts.keep(&name, text);
+            return self.sweep_refused();
+        }
+        self.deliver_refusals(|request| {
+            let called = called_script(&request.raw);
+            called.is_some_and(|it| it.eq_ignore_ascii_case(&name))
+        });
+    }
+}
