@@ -82,6 +82,11 @@ fn clients_receive_the_bytes_of_one_server() {
     let mut client = fixture.client();
     client.run(&["HELLO", "3"]);
     client.run(&["PSUBSCRIBE", "x*"]);
+    assert!(
+        client
+            .text(&["INFO", "stats"])
+            .contains("pubsub_channels:0\r\n")
+    );
     let line = client.text(&["CLIENT", "INFO"]);
     assert!(
         line.contains(" flags=P db=0 sub=0 psub=1 ssub=0 "),

@@ -43,6 +43,7 @@ impl Backends {
         let mut known = self.known_scripts();
         if !known.texts.iter().any(|it| it == text) {
             known.texts.extend(self.shared.scripts.see(text));
+            self.shared.pubsub.activate();
         }
     }
 

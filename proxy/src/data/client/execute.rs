@@ -212,7 +212,7 @@ impl Io {
         match to {
             Destination::Split(kind) => self.send_split(command, head, kind),
             Destination::Together(slots) => self.send_together(command, head, slots),
-            Destination::Publish { slot, is_shard } => self.publish(command, head, slot, is_shard),
+            Destination::Publish(slot) => self.publish(command, head, slot),
             Destination::AnyMaster => {
                 self.forward(command, head, self.router.slot_of_any_master(head))
             }
@@ -238,27 +238,18 @@ impl Io {
 
     /// A message must not overtake the writes that it announces, so it waits for earlier requests,
     /// unless they take the same connection or are messages too.
-    fn publish(
-        &mut self,
-        command: u16,
-        head: Head,
-        slot: SlotId,
-        is_shard: bool,
-    ) -> Result<(), Rejection> {
+    fn publish(&mut self, command: u16, head: Head, slot: SlotId) -> Result<(), Rejection> {
         let is_pinned = self.router.backends.table.borrow().pins.slot(head.db) == Some(slot);
         let follows_message = self.session.next_place() == self.after_publish;
         if !(is_pinned || follows_message || self.session.is_answered()) {
             return Err(Rejection::NoRoom);
         }
         self.router.admit(&self.session, head, slot)?;
-        let channel = Bytes::copy_from_slice(self.args().nth(1).unwrap_or_default());
         let raw = self.take_raw(head.len);
         let publish = Publish {
             router: self.router.clone(),
             caller: self.open(command, head),
             slot,
-            is_shard,
-            channel,
         };
         self.after_publish = self.session.next_place();
         let origin = Origin::Composite(Rc::new(publish), 0);

@@ -62,7 +62,7 @@ pub(crate) enum Destination {
     /// To every master, with the text of the script if it is a `SCRIPT LOAD`.
     AllMasters(Script, Bytes),
     /// To the master of a slot, as a message for a channel or a shard channel.
-    Publish { slot: SlotId, is_shard: bool },
+    Publish(SlotId),
     /// This request replaces it, and goes to this server.
     Server(BackendId, Bytes),
 }

@@ -22,8 +22,7 @@ impl Call<'_> {
             PubSub::Publish => self.publish(),
             PubSub::ShardPublish => {
                 let slot = self.pins.slot_of(self.client.db, self.get(1));
-                let is_shard = true;
-                Action::Send(Access::Write, Destination::Publish { slot, is_shard })
+                Action::Send(Access::Write, Destination::Publish(slot))
             }
             PubSub::Query => self.barrier(|call| call.pubsub_query()),
             PubSub::Subscribe(kind) => self.barrier(|call| call.subscribe(kind)),
@@ -88,8 +87,7 @@ impl Call<'_> {
         // A message in the form of a notification is delivered only from the owner of its key.
         let notification = Notification::parse(channel, self.get(2));
         let slot = notification.map_or_else(|| self.home_slot(), |it| it.slot(self.pins));
-        let is_shard = false;
-        Action::Send(Access::Write, Destination::Publish { slot, is_shard })
+        Action::Send(Access::Write, Destination::Publish(slot))
     }
 
     fn pubsub_query(&self) -> Action {

@@ -2,11 +2,10 @@
 
 use std::rc::Rc;
 
-use bytes::Bytes;
 use codis_core::command::Access;
 use codis_core::slot::SlotId;
 
-use crate::data::reply::{self, Outcome, Reply};
+use crate::data::reply::{Outcome, Reply};
 use crate::data::request::{Caller, Composite, Request};
 use crate::data::routing::dispatch::{Router, Target};
 use crate::data::session::Session;
@@ -17,8 +16,6 @@ pub(crate) struct Publish {
     pub router: Rc<Router>,
     pub caller: Caller,
     pub slot: SlotId,
-    pub is_shard: bool,
-    pub channel: Bytes,
 }
 
 impl Composite for Publish {
@@ -34,16 +31,9 @@ impl Composite for Publish {
         reply: Reply<'_>,
         outcome: Outcome,
     ) {
-        let digits = reply.bytes().strip_prefix(b":");
-        let digits = digits.and_then(|digits| std::str::from_utf8(digits).ok());
-        let reply = match digits.and_then(|digits| digits.trim_end().parse().ok()) {
-            Some(counted) => {
-                let pubsub = &self.router.local.shared.pubsub;
-                let receivers = pubsub.receivers(self.is_shard, &self.channel, counted);
-                Reply::Shared(reply::integer(receivers))
-            }
-            None => reply,
-        };
+        let pubsub = &self.router.local.shared.pubsub;
+        let corrected = pubsub.count_receivers(&request.raw, reply.bytes());
+        let reply = corrected.map_or(reply, Reply::Shared);
         self.caller.complete(request, backend, reply, outcome);
     }
 

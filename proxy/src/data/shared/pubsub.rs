@@ -15,10 +15,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use codis_core::command::Channels;
 use codis_core::glob;
+use codis_core::resp::{Limits, RequestScanner};
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use self::message::Message;
 use self::names::Topic;
+use crate::data::reply;
 
 /// The memory that the names of all subscriptions of a proxy may take.
 pub(crate) const TOPICS_BYTES_MAX: usize = 256 * 1024 * 1024;
@@ -213,13 +215,20 @@ impl PubSub {
         }
     }
 
-    /// Returns the reply to a `PUBLISH` or `SPUBLISH` for which a server has `counted` receivers.
+    /// Corrects a server's `reply`, if `request` is a `PUBLISH` or `SPUBLISH` that has receivers.
     /// Each other proxy counts once for the channel, and once for each matching pattern.
-    pub(crate) fn receivers(&self, is_shard: bool, channel: &[u8], counted: u64) -> u64 {
-        if counted == 0 {
-            return 0;
-        }
-        self.counts().receivers(is_shard, channel, counted)
+    pub(crate) fn count_receivers(&self, request: &[u8], reply: &[u8]) -> Option<Bytes> {
+        let digits = std::str::from_utf8(reply.strip_prefix(b":")?).ok()?;
+        let counted = digits.trim_end().parse().ok().filter(|count| *count > 0)?;
+        let mut scanner = RequestScanner::new(Limits::default());
+        scanner.scan(request).ok()??;
+        let [name, channel, _] = scanner.args() else {
+            return None;
+        };
+        let (name, channel) = (&request[name.clone()], &request[channel.clone()]);
+        let is_shard = name.eq_ignore_ascii_case(b"SPUBLISH");
+        let is_message = is_shard || name.eq_ignore_ascii_case(b"PUBLISH");
+        is_message.then(|| reply::integer(self.counts().receivers(is_shard, channel, counted)))
     }
 
     pub(crate) fn counts(&self) -> MutexGuard<'_, Counts> {
@@ -287,7 +296,7 @@ impl PubSub {
     pub(crate) async fn ask(&self, question: Question) -> Result<Answers, Bytes> {
         let (answers, answered) = oneshot::channel();
         self.send(Order::Ask { question, answers });
-        let stopped = || crate::data::reply::backend_failure("the proxy is stopping");
+        let stopped = || reply::backend_failure("the proxy is stopping");
         answered.await.unwrap_or_else(|_| Err(stopped()))
     }
 }

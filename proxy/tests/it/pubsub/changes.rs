@@ -157,6 +157,8 @@ fn notifications_are_those_of_clients_and_not_of_copies() {
         );
     };
     let id = SlotId::of_key(b"k").get();
+    let flags = client.text(&["CONFIG", "GET", "notify-keyspace-events"]);
+    assert_eq!(flags, "notify-keyspace-events KA");
     client.run(&["SET", "k", "1"]);
     client.run(&["SET", "codis:tmp:x", "1"]);
     expect(&["set"]);

@@ -66,6 +66,9 @@ fn own_value(settings: &Settings, name: &str) -> Option<String> {
     Some(match name {
         "databases" => settings.backend_number_databases.to_string(),
         "maxclients" => settings.proxy_max_clients.to_string(),
+        "notify-keyspace-events" if !settings.backend_notify_keyspace_events.is_empty() => {
+            settings.backend_notify_keyspace_events.clone()
+        }
         "timeout" => settings
             .session_recv_timeout
             .duration()

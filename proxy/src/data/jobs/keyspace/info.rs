@@ -65,10 +65,19 @@ fn own_figures(shared: &Shared) -> Vec<(&'static str, &'static str, u64)> {
     let blocked = shared.blocked.load(Ordering::Relaxed) as u64;
     let accepted = shared.started().map(|it| it.counters.sessions.get()).sum();
     let limit = shared.settings.proxy_max_clients as u64;
+    let pubsub = shared.pubsub.totals();
     vec![
         ("Clients", "connected_clients", alive),
         ("Clients", "maxclients", limit),
         ("Clients", "blocked_clients", blocked),
+        ("Clients", "pubsub_clients", pubsub.clients as u64),
         ("Stats", "total_connections_received", accepted),
+        ("Stats", "pubsub_channels", pubsub.channels as u64),
+        ("Stats", "pubsub_patterns", pubsub.patterns as u64),
+        (
+            "Stats",
+            "pubsubshard_channels",
+            pubsub.shard_channels as u64,
+        ),
     ]
 }
