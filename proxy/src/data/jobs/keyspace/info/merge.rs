@@ -14,11 +14,17 @@ const SUMMED: [&str; 4] = [
     "aof_buffer_length",
 ];
 /// Words that mark a field in those sections as something other than an amount.
-const NOT_AMOUNTS: [&str; 8] = [
-    "perc", "ratio", "active", "latest", "current", "number", "max", "expanded",
+const NOT_AMOUNTS: [&str; 9] = [
+    "avg", "perc", "ratio", "active", "latest", "current", "number", "max", "expanded",
 ];
 /// Amounts although their names contain such a word.
 const AMOUNTS: [&str; 1] = ["allocator_active"];
+
+/// Not amounts although their names contain no such word.
+const TIMES: [&str; 2] = [
+    "used_memory_peak_time",
+    "instantaneous_eventloop_duration_usec",
+];
 
 /// The merged sections.
 #[derive(Debug, Default)]
@@ -126,7 +132,9 @@ impl Section {
             return self.push(name, value.to_owned());
         };
         let merged = match self.title.as_str() {
-            "Keyspace" | "Commandstats" | "Errorstats" => merge_pairs(before, value, sum),
+            "Keyspace" | "Keysizes" | "Commandstats" | "Errorstats" => {
+                merge_pairs(before, value, sum)
+            }
             "Latencystats" => merge_pairs(before, value, larger),
             _ if name == "maxmemory" => sum_limits(before, value),
             _ if self.is_amount(name) => sum(before, value).or_else(|| self.derive(name)),
@@ -140,6 +148,7 @@ impl Section {
     fn is_amount(&self, name: &str) -> bool {
         let is_plain = || !name.split('_').any(|word| NOT_AMOUNTS.contains(&word));
         match self.title.as_str() {
+            _ if TIMES.contains(&name) => false,
             "Memory" | "Stats" | "CPU" => AMOUNTS.contains(&name) || is_plain(),
             _ => SUMMED.contains(&name),
         }
@@ -208,7 +217,15 @@ fn merge_pairs(one: &str, other: &str, join: fn(&str, &str) -> Option<String>) -
         let merged = merge(name, value);
         Some(format!("{name}={}", merged.as_deref().unwrap_or(value)))
     });
-    Some(pairs.collect::<Option<Vec<_>>>()?.join(","))
+    let is_new = |text: &&str| {
+        text.split_once('=')
+            .is_some_and(|it| pair(one, it.0).is_none())
+    };
+    let new = other
+        .split(',')
+        .filter(is_new)
+        .map(|it| Some(it.to_owned()));
+    Some(pairs.chain(new).collect::<Option<Vec<_>>>()?.join(","))
 }
 
 fn pair<'a>(text: &'a str, name: &str) -> Option<&'a str> {
@@ -288,6 +305,15 @@ mod tests {
              # Latencystats;latency_percentiles_usec_get:p50=2.007,p99=9.000;;\
              # Keyspace;db0:keys=1,expires=0,avg_ttl=0;db7:keys=5,expires=0,avg_ttl=0;\
              db10:keys=5,expires=4,avg_ttl=400;"
+        );
+    }
+
+    #[test]
+    fn histograms_are_summed_and_timestamps_are_not() {
+        let one = "# Memory;used_memory_peak_time:5;;# Keysizes;db0_distrib_sets_items:1=1,2=1;";
+        assert_eq!(
+            merged(&[one, &one.replace("1=1,2=1", "2=3,4=1")]),
+            one.replace("1=1,2=1", "1=1,2=4,4=1")
         );
     }
 
