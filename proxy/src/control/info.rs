@@ -1,6 +1,7 @@
 //! `INFO proxy`: the proxy's own statistics, in the format of Redis's `INFO`.
 
 use std::fmt::Write as _;
+use std::sync::atomic::Ordering;
 
 use codis_runtime::{build, process};
 
@@ -65,6 +66,10 @@ impl Control {
     fn clients(&self) -> Section {
         Section::new("Clients")
             .line("connected_clients", self.metrics.alive())
+            .line(
+                "blocked_clients",
+                self.shared.blocked.load(Ordering::Relaxed),
+            )
             .line("maxclients", self.settings().proxy_max_clients)
             .line(
                 "total_connections_received",

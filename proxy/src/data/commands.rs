@@ -3,9 +3,11 @@
 //! `interpret` reads the arguments, updates the `ClientState` and returns an `Action`. It
 //! performs no I/O and touches no buffer; the client layer carries the action out.
 
+mod blocking;
 mod call;
 mod client;
 mod cluster;
+mod databases;
 mod handshake;
 mod keyspace;
 mod local;
@@ -17,12 +19,12 @@ mod special;
 #[cfg(test)]
 mod tests;
 mod tracking;
+mod transaction;
 
-use codis_core::command::{
-    self, Access, Args, Command, CrossSlot, Databases, Handling, Keys, Name,
-};
+use codis_core::command::{self, Access, Args, Command, CrossSlot, Handling, Keys, Name};
 
 pub(crate) use self::call::{Action, Call, ClientState, Connection, Destination, Environment};
+use crate::data::jobs::blocking::Form;
 use crate::data::reply::{self, Outcome};
 use crate::data::routing::split::Kind;
 use crate::data::stats::counters::{COMMAND_BAD, COMMAND_UNKNOWN};
@@ -34,7 +36,7 @@ use crate::settings::CrossSlots;
 #[inline]
 pub(crate) fn interpret(mut call: Call<'_>) -> (u16, Action) {
     let Ok(command) = command::lookup(call.get(0)) else {
-        let refusal = Action::Reply(reply::BAD_COMMAND_LENGTH, Outcome::Refused);
+        let refusal = call.abort(reply::BAD_COMMAND_LENGTH, Outcome::Refused);
         return (COMMAND_BAD as u16, refusal);
     };
     let counters = command.index().unwrap_or(COMMAND_UNKNOWN) as u16;
@@ -44,7 +46,7 @@ pub(crate) fn interpret(mut call: Call<'_>) -> (u16, Action) {
             call.run(command)
         }
         Err(_) if command.is_http() => Action::RejectHttp,
-        Err(refusal) => Action::Reply(reply::error(&refusal.to_string()), Outcome::Refused),
+        Err(refusal) => call.abort(reply::error(&refusal.to_string()), Outcome::Refused),
     };
     (counters, action)
 }
@@ -63,6 +65,9 @@ impl Call<'_> {
 
     #[inline]
     fn run(&mut self, command: Command) -> Action {
+        if self.client.queue.is_some() {
+            return self.in_transaction(command);
+        }
         if self.client.subscriptions.is_some()
             && let Some(action) = self.subscriber_command(command)
         {
@@ -73,12 +78,13 @@ impl Call<'_> {
             _ if !self.client.authenticated => Action::answer(reply::NO_AUTH),
             _ if self.lacks_pin() => self.not_pinned(),
             Handling::Forward => self.forward(command),
-            Handling::Unblocked if command::block_option(self).is_none() => self.forward(command),
-            Handling::Databases(Databases::Copy) => self.forward(command),
-            Handling::Unblocked
-            | Handling::Blocking(_)
-            | Handling::Transaction(_)
-            | Handling::Databases(_) => self.not_allowed(),
+            Handling::Unblocked => match command::block_option(self) {
+                None => self.forward(command),
+                Some(option) => self.block(Form::Streams { option }, command),
+            },
+            Handling::Blocking(kind) => self.block(Form::Pop(kind), command),
+            Handling::Transaction(kind) => self.transaction(kind, command),
+            Handling::Databases(kind) => self.databases(kind, command),
             Handling::PubSub(kind) => self.pubsub(kind, command),
             Handling::Keyspace(kind) => self.keyspace(kind, command),
             Handling::Split(split) => self.split(split, command),
@@ -91,10 +97,10 @@ impl Call<'_> {
     #[inline]
     fn forward(&self, command: Command) -> Action {
         if let Some(slot) = self.pin() {
-            return Action::Forward(command.access(), slot);
+            return Action::Forward(self.access(command), slot);
         }
         match command.only_slot(self) {
-            Ok(slot) => Action::Forward(command.access(), slot),
+            Ok(slot) => Action::Forward(self.access(command), slot),
             Err(CrossSlot) => self.forward_cross_slot(command),
         }
     }
@@ -102,7 +108,7 @@ impl Call<'_> {
     #[cold]
     fn forward_cross_slot(&self, command: Command) -> Action {
         if self.settings().proxy_cross_slot == CrossSlots::First {
-            return Action::Forward(command.access(), command.slot(self));
+            return Action::Forward(self.access(command), command.slot(self));
         }
         let access = match command.access() {
             // Slots may have replicas of their own, but the master has all of them.
@@ -136,11 +142,11 @@ impl Call<'_> {
         if words == 0 || !words.is_multiple_of(kind.stride()) {
             Action::answer(reply::wrong_arguments(&Name::shown(self.get(0))))
         } else if let Some(slot) = self.pin() {
-            Action::Forward(command.access(), slot)
+            Action::Forward(self.access(command), slot)
         } else if words == kind.stride() {
-            Action::Forward(command.access(), command.slot(self))
+            Action::Forward(self.access(command), command.slot(self))
         } else {
-            Action::Send(command.access(), Destination::Split(kind))
+            Action::Send(self.access(command), Destination::Split(kind))
         }
     }
 }

@@ -5,8 +5,10 @@
 //! commands. It sends its requests through a [`Task`].
 
 mod awaited;
+pub(crate) mod blocking;
 pub(crate) mod keyspace;
 mod task;
+pub(crate) mod transaction;
 
 use std::cell::Cell;
 use std::fmt;
@@ -14,9 +16,11 @@ use std::pin::Pin;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use codis_core::resp::ReplyScanner;
 
 pub(crate) use self::awaited::{Order, To};
 pub(crate) use self::task::Task;
+use crate::data::backend::link::REPLY_LIMITS;
 use crate::data::reply::{Failure, Outcome, Reply};
 pub(crate) use crate::data::request::raw::encode;
 use crate::data::request::{Caller, Lane};
@@ -71,6 +75,21 @@ impl Job {
         });
         changes
     }
+}
+
+/// Returns the elements of an array reply without decoding them; `None` for any other reply.
+pub(crate) fn elements(reply: &Bytes) -> Option<Vec<Bytes>> {
+    let header = reply
+        .strip_prefix(b"*")
+        .filter(|it| !it.starts_with(b"-"))?;
+    let mut rest = reply.slice(header.iter().position(|byte| *byte == b'\n')? + 2..);
+    let mut scanner = ReplyScanner::new(REPLY_LIMITS);
+    let mut all = Vec::new();
+    while !rest.is_empty() {
+        all.push(rest.split_to(scanner.scan(&rest).ok()??));
+        scanner.reset();
+    }
+    Some(all)
 }
 
 impl fmt::Debug for Job {

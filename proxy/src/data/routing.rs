@@ -7,6 +7,7 @@
 
 pub mod broadcast;
 pub mod dispatch;
+pub(crate) mod lines;
 pub mod migrate;
 pub mod parking;
 pub mod split;

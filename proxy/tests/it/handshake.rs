@@ -138,12 +138,9 @@ fn passwords_are_taken_in_every_form() {
         ("COMMAND COUNT", NO_AUTH),
         ("ECHO hi", NO_AUTH),
         ("TIME", NO_AUTH),
-        ("XREAD STREAMS k 0", NO_AUTH),
+        ("XREAD BLOCK 0 STREAMS k 0", NO_AUTH),
+        ("MULTI", NO_AUTH),
         // What is not allowed is so for everybody.
-        (
-            "XREAD BLOCK 0 STREAMS k 0",
-            "-ERR handle request, command 'XREAD BLOCK' is not allowed",
-        ),
         (
             "CLIENT KILL x",
             "-ERR handle request, command 'CLIENT' is not allowed",

@@ -175,3 +175,18 @@ pub fn key_on(index: usize, of: usize, n: usize) -> String {
         .nth(n)
         .unwrap()
 }
+
+impl Fixture {
+    /// Fills the slot of `key` with a server, as group `group`.
+    pub fn route(&self, key: &str, group: u32, server: &Server, epoch: u64, locked: bool) {
+        let id = SlotId::of_key(key.as_bytes()).get();
+        let slot = slot(id, group, &server.addr(), epoch);
+        self.fill(&[Slot { locked, ..slot }]).unwrap();
+    }
+}
+
+/// Sends the lines as one pipeline, and returns the text of each reply.
+pub fn pipeline(client: &mut Client, lines: &[&str]) -> Vec<String> {
+    client.send_raw((lines.join("\r\n") + "\r\n").as_bytes());
+    lines.iter().map(|_| client.read().text()).collect()
+}

@@ -6,6 +6,7 @@ use codis_bed::stores;
 
 mod admin;
 mod api;
+mod blocking;
 mod browsers;
 mod cached;
 mod clients;
@@ -63,6 +64,7 @@ mod slowlog;
 mod sockets;
 mod starts;
 mod together;
+mod transactions;
 mod unread;
 mod unwell;
 mod waits;

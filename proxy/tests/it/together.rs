@@ -4,7 +4,8 @@ use codis_core::api::Slot;
 
 use super::harness::{Fixture, Server, Text, key_on, patient, settings, slot, spread, wait_for};
 
-const CROSSSLOT: &str = "-CROSSSLOT Keys in request don't hash to the same slot";
+const CROSSSLOT: &str = "-CROSSSLOT Keys in request don't hash to the same slot: put a common {tag} \
+    in the keys, or use a pinned database (codis-admin db pin)";
 
 fn crossing(fixture: &Fixture) -> String {
     let text = fixture.client().text(&["INFO", "proxy"]);

@@ -224,9 +224,7 @@ fn every_kind_of_write_waits() {
     assert_eq!(client.text(&["SET", &a, "9"]), "OK");
     assert_eq!(ones[0].run(&["GET", &a]).text(), "9");
     assert_eq!(client.text(&["SCRIPT", "EXISTS", &sha]), "1");
-    for call in [&["MULTI"][..], &["BLPOP", &b, "0"]] {
-        assert!(client.text(call).contains("is not allowed"), "{call:?}");
-    }
+    assert!(client.text(&["MONITOR"]).contains("is not allowed"));
 }
 
 /// Moves all slots to `server` at an epoch, as a dashboard that followed an election would.

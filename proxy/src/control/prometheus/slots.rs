@@ -1,6 +1,7 @@
-//! Metrics of requests that wait for slots, and of migrations.
+//! Metrics of requests that wait for slots or elements, and of migrations.
 
 use std::fmt;
+use std::sync::atomic::Ordering;
 
 use codis_runtime::metrics::put;
 use prometheus_client::encoding::DescriptorEncoder;
@@ -39,7 +40,17 @@ pub(super) fn encode(
     for (name, help, value) in counters {
         put(encoder, name, help, &ConstCounter::new(value))?;
     }
-    let gauges: [(&str, &str, u64); 3] = [
+    let gauges: [(&str, &str, u64); 5] = [
+        (
+            "blocked_clients",
+            "Clients that wait in a blocking command",
+            control.shared.blocked.load(Ordering::Relaxed) as u64,
+        ),
+        (
+            "backend_exclusive_connections",
+            "Connections to servers for WATCH and blocking commands",
+            metrics.sum(|c| &c.exclusive),
+        ),
         (
             "slot_waiting",
             "Requests waiting for a locked or migrating slot",

@@ -54,6 +54,8 @@ struct Connection {
     id: Option<u64>,
     db: u16,
     protocol: Protocol,
+    /// Its last user may have left watched keys.
+    is_watching: bool,
 }
 
 /// How much of the pool a request may take.
@@ -92,6 +94,9 @@ impl Reservation {
             connection,
             reservation: self,
         };
+        if std::mem::take(&mut exclusive.connection.is_watching) {
+            exclusive.expect_success(&["UNWATCH"]).await?;
+        }
         exclusive.adapt(db, protocol).await?;
         Ok(exclusive)
     }
@@ -125,6 +130,7 @@ impl Reservation {
             id: id.and_then(|id| id.strip_prefix(':')?.trim_end().parse().ok()),
             db,
             protocol,
+            is_watching: false,
         })
     }
 }
@@ -157,22 +163,22 @@ impl Exclusive {
 
     /// Switches to a database and a protocol.
     pub async fn adapt(&mut self, db: u16, protocol: Protocol) -> Result<(), String> {
-        let changes = [
-            (
-                self.connection.protocol != protocol,
-                "HELLO",
-                protocol.number(),
-            ),
-            (self.connection.db != db, "SELECT", i64::from(db)),
-        ];
-        for (_, name, value) in changes.into_iter().filter(|change| change.0) {
-            let reply = self.call(&[name, &value.to_string()]).await?;
-            if let Some(error) = reply.strip_prefix(b"-") {
-                return Err(String::from_utf8_lossy(error).trim().to_owned());
-            }
+        if self.connection.protocol != protocol {
+            self.expect_success(&["HELLO", &protocol.number().to_string()])
+                .await?;
+        }
+        if self.connection.db != db {
+            self.expect_success(&["SELECT", &db.to_string()]).await?;
         }
         (self.connection.db, self.connection.protocol) = (db, protocol);
         Ok(())
+    }
+
+    async fn expect_success(&mut self, args: &[&str]) -> Result<(), String> {
+        match self.call(args).await?.strip_prefix(b"-") {
+            Some(error) => Err(String::from_utf8_lossy(error).trim().to_owned()),
+            None => Ok(()),
+        }
     }
 
     /// Returns true if the server has `CLIENT UNBLOCK`.
@@ -199,6 +205,12 @@ impl Exclusive {
             conn.push(backends, request);
         }
         receiver
+    }
+
+    /// Like [`Exclusive::release`], for a connection that watches keys.
+    pub fn release_watching(mut self) {
+        self.connection.is_watching = true;
+        self.release();
     }
 
     /// Returns the connection to the pool. It must have no request in flight and no watched key.

@@ -28,7 +28,7 @@ const GATHER_BYTES_MIN: usize = 4 * 1024;
 const READS_PER_TURN: usize = 4;
 /// The limits of a reply. They exceed those of a request, because closing the connection would fail
 /// the requests behind it.
-pub(super) const REPLY_LIMITS: Limits = Limits {
+pub(crate) const REPLY_LIMITS: Limits = Limits {
     array_len_max: u32::MAX as usize,
     bulk_bytes_max: u32::MAX as usize,
     // Status and error lines of servers are short, but a script can return longer ones.

@@ -142,7 +142,7 @@ pub(crate) fn load(text: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the name of the script that an `EVALSHA` request calls.
-fn called_script(raw: &[u8]) -> Option<&[u8]> {
+pub(crate) fn called_script(raw: &[u8]) -> Option<&[u8]> {
     let mut scanner = codis_core::resp::RequestScanner::new(Limits::default());
     scanner.scan(raw).ok()??;
     let [command, name, ..] = scanner.args() else {

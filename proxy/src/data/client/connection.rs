@@ -94,7 +94,8 @@ impl Peer for Client {
             session.hang_up();
         }
         let replies = session.buffered();
-        self.share.set(self.io.buf.len() + replies);
+        self.share
+            .set(self.io.buf.len() + self.state.queued_bytes() + replies);
         session.end_turn();
         if self.share.is_over(replies) && session.overstays(&session.local.shared) {
             return Next::Close;

@@ -3,14 +3,13 @@
 //! A request leaves the buffer only after it is admitted. One that has to wait stays there, and is
 //! interpreted again when the session is woken.
 
-use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
 use codis_core::command::Access;
-use codis_core::resp::{Limits, Protocol, RequestScanner};
+use codis_core::resp::Protocol;
 use codis_core::slot::SlotId;
 
 use super::inbox::Inbox;
@@ -265,7 +264,7 @@ impl Io {
         let split = if self.scanner.is_verbatim() {
             Split::new(kind, raw.to_bytes(), self.scanner.args())
         } else {
-            Split::new(kind, raw.to_bytes(), &places(&raw))
+            Split::parse(kind, raw.to_bytes())
         };
         let origin = SplitCommand::origin(self.router.clone(), self.open(command, head), split);
         self.router.dispatch(self.request(head, raw, origin, None));
@@ -353,14 +352,5 @@ impl Environment for Io {
             let conn = self.router.backends.conn(master, 0, lane);
             conn.awaits_first_dial(&self.session)
         })
-    }
-}
-
-/// Returns where the arguments are in a request that the proxy has encoded.
-fn places(raw: &[u8]) -> Vec<Range<usize>> {
-    let mut scanner = RequestScanner::new(Limits::default());
-    match scanner.scan(raw) {
-        Ok(Some(_)) => scanner.args().to_vec(),
-        Ok(None) | Err(_) => Vec::new(),
     }
 }

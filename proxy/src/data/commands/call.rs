@@ -12,6 +12,8 @@ use codis_core::resp::{Protocol, Value};
 use codis_core::slot::SlotId;
 
 use super::keyspace::Writes;
+use super::transaction::Queue;
+use crate::data::jobs::transaction::Watch;
 use crate::data::jobs::{self, Job};
 use crate::data::reply::{self, Outcome};
 use crate::data::routing::split::Kind;
@@ -80,6 +82,9 @@ pub(crate) struct ClientState {
     /// `None` unless the client has subscribed recently.
     pub subscriptions: Option<Rc<Tally>>,
     pub writes: Writes,
+    /// The open transaction.
+    pub queue: Option<Box<Queue>>,
+    pub watch: Option<Rc<Watch>>,
 }
 
 impl ClientState {
@@ -94,6 +99,16 @@ impl ClientState {
     /// Returns the selected database under the number that the client uses for it.
     pub(super) const fn shown_db(&self) -> u16 {
         if self.db == self.first_db { 0 } else { self.db }
+    }
+
+    /// Discards the open transaction and the watched keys.
+    pub(super) fn end_transaction(&mut self) {
+        (self.queue, self.watch) = (None, None);
+    }
+
+    /// Returns the memory of the open transaction.
+    pub fn queued_bytes(&self) -> usize {
+        self.queue.as_ref().map_or(0, |queue| queue.bytes)
     }
 
     /// Sets the name. An empty one removes it.
@@ -199,6 +214,22 @@ impl<'a> Call<'a> {
         self.pins.slot(self.client.db)
     }
 
+    /// Returns the slots of the request's keys in a database, sorted.
+    pub(super) fn slots_in(&self, db: u16, command: Command) -> Vec<SlotId> {
+        self.pins
+            .slot(db)
+            .map_or_else(|| command.slots(self), |slot| vec![slot])
+    }
+
+    /// Returns which servers may run a command. A replica may lack what a client has watched.
+    #[inline]
+    pub(super) fn access(&self, command: Command) -> Access {
+        match command.access() {
+            Access::Read if self.client.watch.is_some() => Access::ReadMaster,
+            access => access,
+        }
+    }
+
     /// Waits until all earlier requests have their replies, and then calls `decide`.
     pub(super) fn barrier(&mut self, decide: impl FnOnce(&mut Self) -> Action) -> Action {
         if self.env.is_answered() {
@@ -214,7 +245,7 @@ impl<'a> Call<'a> {
             return Ok(());
         }
         let mut name = Name::shown(self.get(0));
-        if name != command.name() {
+        if name != command.name() && !command.name().is_empty() {
             name = format!("{name}|{}", command.name());
         }
         Err(reply::wrong_arguments(&name.to_ascii_lowercase()))

@@ -133,6 +133,7 @@ impl Call<'_> {
     /// Restores the state of a new connection.
     pub(super) fn reset(&mut self) -> Bytes {
         self.client.db = self.client.first_db;
+        self.client.end_transaction();
         self.client.authenticated = self.settings().session_auth.is_empty();
         self.client.set_name(b"");
         self.client.protocol = Protocol::default();

@@ -25,12 +25,8 @@ impl Call<'_> {
         if let Err(error) = self.check_arity(command) {
             return Action::answer(error);
         }
-        let is_flush = matches!(kind, Keyspace::FlushAll | Keyspace::FlushDb);
-        if is_flush && !self.settings().proxy_allow_flush {
-            let name = command.name();
-            return Action::refuse(reply::error(&format!(
-                "ERR handle request, command '{name}' is not allowed: set proxy_allow_flush"
-            )));
+        if let Err(error) = self.check_flush(command) {
+            return Action::refuse(error);
         }
         match (kind, self.pin()) {
             (Keyspace::Scan, _) => {
@@ -47,6 +43,17 @@ impl Call<'_> {
             (Keyspace::DbSize, None) => self.run_job(|task, _| keys::size(task)),
             (Keyspace::RandomKey, None) => self.run_job(|task, _| keys::random_key(task)),
         }
+    }
+
+    /// Refuses `FLUSHDB` and `FLUSHALL` unless they are allowed.
+    pub(super) fn check_flush(&self, command: Command) -> Result<(), Bytes> {
+        let name = command.name();
+        if matches!(name, "FLUSHALL" | "FLUSHDB") && !self.settings().proxy_allow_flush {
+            return Err(reply::error(&format!(
+                "ERR handle request, command '{name}' is not allowed: set proxy_allow_flush"
+            )));
+        }
+        Ok(())
     }
 
     /// Runs `steps` with a copy of the request, once the earlier requests are answered.

@@ -57,24 +57,26 @@ impl Call<'_> {
     }
 
     fn select(&mut self) -> Bytes {
+        let selected = self.selected_db().map(|db| self.client.db = db);
+        selected.err().unwrap_or(reply::OK)
+    }
+
+    /// Returns the database that a `SELECT` request names.
+    pub(super) fn selected_db(&self) -> Result<u16, Bytes> {
         let (Some(index), None) = (self.arg(1), self.arg(2)) else {
-            return reply::wrong_arguments("SELECT");
+            return Err(reply::wrong_arguments("SELECT"));
         };
         let databases = self.settings().backend_number_databases;
         let number = std::str::from_utf8(index)
             .ok()
             .and_then(|text| text.parse::<i64>().ok());
-        let Some(number) = number else {
-            return reply::error("ERR invalid DB index");
-        };
+        let number = number.ok_or_else(|| reply::error("ERR invalid DB index"))?;
         match u16::try_from(number) {
-            Ok(db) if db < databases => {
-                self.client.db = if db == 0 { self.client.first_db } else { db };
-                reply::OK
-            }
-            Ok(_) | Err(_) => reply::error(&format!(
+            Ok(0) => Ok(self.client.first_db),
+            Ok(db) if db < databases => Ok(db),
+            Ok(_) | Err(_) => Err(reply::error(&format!(
                 "ERR invalid DB index, only accept DB [0,{databases})"
-            )),
+            ))),
         }
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use codis_core::command::Access;
+use codis_core::resp::Value;
 use codis_core::slot::SlotId;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -106,6 +107,11 @@ impl Task {
         self.check_pins()?;
         let is_ready = |it: &BackendId| self.backends().is_ready(*it, access, (self.db, self.lane));
         Ok(self.open_master(slots)?.filter(is_ready))
+    }
+
+    /// Returns the reply for a timeout or a conflict.
+    pub fn null_array(&self) -> Bytes {
+        Value::Array(None).to_bytes_as(self.lane.protocol)
     }
 
     /// Returns how long a request waits for a master.
@@ -249,6 +255,6 @@ pub(super) fn is_null(reply: &[u8]) -> bool {
     matches!(reply, b"*-1\r\n" | b"$-1\r\n" | b"_\r\n")
 }
 
-pub(super) fn unreachable() -> Bytes {
+fn unreachable() -> Bytes {
     reply::backend_failure("the master cannot be reached, or the proxy has no lease for it")
 }

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use codis_core::command::Access;
 use codis_core::slot::SlotId;
 
+use super::lines::Lines;
 use super::migrate::queues::Queues;
 use crate::data::backend::conn::Conn;
 use crate::data::backend::pool::{Backends, Reroute};
@@ -69,6 +70,7 @@ pub struct Router {
     pub(super) parked: RefCell<WaitQueue>,
     /// Requests for migrating slots.
     pub(super) queues: RefCell<Queues>,
+    pub(crate) lines: Lines,
     /// The number of jobs in progress. A job may outlive its session.
     pub(crate) jobs: Cell<usize>,
 }
@@ -86,6 +88,7 @@ impl Router {
             local,
             parked: RefCell::default(),
             queues: RefCell::default(),
+            lines: Lines::default(),
             jobs: Cell::new(0),
         })
     }

@@ -11,7 +11,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use codis_core::command::Name;
-use codis_core::resp::{Limits, ReplyScanner, Value, encode_command};
+use codis_core::resp::{Limits, ReplyScanner, RequestScanner, Value, encode_command};
 use codis_core::slot::SlotId;
 
 use crate::data::reply;
@@ -87,6 +87,13 @@ impl Split {
             open: 1,
             kept_bytes: 0,
         }
+    }
+
+    /// Like [`Split::new`], for a request that the proxy has encoded.
+    pub(crate) fn parse(kind: Kind, raw: Bytes) -> Self {
+        let mut scanner = RequestScanner::new(Limits::default());
+        let is_whole = matches!(scanner.scan(&raw), Ok(Some(_)));
+        Self::new(kind, raw, if is_whole { scanner.args() } else { &[] })
     }
 
     /// Bytes of the replies that wait for those to other parts.

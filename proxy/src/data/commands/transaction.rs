@@ -1,0 +1,323 @@
+//! `MULTI`, `EXEC`, `DISCARD` and `WATCH`. The proxy queues the commands itself, so a server sees
+//! nothing of a transaction before `EXEC`.
+
+use std::ops::Range;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use codis_core::command::{
+    self, Args, Client, Command, Handling, Keyspace, Local, Name, PubSub, Script, Special,
+};
+use codis_core::slot::SlotId;
+
+use super::call::{Action, Call};
+use crate::data::jobs::Job;
+use crate::data::jobs::transaction::{Remote, Step, Transaction, Watch};
+use crate::data::reply::{self, Outcome};
+use crate::data::routing::split::Kind;
+use crate::data::shared::pubsub::names;
+use crate::settings::Multi;
+
+const QUEUED: Bytes = Bytes::from_static(b"+QUEUED\r\n");
+const PREVIOUS_ERRORS: Bytes =
+    Bytes::from_static(b"-EXECABORT Transaction discarded because of previous errors.\r\n");
+/// The largest transaction.
+const QUEUE_BYTES_MAX: usize = 512 * 1024 * 1024;
+/// A smaller transaction is accepted even while memory is short.
+const SMALL_BYTES_MAX: usize = 64 * 1024;
+/// The memory of a queued command besides its bytes.
+const OVERHEAD_BYTES: usize = 128;
+
+/// The commands since `MULTI`.
+#[derive(Debug, Default)]
+pub(crate) struct Queue {
+    commands: Vec<Queued>,
+    pub bytes: usize,
+    /// A command was refused, so `EXEC` runs nothing.
+    is_aborted: bool,
+    /// The database of the next command.
+    db: u16,
+    pins: Vec<(u16, Option<SlotId>)>,
+    /// The slot of the first key.
+    first_slot: Option<SlotId>,
+}
+
+impl Queue {
+    fn abort(&mut self) {
+        self.is_aborted = true;
+        (self.commands, self.bytes) = (Vec::new(), 0);
+    }
+}
+
+#[derive(Debug)]
+enum Queued {
+    Step(Step),
+    /// A command that the proxy answers at `EXEC`, and the places of its arguments.
+    Deferred(Bytes, Vec<Range<usize>>),
+}
+
+impl Call<'_> {
+    /// Handles a command of this family outside of a transaction.
+    pub(super) fn transaction(&mut self, kind: command::Transaction, command: Command) -> Action {
+        use command::Transaction::{Discard, Exec, Multi, Unwatch, Watch};
+        if let Err(error) = self.check_arity(command) {
+            return Action::answer(error);
+        }
+        Action::answer(match kind {
+            Multi => {
+                let db = self.client.db;
+                self.client.queue = Some(Box::new(Queue {
+                    db,
+                    ..Queue::default()
+                }));
+                reply::OK
+            }
+            Exec => reply::error("ERR EXEC without MULTI"),
+            Discard => reply::error("ERR DISCARD without MULTI"),
+            Unwatch => {
+                self.client.watch = None;
+                reply::OK
+            }
+            Watch => return self.barrier(|call| call.watch(command)),
+        })
+    }
+
+    fn watch(&mut self, command: Command) -> Action {
+        let (slots, raw) = (self.slots_in(self.client.db, command), self.request());
+        let watch: Rc<Watch> = self.client.watch.get_or_insert_default().clone();
+        Action::Run(Job::new(|task| async move {
+            watch.add(&task, slots, raw).await
+        }))
+    }
+
+    /// Handles any command after `MULTI`.
+    #[inline(never)]
+    pub(super) fn in_transaction(&mut self, command: Command) -> Action {
+        use command::Transaction::{Discard, Exec, Multi, Watch};
+        let checked = self.check_arity(command);
+        match (command.handling(), checked) {
+            (Handling::Transaction(Exec), Ok(())) => self.barrier(Self::exec),
+            (Handling::Transaction(Exec), Err(error)) => {
+                self.client.end_transaction();
+                Action::answer(reply::aborted(&error[b"-ERR ".len()..]))
+            }
+            (_, Err(error)) => self.abort(error, Outcome::Answered),
+            (Handling::Transaction(Discard), _) => {
+                self.client.end_transaction();
+                Action::answer(reply::OK)
+            }
+            (Handling::Transaction(Multi), _) => {
+                Action::answer(reply::error("ERR MULTI calls can not be nested"))
+            }
+            (Handling::Transaction(Watch), _) => {
+                Action::answer(reply::error("ERR WATCH inside MULTI is not allowed"))
+            }
+            (Handling::Local(local @ (Local::Quit | Local::Reset)), _) => {
+                self.local(local, command)
+            }
+            _ => self.enqueue(command),
+        }
+    }
+
+    /// Replies with an error. If a transaction is open, its `EXEC` will run nothing.
+    pub(super) fn abort(&mut self, error: Bytes, outcome: Outcome) -> Action {
+        if let Some(queue) = &mut self.client.queue {
+            queue.abort();
+        }
+        Action::Reply(error, outcome)
+    }
+
+    fn enqueue(&mut self, command: Command) -> Action {
+        let Some(mut queue) = self.client.queue.take() else {
+            return self.not_allowed();
+        };
+        let queued = self.admit(&mut queue, command);
+        let refusal = queued.map(|it| queue.commands.push(it)).err();
+        if refusal.is_some() || queue.is_aborted {
+            queue.abort();
+        }
+        self.client.queue = Some(queue);
+        refusal.map_or(Action::answer(QUEUED), Action::refuse)
+    }
+
+    /// Returns what a command becomes in a transaction, or why it cannot be a part of one.
+    fn admit(&self, queue: &mut Queue, command: Command) -> Result<Queued, Bytes> {
+        queue.bytes += OVERHEAD_BYTES + self.args().map(|arg| arg.len() + 16).sum::<usize>();
+        let is_short = queue.bytes > SMALL_BYTES_MAX && self.env.shared().is_memory_full();
+        if queue.bytes > QUEUE_BYTES_MAX || is_short {
+            return Err(reply::error(
+                "ERR the transaction exceeds 512 MiB or session_max_buffered: divide it",
+            ));
+        }
+        let local = |reply| Ok(Queued::Step(Step::Local(reply)));
+        let slots = match command.handling() {
+            Handling::Transaction(_) => return local(reply::OK),
+            Handling::Local(Local::Select) => {
+                let selected = self.selected_db().map(|db| queue.db = db);
+                return local(selected.err().unwrap_or(reply::OK));
+            }
+            Handling::Local(kind) if is_deferred(kind) => return Ok(self.deferred()),
+            Handling::Databases(kind) => {
+                let (slots, dbs) = self.slots_in_both(queue.db, kind, command)?;
+                queue.pins.extend(dbs.map(|db| (db, self.pins.slot(db))));
+                slots
+            }
+            _ => self.queued_slots(queue.db, command)?,
+        };
+        let pin = (queue.db, self.pins.slot(queue.db));
+        if !queue.pins.contains(&pin) {
+            queue.pins.push(pin);
+        }
+        let split = match command.handling() {
+            Handling::Split(split) => Some(Kind::from(split)),
+            _ => None,
+        };
+        let split = split.filter(|kind| (self.count() - 1).is_multiple_of(kind.stride()));
+        self.check_group(queue, &slots, split.is_some())?;
+        Ok(Queued::Step(Step::Remote(Remote {
+            raw: self.request(),
+            db: queue.db,
+            access: command.access(),
+            slots,
+            split,
+        })))
+    }
+
+    /// Returns the slots of a command that a server can run inside a transaction.
+    fn queued_slots(&self, db: u16, command: Command) -> Result<Vec<SlotId>, Bytes> {
+        let name = || Name::shown(self.get(0));
+        let pinned = || {
+            self.pins.slot(db).map(|slot| vec![slot]).ok_or_else(|| {
+                reply::error(&format!(
+                    "ERR {} concerns all groups: send it outside of the transaction, or use a \
+                     pinned database (codis-admin db pin)",
+                    name()
+                ))
+            })
+        };
+        match command.handling() {
+            Handling::PubSub(PubSub::Publish | PubSub::ShardPublish)
+                if names::is_hidden(self.get(1)) =>
+            {
+                Err(names::refusal(self.get(1)))
+            }
+            Handling::Forward
+            | Handling::Unblocked
+            | Handling::Blocking(_)
+            | Handling::Split(_)
+            | Handling::PubSub(PubSub::ShardPublish) => Ok(self.slots_in(db, command)),
+            Handling::PubSub(PubSub::Publish)
+            | Handling::Local(Local::Echo | Local::Time)
+            | Handling::Special(Special::Ping | Special::Info)
+            | Handling::Keyspace(Keyspace::Wait | Keyspace::WaitAof) => Ok(Vec::new()),
+            Handling::Keyspace(
+                Keyspace::DbSize
+                | Keyspace::FlushDb
+                | Keyspace::Keys
+                | Keyspace::RandomKey
+                | Keyspace::Scan,
+            )
+            | Handling::Special(Special::Script(Script::Exists | Script::Load)) => {
+                self.check_flush(command).and_then(|()| pinned())
+            }
+            _ => Err(reply::error(&format!(
+                "ERR {} is not allowed inside a transaction: send it before MULTI",
+                name()
+            ))),
+        }
+    }
+
+    /// Refuses a command that needs another group than the transaction has.
+    fn check_group(
+        &self,
+        queue: &mut Queue,
+        slots: &[SlotId],
+        is_split: bool,
+    ) -> Result<(), Bytes> {
+        let Some(own) = slots.first() else {
+            return Ok(());
+        };
+        let first = match (self.may_split(), is_split) {
+            (true, true) => return Ok(()),
+            (true, false) => *own,
+            (false, _) => *queue.first_slot.get_or_insert(*own),
+        };
+        let table = self.env.table();
+        let is_apart = |slot: &SlotId| table.route(*slot).master != table.route(first).master;
+        if slots.iter().any(is_apart) {
+            return Err(reply::cross_group());
+        }
+        Ok(())
+    }
+
+    fn may_split(&self) -> bool {
+        self.settings().proxy_multi == Multi::Split && self.client.watch.is_none()
+    }
+
+    fn deferred(&self) -> Queued {
+        let end = self.places.last().map_or(0, |place| place.end);
+        Queued::Deferred(
+            Bytes::copy_from_slice(&self.bytes[..end]),
+            self.places.to_vec(),
+        )
+    }
+
+    fn exec(&mut self) -> Action {
+        let may_split = self.may_split();
+        let (queue, watch) = (self.client.queue.take(), self.client.watch.take());
+        let Some(queue) = queue.filter(|queue| !queue.is_aborted) else {
+            return Action::answer(PREVIOUS_ERRORS);
+        };
+        if queue.pins.iter().any(|(db, _)| *db != self.client.db) {
+            self.note_write_everywhere();
+        }
+        let step = |queued| match queued {
+            Queued::Step(step) => step,
+            Queued::Deferred(bytes, places) => Step::Local(self.answer_deferred(&bytes, &places)),
+        };
+        let transaction = Transaction {
+            steps: queue.commands.into_iter().map(step).collect(),
+            home: self.pin().unwrap_or_default(),
+            last_db: queue.db,
+            pins: queue.pins,
+            may_split,
+        };
+        Action::Run(Job::new(|task| async move {
+            transaction.run(task, watch.as_deref()).await
+        }))
+    }
+
+    fn answer_deferred(&mut self, bytes: &[u8], places: &[Range<usize>]) -> Bytes {
+        let call = Call {
+            bytes,
+            places,
+            client: self.client,
+            pins: self.pins,
+            env: self.env,
+        };
+        match super::interpret(call).1 {
+            Action::Reply(reply, _) => reply,
+            _ => reply::error("ERR Command not allowed inside a transaction"),
+        }
+    }
+}
+
+/// Returns true for a command that the proxy answers at `EXEC`.
+const fn is_deferred(local: Local) -> bool {
+    matches!(
+        local,
+        Local::Command
+            | Local::Lolwut
+            | Local::SlotsMapping
+            | Local::SlowLog
+            | Local::Client(
+                Client::GetName
+                    | Client::Id
+                    | Client::Info
+                    | Client::List
+                    | Client::NoEvict
+                    | Client::SetInfo
+                    | Client::SetName
+            )
+    )
+}

@@ -1,0 +1,216 @@
+//! Blocking reads: `BLPOP` and the like, `XREAD` and `XREADGROUP` with `BLOCK`.
+//!
+//! If one group has all keys, the client blocks at its master ([`at_server`]), which serves the
+//! clients of all proxies in order. With keys on several groups, or without a free connection, it
+//! waits in the proxy ([`in_proxy`]). Either way the wait continues through failovers and
+//! migrations, and delays neither.
+
+mod at_server;
+mod in_proxy;
+mod request;
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use codis_core::command::Access;
+use codis_core::resp::Value;
+use codis_core::slot::SlotId;
+use tokio::time::{Instant, sleep_until};
+
+pub(crate) use self::request::{Blocked, Form};
+use super::{Answer, Task, encode};
+use crate::data::reply::{self, Failure};
+use crate::data::routing::lines::Place;
+use crate::data::shared::Shared;
+
+const TOO_MANY: Bytes = Bytes::from_static(
+    b"-ERR too many blocked clients: retry later, use another proxy, or raise proxy_max_blocked\r\n",
+);
+
+/// Counts a client in [`Shared::blocked`] until it is dropped.
+#[derive(Debug)]
+struct Counted(Arc<Shared>);
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.0.blocked.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// A blocking command in progress.
+#[derive(Debug)]
+struct Waiter {
+    task: Task,
+    request: Blocked,
+    /// The slots of all keys, without repetitions.
+    slots: Rc<[SlotId]>,
+    deadline: Option<Instant>,
+    /// A server has reported that there is no element, so a timeout is a true answer.
+    was_empty: bool,
+    /// Why the last attempt has failed.
+    failure: Option<Failure>,
+    counted: Option<Counted>,
+    /// Its place among the clients that wait in the proxy. It stays there once it has one.
+    place: Option<Place>,
+}
+
+/// Runs a blocking command.
+pub(crate) async fn run(task: Task, request: Blocked) -> Answer {
+    let _listening = task.session.listen();
+    let pins = &task.table().pins.clone();
+    let mut slots: Vec<SlotId> = request
+        .keys()
+        .iter()
+        .map(|it| pins.slot_of(task.db, it))
+        .collect();
+    slots.sort_unstable();
+    slots.dedup();
+    let is_malformed = slots.is_empty();
+    slots.extend(is_malformed.then(|| pins.slot_of(task.db, b"")));
+    let mut waiter = Waiter {
+        deadline: request.timeout.map(|timeout| Instant::now() + timeout),
+        slots: slots.into(),
+        task,
+        request,
+        was_empty: false,
+        failure: None,
+        counted: None,
+        place: None,
+    };
+    Box::pin(waiter.resolve_tails()).await?;
+    // A client that has already closed its side may still read, as with `nc`.
+    if is_malformed || waiter.task.session.is_ending() {
+        let reply = Box::pin(waiter.try_once()).await?;
+        return reply.map_or_else(|| waiter.give_up(), Ok);
+    }
+    let answer = waiter.wait().await;
+    waiter.task.router.local.tick();
+    waiter.task.session.restart_clock();
+    answer
+}
+
+impl Waiter {
+    async fn wait(&mut self) -> Answer {
+        loop {
+            self.task.check_pins()?;
+            let reply = match Box::pin(self.block_at_server()).await? {
+                at_server::Step::Reply(reply) => Some(reply),
+                at_server::Step::Again => None,
+                at_server::Step::Impossible => self.wait_in_proxy().await?,
+            };
+            if let Some(reply) = reply {
+                (self.place, self.counted) = (None, None);
+                if self.task.session.has_hung_up() && Box::pin(self.put_back(&reply)).await {
+                    return self.give_up();
+                }
+                return Ok(reply);
+            }
+            let is_over = self.deadline.is_some_and(|it| Instant::now() >= it);
+            let is_known = self.was_empty || self.failure.is_some();
+            if self.task.session.is_ending() || (is_over && is_known) {
+                return self.give_up();
+            }
+        }
+    }
+
+    /// Ends the wait without an element.
+    fn give_up(&mut self) -> Answer {
+        if self.task.session.is_ending() {
+            // A null would claim a timeout. A server closes such a connection too.
+            self.task.session.kill();
+        }
+        let failure = self.failure.take().filter(|_| !self.was_empty);
+        failure.map_or_else(|| Ok(self.task.null_array()), Err)
+    }
+
+    /// Waits for the timeout, or for the end of the session.
+    async fn interrupted(&self) {
+        let timeout = async {
+            match self.deadline {
+                Some(deadline) => sleep_until(deadline).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            () = timeout => {}
+            () = self.task.session.ending() => {}
+        }
+    }
+
+    /// Counts the client as blocked. Returns false at the limit.
+    fn count(&mut self) -> bool {
+        let shared = &self.task.router.local.shared;
+        let add = |count| (count < shared.settings.proxy_max_blocked).then_some(count + 1);
+        let ordering = Ordering::Relaxed;
+        if self.counted.is_none() && shared.blocked.fetch_update(ordering, ordering, add).is_ok() {
+            self.counted = Some(Counted(shared.clone()));
+        }
+        self.counted.is_some()
+    }
+
+    fn slot_of(&self, key: &[u8]) -> SlotId {
+        self.task
+            .backends()
+            .table
+            .borrow()
+            .pins
+            .slot_of(self.task.db, key)
+    }
+
+    /// Replaces each `$` by the id of the stream's last entry. Otherwise entries that arrive
+    /// between two waits would be skipped.
+    async fn resolve_tails(&mut self) -> Result<(), Failure> {
+        let ask = |number: usize| {
+            let key = &self.request.keys()[number];
+            let raw = encode(&[b"XREVRANGE", &key[..], b"+", b"-", b"COUNT", b"1"]);
+            (
+                number,
+                self.task.send(self.slot_of(key), Access::ReadMaster, raw),
+            )
+        };
+        let asked: Vec<_> = self.request.tails().into_iter().map(ask).collect();
+        for (number, answer) in asked {
+            let reply = answer.await?;
+            if reply.starts_with(b"-") {
+                return Err(Failure(reply, reply::Outcome::Answered));
+            }
+            let entries = Value::of_reply(&reply).ok().flatten();
+            let id = |all: Value| {
+                Some(
+                    all.as_array()?
+                        .first()?
+                        .as_array()?
+                        .first()?
+                        .as_bytes()?
+                        .to_vec(),
+                )
+            };
+            let id = entries.and_then(id).unwrap_or_else(|| b"0-0".to_vec());
+            self.request.set_id(number, id.into());
+        }
+        Ok(())
+    }
+
+    /// Puts back what was popped for a client that has gone. Returns false if nothing was removed.
+    async fn put_back(&self, reply: &Bytes) -> bool {
+        let Some((key, undo)) = self.request.undo(reply) else {
+            return false;
+        };
+        let answer = self
+            .task
+            .send(self.slot_of(&key), Access::Write, undo)
+            .await;
+        let reply = answer.unwrap_or_else(|Failure(reply, _)| reply);
+        if reply.starts_with(b"-") {
+            tracing::warn!(
+                key = %key.escape_ascii(),
+                db = self.task.db,
+                error = String::from_utf8_lossy(&reply).trim(),
+                "cannot put back an element that was popped for a closed client"
+            );
+        }
+        true
+    }
+}

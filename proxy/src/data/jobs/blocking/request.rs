@@ -1,0 +1,304 @@
+//! The arguments of a blocking command, and the requests that are derived from them.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use codis_core::command::{Access, Blocking, Command};
+use codis_core::resp::Value;
+
+use crate::data::jobs::encode;
+use crate::data::reply;
+
+/// A longer timeout counts as none.
+const TIMEOUT_MAX: Duration = Duration::from_secs(10 * 365 * 86_400);
+
+/// The syntax of a blocking command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Form {
+    Pop(Blocking),
+    /// `XREAD` or `XREADGROUP`, with the index of the option `BLOCK`.
+    Streams {
+        option: usize,
+    },
+}
+
+/// A blocking command.
+#[derive(Debug)]
+pub(crate) struct Blocked {
+    form: Form,
+    args: Vec<Bytes>,
+    /// The arguments that are keys. Empty if the request is malformed, which a server reports.
+    keys: Range<usize>,
+    pub(super) access: Access,
+    /// `None` waits for ever.
+    pub(super) timeout: Option<Duration>,
+}
+
+impl Blocked {
+    /// Parses a request with a valid number of arguments. The error is the reply.
+    pub fn parse(form: Form, command: Command, args: Vec<Bytes>) -> Result<Self, Bytes> {
+        let positions: Vec<usize> = command
+            .keys()
+            .positions(&args[..])
+            .into_iter()
+            .flatten()
+            .collect();
+        let first = positions.first().copied().unwrap_or(0);
+        let arg = |index: usize| std::str::from_utf8(args.get(index)?).ok();
+        let timeout = match form {
+            _ if positions.is_empty() => Duration::ZERO,
+            Form::Streams { option } => milliseconds(arg(option + 1))?,
+            Form::Pop(Blocking::BlmPop | Blocking::BzmPop) => seconds(arg(1))?,
+            Form::Pop(_) => seconds(arg(args.len() - 1))?,
+        };
+        Ok(Self {
+            form,
+            keys: first..first + positions.len(),
+            args,
+            access: match command.access() {
+                Access::Write => Access::Write,
+                Access::Read | Access::ReadMaster => Access::ReadMaster,
+            },
+            timeout: Some(timeout).filter(|it| !it.is_zero() && *it <= TIMEOUT_MAX),
+        })
+    }
+
+    /// Returns all keys, including a destination.
+    pub(super) fn keys(&self) -> &[Bytes] {
+        &self.args[self.keys.clone()]
+    }
+
+    /// Returns the keys that it waits for.
+    pub(super) fn sources(&self) -> &[Bytes] {
+        &self.keys()[..if self.is_move() { 1 } else { self.keys.len() }]
+    }
+
+    /// Returns true if it moves an element, so that one server needs both keys.
+    pub(super) const fn is_move(&self) -> bool {
+        matches!(
+            self.form,
+            Form::Pop(Blocking::BlMove | Blocking::BrPopLPush)
+        )
+    }
+
+    pub(super) const fn reads_streams(&self) -> bool {
+        matches!(self.form, Form::Streams { .. })
+    }
+
+    /// Returns a name for the clients that compete with this one for an element of a key; `None`
+    /// if an element serves all of them.
+    pub(super) fn rivals(&self) -> Option<Bytes> {
+        use Blocking::{BzPopMax, BzPopMin, BzmPop};
+        match self.form {
+            Form::Pop(BzPopMax | BzPopMin | BzmPop) => Some(Bytes::from_static(b"z")),
+            Form::Pop(_) => Some(Bytes::from_static(b"l")),
+            Form::Streams { .. } if self.access == Access::Write => {
+                let option = self
+                    .args
+                    .iter()
+                    .position(|it| it.eq_ignore_ascii_case(b"GROUP"))?;
+                Some([b"g", &self.args.get(option + 1)?[..]].concat().into())
+            }
+            Form::Streams { .. } => None,
+        }
+    }
+
+    /// Returns the numbers of the streams that `XREAD` reads from `$`.
+    pub(super) fn tails(&self) -> Vec<usize> {
+        let is_xread = self.reads_streams() && self.access != Access::Write;
+        let is_tail = |key: &usize| is_xread && self.args[self.keys.end + key] == "$";
+        (0..self.keys.len()).filter(is_tail).collect()
+    }
+
+    /// Replaces the id from which a stream is read.
+    pub(super) fn set_id(&mut self, key: usize, id: Bytes) {
+        self.args[self.keys.end + key] = id;
+    }
+
+    pub(super) fn encode(&self) -> Bytes {
+        encode(&self.args)
+    }
+
+    /// Encodes the same command for some of its keys.
+    pub(super) fn encode_for(&self, keys: Range<usize>) -> Bytes {
+        let mut args = self.args[..self.keys.start].to_vec();
+        if matches!(self.form, Form::Pop(Blocking::BlmPop | Blocking::BzmPop)) {
+            args[2] = keys.len().to_string().into();
+        }
+        args.extend_from_slice(&self.keys()[keys.clone()]);
+        let rest = &self.args[self.keys.end..];
+        args.extend_from_slice(if self.reads_streams() {
+            &rest[keys]
+        } else {
+            rest
+        });
+        encode(&args)
+    }
+
+    /// Returns the key and the request that puts back what `reply` has removed. `None` if the
+    /// server still has the elements: in a destination, or as pending entries.
+    pub(super) fn undo(&self, reply: &Bytes) -> Option<(Bytes, Bytes)> {
+        let Form::Pop(kind) = self.form else {
+            return None;
+        };
+        let reply = Value::of_reply(reply).ok()??;
+        let (key, popped) = reply.as_array()?.split_first()?;
+        let key = text(key)?;
+        let is_left = || self.args[self.keys.end].eq_ignore_ascii_case(b"LEFT");
+        let (name, mut values) = match kind {
+            Blocking::BlMove | Blocking::BrPopLPush => return None,
+            Blocking::BlPop => ("LPUSH", leaves(popped)),
+            Blocking::BrPop => ("RPUSH", leaves(popped)),
+            Blocking::BlmPop => (if is_left() { "LPUSH" } else { "RPUSH" }, leaves(popped)),
+            Blocking::BzPopMin | Blocking::BzPopMax | Blocking::BzmPop => ("ZADD", leaves(popped)),
+        };
+        // This restores the order of a list, and puts each score before its member.
+        values.reverse();
+        let mut args = vec![Bytes::from(name), key.clone()];
+        args.extend((name == "ZADD").then_some(Bytes::from("NX")));
+        args.extend(values);
+        Some((key, encode(&args)))
+    }
+}
+
+fn text(value: &Value) -> Option<Bytes> {
+    match value {
+        Value::Bulk(Some(text)) | Value::Double(text) => Some(text.clone()),
+        _ => None,
+    }
+}
+
+/// Returns the strings of nested arrays, in order.
+fn leaves(values: &[Value]) -> Vec<Bytes> {
+    let of = |value: &Value| {
+        value
+            .as_array()
+            .map_or_else(|| Vec::from_iter(text(value)), leaves)
+    };
+    values.iter().flat_map(of).collect()
+}
+
+fn seconds(text: Option<&str>) -> Result<Duration, Bytes> {
+    let number = text.and_then(|text| text.parse::<f64>().ok());
+    match number
+        .filter(|it| !it.is_nan())
+        .map(|it| (it * 1000.0).ceil())
+    {
+        None => Err(reply::error("ERR timeout is not a float or out of range")),
+        Some(ms) if ms < 0.0 => Err(reply::error("ERR timeout is negative")),
+        Some(ms) => Ok(Duration::from_millis(ms as u64)),
+    }
+}
+
+fn milliseconds(text: Option<&str>) -> Result<Duration, Bytes> {
+    match text
+        .and_then(|text| text.parse::<i64>().ok())
+        .map(u64::try_from)
+    {
+        None => Err(reply::error(
+            "ERR timeout is not an integer or out of range",
+        )),
+        Some(Err(_)) => Err(reply::error("ERR timeout is negative")),
+        Some(Ok(ms)) => Ok(Duration::from_millis(ms)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use codis_core::command::{self, Handling};
+    use codis_core::rng::SplitMix64;
+
+    use super::*;
+
+    fn parse(line: &str) -> Option<Result<Blocked, Bytes>> {
+        let args: Vec<Bytes> = line.split(' ').map(|it| it.to_owned().into()).collect();
+        let command = command::lookup(&args[0]).unwrap();
+        let form = match command.handling() {
+            Handling::Blocking(kind) => Form::Pop(kind),
+            _ => Form::Streams {
+                option: command::block_option(&args[..])?,
+            },
+        };
+        command
+            .takes(args.len())
+            .then(|| Blocked::parse(form, command, args))
+    }
+
+    fn valid(line: &str) -> Blocked {
+        parse(line).unwrap().unwrap()
+    }
+
+    fn request(line: &str) -> Bytes {
+        encode(&line.split(' ').collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn a_command_is_narrowed_to_some_keys() {
+        for (line, narrowed) in [
+            ("BRPOP a b c 1.5", "BRPOP b c 1.5"),
+            (
+                "BLMPOP 0 3 a b c LEFT COUNT 2",
+                "BLMPOP 0 2 b c LEFT COUNT 2",
+            ),
+            (
+                "XREAD BLOCK 5 STREAMS a b c 1 2 3",
+                "XREAD BLOCK 5 STREAMS b c 2 3",
+            ),
+        ] {
+            assert_eq!(valid(line).encode_for(1..3), request(narrowed));
+        }
+        assert_eq!(
+            valid("BRPOP a 1.5").timeout,
+            Some(Duration::from_millis(1500))
+        );
+        assert_eq!(valid("BRPOP a 1e18").timeout, None);
+        assert!(parse("BRPOP a -1").unwrap().is_err());
+    }
+
+    #[test]
+    fn popped_elements_return_to_where_they_were() {
+        for (line, reply, undo) in [
+            ("BRPOP k 0", "*2\r\n$1\r\nk\r\n$1\r\nv\r\n", "RPUSH k v"),
+            (
+                "BZPOPMIN k 0",
+                "*3\r\n$1\r\nk\r\n$1\r\nm\r\n,2.5\r\n",
+                "ZADD k NX 2.5 m",
+            ),
+            (
+                "BLMPOP 0 1 k LEFT COUNT 2",
+                "*2\r\n$1\r\nk\r\n*2\r\n$1\r\na\r\n$1\r\nb\r\n",
+                "LPUSH k b a",
+            ),
+        ] {
+            assert_eq!(valid(line).undo(&reply.into()).unwrap().1, request(undo));
+        }
+        assert_eq!(valid("BRPOPLPUSH a b 0").undo(&"$1\r\nv\r\n".into()), None);
+    }
+
+    #[test]
+    fn random_arguments_cause_no_panic() {
+        let names = "BLPOP BLMPOP BZMPOP BLMOVE BRPOPLPUSH BZPOPMAX XREAD XREADGROUP";
+        let words = "0 1 2 -1 nan $ > k BLOCK STREAMS GROUP LEFT COUNT";
+        let [names, words] = [names, words].map(|all| all.split(' ').collect::<Vec<_>>());
+        let (mut rng, mut parsed) = (SplitMix64::new(1), 0);
+        for _ in 0..20_000 {
+            let mut line = vec![*rng.pick(&names).unwrap()];
+            for _ in 0..rng.below(8) {
+                line.push(*rng.pick(&words).unwrap());
+            }
+            if let Some(Ok(blocked)) = parse(&line.join(" ")) {
+                parsed += 1;
+                assert!(blocked.tails().len() <= blocked.sources().len());
+                blocked.rivals();
+                if !blocked.keys().is_empty() {
+                    assert_eq!(
+                        blocked.encode_for(0..blocked.keys().len()),
+                        blocked.encode()
+                    );
+                }
+            }
+        }
+        assert!(parsed > 1000, "{parsed}");
+    }
+}

@@ -1,0 +1,229 @@
+//! Runs the commands of a transaction.
+//!
+//! They are written as one block from `MULTI` to `EXEC`, which is one request with all their slots.
+//! Without `WATCH` it can use a shared connection: no command blocks inside a transaction, and a
+//! command that the server refuses aborts all of them.
+
+mod block;
+mod watch;
+
+use bytes::Bytes;
+use codis_core::command::Access;
+use codis_core::resp::write_array;
+use codis_core::slot::SlotId;
+
+use self::block::{Block, Piece};
+pub(crate) use self::watch::Watch;
+use super::{Answer, Task, encode};
+use crate::data::reply::{self, Failure};
+use crate::data::routing::split::{Kind, Split};
+
+/// How often the part of a split transaction is regrouped because its slots have changed owners.
+const REGROUPINGS_MAX: usize = 16;
+
+/// A command of a transaction.
+#[derive(Debug)]
+pub(crate) enum Step {
+    /// A server runs it.
+    Remote(Remote),
+    /// The proxy has its reply.
+    Local(Bytes),
+}
+
+/// A command that a server runs.
+#[derive(Debug)]
+pub(crate) struct Remote {
+    pub raw: Bytes,
+    pub db: u16,
+    pub access: Access,
+    /// Empty if any server can run it.
+    pub slots: Vec<SlotId>,
+    /// How to divide it by slots, in a split transaction.
+    pub split: Option<Kind>,
+}
+
+/// A transaction that is about to run.
+#[derive(Debug)]
+pub(crate) struct Transaction {
+    pub steps: Vec<Step>,
+    /// Where it runs if it has no keys.
+    pub home: SlotId,
+    /// The client's database afterwards.
+    pub last_db: u16,
+    /// The pins from which the slots were computed.
+    pub pins: Vec<(u16, Option<SlotId>)>,
+    /// It may run as one transaction on each group.
+    pub may_split: bool,
+}
+
+/// The replies of a transaction, by step.
+struct Replies {
+    all: Vec<Option<Bytes>>,
+    splits: Vec<Option<Split>>,
+}
+
+impl Replies {
+    fn record(&mut self, piece: &Piece, reply: Bytes) {
+        self.all[piece.step] = match &mut self.splits[piece.step] {
+            Some(split) => split.answer(piece.part, reply),
+            None => Some(reply),
+        };
+    }
+
+    fn encode(self) -> Bytes {
+        let mut out = Vec::new();
+        write_array(&mut out, self.all.len());
+        for reply in self.all {
+            out.extend_from_slice(&reply.unwrap_or(block::BAD_REPLY));
+        }
+        out.into()
+    }
+}
+
+impl Transaction {
+    /// Returns the reply to `EXEC`.
+    pub async fn run(mut self, task: Task, watch: Option<&Watch>) -> Answer {
+        for (db, pin) in &self.pins {
+            task.rely_on(*db, *pin);
+        }
+        let is_split = self.may_split && watch.is_none();
+        let (pieces, mut replies) = self.take_pieces(is_split);
+        check_databases(&task, &pieces, self.home).await?;
+        if is_split {
+            run_split(&task, pieces, self.home, &mut replies).await?;
+        } else if watch.is_some() || !pieces.is_empty() {
+            let block = Block::new(&task, pieces);
+            let reply = match watch {
+                Some(watch) => watch.commit(&task, &block).await,
+                None => task.submit(block.order(&task, &[], self.home)).await,
+            };
+            let reply = reply.map_err(not_executed)?;
+            let Some(elements) = block.elements(&reply) else {
+                return Ok(reply);
+            };
+            for (piece, element) in elements {
+                replies.record(piece, element);
+            }
+        }
+        task.changes.db.set(Some(self.last_db));
+        Ok(replies.encode())
+    }
+
+    fn take_pieces(&mut self, is_split: bool) -> (Vec<Piece>, Replies) {
+        let mut pieces = Vec::new();
+        let (mut all, mut splits) = (Vec::new(), Vec::new());
+        for (step, command) in std::mem::take(&mut self.steps).into_iter().enumerate() {
+            let (reply, split) = match command {
+                Step::Local(reply) => (Some(reply), None),
+                Step::Remote(command) => (None, divide(step, command, is_split, &mut pieces)),
+            };
+            all.push(reply);
+            splits.push(split);
+        }
+        (pieces, Replies { all, splits })
+    }
+}
+
+/// Adds the pieces of one command. Returns what merges their replies, if there are several.
+fn divide(step: usize, command: Remote, is_split: bool, pieces: &mut Vec<Piece>) -> Option<Split> {
+    let Some(kind) = command
+        .split
+        .filter(|_| is_split && command.slots.len() > 1)
+    else {
+        let part = 0;
+        pieces.push(Piece {
+            step,
+            part,
+            command,
+        });
+        return None;
+    };
+    let mut split = Split::parse(kind, command.raw.clone());
+    for (part, slot) in split.regroup(0, |slot| slot) {
+        let command = Remote {
+            raw: split.encode(part),
+            slots: vec![slot],
+            ..command
+        };
+        pieces.push(Piece {
+            step,
+            part,
+            command,
+        });
+    }
+    Some(split)
+}
+
+/// Checks that the servers have each selected database. A `SELECT` that fails inside a transaction
+/// would leave the commands behind it in the wrong one.
+async fn check_databases(task: &Task, pieces: &[Piece], home: SlotId) -> Result<(), Failure> {
+    let mut checked = vec![task.db];
+    for Piece { command, .. } in pieces {
+        if !checked.contains(&command.db) {
+            checked.push(command.db);
+            let mut there = task.clone();
+            there.db = command.db;
+            let slot = command.slots.first().copied().unwrap_or(home);
+            let pinged = there.send(slot, Access::ReadMaster, encode(&["PING"]));
+            pinged
+                .await
+                .map_err(|Failure(cause, outcome)| Failure(reply::aborted(&cause), outcome))?;
+        }
+    }
+    Ok(())
+}
+
+/// Runs one transaction on each group. It fails as a whole only if every one of them has failed.
+async fn run_split(
+    task: &Task,
+    mut pieces: Vec<Piece>,
+    home: SlotId,
+    replies: &mut Replies,
+) -> Result<(), Failure> {
+    let (mut has_run, mut failure) = (pieces.is_empty(), None);
+    for round in 0..=REGROUPINGS_MAX {
+        let blocks = Block::by_group(task, std::mem::take(&mut pieces));
+        let submit = |block: &Block| task.submit(block.order(task, &[], home));
+        let answers: Vec<_> = blocks.iter().map(submit).collect();
+        for (block, answer) in blocks.into_iter().zip(answers) {
+            let error = match answer.await {
+                Ok(reply) => match block.elements(&reply) {
+                    Some(elements) => {
+                        has_run = true;
+                        elements
+                            .into_iter()
+                            .for_each(|(piece, it)| replies.record(piece, it));
+                        continue;
+                    }
+                    None => Failure(reply, reply::Outcome::Answered),
+                },
+                Err(error) if error.0 == reply::cross_group() && round < REGROUPINGS_MAX => {
+                    pieces.extend(block.pieces);
+                    continue;
+                }
+                Err(error) => error,
+            };
+            block
+                .pieces
+                .iter()
+                .for_each(|piece| replies.record(piece, error.0.clone()));
+            failure = Some(error);
+        }
+    }
+    failure
+        .filter(|_| !has_run)
+        .map_or(Ok(()), |it| Err(not_executed(it)))
+}
+
+/// Reports a refusal by the proxy as Redis reports a transaction that has not run.
+fn not_executed(Failure(cause, outcome): Failure) -> Failure {
+    let is_refused = outcome == reply::Outcome::Refused || cause == reply::PIN_CHANGED;
+    Failure(
+        if is_refused {
+            reply::aborted(&cause)
+        } else {
+            cause
+        },
+        outcome,
+    )
+}

@@ -1,0 +1,221 @@
+//! `MULTI`, `EXEC` and `WATCH` across groups, holds and failovers. `protocol` compares replies.
+
+use codis_bed::process::Signal;
+use codis_core::api::Slot;
+use codis_proxy::settings::{Multi, Settings};
+
+use super::harness::{
+    Client, Fixture, Server, Text, key_on, patient, pipeline, slot, spread, wait_for,
+};
+use super::write_acks::{MISSING, acked, group, quiet};
+
+const PREVIOUS_ERRORS: &str = "-EXECABORT Transaction discarded because of previous errors.";
+
+fn two_groups(settings: Settings) -> ([Server; 2], Fixture, [String; 2]) {
+    let servers = [Server::start(&[]), Server::start(&[])];
+    let fixture = Fixture::online(settings, &[&servers[0], &servers[1]]);
+    (servers, fixture, [key_on(0, 2, 0), key_on(1, 2, 0)])
+}
+
+/// Returns the reply to the `EXEC` of these commands.
+fn exec(client: &mut Client, commands: &[&str]) -> String {
+    let lines = [&["MULTI"], commands, &["EXEC"]].concat();
+    pipeline(client, &lines).pop().unwrap()
+}
+
+#[test]
+fn keys_on_two_groups_are_refused_and_the_remedies_work() {
+    let (servers, fixture, [a, b]) = two_groups(patient());
+    let mut client = fixture.client();
+    let (set_a, set_b) = (format!("SET {a} 1"), format!("SET {b} 1"));
+    let replies = pipeline(&mut client, &["MULTI", &set_a, &set_b, &set_a, "EXEC"]);
+    assert!(replies[2].starts_with("-CROSSSLOT") && replies[2].contains("pinned database"));
+    assert_eq!(replies[4], PREVIOUS_ERRORS);
+    // A watch that has failed must not leave a pipelined transaction unguarded.
+    let watch = format!("WATCH {a} {b}");
+    let replies = pipeline(&mut client, &[&watch, "MULTI", &set_a, "EXEC"]);
+    assert!(replies[3].starts_with("-EXECABORT Transaction discarded because of: CROSSSLOT"));
+    assert_eq!(client.text(&["WATCH", &b]), "OK");
+    assert!(exec(&mut client, &[&set_a]).starts_with("-EXECABORT"));
+    assert_eq!(exec(&mut client, &[&set_a, "SHUTDOWN"]), PREVIOUS_ERRORS);
+    assert_eq!(client.text(&["EXISTS", &a, &b]), "0");
+
+    assert_eq!(exec(&mut client, &["SET {t}a 1", "SET {t}b 1"]), "OK OK");
+    let pinned = vec![1, 2];
+    let home = slot(1, 2, &servers[1].addr(), 0);
+    fixture.fill(&[Slot { pinned, ..home }]).unwrap();
+    assert_eq!(exec(&mut client, &["SELECT 1", &set_a, &set_b]), "OK OK OK");
+    assert_eq!(client.text(&["MGET", &a, &b]), "1 1");
+    assert_eq!(client.text(&["MOVE", &a, "2"]), "1");
+    assert_eq!(client.text(&["SWAPDB", "1", "2"]), "OK");
+    assert_eq!(client.text(&["MGET", &a, &b]), "1 (nil)");
+    assert!(client.text(&["MOVE", &a, "0"]).starts_with("-CROSSSLOT"));
+    assert!(!servers[0].run(&["INFO", "keyspace"]).text().contains("db1"));
+}
+
+#[test]
+fn a_split_transaction_has_its_replies_in_order() {
+    let (servers, fixture, [a, b]) = two_groups(Settings {
+        proxy_multi: Multi::Split,
+        ..patient()
+    });
+    let mut client = fixture.client();
+    let commands = [
+        &format!("MSET {a} 1 {b} 5")[..],
+        &format!("INCR {b}"),
+        "PING",
+        &format!("MGET {b} {a}"),
+        &format!("LPOP {a}"),
+        &format!("DEL {a} missing"),
+    ];
+    let wrong = "-WRONGTYPE Operation against a key holding the wrong kind of value";
+    assert_eq!(
+        exec(&mut client, &commands),
+        format!("OK 6 PONG 6 1 {wrong} 1")
+    );
+    assert_eq!(servers[1].run(&["GET", &b]).text(), "6");
+    assert_eq!(client.text(&["WATCH", &a]), "OK");
+    assert_eq!(exec(&mut client, &commands), PREVIOUS_ERRORS);
+}
+
+#[test]
+fn clients_of_one_connection_never_see_half_a_transaction() {
+    let (_servers, fixture, _) = two_groups(patient());
+    std::thread::scope(|scope| {
+        for (watches, mut client) in [false, true, false, true].map(|it| (it, fixture.client())) {
+            scope.spawn(move || {
+                let mut done = 0;
+                while done < 50 {
+                    if watches {
+                        assert_eq!(client.text(&["WATCH", "{t}a"]), "OK");
+                    }
+                    let reply = exec(&mut client, &["INCR {t}a", "INCR {t}b"]);
+                    if reply != "(nil array)" {
+                        let (a, b) = reply.split_once(' ').unwrap();
+                        assert_eq!(a, b);
+                        done += 1;
+                    }
+                }
+            });
+        }
+    });
+    assert_eq!(fixture.client().text(&["MGET", "{t}a", "{t}b"]), "200 200");
+}
+
+#[test]
+fn a_transaction_waits_for_a_held_slot_and_a_watch_does_not_delay_it() {
+    let (servers, fixture, [a, _]) = two_groups(patient());
+    let (mut plain, mut watcher) = (fixture.client(), fixture.client());
+    assert_eq!(watcher.text(&["WATCH", &a]), "OK");
+    fixture.route(&a, 1, &servers[0], 0, true);
+    let incr = format!("INCR {a}");
+    for client in [&mut plain, &mut watcher] {
+        assert_eq!(pipeline(client, &["MULTI", &incr]), ["OK", "QUEUED"]);
+        client.send(&["EXEC"]);
+        assert!(quiet(client));
+    }
+    fixture.route(&a, 2, &servers[1], 0, false);
+    assert_eq!(plain.read().text(), "1");
+    assert_eq!(watcher.read().text(), "(nil array)");
+    assert_eq!(
+        servers.map(|it| it.run(&["GET", &a]).text()),
+        ["(nil)", "1"]
+    );
+}
+
+#[test]
+fn a_watch_whose_connection_was_lost_reports_a_conflict() {
+    let (servers, fixture, [a, _]) = two_groups(patient());
+    let mut client = fixture.client();
+    assert_eq!(client.text(&["WATCH", &a]), "OK");
+    servers[0].run(&["CLIENT", "KILL", "TYPE", "normal"]);
+    assert_eq!(exec(&mut client, &[&format!("INCR {a}")]), "(nil array)");
+    assert_eq!(client.text(&["WATCH", &a]), "OK");
+    assert_eq!(exec(&mut client, &[&format!("INCR {a}")]), "1");
+}
+
+#[test]
+fn a_demoted_master_runs_nothing_and_its_successor_runs_it_once() {
+    let (servers, fixture, [a, _]) = two_groups(patient());
+    let mut client = fixture.client();
+    servers[0].run(&["REPLICAOF", "127.0.0.1", "1"]);
+    pipeline(
+        &mut client,
+        &["MULTI", &format!("GET {a}"), &format!("INCR {a}")],
+    );
+    client.send(&["EXEC"]);
+    assert!(quiet(&mut client));
+    fixture.fill(&spread(&[&servers[1]], 1)).unwrap();
+    assert_eq!(client.read().text(), "(nil) 1");
+
+    servers[1].run(&["CONFIG", "SET", "maxmemory", "1"]);
+    let full = exec(&mut client, &[&format!("INCR {a}")]);
+    assert!(
+        full.starts_with("-EXECABORT Transaction discarded because of: OOM"),
+        "{full}"
+    );
+}
+
+#[test]
+fn a_transaction_is_confirmed_only_when_replicas_have_it() {
+    let (master, replicas) = group(1);
+    let fixture = Fixture::online(acked(1, 20_000), &[&master]);
+    let hasty = Fixture::online(acked(1, 200), &[&master]);
+    for watches in [false, true] {
+        let (mut client, mut impatient) = (fixture.client(), hasty.client());
+        if watches {
+            assert_eq!(client.text(&["WATCH", "k"]), "OK");
+            assert_eq!(impatient.text(&["WATCH", "j"]), "OK");
+        }
+        replicas[0].signal(Signal::STOP);
+        pipeline(&mut client, &["MULTI", "SET k v", "INCR k"]);
+        client.send(&["EXEC"]);
+        assert!(exec(&mut impatient, &["SET j v"]).starts_with(MISSING));
+        assert_eq!(exec(&mut impatient, &["GET j"]), "v");
+        assert!(quiet(&mut client));
+        replicas[0].signal(Signal::CONT);
+        assert!(client.read().text().starts_with("OK -ERR value is not"));
+    }
+}
+
+#[test]
+fn a_transaction_brings_its_scripts() {
+    let (servers, fixture, [a, _]) = two_groups(patient());
+    let mut client = fixture.client();
+    let name = client.text(&["SCRIPT", "LOAD", "return 7"]);
+    servers[0].run(&["SCRIPT", "FLUSH"]);
+    let commands = [&format!("INCR {a}")[..], &format!("EVALSHA {name} 1 {a}")];
+    assert_eq!(exec(&mut client, &commands), "1 7");
+}
+
+#[test]
+fn watches_share_a_bounded_pool() {
+    let server = Server::start(&[]);
+    let settings = Settings {
+        backend_max_exclusive: 1,
+        ..super::harness::settings()
+    };
+    let fixture = Fixture::online(settings, &[&server]);
+    // Each of the two workers has one connection.
+    let mut clients = [(); 3].map(|()| fixture.client());
+    clients.iter_mut().for_each(|it| it.send(&["WATCH", "k"]));
+    let replies = clients.each_mut().map(|it| it.read().text());
+    assert!(
+        replies
+            .iter()
+            .any(|it| it.contains("raise backend_max_exclusive")),
+        "{replies:?}"
+    );
+    for client in &mut clients {
+        assert_eq!(client.text(&["UNWATCH"]), "OK");
+    }
+    server.run(&["SET", "k", "changed"]);
+    for client in &mut clients {
+        assert_eq!(client.text(&["WATCH", "j"]), "OK");
+        assert_eq!(exec(client, &["PING"]), "PONG");
+    }
+    wait_for("connections are reused", || {
+        let list = server.run(&["CLIENT", "LIST"]).text();
+        list.matches("codis-proxy-exclusive").count() <= 2
+    });
+}
