@@ -6,15 +6,17 @@ use super::Kind;
 use super::sessions::Command;
 
 const TROUBLESHOOTING: &str = include_str!("../../../../docs/troubleshooting.md");
-/// The length of the beginning of an error by which the troubleshooting page lists it.
-const ERROR_BEGINNING: usize = 20;
+/// The parts of errors by which that page lists the refusals of a sharded database.
+const REFUSALS: [&str; 2] = [
+    "CROSSSLOT Keys in request don't hash to the same slot",
+    "concerns all groups: send it outside of the transaction",
+];
 
-/// Returns true for a documented error that names both remedies for keys on several groups.
+/// Returns true for a documented refusal that names the remedy.
 pub fn is_refusal(reply: &Value) -> bool {
-    reply.as_error().is_some_and(|text| {
-        let beginning: String = text.chars().take(ERROR_BEGINNING).collect();
-        text.contains("pin") && TROUBLESHOOTING.contains(&format!("`{beginning}"))
-    })
+    let text = reply.as_error().unwrap_or_default();
+    let is_documented = |part: &&str| text.contains(part) && TROUBLESHOOTING.contains(part);
+    REFUSALS.iter().any(is_documented) && text.contains("codis-admin db pin")
 }
 
 /// Compares the replies to `command`. For `EXEC`, `queued` has the commands of the transaction.

@@ -12,7 +12,7 @@ use crate::harness::{Client, SOON, Server, Text};
 /// The argument of the `PING` whose reply follows all that a subscriber has to receive.
 const MARKER: &str = "marker";
 /// Commands that concern all groups, or one that no key selects.
-const WITHOUT_KEYS: [&str; 6] = ["DBSIZE", "KEYS", "RANDOMKEY", "FLUSHDB", "PUBLISH", "EVAL"];
+const WITHOUT_KEYS: [&str; 5] = ["DBSIZE", "KEYS", "RANDOMKEY", "FLUSHDB", "EVAL"];
 
 /// The error describes the first difference.
 type Compared<T = ()> = Result<T, String>;
@@ -38,6 +38,8 @@ struct Connection {
     queued: Option<Vec<Command>>,
     /// The groups of its watched keys and queued commands, one bit for each.
     groups: u8,
+    /// Whether a `WATCH` was refused, which aborts the next transaction.
+    has_failed_watch: bool,
     /// The read in which it is blocked.
     blocked: Option<Command>,
 }
@@ -52,6 +54,7 @@ impl<'a> Player<'a> {
                 reference,
                 queued: None,
                 groups: 0,
+                has_failed_watch: false,
                 blocked: None,
             }
         };
@@ -233,13 +236,17 @@ impl Connection {
             } else {
                 command.needs_one_group && groups.count_ones() > 1
             };
-        let is_refused = may_be_refused && compare::is_refusal(got);
+        let is_aborted = self.has_failed_watch && got.text().starts_with("-EXECABORT");
+        let is_refused = is_aborted || (may_be_refused && compare::is_refusal(got));
         let substitute = match (is_refused, name, &self.queued) {
             (false, ..) => command.clone(),
             (true, "EXEC", _) => Command::new("DISCARD"),
             // A refusal aborts the transaction, as a request with too few arguments does.
             (true, _, Some(_)) => Command::new("GET"),
-            (true, _, None) => return Ok(()),
+            (true, _, None) => {
+                self.has_failed_watch |= name == "WATCH";
+                return Ok(());
+            }
         };
         send(&mut self.reference, &[substitute]);
         let expected = self.reference.read();
@@ -250,7 +257,7 @@ impl Connection {
         match (name, &mut self.queued) {
             ("MULTI", None) => self.queued = Some(Vec::new()),
             ("EXEC" | "DISCARD", Some(_)) | ("UNWATCH", None) => {
-                (self.queued, self.groups) = (None, 0);
+                (self.queued, self.groups, self.has_failed_watch) = (None, 0, false);
             }
             (_, Some(queued)) if expected.text() == "QUEUED" => queued.push(command.clone()),
             _ => {}
