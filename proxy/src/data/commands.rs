@@ -76,7 +76,7 @@ impl Call<'_> {
         match command.handling() {
             Handling::Local(local) => self.local(local, command),
             _ if !self.client.authenticated => Action::answer(reply::NO_AUTH),
-            _ if self.lacks_pin() => self.not_pinned(),
+            _ if self.lacks_pin(self.client.db) => Action::refuse(self.not_pinned()),
             Handling::Forward => self.forward(command),
             Handling::Unblocked => match command::block_option(self) {
                 None => self.forward(command),
@@ -118,22 +118,21 @@ impl Call<'_> {
         Action::Send(access, Destination::Together(command.slots(self)))
     }
 
-    /// Returns true if the client came through `proxy_pinned_addr`, and would get a sharded
-    /// database as its database 0.
+    /// Returns true if the client came through `proxy_pinned_addr`, and `db` is its database 0
+    /// but is sharded.
     #[inline]
-    fn lacks_pin(&self) -> bool {
-        let client = &self.client;
-        client.first_db != 0 && client.db == client.first_db && self.pin().is_none()
+    fn lacks_pin(&self, db: u16) -> bool {
+        db != 0 && db == self.client.first_db && self.pins.slot(db).is_none()
     }
 
     #[cold]
-    fn not_pinned(&self) -> Action {
+    fn not_pinned(&self) -> bytes::Bytes {
         let db = self.client.first_db;
         let text = format!(
             "ERR proxy_pinned_addr serves database {db}, which is not pinned: run codis-admin db \
              pin {db}"
         );
-        Action::Reply(reply::error(&text), Outcome::Refused)
+        reply::error(&text)
     }
 
     fn split(&self, split: command::Split, command: Command) -> Action {

@@ -78,6 +78,10 @@ fn requests_are_refused_while_the_database_is_not_pinned() {
     is_refused(&mut client, &["DBSIZE"]);
     assert_eq!(client.text(&["SELECT", "5"]), "OK");
     assert_eq!(client.text(&["GET", "k"]), "(nil)");
+    assert_eq!(client.text(&["MULTI"]), "OK");
+    assert_eq!(client.text(&["SELECT", "0"]), "QUEUED");
+    is_refused(&mut client, &["SET", "k", "v"]);
+    assert!(client.text(&["EXEC"]).starts_with("-EXECABORT"));
     assert_eq!(client.text(&["SELECT", "0"]), "OK");
     fixture.fill(&pinned(&servers)).unwrap();
     assert_eq!(client.text(&["EXISTS", "k", "a", "b"]), "0");

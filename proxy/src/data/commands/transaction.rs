@@ -157,6 +157,7 @@ impl Call<'_> {
                 return local(selected.err().unwrap_or(reply::OK));
             }
             Handling::Local(kind) if is_deferred(kind) => return Ok(self.deferred()),
+            _ if self.lacks_pin(queue.db) => return Err(self.not_pinned()),
             Handling::Databases(kind) => {
                 let (slots, dbs) = self.slots_in_both(queue.db, kind, command)?;
                 queue.pins.extend(dbs.map(|db| (db, self.pins.slot(db))));
