@@ -137,6 +137,8 @@ pub struct Settings {
     pub proxy_max_blocked: usize,
     /// The most clients with subscriptions.
     pub proxy_max_subscribers: usize,
+    /// The most memory for the keys that clients have cached.
+    pub proxy_max_tracking_bytes: ByteSize,
     /// The most bytes of messages that a client may leave unread.
     pub session_max_push_bytes: ByteSize,
     /// The most connections to one server that serve a single client at a time.
@@ -272,6 +274,7 @@ static DEFAULTS: LazyLock<Settings> = LazyLock::new(|| Settings {
     proxy_cluster_commands: false,
     proxy_max_blocked: 20_000,
     proxy_max_subscribers: 20_000,
+    proxy_max_tracking_bytes: ByteSize::from_mib(256),
     session_max_push_bytes: ByteSize::from_mib(32),
     backend_max_exclusive: 256,
     backend_notify_keyspace_events: String::new(),

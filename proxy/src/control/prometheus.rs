@@ -4,6 +4,7 @@ mod failovers;
 mod pubsub;
 mod slots;
 mod stalls;
+mod tracking;
 mod write_acks;
 
 use std::collections::BTreeMap;
@@ -43,6 +44,7 @@ impl Collector for ProxyCollector {
         failovers::encode(&self.0, out)?;
         write_acks::encode(&self.0, out)?;
         pubsub::encode(&self.0, out)?;
+        tracking::encode(&self.0, out)?;
         backends(out, metrics)?;
         epochs(out, &self.0)?;
         leases(out, &self.0)
@@ -53,7 +55,7 @@ type Encoded = Result<(), fmt::Error>;
 
 fn counters(out: &mut DescriptorEncoder<'_>, metrics: &Metrics) -> Encoded {
     type Row = (&'static str, &'static str, fn(&Counters) -> &Counter);
-    let rows: [Row; 12] = [
+    let rows: [Row; 14] = [
         ("requests", "Requests decoded", |c| &c.total),
         (
             "fails",
@@ -78,6 +80,16 @@ fn counters(out: &mut DescriptorEncoder<'_>, metrics: &Metrics) -> Encoded {
             "cross_slot_requests",
             "Requests with keys in several slots, served because one server has all of them",
             |c| &c.crossing,
+        ),
+        (
+            "cross_group_requests",
+            "Requests that collect keys from several groups",
+            |c| &c.cross_group,
+        ),
+        (
+            "cross_group_retries",
+            "Attempts of such requests that ended because a key or a route changed",
+            |c| &c.cross_group_retries,
         ),
         (
             "write_ack_confirmed",

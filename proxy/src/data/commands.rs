@@ -3,6 +3,7 @@
 //! `interpret` reads the arguments, updates the `ClientState` and returns an `Action`. It
 //! performs no I/O and touches no buffer; the client layer carries the action out.
 
+mod across;
 mod blocking;
 mod call;
 mod client;
@@ -30,7 +31,6 @@ use crate::data::routing::split::Kind;
 use crate::data::stats::counters::{COMMAND_BAD, COMMAND_UNKNOWN};
 #[doc(hidden)]
 pub use crate::data::{routing::split, shared::scripts};
-use crate::settings::CrossSlots;
 
 /// Returns the index of the command's counters, and what is to happen.
 #[inline]
@@ -43,7 +43,11 @@ pub(crate) fn interpret(mut call: Call<'_>) -> (u16, Action) {
     let action = match command.resolve(&call) {
         Ok(command) => {
             call.note(command);
-            call.run(command)
+            if call.client.tracking.is_some() {
+                call.tracked(command)
+            } else {
+                call.run(command)
+            }
         }
         Err(_) if command.is_http() => Action::RejectHttp,
         Err(refusal) => call.abort(reply::error(&refusal.to_string()), Outcome::Refused),
@@ -63,7 +67,7 @@ impl Call<'_> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn run(&mut self, command: Command) -> Action {
         if self.client.queue.is_some() {
             return self.in_transaction(command);
@@ -103,19 +107,6 @@ impl Call<'_> {
             Ok(slot) => Action::Forward(self.access(command), slot),
             Err(CrossSlot) => self.forward_cross_slot(command),
         }
-    }
-
-    #[cold]
-    fn forward_cross_slot(&self, command: Command) -> Action {
-        if self.settings().proxy_cross_slot == CrossSlots::First {
-            return Action::Forward(self.access(command), command.slot(self));
-        }
-        let access = match command.access() {
-            // Slots may have replicas of their own, but the master has all of them.
-            Access::Read | Access::ReadMaster => Access::ReadMaster,
-            Access::Write => Access::Write,
-        };
-        Action::Send(access, Destination::Together(command.slots(self)))
     }
 
     /// Returns true if the client came through `proxy_pinned_addr`, and `db` is its database 0

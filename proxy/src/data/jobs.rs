@@ -4,10 +4,12 @@
 //! later ones wait for it. So it may use any connection without changing the order of the client's
 //! commands. It sends its requests through a [`Task`].
 
+pub(crate) mod across;
 mod awaited;
 pub(crate) mod blocking;
 pub(crate) mod keyspace;
 mod task;
+pub(crate) mod tracking;
 pub(crate) mod transaction;
 
 use std::cell::Cell;

@@ -64,6 +64,8 @@ pub struct Session {
     closed: Cell<bool>,
     killed: Cell<bool>,
     leaving: Cell<bool>,
+    /// The ticket of a parked request that later requests must not overtake.
+    pub(crate) parked: Cell<Option<u64>>,
     /// The client has closed its side while a job runs.
     hung_up: Cell<bool>,
     /// The number of reasons why the client may stay silent.
@@ -111,6 +113,7 @@ impl Session {
             closed: Cell::new(false),
             killed: Cell::new(false),
             leaving: Cell::new(false),
+            parked: Cell::new(None),
             hung_up: Cell::new(false),
             listening: Cell::new(0),
             job_waker: RefCell::default(),
@@ -314,7 +317,7 @@ impl Session {
 
     pub(crate) fn has_room(&self) -> bool {
         let state = self.state.borrow();
-        if state.ending {
+        if state.ending || self.parked.get().is_some() {
             return false;
         }
         let Some(busy) = &state.busy else {

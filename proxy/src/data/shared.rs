@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Instant;
 
 use arc_swap::ArcSwap;
+use codis_core::resp::{Limits, Value};
 use tokio::runtime::RuntimeMetrics;
 use tokio::sync::{Notify, watch};
 
@@ -27,6 +28,9 @@ use crate::data::stats::seldom::Seldom;
 use crate::data::stats::slow::SlowLog;
 use crate::route::Table;
 use crate::settings::{HoldNow, Settings};
+
+/// The lowest version that `HELLO` reports.
+const VERSION_MIN: (u32, u32) = (7, 0);
 
 /// What the control side and the workers share.
 #[derive(Debug)]
@@ -52,6 +56,8 @@ pub struct Shared {
     pub blocked: AtomicUsize,
     /// A server was met that knows RESP3.
     pub(super) knows_resp3: AtomicBool,
+    /// The lowest Redis version that a server has reported to `HELLO`: major, then minor.
+    version: Mutex<Option<(u32, u32)>>,
     /// A server was met that does not know RESP3.
     lacks_resp3: AtomicBool,
     /// Bytes that sessions keep, in steps of 64 KiB.
@@ -152,6 +158,7 @@ impl Shared {
             alive: AtomicUsize::new(0),
             blocked: AtomicUsize::new(0),
             knows_resp3: AtomicBool::new(false),
+            version: Mutex::default(),
             lacks_resp3: AtomicBool::new(false),
             buffered: AtomicUsize::new(0),
             fence: Arc::default(),
@@ -175,6 +182,31 @@ impl Shared {
     /// Returns true if sessions may use RESP3.
     pub fn accepts_resp3(&self) -> bool {
         self.settings.session_resp3 && !self.lacks_resp3()
+    }
+
+    /// Records a server's reply to `HELLO 3`. Valkey has version numbers of its own.
+    pub(super) fn note_hello(&self, reply: &[u8]) {
+        let version = || {
+            let (hello, _) = Value::parse(reply, &Limits::default()).ok()??;
+            let field = |name| {
+                let mut pairs = hello.as_map()?.iter();
+                pairs.find(|it| it.0.as_str() == Some(name))?.1.as_str()
+            };
+            let version = field("version").filter(|_| field("server") == Some("redis"))?;
+            let mut numbers = version.split('.').map(str::parse);
+            Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
+        };
+        let version = version().unwrap_or(VERSION_MIN);
+        let mut lowest = self.version.lock().unwrap_or_else(PoisonError::into_inner);
+        *lowest = Some(lowest.map_or(version, |it| it.min(version)));
+        self.knows_resp3.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns the version for `HELLO`, by which clients enable features such as caching.
+    pub(super) fn hello_version(&self) -> String {
+        let lowest = *self.version.lock().unwrap_or_else(PoisonError::into_inner);
+        let (major, minor) = lowest.unwrap_or_default().max(VERSION_MIN);
+        format!("{major}.{minor}.0")
     }
 
     /// Records that a server does not support RESP3. Returns true the first time.

@@ -173,6 +173,10 @@ impl Settings {
             ("slot_wait_max_bytes", &mut self.slot_wait_max_bytes),
             ("session_max_push_bytes", &mut self.session_max_push_bytes),
             (
+                "proxy_max_tracking_bytes",
+                &mut self.proxy_max_tracking_bytes,
+            ),
+            (
                 "proxy_cross_group_max_bytes",
                 &mut self.proxy_cross_group_max_bytes,
             ),

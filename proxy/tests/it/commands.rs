@@ -184,7 +184,9 @@ fn line(template: &str, a: &str, b: &str) -> Vec<String> {
 #[test]
 fn keys_on_several_servers_are_refused_and_never_half_served() {
     let servers = [Server::start(&[]), Server::start(&[])];
-    let fixture = Fixture::online(settings(), &[&servers[0], &servers[1]]);
+    let mut with = settings();
+    with.proxy_cross_group_max_bytes = codis_core::units::ByteSize::from_mib(0);
+    let fixture = Fixture::online(with, &[&servers[0], &servers[1]]);
     let mut client = fixture.client();
     let (a, b) = (key_on(0, 2, 0), key_on(1, 2, 0));
     for template in SEVERAL {
@@ -285,21 +287,15 @@ const REFUSED: &[&str] = &[
     "MONITOR",
     "CLIENT REPLY OFF",
     "CLIENT REPLY SKIP",
-    "CLIENT TRACKING ON",
     "CLIENT PAUSE 1000",
     "CLIENT UNBLOCK 1",
     "CLIENT NO-TOUCH ON",
-    "CLIENT CACHING YES",
-    "READONLY",
-    "READWRITE",
-    "ASKING",
     "SYNC",
     "PSYNC x 0",
     "REPLCONF listening-port 1",
     "REPLICAOF NO ONE",
     "SLAVEOF NO ONE",
     "FAILOVER",
-    "CLUSTER INFO",
     "SHUTDOWN",
     "DEBUG SLEEP 1",
     "HIMPORT PREPARE f a",

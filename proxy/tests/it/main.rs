@@ -4,12 +4,14 @@
 
 use codis_bed::stores;
 
+mod across;
 mod admin;
 mod api;
 mod blocking;
 mod browsers;
 mod cached;
 mod clients;
+mod cluster;
 mod commands;
 mod connects;
 mod crowds;
@@ -64,6 +66,7 @@ mod slowlog;
 mod sockets;
 mod starts;
 mod together;
+mod tracking;
 mod transactions;
 mod unread;
 mod unwell;

@@ -1,11 +1,13 @@
 //! Keys in several slots, while one server has them all.
 
 use codis_core::api::Slot;
+use codis_core::slot::SlotId;
+use codis_core::units::TimeSpan;
 
 use super::harness::{Fixture, Server, Text, key_on, patient, settings, slot, spread, wait_for};
 
-const CROSSSLOT: &str = "-CROSSSLOT Keys in request don't hash to the same slot: put a common {tag} \
-    in the keys, or use a pinned database (codis-admin db pin)";
+pub const CROSSSLOT: &str = "-CROSSSLOT Keys in request don't hash to the same slot: put a common \
+                             {tag} in the keys, or use a pinned database (codis-admin db pin)";
 
 fn crossing(fixture: &Fixture) -> String {
     let text = fixture.client().text(&["INFO", "proxy"]);
@@ -45,7 +47,7 @@ fn a_slot_that_leaves_ends_it() {
     let mut client = fixture.client();
     client.text(&["SADD", "a", "x"]);
     client.text(&["SADD", "b", "y"]);
-    let other = codis_core::slot::SlotId::of_key(b"b").get();
+    let other = SlotId::of_key(b"b").get();
     let held = Slot {
         locked: true,
         ..slot(other, 1, &servers[0].addr(), 0)
@@ -71,7 +73,7 @@ fn a_slot_that_leaves_ends_it() {
     fixture
         .fill(&[slot(other, 2, &servers[1].addr(), 0)])
         .unwrap();
-    assert_eq!(client.text(&["SUNION", "a", "b"]), CROSSSLOT);
+    assert_eq!(client.text(&["SMOVE", "a", "b", "x"]), CROSSSLOT);
     let weights = client.text(&["SORT", "a", "BY", "w_*"]);
     assert_eq!(weights, CROSSSLOT, "weights may be on either server");
 }
@@ -86,12 +88,12 @@ fn keys_of_one_group_work_together() {
     client.text(&["SADD", &a, "x"]);
     client.text(&["SADD", &near, "y"]);
     assert_eq!(client.text(&["SINTERCARD", "2", &a, &near]), "0");
-    assert_eq!(client.text(&["SUNION", &a, &far]), CROSSSLOT);
+    assert_eq!(client.text(&["SMOVE", &a, &far, "x"]), CROSSSLOT);
     // A replica that one of the slots has is not asked for the other.
     let replica = Server::start(&[]);
     replica.follow(&servers[0]);
     let mut slots = spread(&[&servers[0], &servers[1]], 0);
-    slots[usize::from(codis_core::slot::SlotId::of_key(a.as_bytes()).get())].replica_groups =
+    slots[usize::from(SlotId::of_key(a.as_bytes()).get())].replica_groups =
         vec![vec![replica.addr()]];
     fixture.fill(&slots).unwrap();
     wait_for("the replica is read", || {
@@ -104,4 +106,57 @@ fn keys_of_one_group_work_together() {
     assert_eq!(client.text(&["SDIFF", &a, &near]), "x");
     let asked = replica.run(&["INFO", "commandstats"]).text();
     assert!(!asked.contains("cmdstat_sdiff"), "{asked}");
+}
+
+/// Returns the form of the slot of `key` on `server`.
+fn slot_of(key: &str, server: &Server, locked: bool) -> Slot {
+    let id = SlotId::of_key(key.as_bytes()).get();
+    Slot {
+        locked,
+        ..slot(id, 1, &server.addr(), 0)
+    }
+}
+
+const PIPELINE: &[u8] = b"LMOVE a b LEFT LEFT\r\nRPUSH a late\r\n";
+
+#[test]
+fn a_request_that_waits_for_one_slot_is_not_overtaken_on_its_other_slot() {
+    let server = Server::start(&[]);
+    let fixture = Fixture::online(patient(), &[&server]);
+    fixture.fill(&[slot_of("b", &server, true)]).unwrap();
+    let mut client = fixture.client();
+    client.send_raw(PIPELINE);
+    wait_for("the move waits", || crossing(&fixture) == "1");
+    fixture.fill(&[slot_of("c", &server, true)]).unwrap();
+    fixture.fill(&[slot_of("b", &server, false)]).unwrap();
+    assert_eq!(client.read().text(), "(nil)");
+    assert_eq!(client.read().text(), "1");
+}
+
+#[test]
+fn requests_that_were_queued_before_a_hold_keep_their_order() {
+    for is_released in [true, false] {
+        let mut server = Server::start(&[]);
+        server.kill();
+        let mut with = patient();
+        if !is_released {
+            with.slot_wait_timeout = TimeSpan::from_secs(2);
+        }
+        let fixture = Fixture::online(with, &[&server]);
+        let mut client = fixture.client();
+        client.send_raw(PIPELINE);
+        wait_for("both wait for the server", || crossing(&fixture) == "1");
+        fixture.fill(&[slot_of("b", &server, true)]).unwrap();
+        let server = Server::start_at(server.port, &[]);
+        assert_eq!(fixture.client().text(&["EXISTS", "c"]), "0");
+        if is_released {
+            fixture.fill(&[slot_of("b", &server, false)]).unwrap();
+            assert_eq!(client.read().text(), "(nil)");
+            assert_eq!(client.read().text(), "1");
+        } else {
+            assert!(client.read().text().ends_with("locked for too long"));
+            client.read();
+            assert_eq!(client.text(&["SET", "c", "1"]), "OK");
+        }
+    }
 }

@@ -4,7 +4,6 @@
 use std::convert::Infallible;
 use std::io;
 use std::os::fd::OwnedFd;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -162,7 +161,7 @@ async fn dial_endpoint(
             );
         }
         if step == Step::Hello {
-            backends.shared.knows_resp3.store(true, Ordering::Relaxed);
+            backends.shared.note_hello(&reply);
         }
     }
     let has_scripts = load_scripts(backends, &mut stream, &mut buf).await?;

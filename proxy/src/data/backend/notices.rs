@@ -60,6 +60,20 @@ pub(crate) struct Armed {
     number: u64,
 }
 
+impl Armed {
+    /// Returns a registration of its own for each key.
+    pub fn split(mut self) -> impl Iterator<Item = (Bytes, Self)> {
+        std::mem::take(&mut self.keys).into_iter().map(move |key| {
+            let armed = Self {
+                tracker: Rc::clone(&self.tracker),
+                keys: vec![key.clone()],
+                number: self.number,
+            };
+            (key, armed)
+        })
+    }
+}
+
 impl Drop for Armed {
     fn drop(&mut self) {
         let mut all = self.tracker.keys.borrow_mut();
@@ -111,6 +125,30 @@ impl Backends {
         }
     }
 
+    /// Reports each change of a key with one of the sorted `prefixes`, on a connection of its own,
+    /// from `on_open` until the connection is lost. Returns the reason for that.
+    pub(crate) async fn broadcast(
+        &self,
+        backend: BackendId,
+        prefixes: &[Bytes],
+        on_open: impl FnOnce(),
+        on_notice: impl Fn(Option<Vec<Bytes>>),
+    ) -> String {
+        let mut options = vec![&b"BCAST"[..]];
+        // The empty prefix includes all others.
+        for prefix in prefixes.iter().take_while(|prefix| !prefix.is_empty()) {
+            options.extend([&b"PREFIX"[..], prefix]);
+        }
+        let plain = match open(self, backend, &options).await {
+            Ok(plain) => plain,
+            Err(reason) => return reason,
+        };
+        on_open();
+        let (_sender, mut calls) = mpsc::channel(1);
+        let Err(reason) = serve(self, plain, &mut calls, on_notice).await;
+        reason
+    }
+
     fn tracker(self: &Rc<Self>, backend: BackendId) -> Rc<Tracker> {
         let start = || {
             let (calls, receiver) = mpsc::channel(CALLS_MAX);
@@ -139,8 +177,12 @@ async fn run(
             backends.changed.notified().await;
         }
     };
+    let served = async {
+        let plain = open(&backends, backend, &[]).await?;
+        serve(&backends, plain, &mut calls, |keys| tracker.on_notice(keys)).await
+    };
     let reason = tokio::select! {
-        Err(reason) = serve(&backends, backend, &tracker, &mut calls) => reason,
+        Err(reason) = served => reason,
         () = demoted => "the server is no longer a master".to_owned(),
     };
     backends.trackers.borrow_mut().remove(&backend);
@@ -149,12 +191,7 @@ async fn run(
     tracker.notify_all();
 }
 
-async fn serve(
-    backends: &Backends,
-    backend: BackendId,
-    tracker: &Tracker,
-    calls: &mut mpsc::Receiver<Call>,
-) -> Result<Infallible, String> {
+async fn open(backends: &Backends, backend: BackendId, options: &[&[u8]]) -> Result<Plain, String> {
     let address = backends.table.borrow().address(backend).clone();
     let to = Endpoint {
         address: &address,
@@ -162,10 +199,20 @@ async fn serve(
         protocol: Protocol::Resp3,
     };
     let mut plain = Plain::open(backends, to).await?;
-    let reply = plain.call(&["CLIENT", "TRACKING", "ON"]).await?;
+    let command: [&[u8]; 3] = [b"CLIENT", b"TRACKING", b"ON"];
+    let reply = plain.call(&[&command, options].concat()).await?;
     if !reply.starts_with(b"+") {
         return Err(String::from_utf8_lossy(&reply).trim().to_owned());
     }
+    Ok(plain)
+}
+
+async fn serve(
+    backends: &Backends,
+    mut plain: Plain,
+    calls: &mut mpsc::Receiver<Call>,
+    on_notice: impl Fn(Option<Vec<Bytes>>),
+) -> Result<Infallible, String> {
     // `None` is a probe.
     let mut in_flight = VecDeque::new();
     let (mut deadline, mut is_probed) = (Instant::now() + SILENCE, false);
@@ -177,7 +224,7 @@ async fn serve(
                 (deadline, is_probed) = (Instant::now() + SILENCE, false);
                 if reply.starts_with(b">") {
                     backends.local.tick();
-                    tracker.on_push(&reply);
+                    on_notice(changed_keys(&reply));
                 } else if let Some(Some(sender)) = in_flight.pop_front() {
                     let _ = oneshot::Sender::send(sender, reply);
                 }
@@ -198,15 +245,20 @@ async fn serve(
     }
 }
 
+/// Returns the keys of an invalidation, or `None` for all.
+fn changed_keys(push: &Bytes) -> Option<Vec<Bytes>> {
+    let push = Value::of_reply(push).ok()??;
+    let keys = push.as_array()?.get(1)?.as_array()?.iter();
+    keys.map(|key| key.as_bytes().map(Bytes::copy_from_slice))
+        .collect()
+}
+
 impl Tracker {
-    fn on_push(&self, push: &Bytes) {
-        let Ok(Some(Value::Push(parts))) = Value::of_reply(push) else {
+    fn on_notice(&self, keys: Option<Vec<Bytes>>) {
+        let Some(keys) = keys else {
             return self.notify_all();
         };
-        let Some(keys) = parts.get(1).and_then(Value::as_array) else {
-            return self.notify_all();
-        };
-        for key in keys.iter().filter_map(Value::as_bytes) {
+        for key in &keys {
             let listeners = self.keys.borrow_mut().remove(key);
             for listener in listeners.into_iter().flat_map(BTreeMap::into_values) {
                 listener.on_change(Some(key));

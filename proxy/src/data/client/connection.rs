@@ -126,6 +126,7 @@ impl Client {
         loop {
             self.is_blocked = false;
             let was_full = !self.io.buf.is_empty() && self.execute_buffered();
+            self.state.deliver_invalidations();
             self.io.flush()?;
             if self.is_finished() {
                 return Ok(if self.io.ended {

@@ -283,8 +283,9 @@ impl Io {
             tracing::warn!(
                 command = &*name,
                 client = self.session.peer(),
-                "request with keys in several slots: it fails once they are on several servers, \
-                 so give the keys a common {{tag}}"
+                "request with keys in several slots: once they are on several groups, it is \
+                 refused or limited in size, so {}",
+                reply::CROSS_GROUP_REMEDY
             );
         }
         self.router.local.counters().crossing.add(1);

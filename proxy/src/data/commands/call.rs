@@ -12,6 +12,7 @@ use codis_core::resp::{Protocol, Value};
 use codis_core::slot::SlotId;
 
 use super::keyspace::Writes;
+use super::tracking::Tracking;
 use super::transaction::Queue;
 use crate::data::jobs::transaction::Watch;
 use crate::data::jobs::{self, Job};
@@ -85,6 +86,7 @@ pub(crate) struct ClientState {
     /// The open transaction.
     pub queue: Option<Box<Queue>>,
     pub watch: Option<Rc<Watch>>,
+    pub tracking: Option<Box<Tracking>>,
 }
 
 impl ClientState {
@@ -221,11 +223,13 @@ impl<'a> Call<'a> {
             .map_or_else(|| command.slots(self), |slot| vec![slot])
     }
 
-    /// Returns which servers may run a command. A replica may lack what a client has watched.
+    /// Returns which servers may run a command. A replica may lack what is watched or tracked.
     #[inline]
     pub(super) fn access(&self, command: Command) -> Access {
         match command.access() {
-            Access::Read if self.client.watch.is_some() => Access::ReadMaster,
+            Access::Read if self.client.watch.is_some() || self.client.tracking.is_some() => {
+                Access::ReadMaster
+            }
             access => access,
         }
     }

@@ -10,9 +10,6 @@ use super::call::Call;
 use super::client;
 use crate::data::reply;
 
-/// Says that a client should speak as to a server of this version.
-const SERVER_VERSION: &str = "7.0.0";
-
 const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
 
 impl Call<'_> {
@@ -117,12 +114,17 @@ impl Call<'_> {
     fn hello_reply(&self) -> Bytes {
         let protocol = self.client.protocol;
         let text = |text: &'static str| Value::bulk(text);
+        let mode = if self.settings().proxy_cluster_commands {
+            "cluster"
+        } else {
+            "standalone"
+        };
         let pairs = [
             ("server", text("redis")),
-            ("version", text(SERVER_VERSION)),
+            ("version", Value::bulk(self.env.shared().hello_version())),
             ("proto", Value::Integer(protocol.number())),
             ("id", Value::Integer(self.env.client_id() as i64)),
-            ("mode", text("standalone")),
+            ("mode", text(mode)),
             ("role", text("master")),
             ("modules", Value::array([])),
         ];

@@ -36,7 +36,7 @@ pub(crate) struct Queue {
     /// A command was refused, so `EXEC` runs nothing.
     is_aborted: bool,
     /// The database of the next command.
-    db: u16,
+    pub(super) db: u16,
     pins: Vec<(u16, Option<SlotId>)>,
     /// The slot of the first key.
     first_slot: Option<SlotId>,

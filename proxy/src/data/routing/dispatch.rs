@@ -14,6 +14,7 @@ use codis_core::slot::SlotId;
 
 use super::lines::Lines;
 use super::migrate::queues::Queues;
+use super::together;
 use crate::data::backend::conn::Conn;
 use crate::data::backend::pool::{Backends, Reroute};
 use crate::data::reply::{self, Outcome, Reply};
@@ -215,6 +216,9 @@ impl Router {
 
     /// Sends a request by the current routes.
     pub(crate) fn dispatch(self: &Rc<Self>, request: Request) {
+        if together::must_follow(&request) {
+            return self.park(request);
+        }
         if let Origin::Composite(whole, part) = &request.origin {
             let (whole, part) = (whole.clone(), *part);
             return whole.dispatch(part, request);

@@ -3,6 +3,9 @@
 //! A product of one group has all keys together, so its clients need no hash tags. Slots migrate
 //! one by one, so such a request is served only while none of its slots is migrating. It keeps all
 //! of its slots, because a change of any of their routes affects it.
+//!
+//! While it waits for one held slot, a later request of its client for another of its slots could
+//! overtake it. So all later requests of that client are parked behind it, or stay unread.
 
 use std::rc::Rc;
 
@@ -40,6 +43,13 @@ fn common_target(router: &Router, slots: &[SlotId]) -> Option<Target> {
     routes().all(is_there).then_some(target)
 }
 
+/// Returns true if an earlier request of the same client is parked and must run first.
+pub(super) fn must_follow(request: &Request) -> bool {
+    let session = request.session().filter(|it| !it.is_closed());
+    let parked = session.and_then(|it| it.parked.get());
+    parked.is_some_and(|ticket| ticket < request.ticket) && request.any_slot(|_| true)
+}
+
 impl Together {
     /// Admits the request if one server has all of its slots.
     pub fn admit(
@@ -66,6 +76,30 @@ impl Together {
             0,
         )
     }
+
+    /// Parks the later requests of the client that are queued for a server.
+    fn hold_later_requests(&self, ticket: u64) {
+        self.caller.session.parked.set(Some(ticket));
+        if ticket == self.router.local.last_ticket() {
+            return;
+        }
+        for conn in self.router.backends.conns() {
+            let later = conn.state.borrow_mut().take_queue(must_follow);
+            later.into_iter().for_each(|it| self.router.park(it));
+        }
+    }
+
+    /// Lets the later requests of the client continue, if they wait for this one. Returns true
+    /// if they did.
+    fn release_later_requests(&self, ticket: u64) -> bool {
+        let session = &self.caller.session;
+        let is_parked = session.parked.get() == Some(ticket);
+        if is_parked {
+            session.parked.set(None);
+            session.wake();
+        }
+        is_parked
+    }
 }
 
 impl Composite for Together {
@@ -82,10 +116,26 @@ impl Composite for Together {
         outcome: Outcome,
     ) {
         self.caller.complete(request, backend, reply, outcome);
+        // It has failed while it was parked, so no new table dispatches the later requests.
+        if self.release_later_requests(request.ticket) {
+            let session = self.session();
+            let is_later = |it: &Request| {
+                it.ticket > request.ticket && it.session().is_some_and(|it| it.id == session.id)
+            };
+            let mut later = self.router.parked.borrow_mut().take_if(is_later);
+            later.sort_by_key(|it| it.ticket);
+            later.into_iter().for_each(|it| self.router.dispatch(it));
+        }
     }
 
     fn dispatch(self: Rc<Self>, _: u32, request: Request) {
-        match common_target(&self.router, &self.slots) {
+        let target = common_target(&self.router, &self.slots);
+        if target == Some(Target::Park) {
+            self.hold_later_requests(request.ticket);
+        } else {
+            self.release_later_requests(request.ticket);
+        }
+        match target {
             Some(target) => self.router.send(request, target),
             None => {
                 let refusal = reply::cross_group();

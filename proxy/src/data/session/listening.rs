@@ -1,6 +1,7 @@
 //! Sessions that wait for something other than a prompt reply: an element, or messages.
 
 use std::future::poll_fn;
+use std::ops::Range;
 use std::rc::Rc;
 use std::task::Poll;
 
@@ -52,6 +53,13 @@ impl Session {
         }
         out.push(message);
         self.wake();
+    }
+
+    /// Returns the places whose replies a message would overtake now. They end at the place of the
+    /// next request.
+    pub(crate) fn places(&self) -> Range<u64> {
+        let state = self.state.borrow();
+        state.busy.as_ref().map_or(state.next, |it| it.ring.head())..state.next
     }
 
     /// Records that the client has closed its side of the connection.

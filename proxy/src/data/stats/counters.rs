@@ -121,6 +121,14 @@ pub struct Counters {
     pub migrate_waits: Counter,
     /// Requests with keys in several slots that were served because one server has them all.
     pub crossing: Counter,
+    /// Requests that collect keys from several groups.
+    pub cross_group: Counter,
+    /// Attempts of such requests that ended because a key or a route changed.
+    pub cross_group_retries: Counter,
+    /// Clients with `CLIENT TRACKING ON`.
+    pub tracking_clients: Counter,
+    /// The estimated memory of their keys.
+    pub tracking_bytes: Counter,
     /// Open exclusive connections.
     pub exclusive: Counter,
     /// Writes that replicas confirmed.
@@ -166,6 +174,10 @@ impl Default for Counters {
             migrate_moves: Counter::default(),
             migrate_waits: Counter::default(),
             crossing: Counter::default(),
+            cross_group: Counter::default(),
+            cross_group_retries: Counter::default(),
+            tracking_clients: Counter::default(),
+            tracking_bytes: Counter::default(),
             exclusive: Counter::default(),
             ack_writes: Counter::default(),
             ack_failures: Counter::default(),

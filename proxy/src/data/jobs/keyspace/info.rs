@@ -50,6 +50,15 @@ pub(crate) async fn info(task: Task, query: Query) -> Answer {
     for (title, name, value) in own_figures(&task.router.local.shared) {
         merged.set(title, name, value);
     }
+    let shared = &task.router.local.shared;
+    let tracking = shared
+        .started()
+        .map(|it| it.counters.tracking_clients.get());
+    merged.set("Clients", "tracking_clients", tracking.sum::<u64>());
+    if shared.settings.proxy_cluster_commands {
+        merged.set("Server", "redis_mode", "cluster");
+        merged.set("Cluster", "cluster_enabled", 1);
+    }
     // Programs that ask for one section may expect no other fields in a complete reply.
     if query.lists_groups || counted < survey.masters {
         merged.section(GROUPS);

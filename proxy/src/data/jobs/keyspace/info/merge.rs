@@ -62,7 +62,7 @@ impl Merged {
     }
 
     /// Sets a field of a section, if the reply has that section.
-    pub fn set(&mut self, title: &str, name: &str, value: u64) {
+    pub fn set(&mut self, title: &str, name: &str, value: impl ToString) {
         if let Some(section) = self.sections.iter_mut().find(|it| it.title == title) {
             section.set(name, value.to_string());
         }

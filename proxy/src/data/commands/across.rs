@@ -1,0 +1,45 @@
+//! Commands with keys in several slots that are not split.
+
+use codis_core::command::{Access, Args, Command};
+use codis_core::slot::SlotId;
+
+use super::call::{Action, Call, Destination};
+use crate::data::jobs::Job;
+use crate::data::jobs::across::{self, Plan};
+use crate::route::Hold;
+use crate::settings::CrossSlots;
+
+impl Call<'_> {
+    #[cold]
+    pub(super) fn forward_cross_slot(&self, command: Command) -> Action {
+        // Any server rejects a wrong number of arguments.
+        if self.settings().proxy_cross_slot == CrossSlots::First || !command.takes(self.count()) {
+            return Action::Forward(self.access(command), command.slot(self));
+        }
+        let slots = command.slots(self);
+        if self.may_collect(&slots)
+            && let Some(plan) = Plan::new(command, &self.args().collect::<Vec<_>>())
+        {
+            if !self.env.is_answered() {
+                return Action::Wait;
+            }
+            return Action::Run(Job::new(|task| across::run(task, plan)));
+        }
+        let access = match command.access() {
+            // Slots may have replicas of their own, but the master has all of them.
+            Access::Read | Access::ReadMaster => Access::ReadMaster,
+            Access::Write => Access::Write,
+        };
+        Action::Send(access, Destination::Together(slots))
+    }
+
+    /// Returns true if the slots are on several groups, or may be after a hold, and keys may be
+    /// collected from them. During a key-by-key migration a key may be on either group.
+    fn may_collect(&self, slots: &[SlotId]) -> bool {
+        let table = self.env.table();
+        let routes = || slots.iter().map(|slot| table.route(*slot));
+        self.settings().proxy_cross_group_max_bytes.as_usize() > 0
+            && (table.common_master(slots).is_none() || routes().any(|it| it.hold.is_held()))
+            && routes().all(|it| it.hold != Hold::Moving)
+    }
+}

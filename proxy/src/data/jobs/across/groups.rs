@@ -1,0 +1,163 @@
+//! The keys of a request by group, and the exchanges with each group.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use bytes::Bytes;
+use codis_core::command::Access;
+use codis_core::resp::Value;
+use codis_core::slot::SlotId;
+
+use super::plan::Plan;
+use super::{Stop, results};
+use crate::data::backend::exclusive::Exclusive;
+use crate::data::jobs::{Order, Task, To, encode};
+use crate::data::reply::{self, Failure};
+use crate::route::BackendId;
+
+const EMPTY_TRANSACTION: &[u8] = b"*1\r\n$5\r\nMULTI\r\n*1\r\n$4\r\nEXEC\r\n";
+
+/// The keys of a request that one master has.
+#[derive(Debug)]
+pub(super) struct Group {
+    pub master: BackendId,
+    pub slots: Rc<[SlotId]>,
+    pub sources: Vec<Bytes>,
+    pub destination: Option<Bytes>,
+}
+
+/// A connection on which keys of a group are watched.
+#[derive(Debug)]
+pub(super) struct Watch<'a> {
+    pub group: &'a Group,
+    pub connection: Exclusive,
+}
+
+impl Group {
+    /// Waits until the master of each key can be read, and returns the groups ordered by master.
+    /// Jobs take exclusive connections in that order, so they cannot deadlock.
+    pub async fn all(task: &Task, plan: &Plan) -> Result<Vec<Self>, Failure> {
+        let mut found = BTreeMap::<BackendId, (BTreeSet<SlotId>, Vec<Bytes>)>::new();
+        let mut masters = BTreeMap::new();
+        for key in plan.sources().into_iter().chain(&plan.destination) {
+            let slot = SlotId::of_key(key);
+            let master = match masters.get(&slot) {
+                Some(master) => *master,
+                None => task.master(&[slot], Access::ReadMaster).await?,
+            };
+            masters.insert(slot, master);
+            let (slots, keys) = found.entry(master).or_default();
+            slots.insert(slot);
+            keys.push(key.clone());
+        }
+        let group = |(master, (slots, mut sources)): (_, (BTreeSet<_>, Vec<_>))| Self {
+            master,
+            slots: slots.into_iter().collect(),
+            destination: sources.pop_if(|key| plan.destination.as_ref() == Some(&*key)),
+            sources,
+        };
+        Ok(found.into_iter().map(group).collect())
+    }
+
+    pub fn to(&self) -> To {
+        To::Slots(self.slots.clone())
+    }
+
+    /// Sends read-only commands at once as one transaction, and returns a future for their replies.
+    pub fn read(
+        &self,
+        task: &Task,
+        commands: &[Bytes],
+    ) -> impl Future<Output = Result<Vec<Value>, Stop>> + use<> {
+        let order = Order::transaction(self.to(), Access::ReadMaster, commands);
+        let answer = (!commands.is_empty()).then(|| task.submit(order));
+        async {
+            match answer {
+                Some(answer) => results(&answer.await?),
+                None => Ok(Vec::new()),
+            }
+        }
+    }
+
+    /// Returns a future for the memory of the sources. `samples` is the number of elements from
+    /// which the server estimates it, and 0 for all.
+    pub fn measure(
+        &self,
+        task: &Task,
+        samples: &[u8],
+    ) -> impl Future<Output = Result<u64, Stop>> + use<> {
+        let usage = |key: &Bytes| encode(&[&b"MEMORY"[..], b"USAGE", key, b"SAMPLES", samples]);
+        let replies = self.read(task, &self.sources.iter().map(usage).collect::<Vec<_>>());
+        async {
+            let replies = replies.await?;
+            let sizes = replies.iter().filter_map(Value::as_int);
+            Ok(sizes.fold(0, |sum: u64, it| sum.saturating_add(it.unsigned_abs())))
+        }
+    }
+}
+
+impl<'a> Watch<'a> {
+    /// Watches the destination, and the sources of all groups but one.
+    pub async fn begin(
+        task: &Task,
+        groups: &'a [Group],
+        unwatched: usize,
+    ) -> Result<Vec<Self>, Stop> {
+        let (mut watches, mut requests) = (Vec::new(), Vec::new());
+        for (index, group) in groups.iter().enumerate() {
+            let sources = group.sources.iter().filter(|_| index != unwatched);
+            let mut words = vec![&b"WATCH"[..]];
+            words.extend(sources.chain(&group.destination).map(|key| &key[..]));
+            if words.len() > 1 {
+                let connection = task.exclusive(&group.slots, Access::ReadMaster).await?;
+                if connection.backend() != group.master {
+                    return Err(Stop::Retry(None));
+                }
+                watches.push(Self { group, connection });
+                requests.push(encode(&words));
+            }
+        }
+        for (watch, request) in watches.iter_mut().zip(requests) {
+            watch.send(task, &request).await?;
+        }
+        for watch in &mut watches {
+            let reply = watch.reply(task).await?;
+            if reply.starts_with(b"-") {
+                return Err(Stop::refused_by_server(reply));
+            }
+        }
+        Ok(watches)
+    }
+
+    /// Ends the watches, and fails unless all keys are unchanged and still at these servers.
+    pub async fn verify(task: &Task, mut watches: Vec<Self>) -> Result<(), Stop> {
+        for watch in &mut watches {
+            watch.send(task, EMPTY_TRANSACTION).await?;
+        }
+        let mut verdict = Ok(());
+        for mut watch in watches {
+            let (group, began) = (watch.group, watch.reply(task).await?);
+            let reply = watch.reply(task).await?;
+            if began != reply::OK || reply.starts_with(b"-") {
+                return Err(Stop::Retry(None));
+            }
+            watch.connection.release();
+            if reply != b"*0\r\n"[..] || task.is_cut(group.master, &group.slots) {
+                verdict = Err(Stop::Retry(Some(group.master)));
+            }
+        }
+        verdict
+    }
+
+    async fn send(&mut self, task: &Task, request: &[u8]) -> Result<(), Stop> {
+        let (group, sent) = (self.group, self.connection.send(request));
+        let sent = task.unless_cut(group.master, &group.slots, sent).await;
+        sent.map_err(|_| Stop::Retry(None))
+    }
+
+    async fn reply(&mut self, task: &Task) -> Result<Bytes, Stop> {
+        let (group, reply) = (self.group, self.connection.reply());
+        let reply = task.unless_cut(group.master, &group.slots, reply).await;
+        reply.map_err(|_| Stop::Retry(None))
+    }
+}

@@ -1,0 +1,143 @@
+//! The tracking clients of one worker: their common memory limit, and changes of routes.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::task::AbortHandle;
+
+use super::Cache;
+use super::feed::Feed;
+use crate::data::backend::pool::Backends;
+use crate::data::stats::seldom::Seldom;
+use crate::route::{Route, Table};
+
+thread_local! {
+    static CACHES: RefCell<Weak<Caches>> = const { RefCell::new(Weak::new()) };
+}
+
+/// Exists only while a client of the worker has tracking on.
+#[derive(Debug)]
+pub(super) struct Caches {
+    pub backends: Rc<Backends>,
+    pub members: Members,
+    /// By their sorted prefixes.
+    pub feeds: RefCell<BTreeMap<Rc<[Bytes]>, Weak<Feed>>>,
+    /// The estimated memory of all tracked keys.
+    pub bytes: Cell<usize>,
+    warnings: Seldom,
+    _watcher: Background,
+}
+
+/// Caches by the ids of their sessions.
+#[derive(Debug, Default)]
+pub(super) struct Members(pub RefCell<BTreeMap<u64, Weak<Cache>>>);
+
+/// A task that ends when this value is dropped.
+#[derive(Debug)]
+pub(super) struct Background(AbortHandle);
+
+impl Caches {
+    pub fn of_worker(backends: &Rc<Backends>) -> Rc<Self> {
+        if let Some(caches) = CACHES.with_borrow(Weak::upgrade) {
+            return caches;
+        }
+        let table = backends.table.borrow().clone();
+        let caches = Rc::new_cyclic(|caches| Self {
+            backends: backends.clone(),
+            members: Members::default(),
+            feeds: RefCell::default(),
+            bytes: Cell::new(0),
+            warnings: Seldom::default(),
+            _watcher: Background::spawn(watch(caches.clone(), backends.clone(), table)),
+        });
+        CACHES.set(Rc::downgrade(&caches));
+        caches
+    }
+
+    /// Evicts keys of the clients that have the most, until all are within the limit.
+    pub fn evict(&self) {
+        let local = &self.backends.local;
+        let workers = local.shared.started().count().max(1);
+        let limit = local.settings.proxy_max_tracking_bytes.as_usize() / workers;
+        while self.bytes.get() > limit {
+            let largest = self
+                .members
+                .all()
+                .into_iter()
+                .max_by_key(|it| it.bytes.get());
+            match largest.filter(|it| it.bytes.get() > 0) {
+                Some(cache) => cache.evict(),
+                None => return,
+            }
+        }
+    }
+
+    pub fn warn(&self, reason: &str) {
+        if self.warnings.is_due() {
+            tracing::warn!(
+                reason,
+                "cannot track keys at a master: clients cannot cache them until it works again"
+            );
+        }
+    }
+}
+
+impl Members {
+    pub fn insert(&self, cache: &Rc<Cache>) {
+        let mut all = self.0.borrow_mut();
+        all.insert(cache.session.id, Rc::downgrade(cache));
+    }
+
+    pub fn remove(&self, cache: &Cache) {
+        self.0.borrow_mut().remove(&cache.session.id);
+    }
+
+    pub fn all(&self) -> Vec<Rc<Cache>> {
+        self.0.borrow().values().filter_map(Weak::upgrade).collect()
+    }
+
+    pub fn flush(&self) {
+        self.all().iter().for_each(|cache| cache.flush());
+    }
+}
+
+impl Background {
+    pub fn spawn(task: impl Future<Output = ()> + 'static) -> Self {
+        Self(tokio::task::spawn_local(task).abort_handle())
+    }
+}
+
+impl Drop for Background {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// Flushes all caches when keys have another server, which does not track them.
+async fn watch(caches: Weak<Caches>, backends: Rc<Backends>, mut seen: Arc<Table>) {
+    loop {
+        let table = backends.table.borrow().clone();
+        if !Arc::ptr_eq(&seen, &table)
+            && !has_same_owners(&seen, &table)
+            && let Some(caches) = caches.upgrade()
+        {
+            caches.members.flush();
+            let feeds: Vec<_> = caches.feeds.borrow().values().cloned().collect();
+            feeds
+                .iter()
+                .filter_map(Weak::upgrade)
+                .for_each(|it| it.follow_masters());
+        }
+        seen = table;
+        backends.changed.notified().await;
+    }
+}
+
+fn has_same_owners(before: &Table, after: &Table) -> bool {
+    let owner = |it: &Route| (it.master, it.wire.backend_addr_epoch, it.migration);
+    let owners = before.routes.iter().map(owner);
+    before.pins == after.pins && owners.eq(after.routes.iter().map(owner))
+}

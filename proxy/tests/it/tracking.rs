@@ -1,0 +1,265 @@
+//! Client-side caching, compared with one server, and through faults.
+
+use std::collections::BTreeSet;
+
+use codis_bed::process::Signal;
+use codis_core::api::Slot;
+use codis_core::resp::Value;
+use codis_core::slot::SlotId;
+use codis_core::units::ByteSize;
+use codis_proxy::settings::Settings;
+
+use super::harness::{Client, Fixture, Server, Text, key_on, patient, slot, spread, wait_for};
+
+const FLUSH: &str = "invalidate (nil)";
+
+/// `A` is a key on the first group, and `B` on the second.
+fn named(line: &str) -> String {
+    let word = |word: &str| match word {
+        "A" => key_on(0, 2, 0),
+        "B" => key_on(1, 2, 0),
+        other => other.to_owned(),
+    };
+    line.split(' ').map(word).collect::<Vec<_>>().join(" ")
+}
+
+fn send(client: &mut Client, line: &str) {
+    client.send(&named(line).split(' ').collect::<Vec<_>>());
+}
+
+fn run(client: &mut Client, line: &str) -> String {
+    send(client, line);
+    client.read().text()
+}
+
+fn start(settings: Settings) -> ([Server; 2], Fixture) {
+    let servers = [(); 2].map(|()| Server::start(&[]));
+    let fixture = Fixture::online(settings, &servers.each_ref());
+    (servers, fixture)
+}
+
+fn tracking(mut client: Client, options: &str) -> Client {
+    run(&mut client, "HELLO 3");
+    assert_eq!(
+        run(&mut client, &format!("CLIENT TRACKING {options}")),
+        "OK"
+    );
+    client
+}
+
+fn expect(client: &mut Client, message: &str) {
+    let push = client.read();
+    assert!(matches!(push, Value::Push(_)), "{push:?}");
+    assert_eq!(push.text(), named(message));
+}
+
+/// Reads until `message` arrives. A fault may cause several flushes before it.
+fn expect_after_flushes(client: &mut Client, message: &str) {
+    loop {
+        let text = client.read().text();
+        if text == named(message) {
+            return;
+        }
+        assert_eq!(text, FLUSH);
+    }
+}
+
+/// The client sends plain lines, another client writes those with `!`, and `<` reads a message.
+/// Each session ends with a message, which a superfluous earlier one would displace.
+const SESSIONS: [&str; 9] = [
+    "CLIENT TRACKING ON; GET A; GET B; !SET B 1; <; !SET B 2; !SET A 1; <; GET A; !DEL A; <",
+    "CLIENT TRACKING on; MGET A B; !SET A 1; <; SET B 1; <; SUNION A s; !DEL A; <",
+    "CLIENT TRACKING ON OPTIN; GET A; CLIENT CACHING NO; CLIENT CACHING YES; CLIENT TRACKINGINFO; \
+     GET B; GET A; !SET A 1; !SET B 1; <",
+    "CLIENT TRACKING ON OPTOUT NOLOOP; CLIENT CACHING NO; CLIENT TRACKINGINFO; GET A; GET B; \
+     CLIENT TRACKING ON OPTIN; !SET A 1; !SET B 1; <",
+    "CLIENT TRACKING ON OPTIN; CLIENT CACHING YES; MULTI; PTTL A; GET A; EXEC; GET B; !SET B 1; \
+     !SET A 1; <",
+    "CLIENT TRACKING ON BCAST PREFIX k: PREFIX j; CLIENT TRACKINGINFO; !SET x 1; !SET A 1; <; \
+     !SET B 1; <; CLIENT TRACKING ON BCAST PREFIX k; CLIENT TRACKING ON; !SET A 2; <",
+    "CLIENT TRACKING ON; EVAL_RO return(redis.call('GET',KEYS[1])) 1 B; !SET B 1; <; \
+     EVAL return(redis.call('GET',KEYS[1])) 1 A; !SET A 1; <",
+    "CLIENT TRACKING ON; GET A; CLIENT GETREDIR; CLIENT TRACKING OFF; CLIENT GETREDIR; \
+     CLIENT TRACKINGINFO; GET B; !SET B 1; CLIENT TRACKING ON; GET x; !SET x 1; <; RESET; \
+     CLIENT GETREDIR",
+    "CLIENT CACHING YES; CLIENT TRACKING MAYBE; CLIENT TRACKING ON PREFIX a; \
+     CLIENT TRACKING ON BCAST OPTIN; CLIENT TRACKING ON OPTIN OPTOUT; CLIENT TRACKING ON PREFIX; \
+     CLIENT TRACKING ON BCAST PREFIX a PREFIX ab; CLIENT TRACKING; CLIENT TRACKING ON BCAST; \
+     CLIENT TRACKINGINFO; !SET B 1; <",
+];
+
+fn transcript(session: &str, mut client: Client, mut writer: Client) -> Vec<(&str, Value)> {
+    run(&mut writer, "DEL A B x");
+    run(&mut client, "HELLO 3");
+    let mut seen = Vec::new();
+    for line in session.split("; ") {
+        if let Some(write) = line.strip_prefix('!') {
+            run(&mut writer, write);
+            continue;
+        }
+        if line != "<" {
+            send(&mut client, line);
+        }
+        seen.push((line, client.read()));
+    }
+    seen
+}
+
+#[test]
+fn replies_and_invalidations_are_those_of_one_server() {
+    let (_servers, fixture) = start(patient());
+    let single = Server::start(&[]);
+    for session in SESSIONS {
+        let wanted = transcript(session, single.client(), single.client());
+        let seen = transcript(session, fixture.client(), fixture.client());
+        assert_eq!(seen, wanted);
+    }
+}
+
+#[test]
+fn resp2_and_redirect_are_refused_with_the_remedy() {
+    let (_servers, fixture) = start(patient());
+    for line in ["CLIENT TRACKING ON", "CLIENT TRACKING ON REDIRECT 1"] {
+        let error = run(&mut fixture.client(), line);
+        assert!(
+            error.starts_with("-ERR") && error.contains("HELLO 3"),
+            "{error}"
+        );
+    }
+    let mut client = tracking(fixture.client(), "ON");
+    assert_eq!(run(&mut client, "HELLO 2"), FLUSH);
+    client.read();
+    assert_eq!(run(&mut client, "CLIENT GETREDIR"), "-1");
+}
+
+#[test]
+fn an_invalidation_follows_the_reply_that_it_concerns() {
+    for options in ["ON", "ON BCAST"] {
+        let (servers, fixture) = start(patient());
+        let (a, marker) = (key_on(0, 2, 0), key_on(0, 2, 1));
+        let mut client = tracking(fixture.client(), options);
+        run(&mut client, &format!("GET {marker}"));
+        // The reply for `A` waits behind that of a stopped server.
+        servers[1].signal(Signal::STOP);
+        send(&mut client, "INCRBY B x");
+        send(&mut client, "STRLEN A");
+        wait_for("the key is read", || {
+            let calls = servers[0].run(&["INFO", "commandstats"]).text();
+            calls.contains("cmdstat_strlen")
+        });
+        servers[0].run(&["SET", &a, "new"]);
+        servers[0].run(&["SET", &marker, "1"]);
+        expect(&mut client, &format!("invalidate {marker}"));
+        servers[1].signal(Signal::CONT);
+        assert!(client.read().text().starts_with("-ERR"));
+        assert_eq!(client.read().text(), "0");
+        expect(&mut client, "invalidate A");
+    }
+}
+
+#[test]
+fn a_change_between_a_queued_read_and_exec_is_not_lost() {
+    let (servers, fixture) = start(patient());
+    let (a, marker) = (key_on(0, 2, 0), key_on(0, 2, 1));
+    let mut client = tracking(fixture.client(), "ON");
+    run(&mut client, &format!("GET {marker}"));
+    run(&mut client, "MULTI");
+    assert_eq!(run(&mut client, "GET A"), "QUEUED");
+    servers[0].run(&["SET", &a, "1"]);
+    servers[0].run(&["SET", &marker, "1"]);
+    expect(&mut client, &format!("invalidate {marker}"));
+    assert_eq!(run(&mut client, "EXEC"), "1");
+    expect(&mut client, "invalidate A");
+}
+
+#[test]
+fn everything_is_invalidated_when_notices_may_be_missing() {
+    let (servers, fixture) = start(patient());
+    let id = SlotId::of_key(named("A").as_bytes()).get();
+    let faults: [&dyn Fn(); 4] = [
+        &|| drop(servers[0].run(&["FLUSHDB"])),
+        &|| drop(servers[0].run(&["CLIENT", "KILL", "TYPE", "normal"])),
+        &|| fixture.fill(&spread(&servers.each_ref(), 1)).unwrap(),
+        &|| fixture.fill(&[slot(id, 2, &servers[1].addr(), 1)]).unwrap(),
+    ];
+    for fault in faults {
+        let mut client = tracking(fixture.client(), "ON");
+        run(&mut client, "GET A");
+        fault();
+        expect(&mut client, FLUSH);
+        send(&mut client, "EXISTS A");
+        while matches!(client.read(), Value::Push(_)) {}
+        wait_for("a write succeeds", || {
+            run(&mut fixture.client(), "SET A x") == "OK"
+        });
+        expect_after_flushes(&mut client, "invalidate A");
+    }
+}
+
+#[test]
+fn a_broadcast_continues_at_a_new_master_and_hides_temporary_keys() {
+    let (servers, fixture) = start(patient());
+    let mut client = tracking(fixture.client(), "ON BCAST");
+    let mut writer = fixture.client();
+    run(&mut writer, "SADD B m");
+    expect(&mut client, "invalidate B");
+    run(&mut writer, "SUNIONSTORE A B");
+    expect(&mut client, "invalidate A");
+    let next = Server::start(&[]);
+    fixture.fill(&spread(&[&servers[0], &next], 1)).unwrap();
+    // One flush is for the new routes, and one for the time until the connection is open.
+    expect(&mut client, FLUSH);
+    expect(&mut client, FLUSH);
+    run(&mut writer, "SET B 1");
+    expect(&mut client, "invalidate B");
+}
+
+#[test]
+fn a_key_that_cannot_be_tracked_is_invalidated_after_each_read() {
+    let (servers, fixture) = start(patient());
+    servers[0].run(&["ACL", "SETUSER", "default", "-client|tracking"]);
+    for options in ["ON", "ON BCAST"] {
+        let mut client = tracking(fixture.client(), options);
+        send(&mut client, "EXISTS A");
+        expect_after_flushes(&mut client, "0");
+        expect(&mut client, "invalidate A");
+    }
+}
+
+#[test]
+fn keys_beyond_the_limit_are_invalidated_and_reads_go_to_the_master() {
+    let (servers, fixture) = start(Settings {
+        proxy_max_tracking_bytes: ByteSize::from_kib(16),
+        ..patient()
+    });
+    let replica = Server::start(&[]);
+    let with_replica = |slot| Slot {
+        replica_groups: vec![vec![replica.addr()]],
+        ..slot
+    };
+    let slots = spread(&servers.each_ref(), 0).into_iter().map(with_replica);
+    fixture.fill(&slots.collect::<Vec<_>>()).unwrap();
+    let (mut client, mut cached) = (tracking(fixture.client(), "ON"), BTreeSet::new());
+    for key in (0..200).map(|number| format!("key{number}")) {
+        client.send(&["MGET", &key, &key]);
+        loop {
+            let message = client.read();
+            if !matches!(message, Value::Push(_)) {
+                break;
+            }
+            for key in message.text().split(' ') {
+                cached.remove(key);
+            }
+        }
+        cached.insert(key);
+        assert!(cached.len() <= 15, "{cached:?}");
+    }
+    assert!(cached.len() >= 5, "{cached:?}");
+    let calls = replica.run(&["INFO", "commandstats"]).text();
+    assert!(!calls.contains("cmdstat_mget"), "{calls}");
+    drop(client);
+    wait_for("the keys of a closed client are freed", || {
+        let metrics = super::http::get(&fixture, "/metrics").text();
+        metrics.contains("tracking_bytes 0") && metrics.contains("tracking_clients 0")
+    });
+}
