@@ -91,9 +91,9 @@ fn a_wait_continues_through_a_migration_and_skips_no_entry() {
     for settings in both_ways() {
         let servers = [Server::start(&[]), Server::start(&[])];
         let fixture = Fixture::online(settings, &[&servers[0]]);
-        servers
-            .each_ref()
-            .map(|it| it.run(&["XADD", "{t}s", "1-1", "old", "v"]));
+        for server in &servers {
+            server.run(&["XADD", "{t}s", "1-1", "old", "v"]);
+        }
         let mut pop = send(&fixture, "BRPOP {t}q 0");
         let mut read = send(&fixture, "XREAD BLOCK 0 STREAMS {t}s $");
         blocked_in(&fixture, 2);
