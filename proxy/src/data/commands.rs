@@ -69,13 +69,13 @@ impl Call<'_> {
 
     #[inline(always)]
     fn run(&mut self, command: Command) -> Action {
-        if self.client.queue.is_some() {
-            return self.in_transaction(command);
-        }
         if self.client.subscriptions.is_some()
             && let Some(action) = self.subscriber_command(command)
         {
             return action;
+        }
+        if self.client.queue.is_some() {
+            return self.in_transaction(command);
         }
         match command.handling() {
             Handling::Local(local) => self.local(local, command),

@@ -161,6 +161,31 @@ fn pipelined_messages_share_a_round_trip_and_follow_earlier_writes() {
 }
 
 #[test]
+fn a_transaction_publishes_at_the_group_of_its_keys() {
+    let servers = [(); 2].map(|()| Server::start(&[]));
+    let fixture = Fixture::online(patient(), &[&servers[0], &servers[1]]);
+    let mut others = [(); 2].map(|()| subscriber(&fixture, "SUBSCRIBE c"));
+    let (mut client, key) = (fixture.client(), key_on(1, 2, 0));
+    for request in [
+        &["MULTI"][..],
+        &["INCRBY", &key, "1"],
+        &["PUBLISH", "c", "m"],
+    ] {
+        client.run(request);
+    }
+    assert_eq!(client.text(&["EXEC"]), "1 2");
+    for other in &mut others {
+        assert_eq!(messages(other), ["message c m"]);
+    }
+    for request in [&["HELLO", "3"][..], &["SUBSCRIBE", "d"], &["MULTI"]] {
+        client.run(request);
+    }
+    assert_eq!(client.text(&["PING"]), "QUEUED");
+    assert_eq!(client.text(&["RESET"]), "RESET");
+    assert_eq!(client.text(&["PUBLISH", "d", "m"]), "0");
+}
+
+#[test]
 fn proxies_share_and_flush_their_scripts() {
     let server = Server::start(&[]);
     let proxies = [(); 3].map(|()| Fixture::online(patient(), &[&server]));

@@ -38,7 +38,9 @@ impl Call<'_> {
         match command.handling() {
             Handling::PubSub(PubSub::Subscribe(_) | PubSub::Unsubscribe(_))
             | Handling::Local(Local::Quit) => None,
-            Handling::Special(Special::Ping) => Some(self.barrier(|call| call.subscriber_ping())),
+            Handling::Special(Special::Ping) if self.client.queue.is_none() => {
+                Some(self.barrier(|call| call.subscriber_ping()))
+            }
             Handling::Local(Local::Reset) if self.count() == 1 => {
                 Some(self.barrier(|call| call.subscriber_reset(command)))
             }

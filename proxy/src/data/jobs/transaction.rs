@@ -7,6 +7,8 @@
 mod block;
 mod watch;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use codis_core::command::Access;
 use codis_core::resp::write_array;
@@ -17,6 +19,7 @@ pub(crate) use self::watch::Watch;
 use super::{Answer, Task, encode};
 use crate::data::reply::{self, Failure};
 use crate::data::routing::split::{Kind, Split};
+use crate::data::shared::Shared;
 
 /// How often the part of a split transaction is regrouped because its slots have changed owners.
 const REGROUPINGS_MAX: usize = 16;
@@ -60,10 +63,16 @@ pub(crate) struct Transaction {
 struct Replies {
     all: Vec<Option<Bytes>>,
     splits: Vec<Option<Split>>,
+    shared: Arc<Shared>,
 }
 
 impl Replies {
     fn record(&mut self, piece: &Piece, reply: Bytes) {
+        let counted = self
+            .shared
+            .pubsub
+            .count_receivers(&piece.command.raw, &reply);
+        let reply = counted.unwrap_or(reply);
         self.all[piece.step] = match &mut self.splits[piece.step] {
             Some(split) => split.answer(piece.part, reply),
             None => Some(reply),
@@ -87,7 +96,7 @@ impl Transaction {
             task.rely_on(*db, *pin);
         }
         let is_split = self.may_split && watch.is_none();
-        let (pieces, mut replies) = self.take_pieces(is_split);
+        let (pieces, mut replies) = self.take_pieces(&task, is_split);
         check_databases(&task, &pieces, self.home).await?;
         if is_split {
             run_split(&task, pieces, self.home, &mut replies).await?;
@@ -109,7 +118,7 @@ impl Transaction {
         Ok(replies.encode())
     }
 
-    fn take_pieces(&mut self, is_split: bool) -> (Vec<Piece>, Replies) {
+    fn take_pieces(&mut self, task: &Task, is_split: bool) -> (Vec<Piece>, Replies) {
         let mut pieces = Vec::new();
         let (mut all, mut splits) = (Vec::new(), Vec::new());
         for (step, command) in std::mem::take(&mut self.steps).into_iter().enumerate() {
@@ -120,7 +129,15 @@ impl Transaction {
             all.push(reply);
             splits.push(split);
         }
-        (pieces, Replies { all, splits })
+        let shared = task.router.local.shared.clone();
+        (
+            pieces,
+            Replies {
+                all,
+                splits,
+                shared,
+            },
+        )
     }
 }
 
