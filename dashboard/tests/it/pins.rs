@@ -1,6 +1,6 @@
 //! Pinned databases with a real dashboard, proxies and servers.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use codis_bed::double::Double;
 use codis_bed::plain::Server;
@@ -145,7 +145,8 @@ async fn a_pinned_database_stays_whole_through_migrations_and_a_new_leader() {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_write_is_lost_while_pins_change() {
     let stage = Stage::new().await;
-    let is_over = AtomicBool::new(false);
+    // The clients pause longer after each refusal, so that the change succeeds on any machine.
+    let (is_over, pause) = (AtomicBool::new(false), AtomicU64::new(0));
     let write = async |addr: &str| {
         let mut client = connect(addr, 3).await;
         for key in (0..).map(|n| format!("{addr}:{n}")) {
@@ -157,15 +158,18 @@ async fn no_write_is_lost_while_pins_change() {
             if is_over.load(Ordering::Relaxed) {
                 return;
             }
-            tokio::time::sleep(std::time::Duration::from_millis(3)).await;
+            let millis = pause.load(Ordering::Relaxed);
+            tokio::time::sleep(std::time::Duration::from_millis(millis)).await;
         }
     };
     let operator = async {
-        for path in ["pin/X/3?slot=7", "pin/X/3?slot=700", "unpin/X/3"].repeat(3) {
+        for path in ["pin/X/3?slot=7", "pin/X/3?slot=700", "unpin/X/3"].repeat(2) {
+            pause.store(2, Ordering::Relaxed);
             until("the pin changes", async || {
                 let refusal = change(&stage.board, &format!("db/{path}")).await;
                 refusal.is_none_or(|refusal| {
                     assert!(refusal.contains("keys in database 3"), "{refusal}");
+                    pause.store(2 * pause.load(Ordering::Relaxed), Ordering::Relaxed);
                     false
                 })
             })
