@@ -119,11 +119,12 @@ impl<'a> Stage<'a> {
                 facts.owners.insert(group, vec![it.id]);
             }
         }
+        let is_strict = script.errors_only_in.is_some() || script.is_planned();
         let pace = Pace {
             writers: 1,
             has_readers: script.has_read_lease,
             // Several writes of each client must fall into 100 ms without replication.
-            pause: Duration::from_millis(script.errors_only_in.map_or(100, |_| 30)),
+            pause: Duration::from_millis(if is_strict { 30 } else { 100 }),
             // A consumer that abandons its connection may lose an element.
             patience: if script.is_planned() {
                 PATIENCE
