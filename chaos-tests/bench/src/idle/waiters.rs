@@ -77,7 +77,8 @@ async fn wait_until_blocked(proxy: SocketAddr, count: usize) -> anyhow::Result<(
     let proxy = Addr::new(proxy.ip().to_string().as_str(), proxy.port());
     let deadline = Instant::now() + REPLY_MAX;
     loop {
-        let info = query::info(&proxy, "clients").await?;
+        // The query can time out while the proxy works through the requests.
+        let info = query::info(&proxy, "clients").await.unwrap_or_default();
         let blocked = info.get("blocked_clients").map_or("0", String::as_str);
         if blocked == count.to_string() {
             return Ok(());
