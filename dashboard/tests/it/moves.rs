@@ -11,6 +11,7 @@ mod hung;
 mod kills;
 mod leaders;
 mod load;
+mod notifications;
 mod oracle;
 mod promoted;
 mod replicas;

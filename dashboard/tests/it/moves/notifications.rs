@@ -1,0 +1,59 @@
+//! Keyspace notifications while a real dashboard copies a slot.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use codis_bed::plain::{Client, Text};
+use codis_bed::product::{Bed, PRODUCT, until};
+use codis_core::model::SlotAction;
+use codis_core::paths;
+use codis_core::slot::SlotId;
+
+/// Increments `k` until `is_over`. Returns how often.
+fn write(proxy: &str, is_over: &AtomicBool) -> usize {
+    let (mut client, mut count) = (Client::connect(proxy), 0);
+    while !is_over.load(Ordering::Relaxed) {
+        count += 1;
+        assert_eq!(client.text(&["INCR", "k"]), count.to_string());
+        std::thread::sleep(std::time::Duration::from_millis(2));
+    }
+    count
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_write_is_one_event_while_its_slot_migrates_to_a_new_group_and_back() {
+    let mut bed = Bed::new();
+    bed.proxy_settings += "\nbackend_notify_keyspace_events = \"KA\"\n";
+    let board = bed.dashboard().await;
+    let servers = [bed.redis().await, bed.redis().await];
+    for (group, server) in (1..).zip(&servers) {
+        board.fill_group(group, std::slice::from_ref(server)).await;
+    }
+    board.give(0..=1023, 1).await;
+    let proxies = [bed.proxy().await, bed.proxy().await];
+    for (_, admin, _) in &proxies {
+        board.put(&format!("proxy/create/X/{admin}")).await;
+    }
+    let mut events = Client::connect(&proxies[1].2);
+    events.run(&["PSUBSCRIBE", "*"]);
+    let is_over = Arc::new(AtomicBool::new(false));
+    let (proxy, flag) = (proxies[0].2.clone(), is_over.clone());
+    let writer = std::thread::spawn(move || write(&proxy, &flag));
+    let slot = SlotId::of_key(b"k").get();
+    for group in [2, 1] {
+        let path = format!("slots/action/create/X/{slot}/{group}");
+        board.put(&path).await;
+        until("the slot has migrated and is swept", async || {
+            let held = &board.stats().await.slots[usize::from(slot)];
+            let actions = bed.record(&paths::ha_slot_action(PRODUCT));
+            (held.group_id, &held.action) == (group, &SlotAction::default())
+                && !actions.unwrap().contains("copies")
+        })
+        .await;
+    }
+    is_over.store(true, Ordering::Relaxed);
+    for _ in 0..writer.join().unwrap() {
+        assert_eq!(events.read().text(), "pmessage * __keyspace@0__:k incrby");
+    }
+    assert_eq!(events.text(&["PING"]), "pong ");
+}
