@@ -43,7 +43,7 @@ fn a_key_is_read_once_and_then_followed() {
     assert_eq!(take(&mut ledger, at(0), "INCR {a}1"), forward);
     // The other key is not known, so neither is what becomes of both.
     assert_eq!(
-        take(&mut ledger, at(0), "LMOVE {a}1 {a}2 LEFT LEFT"),
+        take(&mut ledger, at(0), "SMOVE {a}1 {a}2 member"),
         Verdict::Drop
     );
     assert_eq!(stale(&mut ledger), ["{a}1", "{a}2"]);
