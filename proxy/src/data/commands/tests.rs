@@ -87,9 +87,10 @@ fn keys_decide_where_a_request_goes() {
     let split = Destination::Split(Kind::Gather);
     assert_eq!(run("MGET a b"), Action::Send(Access::Read, split));
     assert!(matches!(
-        run("SUNION a b"),
+        run("JSON.MGET a b $"),
         Action::Send(Access::ReadMaster, Destination::Together(slots)) if slots.len() == 2
     ));
+    assert!(matches!(run("SUNION a b"), Action::Run(_)));
     let load = Destination::AllMasters(command::Script::Load, Bytes::from("x"));
     assert!(matches!(run("SCRIPT LOAD x"), Action::Send(_, to) if to == load));
 }

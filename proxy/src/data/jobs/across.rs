@@ -28,6 +28,7 @@ pub(crate) use self::plan::{Plan, TEMPORARY};
 use super::{Answer, Order, Task};
 use crate::data::backend::retry;
 use crate::data::reply::{self, CROSS_GROUP_REMEDY, Failure};
+use crate::data::routing::lines::{Name, Place};
 use crate::route::BackendId;
 
 const ATTEMPTS_MAX: u32 = 40;
@@ -35,6 +36,8 @@ const ATTEMPTS_MAX: u32 = 40;
 const ATTEMPTS_PROMPT: u32 = 3;
 /// The longest pause between two attempts.
 const PAUSE_MAX: Duration = Duration::from_millis(64);
+/// The longest wait for other stores to the same key.
+const TURN_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Why an attempt has no reply.
 #[derive(Debug)]
@@ -62,7 +65,7 @@ impl Stop {
         if retry::is_not_executed(&error) {
             return Self::Retry(None);
         }
-        if error.starts_with(b"-ERR unknown command") {
+        if retry::is_unsupported(&error) {
             return Self::cross_slot("a server lacks a command that is needed to combine them");
         }
         Self::Fail(Failure(error, reply::Outcome::Answered))
@@ -81,7 +84,7 @@ impl Stop {
     }
 
     fn bad_reply() -> Self {
-        let text = "ERR handle response, bad EXEC resp: not the replies of the transaction";
+        let text = "ERR handle response, bad exec resp";
         Self::Fail(Failure::failed(reply::error(text)))
     }
 }
@@ -89,6 +92,10 @@ impl Stop {
 /// Runs a request, wherever its keys are.
 pub(crate) async fn run(task: Task, plan: Plan) -> Answer {
     task.router.local.counters().cross_group.add(1);
+    let _turn = match &plan.destination {
+        Some(key) => Some(wait_for_turn(&task, key).await),
+        None => None,
+    };
     let (random, mut contended) = (RandomState::new(), None);
     for number in 0..ATTEMPTS_MAX {
         let nonce = random.hash_one(number);
@@ -121,6 +128,25 @@ pub(crate) async fn run(task: Task, plan: Plan) -> Answer {
         "TRYAGAIN the keys are on several groups and changed during each of {ATTEMPTS_MAX} \
          attempts; the request was not executed: retry, {CROSS_GROUP_REMEDY}"
     ))))
+}
+
+/// Lets the stores of one worker to one key run in turn, since they would only conflict. The wait
+/// is limited, because an earlier store may be waiting for a group that this one does not need.
+async fn wait_for_turn(task: &Task, destination: &Bytes) -> Place {
+    let name = Name {
+        db: task.db,
+        key: destination.clone(),
+        rivals: Bytes::from_static(b"stores"),
+    };
+    let ticket = task.router.local.next_ticket();
+    let place = task.router.lines.join(vec![name], ticket);
+    let turn = async {
+        while place.leading_keys().is_empty() {
+            place.signal.notified().await;
+        }
+    };
+    let _ = tokio::time::timeout(TURN_WAIT_MAX, turn).await;
+    place
 }
 
 struct Attempt<'a> {

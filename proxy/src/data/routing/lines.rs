@@ -1,4 +1,5 @@
-//! The clients of one worker that wait in the proxy for an element, in the order of their arrival.
+//! The clients of one worker that wait in the proxy for a key, in the order of their arrival: for
+//! an element, or for their turn to store a result from several groups.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};

@@ -58,18 +58,7 @@ impl Options {
             (true, ..) => Err("ERR OPTIN and OPTOUT are not compatible with BCAST"),
             (false, true, true) => Err("ERR You can't specify both OPTIN mode and OPTOUT mode"),
         }?;
-        let switched = match (before.map_or(mode, |it| it.mode), mode) {
-            (Mode::Broadcast, Mode::Broadcast) => None,
-            (Mode::Broadcast, _) | (_, Mode::Broadcast) => Some("BCAST mode on/off"),
-            (Mode::OptIn, Mode::OptOut) | (Mode::OptOut, Mode::OptIn) => Some("OPTIN/OPTOUT mode"),
-            _ => None,
-        };
-        if let Some(switched) = switched {
-            return Err(format!(
-                "ERR You can't switch {switched} before disabling tracking for this client, and \
-                 then re-enabling it with a different mode."
-            ));
-        }
+        check_switch(before.map_or(mode, |it| it.mode), mode)?;
         let existing = before.map_or(&[][..], |it| &it.prefixes);
         check_prefixes(&prefixes, existing)?;
         if is_broadcast && prefixes.is_empty() {
@@ -84,6 +73,19 @@ impl Options {
             prefixes,
         })
     }
+}
+
+fn check_switch(before: Mode, after: Mode) -> Result<(), String> {
+    let (name, states) = match (before, after) {
+        (Mode::Broadcast, Mode::Broadcast) => return Ok(()),
+        (Mode::Broadcast, _) | (_, Mode::Broadcast) => ("BCAST", " on/off"),
+        (Mode::OptIn, Mode::OptOut) | (Mode::OptOut, Mode::OptIn) => ("OPTIN/OPTOUT", ""),
+        _ => return Ok(()),
+    };
+    Err(format!(
+        "ERR You can't switch {name} mode{states} before disabling tracking for this client, and \
+         then re-enabling it with a different mode."
+    ))
 }
 
 fn check_prefixes(new: &[Bytes], existing: &[Bytes]) -> Result<(), String> {
