@@ -146,7 +146,7 @@ impl Broadcast {
             let error = String::from_utf8_lossy(&error);
             tracing::warn!(
                 error = error.trim(),
-                "SCRIPT FLUSH has not reached other proxies"
+                "cannot flush the scripts of other proxies"
             );
         }
         self.merge(Reply::Shared(reply::OK), Outcome::Answered);
