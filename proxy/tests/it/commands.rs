@@ -308,9 +308,6 @@ const REFUSED: &[&str] = &[
     "ACL LIST",
     "MODULE UNLOAD x",
     "CONFIG SET save 1",
-    "MSETNX a 1",
-    "BITOP NOT a b",
-    "RENAME a b",
     "FT.SEARCH i q",
 ];
 

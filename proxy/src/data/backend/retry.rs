@@ -82,6 +82,11 @@ pub fn is_not_executed(reply: &[u8]) -> bool {
     }
 }
 
+/// Returns true if a blocked command has ended because its master became a replica.
+pub fn is_demoted(reply: &[u8]) -> bool {
+    reply.starts_with(b"-UNBLOCKED force unblock")
+}
+
 /// Returns true if an error reply says that a master did not run a write because it has too few
 /// replicas.
 pub fn lacks_replicas(reply: &[u8]) -> bool {

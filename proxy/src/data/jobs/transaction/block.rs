@@ -11,7 +11,7 @@ use crate::data::backend::scripts;
 use crate::data::jobs::{Order, Task, elements, encode};
 
 /// Stands for a reply that is missing in that of `EXEC`.
-pub(super) const BAD_REPLY: Bytes = Bytes::from_static(b"-ERR handle response, bad exec resp\r\n");
+pub(super) const BAD_REPLY: Bytes = Bytes::from_static(b"-ERR handle response, bad EXEC resp\r\n");
 
 /// A command of a transaction, or its part for one slot.
 #[derive(Debug)]
