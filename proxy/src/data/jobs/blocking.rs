@@ -26,7 +26,8 @@ use crate::data::routing::lines::Place;
 use crate::data::shared::Shared;
 
 const TOO_MANY: Bytes = Bytes::from_static(
-    b"-ERR too many blocked clients: retry later, use another proxy, or raise proxy_max_blocked\r\n",
+    b"-ERR too many blocked clients: retry later, use another proxy, or raise \
+      proxy_max_blocked\r\n",
 );
 
 /// Counts a client in [`Shared::blocked`] until it is dropped.
