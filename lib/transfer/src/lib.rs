@@ -18,6 +18,7 @@
 //! fork is cheap and many keys leave, their first values come from a snapshot. A target that
 //! refuses the source's `DUMP` format receives each value as the commands that rebuild it.
 
+mod blocked;
 mod compare;
 mod copier;
 mod copy;

@@ -6,6 +6,7 @@ use codis_core::pins::Pins;
 use codis_core::slot::SlotId;
 use codis_runtime::peer::Login;
 
+use crate::blocked;
 use crate::error::{Error, PINS_CHANGED, Refusal};
 use crate::fence::Name;
 use crate::link::Link;
@@ -96,6 +97,13 @@ pub async fn sweep_pinned(
                 return Err(Error::Fenced(PINS_CHANGED.to_owned()));
             }
             let keys = page.keys;
+            if act == Act::Delete && found.is_empty() && !keys.is_empty() {
+                // Without the recall no data is lost, so a refusal must not keep the old keys.
+                match blocked::recall(&mut link).await {
+                    Ok(()) | Err(Error::Refused { .. }) => {}
+                    Err(error) => return Err(error),
+                }
+            }
             for key in &keys {
                 *found.entry(slots.slot_of(db, key)).or_insert(0) += 1;
             }

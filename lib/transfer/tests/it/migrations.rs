@@ -7,7 +7,8 @@ use codis_core::copy::{Mark, Unconfirmed};
 use codis_core::pins::Pins;
 use codis_core::resp::Value;
 use codis_core::slot::SlotId;
-use codis_transfer::{Copier, Limits, Names, Pace, Records};
+use codis_runtime::peer::Login;
+use codis_transfer::{Act, Copier, Limits, Names, Pace, Records, sweep};
 
 use crate::faults::start;
 use crate::follow::Running;
@@ -182,4 +183,24 @@ async fn a_migration_publishes_its_slots_after_its_last_write_and_an_import_does
         events.iter().any(|it| it.ends_with("restore {a}list")),
         "{events:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sweep_recalls_a_read_that_a_proxy_left_instead_of_failing_it() {
+    let server = Server::start(&[]);
+    run(&server, "XGROUP CREATE {a}s g $ MKSTREAM");
+    let mut proxy = server.client();
+    proxy.run(&["CLIENT", "SETNAME", "codis-proxy-exclusive"]);
+    let read = "XREADGROUP GROUP g c BLOCK 0 STREAMS {a}s >";
+    proxy.send(&read.split(' ').collect::<Vec<_>>());
+    wait_for("it is blocked", || {
+        run(&server, "INFO clients").contains("blocked_clients:1")
+    });
+    let (addr, login) = (server.addr(), Login::default());
+    let (name, slots) = (Names::new("test", "1").hold(), [slot("a")].into());
+    sweep((&addr, &login), &name, &slots, Act::Delete)
+        .await
+        .unwrap();
+    assert_eq!(proxy.read(), Value::Array(None));
+    assert_eq!(keys(&server, 0), "");
 }
