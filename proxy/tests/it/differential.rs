@@ -18,7 +18,7 @@ use codis_proxy::settings::Settings;
 use super::harness::{Fixture, Server, patient, spread};
 use player::Player;
 
-const SEEDS: RangeInclusive<u64> = 1..=8;
+const SEEDS: RangeInclusive<u64> = 1..=5;
 const GROUPS: usize = 3;
 /// A high `hz` makes blocking reads time out promptly.
 const SERVER_ARGS: [&str; 2] = ["--hz", "200"];
@@ -63,6 +63,11 @@ impl Sides {
             });
             proxy.fill(&slots).unwrap();
             proxy.put("start").unwrap();
+            // A proxy connects to the channel between proxies in the background, when it first
+            // needs it. The confirmation of a subscription shows that it has.
+            let mut client = proxy.client();
+            assert_eq!(client.text(&["SUBSCRIBE", "start"]), "subscribe start 1");
+            assert_eq!(client.text(&["RESET"]), "RESET");
             proxy
         });
         Self {

@@ -78,11 +78,12 @@ pub fn draw(seed: u64, kind: Kind) -> Vec<Step> {
     for _ in 0..SCENES {
         // Half of the scenes keep to one group, where a sharded database refuses nothing.
         draw.tags = draw.one_of(&[&TAGS[..], &TAGS, &TAGS, &TAGS[..2], &TAGS[2..3], &TAGS[3..]]);
-        match draw.rng.below(20) {
+        match draw.rng.below(22) {
             0..=5 => draw.pipeline(),
             6..=11 => draw.transaction(),
             12..=14 => draw.waits(),
             15..=18 => draw.subscriber(),
+            19..=20 => draw.script_cache(),
             _ => draw.scan(),
         }
     }
@@ -237,6 +238,11 @@ impl Draw {
             let command = self.fill_one(templates::SUBSCRIBERS);
             self.steps.push(Step::Subscriber(connection, command));
         }
+    }
+
+    fn script_cache(&mut self) {
+        let (connection, commands) = (self.worker(), self.one_of(templates::SCRIPT_CACHE));
+        self.send(connection, commands);
     }
 
     fn scan(&mut self) {

@@ -54,7 +54,6 @@ const ACROSS: &[&str] = &[
     "BITOP NOT $s $k",
     "LCS $s $s",
     "COPY $l $l",
-    "COPY $s $s DB $d REPLACE",
     "MOVE $k $d",
 ];
 
@@ -78,6 +77,7 @@ pub const ONE_GROUP: &[&str] = &[
     "RENAMENX $l $l",
     "MSETNX $s $v $s $v",
     "SMOVE $e $e $v",
+    "COPY $s $s DB $d REPLACE",
     "LMOVE $l $l LEFT RIGHT",
     "BLMOVE $l $l RIGHT LEFT 0.01",
     "EVAL return~redis.call('rpoplpush',KEYS[1],KEYS[2]) 2 $l $l",
@@ -92,13 +92,22 @@ pub const PINNED: &[&str] = &[
     "SORT $e ALPHA GET {g}s* GET #",
 ];
 
-/// Commands about the whole product, which are not sent in a transaction. Each script that is
-/// loaded here has the hash in [`SCRIPTS`].
+/// Pipelines that change or read the script cache. They have no other commands, because a proxy
+/// retries an `EVALSHA` with the cache as it is after the rest of the pipeline. A script that was
+/// only sent with `EVAL` is known at once only to the proxy that has seen it.
+pub const SCRIPT_CACHE: &[&[&str]] = &[
+    &["SCRIPT LOAD return{redis.call('incr',KEYS[1]),ARGV[1]}"],
+    &["SCRIPT LOAD return{redis.call('incr',KEYS[1]),ARGV[1]}"],
+    &["SCRIPT EXISTS cdfa1f513b6162411a3ed3ed3f16dd208cc4c26b"],
+    &["SCRIPT FLUSH"],
+    &[
+        "EVAL return{redis.call('get',KEYS[1]),ARGV[1]} 1 $s $u",
+        "EVALSHA a21a6526aa19936818e7fbe6096d47f0d97c3064 1 $s $u",
+    ],
+];
+
+/// Commands about the whole product, which are not sent in a transaction.
 pub const PRODUCT: &[&str] = &[
-    "SCRIPT LOAD return{redis.call('incr',KEYS[1]),ARGV[1]}",
-    "EVAL return{redis.call('incr',KEYS[1]),ARGV[1]} 1 $s $u",
-    "SCRIPT EXISTS cdfa1f513b6162411a3ed3ed3f16dd208cc4c26b",
-    "SCRIPT FLUSH",
     LIBRARY,
     LIBRARY,
     "FUNCTION DELETE lib",
