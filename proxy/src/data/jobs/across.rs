@@ -36,8 +36,6 @@ const ATTEMPTS_MAX: u32 = 40;
 const ATTEMPTS_PROMPT: u32 = 3;
 /// The longest pause between two attempts.
 const PAUSE_MAX: Duration = Duration::from_millis(64);
-/// The longest wait for other stores to the same key.
-const TURN_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Why an attempt has no reply.
 #[derive(Debug)]
@@ -84,7 +82,7 @@ impl Stop {
     }
 
     fn bad_reply() -> Self {
-        let text = "ERR handle response, bad exec resp";
+        let text = "ERR handle response, bad EXEC resp";
         Self::Fail(Failure::failed(reply::error(text)))
     }
 }
@@ -145,7 +143,7 @@ async fn wait_for_turn(task: &Task, destination: &Bytes) -> Place {
             place.signal.notified().await;
         }
     };
-    let _ = tokio::time::timeout(TURN_WAIT_MAX, turn).await;
+    let _ = tokio::time::timeout(task.hold(), turn).await;
     place
 }
 
