@@ -37,6 +37,9 @@ const RECONNECT: Duration = Duration::from_millis(50);
 const OFF_PERIOD: Duration = Duration::from_secs(1);
 /// How long requests in flight may take to drain when a live master is to be replaced.
 const DRAIN_MAX: Duration = Duration::from_millis(300);
+/// How long an election waits for subscriptions while a member delays writes. That member probably
+/// hangs, but a switchover may still promote it.
+const LATE_MEMBER_MAX: Duration = Duration::from_millis(50);
 
 /// The leases of this proxy.
 #[derive(Debug)]
@@ -189,19 +192,12 @@ impl LeaseManager {
             .collect()
     }
 
-    /// Returns the replicas that an election may promote, without members that delay writes.
-    fn candidates(&self, group: u32) -> Vec<String> {
+    /// Returns the replicas that an election may promote, and how long to wait for them.
+    fn candidates(&self, group: u32) -> (Vec<String>, Duration) {
         let state = self.state();
-        let mut replicas = state.replicas.get(&group).cloned().unwrap_or_default();
-        if let Some(lease) = state.shown.get(&group)
-            && let Some(set) = lease.in_sync()
-        {
-            let members = set.members.iter().enumerate();
-            for (_, late) in members.filter(|(index, _)| lease.late() >> index & 1 == 1) {
-                replicas.retain(|replica| *replica != late.addr.to_string());
-            }
-        }
-        replicas
+        let replicas = state.replicas.get(&group).cloned().unwrap_or_default();
+        let is_late = state.shown.get(&group).is_some_and(|it| it.late() != 0);
+        (replicas, if is_late { LATE_MEMBER_MAX } else { DRAIN_MAX })
     }
 
     fn may_write(&self, group: u32) -> bool {
@@ -321,8 +317,8 @@ impl Control {
         let mut events = self.leases.events.subscribe();
         let began = Instant::now();
         let until = tokio::time::Instant::now() + self.shared.hold.duration();
-        let candidates = Some((group, self.leases.candidates(group)));
-        let subscribed = timeout(DRAIN_MAX, self.shared.pubsub.connect(candidates));
+        let (replicas, limit) = self.leases.candidates(group);
+        let subscribed = timeout(limit, self.shared.pubsub.connect(Some((group, replicas))));
         let (is_quiet, _) = tokio::join!(self.park(group, is_down), subscribed);
         loop {
             events.mark_unchanged();

@@ -69,11 +69,18 @@ impl Call<'_> {
         if !command.name().is_empty() && name != command.name() {
             name = format!("{name}|{}", command.name());
         }
+        if command.handling() == Handling::PubSub(PubSub::Query) {
+            name = format!("{name}|{}", Name::shown(self.get(1)));
+        }
         let name = name.to_ascii_lowercase();
-        reply::error(&format!(
+        let error = reply::error(&format!(
             "ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / \
              RESET are allowed in this context"
-        ))
+        ));
+        if name == "exec" {
+            return reply::aborted(&error[b"-ERR ".len()..]);
+        }
+        error
     }
 
     /// Returns the slot whose owner runs the client's commands without keys.
