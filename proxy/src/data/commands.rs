@@ -77,6 +77,12 @@ impl Call<'_> {
         if self.client.queue.is_some() {
             return self.in_transaction(command);
         }
+        if self.client.watch.is_some()
+            && self.client.authenticated
+            && let Some(action) = self.read_in_hold(command)
+        {
+            return action;
+        }
         match command.handling() {
             Handling::Local(local) => self.local(local, command),
             _ if !self.client.authenticated => Action::answer(reply::NO_AUTH),

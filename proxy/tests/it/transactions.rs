@@ -103,7 +103,7 @@ fn clients_of_one_connection_never_see_half_a_transaction() {
 }
 
 #[test]
-fn a_transaction_waits_for_a_held_slot_and_a_watch_does_not_delay_it() {
+fn a_transaction_waits_for_a_held_slot_and_an_old_watch_is_a_conflict() {
     let (servers, fixture, [a, _]) = two_groups(patient());
     let (mut plain, mut watcher) = (fixture.client(), fixture.client());
     assert_eq!(watcher.text(&["WATCH", &a]), "OK");
@@ -121,6 +121,33 @@ fn a_transaction_waits_for_a_held_slot_and_a_watch_does_not_delay_it() {
         servers.map(|it| it.run(&["GET", &a]).text()),
         ["(nil)", "1"]
     );
+}
+
+/// A busy machine can stretch any one transaction beyond the grace period, but not all of them.
+#[test]
+fn a_hold_lets_a_watch_finish_that_has_just_begun() {
+    let (servers, fixture, [a, _]) = two_groups(patient());
+    let mut client = fixture.client();
+    let is_held = || {
+        let table = fixture.proxy().control.shared.table.load();
+        table.any_held()
+    };
+    wait_for("a transaction finishes inside a hold", || {
+        fixture.route(&a, 1, &servers[0], 0, false);
+        assert_eq!(client.text(&["WATCH", &a]), "OK");
+        std::thread::scope(|scope| {
+            scope.spawn(|| fixture.route(&a, 1, &servers[0], 0, true));
+            while !is_held() {
+                std::thread::yield_now();
+            }
+            client.send_raw(format!("EXISTS {a}\r\nMULTI\r\nINCR {a}\r\nEXEC\r\n").as_bytes());
+        });
+        let has_finished = !quiet(&mut client) && servers[0].run(&["DEL", &a]).text() == "1";
+        fixture.route(&a, 1, &servers[0], 0, false);
+        let replies = [(); 4].map(|()| client.read().text());
+        servers[0].run(&["DEL", &a]);
+        has_finished && replies == ["0", "OK", "QUEUED", "1"]
+    });
 }
 
 #[test]

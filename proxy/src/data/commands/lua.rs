@@ -1,7 +1,7 @@
 //! Scripts and functions, which every group must have.
 
 use bytes::Bytes;
-use codis_core::command::{Args, Command, Function, Handling, Script};
+use codis_core::command::{Access, Args, Command, Function, Handling, Script};
 
 use super::call::{Action, Call, Destination};
 use crate::data::jobs::keyspace::writes;
@@ -26,7 +26,11 @@ impl Call<'_> {
             }
             Script::Flush => Bytes::new(),
         };
-        Action::Send(command.access(), Destination::AllMasters(script, text))
+        let access = match script {
+            Script::Exists => Access::ReadMaster,
+            Script::Flush | Script::Load => Access::Write,
+        };
+        Action::Send(access, Destination::AllMasters(script, text))
     }
 
     /// Keeps the script of an `EVAL`, or makes sure that all masters have that of an `EVALSHA`.

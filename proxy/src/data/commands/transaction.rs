@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use codis_core::command::{
-    self, Args, Client, Command, Handling, Keyspace, Local, Name, PubSub, Script, Special,
+    self, Access, Args, Client, Command, Handling, Keyspace, Local, Name, PubSub, Script, Special,
 };
 use codis_core::slot::SlotId;
 
@@ -88,6 +88,21 @@ impl Call<'_> {
         Action::Run(Job::new(|task| async move {
             watch.add(&task, slots, raw).await
         }))
+    }
+
+    /// Sends a read past a hold that is waiting for the client's watch.
+    #[inline(never)]
+    pub(super) fn read_in_hold(&mut self, command: Command) -> Option<Action> {
+        let is_keyed = matches!(command.handling(), Handling::Forward | Handling::Split(_));
+        if !is_keyed || command.access() == Access::Write || self.client.tracking.is_some() {
+            return None;
+        }
+        let [slot] = self.slots_in(self.client.db, command)[..] else {
+            return None;
+        };
+        let watch = self.client.watch.clone();
+        let watch = watch.filter(|watch| watch.delays(&self.env.table(), slot))?;
+        Some(self.run_job(move |task, raw| async move { watch.read(&task, slot, raw).await }))
     }
 
     /// Handles any command after `MULTI`.

@@ -1,21 +1,27 @@
 //! `WATCH`, on an exclusive connection that the transaction then uses.
 //!
-//! A watch has no request in flight, so it delays no migration and no failover. If its connection
-//! or the owner of a slot has changed, `EXEC` reports a conflict, and the application retries.
+//! If its connection or the owner of a slot has changed, `EXEC` reports a conflict. Some clients
+//! take that as proof that a key was written, and do not retry. So a hold lets a watch that has
+//! just begun finish: for [`GRACE`] it counts as in flight, and its reads and its `EXEC` pass.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use codis_core::command::Access;
 use codis_core::slot::SlotId;
 
 use super::block::Block;
-use crate::data::backend::exclusive::Exclusive;
+use crate::data::backend::exclusive::{Exclusive, InFlight};
 use crate::data::backend::retry;
 use crate::data::jobs::{Answer, Order, Task};
 use crate::data::reply::{self, Failure};
+use crate::route::{Hold, Table};
+
+/// How long after its start a watch may delay a hold.
+const GRACE: Duration = Duration::from_millis(50);
 
 /// The watched keys of one client.
 #[derive(Debug, Default)]
@@ -39,9 +45,52 @@ struct Active {
     arrivals: BTreeMap<SlotId, u32>,
     /// The databases of the keys, each with its pin.
     pins: BTreeMap<u16, Option<SlotId>>,
+    grace: Grace,
+}
+
+/// Counts the slots of a client's first `WATCH` as in flight, until it is dropped or expires.
+#[derive(Debug)]
+struct Grace {
+    slots: Rc<[SlotId]>,
+    in_flight: Rc<RefCell<Option<InFlight>>>,
+}
+
+impl Grace {
+    /// The slots must be open.
+    fn begin(task: &Task, slots: Rc<[SlotId]>) -> Self {
+        let in_flight = task.backends().in_flight(slots.clone());
+        let in_flight = Rc::new(RefCell::new(Some(in_flight)));
+        let expires = Rc::downgrade(&in_flight);
+        tokio::task::spawn_local(async move {
+            tokio::time::sleep(GRACE).await;
+            drop(expires.upgrade().map(|in_flight| in_flight.take()));
+        });
+        Self { slots, in_flight }
+    }
+
+    /// Returns true if a hold of this slot is waiting for the watch.
+    fn delays(&self, table: &Table, slot: SlotId) -> bool {
+        table.route(slot).hold == Hold::Held
+            && self.slots.contains(&slot)
+            && self.in_flight.borrow().is_some()
+    }
 }
 
 impl Active {
+    /// Returns true if a request for `slots` may be sent although some of them are held.
+    fn may_finish(&self, task: &Task, slots: &[SlotId], access: Access) -> bool {
+        let (table, master) = (task.table(), self.connection.backend());
+        let passes = |slot: &SlotId| {
+            table.route(*slot).hold == Hold::Open || self.grace.delays(&table, *slot)
+        };
+        slots.iter().all(passes)
+            && table.common_master(slots) == Some(master)
+            && task.check_pins().is_ok()
+            && task
+                .backends()
+                .is_ready(master, access, (task.db, task.lane))
+    }
+
     /// Returns true if the server has seen every change of the keys.
     fn is_intact(&self, task: &Task) -> bool {
         let table = task.table();
@@ -75,7 +124,11 @@ impl Active {
         if task.unless_cut(master, watched, adapted).await.is_err() {
             return Ok(false);
         }
-        let ready = task.master(&all, access).await;
+        let ready = if self.may_finish(task, &all, access) {
+            Ok(master)
+        } else {
+            task.master(&all, access).await
+        };
         if !self.is_intact(task) {
             return Ok(false);
         }
@@ -103,6 +156,33 @@ impl Watch {
                 self.0.replace(State::Failed(failure.clone()));
                 Err(failure)
             }
+        }
+    }
+
+    /// Returns true if a hold of `slot` is waiting for this watch.
+    pub fn delays(&self, table: &Table, slot: SlotId) -> bool {
+        matches!(&*self.0.borrow(), State::Active(active) if active.grace.delays(table, slot))
+    }
+
+    /// Runs a read for a slot whose hold is waiting for this watch.
+    pub async fn read(&self, task: &Task, slot: SlotId, raw: Bytes) -> Answer {
+        let order = Order::new(slot, Access::ReadMaster, raw);
+        let mut state = self.0.take();
+        let mut reply = None;
+        if let State::Active(active) = &mut state {
+            let slots = Rc::from([slot]);
+            if active.prepare(task, &slots, order.access).await == Ok(true) {
+                let connection = &mut active.connection;
+                reply = task.submit_on(connection, &slots, order.clone()).await.ok();
+            }
+            if reply.is_none() {
+                state = State::Conflict;
+            }
+        }
+        self.0.replace(state);
+        match reply {
+            Some(reply) => Ok(reply),
+            None => task.submit(order).await,
         }
     }
 
@@ -155,6 +235,7 @@ async fn watch(
             connection: task.exclusive(&slots, access).await?,
             arrivals: BTreeMap::new(),
             pins: BTreeMap::new(),
+            grace: Grace::begin(task, slots.clone()),
         }),
     };
     let table = task.table();
