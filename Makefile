@@ -6,14 +6,14 @@ PROGRAMS = -p codis-sentinel -p codis-proxy -p codis-dashboard -p codis-fe -p co
 PREFIX ?= /usr/local
 SEEDS ?= $(shell seq 20)
 # What `make test-long` runs; each part is a target too.
-PARTS ?= sim-long upgrade versions crashes kills drills drill-hosts
+PARTS ?= sim-long upgrade versions applications crashes kills drills drill-hosts
 # The last release.
 RELEASED = 8342883
 
 # `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
 build bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)
 
-.PHONY: help setup build packages install up drill drill-hosts bench bench-quick bench-dashboard bench-slots quorums sim check test test-long sim-long upgrade versions drills crashes kills fmt
+.PHONY: help setup build packages install up drill drill-hosts bench bench-quick bench-dashboard bench-slots quorums sim check test test-long sim-long upgrade versions applications drills crashes kills fmt
 
 help:
 	@echo 'make up     start the six-host cluster on 127.0.10.20 - 127.0.10.25; Ctrl-C stops it'
@@ -31,6 +31,7 @@ help:
 	@echo 'make sim-long  simulate 20,000 seeds, and search for the fault without each safeguard'
 	@echo 'make upgrade  test a rolling upgrade from the last release under load'
 	@echo 'make versions  import and move all data types between Redis 6.2, 7.0, 8 and Valkey 9'
+	@echo 'make applications  run Celery, BullMQ, Sidekiq and others through a failover and migrations'
 	@echo 'make drills  run each single fault and each combination of faults, and 400 random ones; needs root'
 	@echo 'make crashes  kill a dashboard at each store write while sentinels are added, removed and promote a replica'
 	@echo 'make kills  move all slots there and back under checked clients, and kill each kind of process, 20 times'
@@ -118,6 +119,11 @@ upgrade: build setup
 versions: setup
 	@scripts/peers
 	@scripts/test-run --ignored import::versions::
+
+applications: build
+	@scripts/setup applications
+	@chaos-tests/tests/applications/run pinned
+	@chaos-tests/tests/applications/run sharded
 
 drills: build setup
 	@$(DRILL) run combinations --times 5 --jobs 8
