@@ -104,8 +104,14 @@ impl Waiter {
         let signal = &self.place.as_ref()?.signal;
         let arm = |(master, keys)| self.task.backends().arm(master, keys, signal.clone());
         let armed = futures_util::future::join_all(by_master.into_iter().map(arm));
-        // One hung master must not keep the client from the elements of the others for long.
-        let armed = tokio::time::timeout(10 * POLL, armed).await.ok()?;
+        let armed = if self.task.table().common_master(&self.slots).is_some() {
+            // After a timeout the client polls. In a busy proxy thousands would, and their
+            // attempts would cause the next timeouts.
+            armed.await
+        } else {
+            // One hung master must not keep the client from the elements of the others for long.
+            tokio::time::timeout(10 * POLL, armed).await.ok()?
+        };
         armed.into_iter().map(Result::ok).collect()
     }
 
