@@ -210,3 +210,23 @@ fn blocked_clients_are_limited_but_exempt_from_timeouts() {
         assert_eq!(server.run(&["LLEN", "q"]).text(), "1");
     }
 }
+
+#[test]
+fn a_proxy_that_stops_ends_busy_consumers_without_losing_an_element() {
+    let server = Server::start(&[]);
+    let fixture = Fixture::online(patient(), &[&server]);
+    let fill = "for n = 1, 200000 do redis.call('RPUSH', 'q', n) end";
+    server.run(&["EVAL", fill, "0"]);
+    let mut client = fixture.client();
+    assert_eq!(client.text(&["BLPOP", "q", "0"]), "q 1");
+    let consumer = std::thread::spawn(move || {
+        std::iter::from_fn(|| client.try_run(&["BLPOP", "q", "0"])).count() as i64
+    });
+    drop(fixture);
+    let received = 1 + consumer.join().unwrap();
+    let left = server.run(&["LLEN", "q"]).as_int().unwrap();
+    assert!(
+        left > 0 && received + left == 200_000,
+        "{received} + {left}"
+    );
+}

@@ -59,6 +59,11 @@ struct Waiter {
 
 /// Runs a blocking command.
 pub(crate) async fn run(task: Task, request: Blocked) -> Answer {
+    // A consumer that kept popping would have an element in flight when the process exits.
+    if task.router.local.shared.stopping.load(Ordering::Relaxed) {
+        task.session.kill();
+        return Ok(task.null_array());
+    }
     let _listening = task.session.listen();
     let pins = &task.table().pins.clone();
     let mut slots: Vec<SlotId> = request
