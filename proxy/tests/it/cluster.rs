@@ -58,6 +58,10 @@ fn replies_are_those_of_a_cluster_of_one_node() {
     assert!(info.starts_with("cluster_state:ok\r\n"), "{info}");
     let info = ours.text(&["INFO"]);
     assert!(info.contains("cluster_enabled:1") && info.contains("redis_mode:cluster"));
+    assert!(
+        ours.text(&["INFO", "cluster"])
+            .contains("cluster_enabled:1")
+    );
     assert!(ours.text(&["CLUSTER", "RESET"]).ends_with("is not allowed"));
 }
 

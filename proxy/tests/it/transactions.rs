@@ -49,7 +49,11 @@ fn keys_on_two_groups_are_refused_and_the_remedies_work() {
     assert_eq!(client.text(&["MOVE", &a, "2"]), "1");
     assert_eq!(client.text(&["SWAPDB", "1", "2"]), "OK");
     assert_eq!(client.text(&["MGET", &a, &b]), "1 (nil)");
-    assert!(client.text(&["MOVE", &a, "0"]).starts_with("-CROSSSLOT"));
+    let apart = client.text(&["MOVE", &a, "0"]);
+    assert!(
+        apart.starts_with("-CROSSSLOT") && apart.ends_with("db pin --slot)"),
+        "{apart}"
+    );
     assert!(!servers[0].run(&["INFO", "keyspace"]).text().contains("db1"));
 }
 

@@ -1,7 +1,7 @@
 //! `COPY`, `MOVE` and `SWAPDB`, whose keys may be in two databases.
 
 use bytes::Bytes;
-use codis_core::command::{Access, Args, Command, Databases};
+use codis_core::command::{Access, Args, Command, CrossSlot, Databases};
 use codis_core::slot::SlotId;
 
 use super::call::{Action, Call};
@@ -68,6 +68,15 @@ impl Call<'_> {
             .map(|it| self.pins.slot_of(dbs[it], self.get(keys[it])))
             .to_vec();
         slots.dedup();
+        let table = self.env.table();
+        let is_apart = slots
+            .iter()
+            .any(|it| table.route(*it).master != table.route(slots[0]).master);
+        if is_apart && dbs[0] != dbs[1] {
+            return Err(reply::error(&format!(
+                "{CrossSlot}: pin both databases to the same slot (codis-admin db pin --slot)"
+            )));
+        }
         Ok((slots, dbs))
     }
 

@@ -66,7 +66,10 @@ impl Call<'_> {
     /// Sums the figures of all groups, unless the sections describe a single server.
     fn info(&mut self) -> Action {
         let sections = || self.args().skip(1);
-        if self.count() > 1 && sections().all(info::is_of_one_server) {
+        // As a cluster, the proxy replaces fields of these sections.
+        let is_unchanged = !self.settings().proxy_cluster_commands
+            || sections().all(|it| it.eq_ignore_ascii_case(b"replication"));
+        if self.count() > 1 && is_unchanged && sections().all(info::is_of_one_server) {
             return Action::Send(Access::ReadMaster, Destination::AnyMaster);
         }
         let is = |section: &[u8], name: &str| section.eq_ignore_ascii_case(name.as_bytes());

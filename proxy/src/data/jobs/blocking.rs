@@ -9,6 +9,7 @@ mod at_server;
 mod in_proxy;
 mod request;
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -48,13 +49,15 @@ struct Waiter {
     /// The slots of all keys, without repetitions.
     slots: Rc<[SlotId]>,
     deadline: Option<Instant>,
-    /// A server has reported that there is no element, so a timeout is a true answer.
+    /// The command has waited at a server, or found no element, so a timeout is a true answer.
     was_empty: bool,
     /// Why the last attempt has failed.
     failure: Option<Failure>,
     counted: Option<Counted>,
     /// Its place among the clients that wait in the proxy. It stays there once it has one.
     place: Option<Place>,
+    /// Doubles each time that the masters are too slow to track its keys.
+    arm_backoff: Cell<u32>,
 }
 
 /// Runs a blocking command.
@@ -84,6 +87,7 @@ pub(crate) async fn run(task: Task, request: Blocked) -> Answer {
         failure: None,
         counted: None,
         place: None,
+        arm_backoff: Cell::new(1),
     };
     Box::pin(waiter.resolve_tails()).await?;
     // A client that has already closed its side may still read, as with `nc`.

@@ -113,7 +113,8 @@ impl Waiter {
             Ok(reply) => reply,
             Err(reason) => {
                 drop((connection, in_flight));
-                return self.retry(reply::outcome_unknown(&reason)).await;
+                self.was_empty = true;
+                return self.retry(reply::backend_failure(&reason)).await;
             }
         };
         let is_new = retry::lacks_replicas(&reply) && backends.is_new(master);

@@ -22,6 +22,10 @@ use crate::route::BackendId;
 
 /// The period of attempts while there are no notices: a server is down, or older than Redis 6.
 const POLL: Duration = Duration::from_millis(100);
+/// How long a client with keys on several groups first waits for all of them to track its keys.
+const ARM_MIN: Duration = Duration::from_secs(1);
+/// The largest multiple of that after repeated timeouts.
+const ARM_BACKOFF_MAX: u32 = 16;
 
 impl Waiter {
     /// Makes one attempt, and after an empty one waits until the next one is due.
@@ -105,12 +109,15 @@ impl Waiter {
         let arm = |(master, keys)| self.task.backends().arm(master, keys, signal.clone());
         let armed = futures_util::future::join_all(by_master.into_iter().map(arm));
         let armed = if self.task.table().common_master(&self.slots).is_some() {
-            // After a timeout the client polls. In a busy proxy thousands would, and their
-            // attempts would cause the next timeouts.
             armed.await
         } else {
             // One hung master must not keep the client from the elements of the others for long.
-            tokio::time::timeout(10 * POLL, armed).await.ok()?
+            // But in a busy proxy, polling clients would cause the next timeouts, so they back off.
+            let armed = tokio::time::timeout(ARM_MIN * self.arm_backoff.get(), armed).await;
+            let doubled = (self.arm_backoff.get() * 2).min(ARM_BACKOFF_MAX);
+            self.arm_backoff
+                .set(if armed.is_ok() { 1 } else { doubled });
+            armed.ok()?
         };
         armed.into_iter().map(Result::ok).collect()
     }
