@@ -31,6 +31,7 @@ mod functions;
 mod ledger;
 mod link;
 mod manifest;
+mod markers;
 mod meaning;
 mod migration;
 mod obstacle;

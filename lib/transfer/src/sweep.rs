@@ -10,6 +10,7 @@ use crate::blocked;
 use crate::error::{Error, PINS_CHANGED, Refusal};
 use crate::fence::Name;
 use crate::link::Link;
+use crate::markers;
 use crate::read::command;
 use crate::replicas::replicate;
 use crate::scan::Page;
@@ -80,7 +81,7 @@ pub async fn sweep_pinned(
     act: Act,
 ) -> Result<BTreeMap<SlotId, u64>, Error> {
     let pins = current_pins();
-    let slots = Slots::new(&pins, slots.iter().copied());
+    let (swept, slots) = (slots, Slots::new(&pins, slots.iter().copied()));
     let mut link = Link::open(addr, login).await?;
     name.take(&mut link).await?;
     let mut found = BTreeMap::new();
@@ -98,6 +99,8 @@ pub async fn sweep_pinned(
             }
             let keys = page.keys;
             if act == Act::Delete && found.is_empty() && !keys.is_empty() {
+                // A paused proxy would report the deletions to its subscribers.
+                markers::publish(&mut link, "lost", swept).await?;
                 // Without the recall no data is lost, so a refusal must not keep the old keys.
                 match blocked::recall(&mut link).await {
                     Ok(()) | Err(Error::Refused { .. }) => {}

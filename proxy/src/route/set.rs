@@ -25,6 +25,13 @@ impl SlotSet {
         word.is_some_and(|word| word >> (usize::from(slot) % BITS) & 1 == 1)
     }
 
+    /// Removes a slot.
+    pub fn remove(&mut self, slot: u16) {
+        if let Some(word) = self.0.get_mut(usize::from(slot) / BITS) {
+            *word &= !(1 << (usize::from(slot) % BITS));
+        }
+    }
+
     /// Whether any slot is in both sets.
     pub fn overlaps(&self, other: &SlotSet) -> bool {
         self.0.iter().zip(&other.0).any(|(a, b)| a & b != 0)

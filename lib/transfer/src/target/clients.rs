@@ -8,13 +8,12 @@ use super::Target;
 use crate::blocked;
 use crate::error::Error;
 use crate::functions::{self, Library};
+use crate::markers;
 use crate::request::Failure;
 
 /// Slots that are requested within this time share one recall. A slot that the target owned at the
 /// recall cannot return this soon, because its old keys are kept for longer.
 const RECALL_COVERS: Duration = Duration::from_secs(1);
-/// Proxies deliver the keyspace notifications of a slot from its message on this channel.
-const SLOTS_CHANNEL: &str = "codis-transfer:slots";
 
 impl Target {
     /// Recalls the blocking reads of all proxies, so that none pops a copied element.
@@ -61,11 +60,8 @@ impl Target {
     /// # Errors
     /// The connection fails. A server may forbid the channel.
     pub async fn announce(&mut self, slots: &[SlotId]) -> Result<(), Failure> {
-        let slots: Vec<String> = slots.iter().map(|slot| slot.get().to_string()).collect();
-        let message = format!("gained {}", slots.join(","));
-        match self.link.call(&["PUBLISH", SLOTS_CHANNEL, &message]).await {
-            Ok(_) | Err(Error::Refused { .. }) => {}
-            Err(error) => self.note(Err(error)),
+        if let Err(error) = markers::publish(&mut self.link, "gained", slots).await {
+            self.note(Err(error));
         }
         self.failure.clone().map_or(Ok(()), Err)
     }

@@ -36,12 +36,17 @@ impl Link {
         }
     }
 
-    /// Handles the dashboard's marker: from here on, clients write these slots at this server.
-    fn gain(&mut self, payload: &[u8]) {
+    /// Handles the dashboard's marker: from here on, clients write these slots at this server, or
+    /// their old keys are deleted.
+    fn mark(&mut self, payload: &[u8]) {
         let text = String::from_utf8_lossy(payload);
-        let slots = text.strip_prefix("gained ").unwrap_or_default().split(',');
-        for slot in slots.filter_map(|slot| slot.parse().ok()) {
-            self.passing.insert(slot);
+        let (change, slots) = text.split_once(' ').unwrap_or_default();
+        for slot in slots.split(',').filter_map(|slot| slot.parse().ok()) {
+            match change {
+                "gained" => self.passing.insert(slot),
+                "lost" => self.passing.remove(slot),
+                _ => {}
+            }
         }
     }
 }
@@ -140,7 +145,7 @@ impl Links {
             return !is_current;
         }
         if kind == Channels::Plain && channel == names::SLOTS {
-            link.gain(&message.payload);
+            link.mark(&message.payload);
         } else if is_current && link.passes(&self.table, &message) {
             self.effects.push_back(Effect::Deliver(message));
         } else if let Some((kept, bytes)) = &mut link.kept {

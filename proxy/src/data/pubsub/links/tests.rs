@@ -226,4 +226,7 @@ fn notifications_follow_the_owner_at_positions_of_the_streams() {
     }
     world.publish("b", EVENT, "codis:tmp:{k}");
     assert_eq!(world.seen(), "");
+    // A migration that this proxy has missed.
+    world.publish("b", names::SLOTS, &format!("lost {id}"));
+    assert_eq!(passing(&mut world), [false, false]);
 }

@@ -11,7 +11,8 @@ use crate::data::reply;
 pub(crate) const ASK: &str = "codis:pubsub:ask";
 /// A proxy receives answers on this channel, followed by its id.
 pub(crate) const ANSWER: &str = "codis:pubsub:answer:";
-/// The dashboard publishes `gained 12,13` here, at a target whose copy of these slots is complete.
+/// The dashboard publishes `gained 12,13` here, at a target whose copy of these slots is complete,
+/// and `lost 12,13` before it deletes their old keys.
 pub(crate) const SLOTS: &str = "codis-transfer:slots";
 
 const HIDDEN_PREFIXES: [&str; 4] = [
