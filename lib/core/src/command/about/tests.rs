@@ -56,7 +56,7 @@ fn keys_of_a_request_and_what_is_wrong_with_it() {
     assert_eq!(ask("COMMAND GETKEYS EVAL s 0"), Value::array([]));
     for (line, expected) in [
         ("COMMAND GETKEYS nothing a", "ERR Invalid command specified"),
-        ("COMMAND GETKEYS KEYS a", "ERR Invalid command specified"),
+        ("COMMAND GETKEYS MONITOR a", "ERR Invalid command specified"),
         (
             "COMMAND GETKEYS PING",
             "ERR The command has no key arguments",
