@@ -31,7 +31,7 @@ pub(crate) struct Blocked {
     /// The arguments that are keys. Empty if the request is malformed, which a server reports.
     keys: Range<usize>,
     pub(super) access: Access,
-    /// `None` waits for ever.
+    /// `None` means no timeout.
     pub(super) timeout: Option<Duration>,
 }
 
