@@ -303,7 +303,9 @@ fn one_message_for_one_incident(kind: Kind) {
         "sentinel notification-script m {0}\nsentinel client-reconfig-script m {0}\n",
         program.display()
     );
-    let mut quorum = Quorum::start(&[kind; 3], 2, &lines);
+    // Two stock sentinels can lead in consecutive epochs, and then promote different replicas.
+    let replicas = if kind == Kind::Stock { 1 } else { 2 };
+    let mut quorum = Quorum::start(&[kind; 3], replicas, &lines);
     let colon = |words: String| words.replace(' ', ":");
     let old = colon(quorum.servers[0].words());
 
