@@ -20,7 +20,7 @@ use crate::slot::SlotId;
 
 pub use about::describe;
 pub use families::{
-    Blocking, Channels, Cluster, Databases, Function, Keyspace, Masters, PubSub, Transaction,
+    Acl, Blocking, Channels, Cluster, Databases, Function, Keyspace, Masters, PubSub, Transaction,
 };
 pub use keys::{Args, Keys, Positions, block_option};
 pub use name::{BadName, NAME_LEN_MAX, Name};
@@ -74,6 +74,8 @@ pub enum Handling {
 /// Commands that a proxy answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Local {
+    /// `ACL` with a sub-command, about the users of the proxy.
+    Acl(Acl),
     /// `AUTH [user] password`.
     Auth,
     /// `CLIENT` with a sub-command.

@@ -132,3 +132,30 @@ pub enum Cluster {
     /// `ASKING`, `READONLY` or `READWRITE`.
     Mode,
 }
+
+/// Sub-commands of `ACL`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Acl {
+    /// `CAT [category]`.
+    Cat,
+    /// `SETUSER`, `DELUSER` or `SAVE`, which are refused with advice.
+    Change,
+    /// `DRYRUN user command ...`.
+    DryRun,
+    /// `GENPASS [bits]`.
+    GenPass,
+    /// `GETUSER user`.
+    GetUser,
+    /// `HELP`.
+    Help,
+    /// `LIST`.
+    List,
+    /// `LOAD`.
+    Load,
+    /// `LOG [count|RESET]`.
+    Log,
+    /// `USERS`.
+    Users,
+    /// `WHOAMI`.
+    WhoAmI,
+}

@@ -164,7 +164,7 @@ fn sub_commands_are_decided_one_by_one() {
         ("client pause 5", "CLIENT"),
         ("CONFIG SET save 1", "CONFIG"),
         ("CLIENT kill x", "CLIENT"),
-        ("ACL LIST", "ACL"),
+        ("ACL NOTHING", "ACL"),
         ("MEMORY PURGE", "MEMORY"),
         ("MEMORY", "MEMORY"),
         ("OBJECT \r\n", "OBJECT"),

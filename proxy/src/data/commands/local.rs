@@ -6,7 +6,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use codis_core::command::{self, Args, Client, Command, Local};
+use codis_core::command::{self, Acl, Args, Client, Command, Local};
 use codis_core::resp::{write_array, write_bulk};
 
 use super::call::{Action, Call};
@@ -24,6 +24,7 @@ impl Call<'_> {
                 Action::Wait
             }
             Local::Quit => Action::Quit,
+            Local::Acl(part) if part != Acl::WhoAmI => self.not_allowed(),
             Local::Client(
                 part @ (Client::Tracking
                 | Client::Caching
@@ -42,6 +43,8 @@ impl Call<'_> {
             Local::Reset if known => self.reset(),
             Local::Reset => reply::wrong_arguments("reset"),
             _ if !self.client.authenticated => reply::NO_AUTH,
+            Local::Acl(_) if known => reply::bulk(b"default"),
+            Local::Acl(_) => reply::wrong_arguments("acl|whoami"),
             Local::Select => self.select(),
             Local::SlotsMapping => self.slots_mapping(),
             Local::SlowLog => self.slowlog(),

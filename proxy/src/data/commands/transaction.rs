@@ -322,7 +322,8 @@ impl Call<'_> {
 const fn is_deferred(local: Local) -> bool {
     matches!(
         local,
-        Local::Command
+        Local::Acl(_)
+            | Local::Command
             | Local::Lolwut
             | Local::SlotsMapping
             | Local::SlowLog

@@ -4,7 +4,7 @@ use crate::command::row::{
     KEY_2, NONE, Row, databases, keyspace, local, masters, parts, read, read_master, refuse,
     special,
 };
-use crate::command::{Access, Cluster, Databases, Keyspace, Local, Masters, Special};
+use crate::command::{Access, Acl, Cluster, Databases, Keyspace, Local, Masters, Special};
 
 /// The server as a whole.
 pub(super) const SERVER: &[Row] = &[
@@ -48,7 +48,21 @@ pub(super) const SERVER: &[Row] = &[
     refuse("TRIMSLOTS"),
 ];
 
-const ACL: [Row; 1] = [read_master("WHOAMI", 2, NONE)];
+const ACL: [Row; 13] = [
+    local("CAT", -2, Local::Acl(Acl::Cat)),
+    local("DELUSER", -3, Local::Acl(Acl::Change)),
+    local("DRYRUN", -4, Local::Acl(Acl::DryRun)),
+    local("GENPASS", -2, Local::Acl(Acl::GenPass)),
+    local("GETUSER", 3, Local::Acl(Acl::GetUser)),
+    local("HELP", 2, Local::Acl(Acl::Help)),
+    local("LIST", 2, Local::Acl(Acl::List)),
+    local("LOAD", 2, Local::Acl(Acl::Load)),
+    local("LOG", -2, Local::Acl(Acl::Log)),
+    local("SAVE", 2, Local::Acl(Acl::Change)),
+    local("SETUSER", -3, Local::Acl(Acl::Change)),
+    local("USERS", 2, Local::Acl(Acl::Users)),
+    local("WHOAMI", 2, Local::Acl(Acl::WhoAmI)),
+];
 
 const LATENCY: [Row; 1] = [masters("LATEST", 2, Masters::LatestLatency)];
 
