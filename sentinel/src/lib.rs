@@ -27,5 +27,5 @@ pub mod simulate;
 pub mod start;
 pub mod state;
 pub mod supervisor;
-pub mod tls;
+pub use codis_runtime::tls;
 pub mod wall;

@@ -15,6 +15,7 @@ use tokio::task::AbortHandle;
 pub mod command;
 pub mod connect;
 pub mod pubsub;
+pub mod tls_log;
 mod wire;
 
 use command::Outgoing;

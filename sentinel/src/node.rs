@@ -20,6 +20,7 @@ use crate::conf::rewrite::Written;
 use crate::history::History;
 use crate::infos::Infos;
 use crate::links::connect::Source;
+use crate::links::tls_log::{self, TlsLog};
 use crate::links::{self, Links};
 use crate::log::{Level, Log};
 use crate::port::commands::acl::change;
@@ -104,6 +105,7 @@ pub struct Node {
     written: Written,
     source: Option<Source>,
     tls: Arc<Tls>,
+    tls_log: TlsLog,
     writer: Writer,
     history: History,
     resolver: Resolver,
@@ -157,6 +159,7 @@ pub async fn run(parts: Parts) -> End {
         globals: parts.globals,
         written: parts.written,
         source: parts.source,
+        tls_log: TlsLog::new(parts.log.clone()),
         tls: parts.tls,
         writer: parts.writer,
         history: parts.history,
@@ -261,14 +264,7 @@ impl Node {
         if !self.tls.is_used() {
             return;
         }
-        match self.tls.reload() {
-            Ok(()) => self.log.notice("Reloaded the TLS certificates"),
-            Err(error) => {
-                let text =
-                    format!("Cannot reload the TLS certificates, using the old ones: {error}");
-                self.log.warning(&text);
-            }
-        }
+        tls_log::reloaded(&self.log, self.tls.reload().as_ref().copied());
     }
 
     fn stop(&mut self, cause: &str) {

@@ -24,6 +24,7 @@ use crate::conf::rewrite::{Line, Written};
 use crate::conf::{Config, Globals, Server};
 use crate::history::{self, History};
 use crate::links::connect::Source;
+use crate::links::tls_log::{self, TlsLog};
 use crate::log::syslog::Syslog;
 use crate::log::{self, Log};
 use crate::metrics;
@@ -244,6 +245,18 @@ struct Start {
     log: Log,
 }
 
+/// Reloads the certificates whenever their files change.
+fn watched(tls: Tls, log: &Log) -> Result<Arc<Tls>, Error> {
+    let (tls, log) = (Arc::new(tls), log.clone());
+    if let Err(error) = tls.check_validity() {
+        log.warning(&error.to_string());
+    }
+    if tls.is_used() {
+        tls.watch(move |outcome| tls_log::reloaded(&log, outcome))?;
+    }
+    Ok(tls)
+}
+
 async fn serve(start: Start) -> Result<End, Error> {
     let (config, log) = (start.config, start.log);
     let myid = match &config.myid {
@@ -270,7 +283,8 @@ async fn serve(start: Start) -> Result<End, Error> {
     let shared = Arc::new(shared(&config, start.doors.users, calls, &log));
     let hall = Hall {
         shared: Arc::clone(&shared),
-        tls: Arc::new(start.doors.tls),
+        tls: watched(start.doors.tls, &log)?,
+        tls_log: TlsLog::new(log.clone()),
         log: log.clone(),
     };
     for listener in start.doors.listeners {

@@ -12,6 +12,7 @@
 )]
 
 pub mod again;
+pub mod certs;
 pub mod double;
 pub mod ensemble;
 pub mod http;

@@ -1,5 +1,6 @@
 //! Bodies of the HTTP APIs, as Codis 3.2 sends and reads them.
 
+mod certificate;
 mod dashboard;
 mod databases;
 mod digest;
@@ -9,6 +10,7 @@ mod proxy;
 mod status;
 mod traffic;
 
+pub use certificate::{Certificate, Validity};
 pub use dashboard::{
     Blocked, CopyProgress, GroupSection, GroupSet, MasterFields, Overview, Progress, ProxyReport,
     ProxySection, SentinelMonitored, SentinelSection, SentinelStats, ServerStats,

@@ -8,6 +8,7 @@
 //! `fe/ui/zh.js` translates the sentences by their format strings, so these use named arguments.
 
 mod causes;
+mod certificates;
 mod code;
 mod copies;
 mod groups;
@@ -25,6 +26,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+pub use certificates::CheckedCertificate;
 pub use code::Code;
 pub(crate) use observed::{Info, Poll};
 pub use sentinels::votes_needed;
@@ -68,6 +70,8 @@ pub struct Facts<'a> {
     pub doubted_slots: usize,
     /// Recent losses.
     pub losses: &'a [LostWrites],
+    /// The TLS certificates of the product.
+    pub certificates: &'a [CheckedCertificate],
     /// Acknowledgements by finding id.
     pub acknowledged: Option<&'a BTreeMap<String, Acknowledgement>>,
 }
@@ -138,6 +142,7 @@ impl Judge {
         groups::check(&seen, &mut symptoms);
         sentinels::check(&seen, &mut symptoms);
         proxies::check(&seen, &mut symptoms);
+        certificates::check(facts.certificates, facts.now, &mut symptoms);
         symptoms.extend(self.requests.check(&seen));
         symptoms.extend(causes::dead_hosts(&seen));
 

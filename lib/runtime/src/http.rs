@@ -13,11 +13,13 @@
 
 mod client;
 mod connection;
+mod dial;
 pub mod forward;
 mod guard;
 mod percent;
 mod permits;
 mod reply;
+mod secure;
 mod serve;
 mod standard;
 mod wrap;
@@ -27,9 +29,18 @@ pub use connection::Connection;
 pub use guard::{Guard, Guarded};
 pub use percent::{percent_decoded, percent_encoded};
 pub use reply::{ApiError, Cause, JsonBody, json, not_found, ok};
+pub use secure::Encrypted;
 pub use serve::{CONNECTIONS_MAX, DRAIN_MAX, bind, serve};
 pub use standard::Standard;
 pub use wrap::{REQUEST_BYTES_MAX, app};
+
+/// Returns `https` if all HTTP calls of this process use TLS, otherwise `http`.
+pub fn scheme() -> &'static str {
+    match crate::tls::http_dialer().mode() {
+        crate::tls::Mode::On => "https",
+        crate::tls::Mode::Off | crate::tls::Mode::Mixed => "http",
+    }
+}
 
 /// `path` with its first xauth (32 lower-case hexadecimal digits) made unreadable: it opens the
 /// API to whoever reads the log.

@@ -21,4 +21,5 @@ pub mod sentinels;
 pub mod shutdown;
 pub mod signals;
 pub mod telemetry;
+pub mod tls;
 pub mod watchdog;

@@ -16,7 +16,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 
-use crate::{build, process};
+use crate::{build, process, tls};
 
 pub use plain::answer;
 
@@ -40,6 +40,7 @@ impl Metrics {
             Info::new(labels),
         );
         registry.register_collector(Box::new(ProcessCollector));
+        registry.register_collector(Box::new(CertificateCollector));
         Self {
             registry: Arc::new(Mutex::new(registry)),
         }
@@ -115,6 +116,22 @@ impl Collector for ProcessCollector {
             }
         }
         Ok(())
+    }
+}
+
+/// Reports when the first certificate of this process expires.
+#[derive(Debug)]
+struct CertificateCollector;
+
+impl Collector for CertificateCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
+        let all = tls::certificates();
+        let Some(first) = all.iter().map(|it| it.validity.not_after).min() else {
+            return Ok(());
+        };
+        let name = "tls_expiry_timestamp_seconds";
+        let help = "When the first TLS certificate of this process expires";
+        put(&mut encoder, name, help, &ConstGauge::new(first))
     }
 }
 

@@ -8,6 +8,7 @@ mod meet;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
@@ -15,8 +16,11 @@ use codis_core::history::Record;
 use codis_core::topology::Topology;
 use redis::aio::MultiplexedConnection;
 use redis::{
-    AsyncConnectionConfig, Client, Cmd, ErrorKind, FromRedisValue, IntoConnectionInfo, RedisError,
+    AsyncConnectionConfig, Cmd, ErrorKind, FromRedisValue, RedisConnectionInfo, RedisError,
 };
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::tls;
 
 pub use connection::Connection;
 pub use info::{Info, master_of};
@@ -24,6 +28,8 @@ pub use meet::meet;
 
 /// How long a connection may take to open.
 pub const CONNECT_MAX: Duration = Duration::from_secs(1);
+
+const TLS_HINT: &str = " (if this port requires TLS, set tls_redis to `on`)";
 
 /// Fields with their values, both as text.
 pub type Fields = BTreeMap<String, String>;
@@ -62,6 +68,22 @@ impl Error {
     /// Whether the peer answered with an error of its own.
     pub const fn is_refusal(&self) -> bool {
         matches!(self, Self::Refused(_))
+    }
+
+    /// Adds a hint to the error of the first request on a plaintext connection, if the peer closed
+    /// it. A TLS port does that.
+    #[must_use]
+    pub fn at_first_request(mut self) -> Self {
+        if let Self::Broken { addr, reason } = &mut self
+            && tls::redis_dialer(addr).mode() == tls::Mode::Off
+            && ["closed", "reset by peer", "end of file", "protocol error"]
+                .iter()
+                .any(|words| reason.to_lowercase().contains(words))
+            && !reason.ends_with(TLS_HINT)
+        {
+            reason.push_str(TLS_HINT);
+        }
+        self
     }
 
     fn from_redis(addr: &str, error: &RedisError) -> Self {
@@ -122,25 +144,35 @@ impl fmt::Debug for Login {
 pub struct Peer {
     addr: String,
     connection: MultiplexedConnection,
+    /// The task that does the I/O. It ends with the last clone, even if a reply is outstanding.
+    _driver: Arc<AbortOnDropHandle<()>>,
 }
 
-/// The description of a peer for the client library.
-fn client(addr: &str, login: &Login) -> Result<Client, Error> {
-    let broken = |reason: String| Error::Broken {
-        addr: addr.to_owned(),
-        reason,
-    };
-    let parsed: Addr = addr.parse().map_err(|error| broken(format!("{error}")))?;
-    let mut settings = redis::RedisConnectionInfo::default().set_skip_set_lib_name();
+/// Returns the login as settings of the client library.
+fn settings(login: &Login) -> RedisConnectionInfo {
+    let mut settings = RedisConnectionInfo::default().set_skip_set_lib_name();
     if !login.user.is_empty() {
         settings = settings.set_username(login.user.as_str());
     }
     if !login.password.is_empty() {
         settings = settings.set_password(login.password.as_str());
     }
-    let info = (parsed.host().to_owned(), parsed.port()).into_connection_info();
-    let info = info.map_err(|error| Error::from_redis(addr, &error))?;
-    Client::open(info.set_redis_settings(settings)).map_err(|error| Error::from_redis(addr, &error))
+    settings
+}
+
+/// Connects and runs `setup` on the stream, within `limit`.
+async fn open<T, F: Future<Output = Result<T, RedisError>>>(
+    addr: &str,
+    limit: Duration,
+    setup: impl FnOnce(tls::Stream) -> F,
+) -> Result<T, Error> {
+    let opening = Box::pin(async { setup(tls::connect(addr).await?).await });
+    match tokio::time::timeout(limit, opening).await {
+        Ok(outcome) => outcome.map_err(|error| Error::from_redis(addr, &error).at_first_request()),
+        Err(_) => Err(Error::TimedOut {
+            addr: addr.to_owned(),
+        }),
+    }
 }
 
 /// A subscription to channels of a sentinel.
@@ -149,20 +181,14 @@ pub async fn subscribe(
     login: &Login,
     channels: &[&str],
 ) -> Result<redis::aio::PubSub, Error> {
-    let client = client(addr, login)?;
-    let subscribing = async {
-        let mut subscription = client.get_async_pubsub().await?;
+    let subscribe = |stream| async move {
+        let mut subscription = redis::aio::PubSub::new(&settings(login), stream).await?;
         for channel in channels {
             subscription.subscribe(*channel).await?;
         }
         Ok(subscription)
     };
-    match tokio::time::timeout(CONNECT_MAX, subscribing).await {
-        Ok(outcome) => outcome.map_err(|error| Error::from_redis(addr, &error)),
-        Err(_) => Err(Error::TimedOut {
-            addr: addr.to_owned(),
-        }),
-    }
+    open(addr, CONNECT_MAX, subscribe).await
 }
 
 impl Peer {
@@ -179,17 +205,14 @@ impl Peer {
     /// # Errors
     /// See [`Error`].
     pub async fn connect_as(addr: &str, login: &Login, limit: Duration) -> Result<Self, Error> {
-        let client = client(addr, login)?;
-        let config = AsyncConnectionConfig::new()
-            .set_connection_timeout(Some(limit.min(CONNECT_MAX)))
-            .set_response_timeout(Some(limit));
-        let connection = client
-            .get_multiplexed_async_connection_with_config(&config)
-            .await;
-        let connection = connection.map_err(|error| Error::from_redis(addr, &error))?;
+        let config = AsyncConnectionConfig::new().set_response_timeout(Some(limit));
+        let settings = settings(login);
+        let setup = |stream| MultiplexedConnection::new_with_config(&settings, stream, config);
+        let (connection, driver) = open(addr, limit.min(CONNECT_MAX), setup).await?;
         Ok(Self {
             addr: addr.to_owned(),
             connection,
+            _driver: Arc::new(AbortOnDropHandle::new(tokio::spawn(driver))),
         })
     }
 

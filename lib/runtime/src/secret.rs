@@ -54,7 +54,7 @@ impl Secret {
         self.read_from(flag, |name| std::env::var_os(name))
     }
 
-    fn read_from(
+    pub(crate) fn read_from(
         self,
         flag: Option<&str>,
         variable: impl Fn(&str) -> Option<OsString>,

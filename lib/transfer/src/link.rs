@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use codis_core::addr::Addr;
 use codis_core::resp::{Limits, ReplyScanner, Value, encode_command};
 use codis_runtime::peer::{CONNECT_MAX, Login};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use codis_runtime::tls::{self, Stream};
+use tokio::io::AsyncReadExt as _;
 
 use crate::error::Error;
 
@@ -34,7 +33,7 @@ pub const fn limits() -> Limits {
 #[derive(Debug)]
 pub struct Link {
     addr: String,
-    stream: TcpStream,
+    stream: Stream,
     output: Vec<u8>,
     input: BytesMut,
     scanner: ReplyScanner,
@@ -43,14 +42,9 @@ pub struct Link {
 impl Link {
     /// Connects, and authenticates if the login has a password.
     pub async fn open(addr: &str, login: &Login) -> Result<Self, Error> {
-        let parsed: Addr = addr.parse().map_err(|error| broken(addr, &error))?;
-        let opening = TcpStream::connect((parsed.host(), parsed.port()));
-        let stream = tokio::time::timeout(CONNECT_MAX, opening).await;
+        let stream = tokio::time::timeout(CONNECT_MAX, tls::connect(addr)).await;
         let stream = stream.map_err(|_| timed_out(addr))?;
         let stream = stream.map_err(|error| broken(addr, &error))?;
-        stream
-            .set_nodelay(true)
-            .map_err(|error| broken(addr, &error))?;
         let mut link = Self {
             addr: addr.to_owned(),
             stream,
@@ -83,7 +77,7 @@ impl Link {
     }
 
     /// The bare stream, and what has arrived after the last reply.
-    pub fn into_parts(self) -> (TcpStream, BytesMut) {
+    pub fn into_parts(self) -> (Stream, BytesMut) {
         (self.stream, self.input)
     }
 
@@ -97,7 +91,7 @@ impl Link {
         if self.output.is_empty() {
             return Ok(());
         }
-        let sending = self.stream.write_all(&self.output);
+        let sending = self.stream.send(&self.output);
         let sent = tokio::time::timeout(ANSWER_MAX, sending).await;
         let sent = sent.map_err(|_| timed_out(&self.addr))?;
         sent.map_err(|error| broken(&self.addr, &error))?;

@@ -12,8 +12,8 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use codis_core::command::Args;
 use codis_core::resp::RequestScanner;
 use codis_runtime::peer::Login;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use codis_runtime::tls::Stream as Socket;
+use tokio::io::AsyncReadExt as _;
 
 use crate::error::Error;
 use crate::link::{ANSWER_MAX, Link, broken, field, limits, refused, timed_out};
@@ -105,7 +105,7 @@ pub fn is_kept(info: &str) -> bool {
 #[derive(Debug)]
 pub struct ReplicationStream {
     addr: String,
-    stream: TcpStream,
+    stream: Socket,
     input: BytesMut,
     scanner: RequestScanner,
     position: Position,
@@ -141,7 +141,7 @@ impl ReplicationStream {
         let mut question = Vec::new();
         let words = ["PSYNC", &this.position.id, &next];
         codis_core::resp::encode_command(&mut question, &words);
-        let sent = this.stream.write_all(&question).await;
+        let sent = this.stream.send(&question).await;
         sent.map_err(|error| broken(&this.addr, &error))?;
         let answer = tokio::time::timeout(ANSWER_MAX, this.line()).await;
         let answer = answer.map_err(|_| timed_out(&this.addr))??;
@@ -249,7 +249,7 @@ impl ReplicationStream {
 
     /// Keeps the connection alive. Call it every few seconds.
     pub async fn keep_alive(&mut self) -> Result<(), Error> {
-        let sent = self.stream.write_all(ALIVE).await;
+        let sent = self.stream.send(ALIVE).await;
         sent.map_err(|error| broken(&self.addr, &error))
     }
 }

@@ -97,10 +97,9 @@ impl Snapshot {
         date: (u64, Instant),
     ) -> io::Result<Self> {
         let (stream, arrived) = link.into_parts();
-        let stream = stream.into_std()?;
-        stream.set_nonblocking(false)?;
+        let (stream, reader) = stream.into_blocking()?;
         stream.set_read_timeout(Some(ANSWER_MAX))?;
-        let input = io::Cursor::new(arrived).chain(stream.try_clone()?);
+        let input = io::Cursor::new(arrived).chain(reader);
         let (sender, batches) = mpsc::channel(BATCHES_MAX);
         let thread = std::thread::Builder::new().name("snapshot".to_owned());
         thread.spawn(move || {

@@ -6,14 +6,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use codis_core::addr::Addr;
+use codis_runtime::tls::{Dialer, Stream};
 use codis_sentinel_proto::DisconnectReason;
-use rustls_pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 
 use super::command::{Words, renamed};
+use super::tls_log::TlsLog;
+
 /// How long opening a connection may take, encryption included. A host that drops packets is tried
 /// again after that.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -37,19 +37,16 @@ pub struct Target {
     pub myid: String,
     /// Host names may be used, rather than addresses only.
     pub names: bool,
-    /// Encrypts, when links are to be encrypted.
-    pub tls: Option<TlsConnector>,
+    /// Applies `tls-replication`.
+    pub dialer: Dialer,
+    /// Where TLS errors go.
+    pub tls_log: TlsLog,
 }
-
-/// What is read and written: a connection in clear or an encrypted one.
-pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
 /// An open connection.
 pub struct Opened {
     /// What is read and written.
-    pub stream: Box<dyn Stream>,
+    pub stream: Stream,
     /// Its local address as text; empty when the system does not tell.
     pub local_ip: String,
 }
@@ -73,6 +70,12 @@ impl Source {
 }
 
 impl Target {
+    /// Returns the kind of a failure, and logs it if TLS caused it.
+    pub fn failed(&self, error: &io::Error) -> DisconnectReason {
+        self.tls_log.note(&self.addr.to_string(), error);
+        reason(error)
+    }
+
     /// AUTH when there are credentials, and CLIENT SETNAME.
     pub fn greeting(&self) -> Vec<Words> {
         let name = |command| renamed(&self.renames, command);
@@ -104,19 +107,17 @@ pub async fn open(target: &Target) -> Result<Opened, DisconnectReason> {
 async fn open_untimed(target: &Target) -> Result<Opened, DisconnectReason> {
     let ip = target.ip.ok_or(DisconnectReason::Other)?;
     let to = SocketAddr::new(ip, target.addr.port());
-    let failed = |error: io::Error| reason(&error);
-    let stream = connect(target.source, to).await.map_err(failed)?;
-    stream.set_nodelay(true).map_err(failed)?;
-    let local = stream.local_addr().map(|addr| addr.ip().to_canonical());
-    let stream: Box<dyn Stream> = match &target.tls {
-        None => Box::new(stream),
-        Some(connector) => {
-            // Who the server says it is does not matter, only who vouches for it.
-            let name = ServerName::IpAddress(ip.into());
-            let stream = connector.connect(name, stream).await;
-            Box::new(stream.map_err(failed)?)
-        }
+    let open = || async {
+        let tcp = connect(target.source, to).await?;
+        tcp.set_nodelay(true)?;
+        Ok(tcp)
     };
+    let opened = target.dialer.redis_over(target.addr.host(), open).await;
+    let stream = opened.map_err(|error| target.failed(&error))?;
+    let local = stream
+        .tcp()
+        .local_addr()
+        .map(|addr| addr.ip().to_canonical());
     let local_ip = local.map(|ip| ip.to_string()).unwrap_or_default();
     Ok(Opened { stream, local_ip })
 }

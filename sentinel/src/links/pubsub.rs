@@ -17,7 +17,7 @@ use crate::conf::hosts;
 
 pub(super) async fn run(target: Target, reporter: Reporter) {
     let reason = match connect::open(&target).await {
-        Ok(opened) => connect::reason(&listen(opened, &target, &reporter).await),
+        Ok(opened) => target.failed(&listen(opened, &target, &reporter).await),
         Err(reason) => reason,
     };
     reporter.send(News::Gone(reason)).await;

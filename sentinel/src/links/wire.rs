@@ -12,8 +12,9 @@ use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 
 use super::command::{Expect, Outgoing};
-use super::connect::{self, Opened, Stream, Target};
+use super::connect::{self, Opened, Target};
 use super::{News, REPLY_BYTES_MAX, Reporter};
+use crate::tls::Stream;
 
 /// Commands taken from the queue for one write.
 const BATCH_LEN: usize = 256;
@@ -47,11 +48,11 @@ pub(super) async fn run(target: Target, mut orders: mpsc::Receiver<Outgoing>, re
     }
     // The buffer of a new socket takes a greeting whole, so this does not wait for the peer.
     if let Err(error) = wire.write(&mut stream).await {
-        return reporter.send(News::Gone(connect::reason(&error))).await;
+        return reporter.send(News::Gone(target.failed(&error))).await;
     }
     reporter.send(News::Connected { local_ip }).await;
     let error = wire.serve(&mut stream, &mut orders, &reporter).await;
-    let reason = match connect::reason(&error) {
+    let reason = match target.failed(&error) {
         DisconnectReason::Refused | DisconnectReason::Closed if wire.is_answered => {
             DisconnectReason::Answered
         }
@@ -84,9 +85,9 @@ struct Wire {
 
 impl Wire {
     /// Serves until the connection ends, and tells how it ended.
-    async fn serve<S: Stream>(
+    async fn serve(
         &mut self,
-        stream: &mut S,
+        stream: &mut Stream,
         orders: &mut mpsc::Receiver<Outgoing>,
         reporter: &Reporter,
     ) -> io::Error {
@@ -122,7 +123,7 @@ impl Wire {
         }
     }
 
-    async fn write<S: Stream>(&mut self, stream: &mut S) -> io::Result<()> {
+    async fn write(&mut self, stream: &mut Stream) -> io::Result<()> {
         stream.write_all_buf(&mut self.unsent).await?;
         stream.flush().await
     }

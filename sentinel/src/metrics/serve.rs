@@ -14,6 +14,7 @@ use codis_runtime::http::{self, Guard};
 use codis_runtime::metrics::{self, Metrics};
 use codis_runtime::secret::Secret;
 use codis_runtime::shutdown::Shutdown;
+use codis_runtime::tls;
 use prometheus_client::encoding::text::encode_registry;
 use prometheus_client::registry::Registry;
 use tokio::net::TcpListener;
@@ -55,6 +56,14 @@ pub async fn serve(listener: TcpListener, shared: Arc<Shared>, log: Log) {
         Ok(password) => password.unwrap_or_default(),
         Err(error) => return log.warning(&format!("The metrics port is closed: {error}")),
     };
+    let options = tls::Flags::default().options();
+    let options = options.map(|options| tls::Options {
+        redis: tls::Mode::Off,
+        ..options
+    });
+    if let Err(error) = options.and_then(|options| options.install(tls::Role::Server)) {
+        return log.warning(&format!("The metrics port is closed: {error}"));
+    }
     let scraped = Scraped {
         shared,
         process: Metrics::new("sentinel"),

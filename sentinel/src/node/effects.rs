@@ -176,7 +176,8 @@ impl Node {
             renames,
             myid,
             names: self.globals.resolve_hostnames,
-            tls: self.tls.connector(),
+            dialer: self.tls.dialer(),
+            tls_log: self.tls_log.clone(),
         }
     }
 

@@ -17,6 +17,8 @@ pub enum Listener {
     Tcp(std::net::TcpListener),
     /// With TLS.
     Tls(std::net::TcpListener),
+    /// With or without TLS, as the client starts: `port` equals `tls-port`.
+    Both(std::net::TcpListener),
     /// On this machine.
     Unix(std::os::unix::net::UnixListener, PathBuf),
 }
@@ -55,7 +57,7 @@ impl Listener {
     /// The file that is to be removed at the end.
     pub fn file(&self) -> Option<SocketFile> {
         match self {
-            Self::Tcp(_) | Self::Tls(_) => None,
+            Self::Tcp(_) | Self::Tls(_) | Self::Both(_) => None,
             Self::Unix(_, path) => Some(SocketFile(path.clone())),
         }
     }
@@ -67,11 +69,17 @@ impl Listener {
 /// A place that is not optional cannot be opened.
 pub fn bind(server: &Server) -> Result<Vec<Listener>, BindError> {
     let mut listeners = Vec::new();
+    let is_shared = server.port == server.tls_port;
     if server.port != 0 {
         let opened = bind_port(server, server.port)?;
-        listeners.extend(opened.into_iter().map(Listener::Tcp));
+        let kind = if is_shared {
+            Listener::Both
+        } else {
+            Listener::Tcp
+        };
+        listeners.extend(opened.into_iter().map(kind));
     }
-    if server.tls_port != 0 {
+    if server.tls_port != 0 && !is_shared {
         let opened = bind_port(server, server.tls_port)?;
         listeners.extend(opened.into_iter().map(Listener::Tls));
     }

@@ -14,15 +14,13 @@ use tokio::time::timeout;
 use super::clients::Ends;
 use super::listen::Listener;
 use super::{Shared, Stats, session};
+use crate::links::tls_log::TlsLog;
 use crate::log::{Level, Log};
 use crate::pubsub::SessionId;
-use crate::tls::Tls;
+use crate::tls::{self, HANDSHAKE_MAX, Mode, Stream, Tls};
 
 /// Pause after an accept that failed, for instance because descriptors ran out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-/// How long a client may take to agree on the encryption.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 const DENIED: &[u8] = b"-DENIED Running in protected mode: there is no password and no bind \
 address, so only connections from the loopback interface are accepted. Set a password, a bind \
@@ -37,6 +35,8 @@ pub struct Hall {
     pub shared: Arc<Shared>,
     /// How TLS connections are greeted.
     pub tls: Arc<Tls>,
+    /// Where failed handshakes go.
+    pub tls_log: TlsLog,
     /// The log.
     pub log: Log,
 }
@@ -49,11 +49,15 @@ pub fn start(listener: Listener, hall: Hall) -> io::Result<()> {
     match listener {
         Listener::Tcp(listener) => {
             let listener = TcpListener::from_std(listener)?;
-            tokio::spawn(serve(listener, hall, false));
+            tokio::spawn(serve(listener, hall, Mode::Off));
         }
         Listener::Tls(listener) => {
             let listener = TcpListener::from_std(listener)?;
-            tokio::spawn(serve(listener, hall, true));
+            tokio::spawn(serve(listener, hall, Mode::On));
+        }
+        Listener::Both(listener) => {
+            let listener = TcpListener::from_std(listener)?;
+            tokio::spawn(serve(listener, hall, Mode::Mixed));
         }
         Listener::Unix(listener, path) => {
             let listener = UnixListener::from_std(listener)?;
@@ -63,10 +67,10 @@ pub fn start(listener: Listener, hall: Hall) -> io::Result<()> {
     Ok(())
 }
 
-async fn serve(listener: TcpListener, hall: Hall, with_tls: bool) {
+async fn serve(listener: TcpListener, hall: Hall, mode: Mode) {
     loop {
         match listener.accept().await {
-            Ok((stream, peer)) => hall.admit(stream, peer, with_tls),
+            Ok((stream, peer)) => hall.admit(stream, peer, mode),
             Err(error) => hall.not_accepted(&error).await,
         }
     }
@@ -88,8 +92,8 @@ impl Hall {
         tokio::time::sleep(ACCEPT_PAUSE).await;
     }
 
-    fn admit(&self, stream: TcpStream, peer: SocketAddr, with_tls: bool) {
-        let shared = &self.shared;
+    fn admit(&self, stream: TcpStream, peer: SocketAddr, mode: Mode) {
+        let (shared, with_tls) = (&self.shared, mode == Mode::On);
         if shared.is_protected() && !peer.ip().to_canonical().is_loopback() {
             refuse(stream, DENIED, with_tls);
             return;
@@ -102,8 +106,8 @@ impl Hall {
             return;
         };
         prepare(&stream, shared.tcp_keepalive_secs);
-        if with_tls {
-            tokio::spawn(self.clone().greet(stream, id, peer));
+        if mode != Mode::Off {
+            tokio::spawn(self.clone().greet(stream, id, peer, mode));
         } else {
             tokio::spawn(session::run(stream, id, Arc::clone(shared)));
         }
@@ -129,22 +133,28 @@ impl Hall {
         admitted
     }
 
-    /// Agrees on the encryption, off the accepting task, and serves.
-    async fn greet(self, stream: TcpStream, id: SessionId, peer: SocketAddr) {
-        let agreed = match self.tls.acceptor() {
-            Some(acceptor) => timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await,
-            None => Ok(Err(io::ErrorKind::Unsupported.into())),
+    /// Performs the handshake, outside the accepting task, and serves the client.
+    async fn greet(self, tcp: TcpStream, id: SessionId, peer: SocketAddr, mode: Mode) {
+        let error = match self.handshake(tcp, mode).await {
+            Ok(stream) => return session::run(stream, id, Arc::clone(&self.shared)).await,
+            Err(error) => error,
         };
-        let error = match agreed {
-            Ok(Ok(stream)) => {
-                return session::run(stream, id, Arc::clone(&self.shared)).await;
-            }
-            Ok(Err(error)) => error,
-            Err(_) => io::ErrorKind::TimedOut.into(),
-        };
+        self.tls_log.note(&format!("client {}", peer.ip()), &error);
         self.shared.clients().remove(id);
         let text = format!("Error accepting a client connection: {error} (addr={peer})");
         self.log.write(Level::Verbose, &text);
+    }
+
+    async fn handshake(&self, tcp: TcpStream, mode: Mode) -> io::Result<Stream> {
+        // A plaintext client may stay silent for as long as it likes.
+        if mode == Mode::Mixed {
+            let starts = timeout(HANDSHAKE_MAX, tls::starts_handshake(&tcp)).await;
+            if !starts.unwrap_or(Ok(false))? {
+                return Ok(Stream::Plain(tcp));
+            }
+        }
+        let acceptor = self.tls.acceptor().ok_or(io::ErrorKind::Unsupported)?;
+        Stream::accept(&acceptor, tcp).await
     }
 }
 

@@ -69,6 +69,8 @@ codes! {
     SentinelDown "sentinel-down",
     SentinelDiffers "sentinel-differs",
     MasterDownThere "master-down-there",
+    CertificateExpires "certificate-expires",
+    CertificateInvalid "certificate-invalid",
 }
 
 impl Code {

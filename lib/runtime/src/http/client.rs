@@ -11,7 +11,7 @@ use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::ext::ReasonPhrase;
 use hyper::header::{self, HeaderMap, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode, body::Incoming};
-use hyper_util::client::legacy::{self, connect::HttpConnector};
+use hyper_util::client::legacy;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -19,7 +19,8 @@ use serde::de::DeserializeOwned;
 use codis_core::addr::to_dial;
 use codis_core::api::{RemoteError, STATUS_ERROR};
 
-use super::{Connection, guard, masked};
+use super::dial::{self, Dial};
+use super::{Connection, guard};
 
 /// The largest response body: an overview of 1024 slots and hundreds of servers is a tenth of it.
 pub const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -123,7 +124,7 @@ impl ClientError {
 /// A client that keeps connections alive. Clones share them.
 #[derive(Clone)]
 pub struct Client {
-    inner: legacy::Client<HttpConnector, Full<Bytes>>,
+    inner: legacy::Client<Dial, Full<Bytes>>,
     headers: HeaderMap,
     connect_timeout: Duration,
     total_timeout: Duration,
@@ -135,14 +136,13 @@ impl Client {
     /// A client that gives up connecting after `connect_timeout` and a whole call after
     /// `total_timeout`.
     pub fn new(connect_timeout: Duration, total_timeout: Duration) -> Self {
-        let mut connector = HttpConnector::new();
-        connector.set_connect_timeout(Some(connect_timeout));
-        connector.set_nodelay(true);
         let inner = legacy::Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_MAX)
             .pool_max_idle_per_host(IDLE_PER_HOST_MAX)
-            .build(connector);
+            .build(Dial {
+                limit: connect_timeout,
+            });
         let mut headers = HeaderMap::new();
         headers.insert(guard::PROGRAM, guard::PROGRAM_VALUE);
         Self {
@@ -257,7 +257,7 @@ impl Client {
     ) -> Result<T, ClientError> {
         let addr = &*to_dial(addr);
         let url = format!("http://{addr}{path}");
-        let shown = masked(&url);
+        let shown = dial::shown(addr, path);
         let mut request = Request::builder()
             .method(method)
             .uri(&url)
@@ -379,7 +379,7 @@ pub(super) fn decode<T: DeserializeOwned>(
 fn refusal(code: u16, body: &[u8]) -> Option<String> {
     let text = str::from_utf8(&body[..body.len().min(REFUSAL_SHOWN_MAX)]).ok()?;
     let text = text.lines().next()?.trim();
-    (matches!(code, 401 | 403) && !text.is_empty()).then(|| text.to_owned())
+    (matches!(code, 401 | 403 | 426) && !text.is_empty()).then(|| text.to_owned())
 }
 
 fn failed(error: &legacy::Error, addr: &str, url: &str) -> ClientError {

@@ -16,13 +16,13 @@ use hyper::header::{self, HeaderMap, HeaderValue};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
-use tokio::net::TcpStream;
 
 use super::client::{ClientError, chain, decode, read};
-use super::masked;
+use super::dial;
+use crate::tls::Stream;
 
 type Body = Empty<Bytes>;
-type Driver = Pin<Box<http1::Connection<TokioIo<TcpStream>, Body>>>;
+type Driver = Pin<Box<http1::Connection<TokioIo<Stream>, Body>>>;
 
 /// A connection that is opened when it is needed and kept.
 pub struct Connection {
@@ -78,7 +78,7 @@ impl Connection {
 
     /// What is asked, without its secret.
     fn shown(&self, path: &str) -> String {
-        masked(&format!("http://{}{path}", self.addr))
+        dial::shown(&self.addr, path)
     }
 
     async fn exchange(&mut self, path: &str) -> Result<(StatusCode, String, Bytes), ClientError> {
@@ -97,15 +97,12 @@ impl Connection {
             reason,
             refused,
         };
-        let opening = tokio::time::timeout(self.connect_timeout, TcpStream::connect(&self.addr));
-        let opened = opening
-            .await
-            .map_err(|_| failed("connect timed out".to_owned(), false))?;
+        let opened = dial::connect(&self.addr, self.connect_timeout).await;
         let stream = opened.map_err(|error| {
             let refused = error.kind() == std::io::ErrorKind::ConnectionRefused;
             failed(error.to_string(), refused)
         })?;
-        let opened = http1::handshake(TokioIo::new(stream)).await;
+        let opened = http1::handshake(stream).await;
         let (sender, connection) = opened.map_err(|error| failed(chain(&error), false))?;
         Ok(Open {
             sender,

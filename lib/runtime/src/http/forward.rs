@@ -11,11 +11,7 @@
 
 use std::error::Error as StdError;
 use std::fmt;
-use std::future::Future;
-use std::io;
 use std::net::SocketAddr;
-use std::pin::Pin;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -24,13 +20,12 @@ use axum::http::uri::{Authority, PathAndQuery, Scheme, Uri};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Version, header};
 use axum::response::Response;
 use hyper::ext::ReasonPhrase;
-use hyper_util::client::legacy::{self, connect::HttpConnector};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use tokio::net::TcpStream;
-use tower_service::Service;
+use hyper_util::client::legacy;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
 
 use codis_core::addr::to_dial;
 
+use super::dial::Dial;
 use super::guard;
 
 /// How often a request was passed on already, in decimal.
@@ -128,13 +123,11 @@ pub struct Forwarder {
 impl Forwarder {
     /// A forwarder that gives up connecting after `dial`, name lookup included.
     pub fn new(dial: Duration) -> Self {
-        let mut tcp = HttpConnector::new();
-        tcp.set_nodelay(true);
         let client = legacy::Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_MAX)
             .pool_max_idle_per_host(IDLE_PER_HOST_MAX)
-            .build(Dial { tcp, limit: dial });
+            .build(Dial { limit: dial });
         Self { client }
     }
 
@@ -262,38 +255,6 @@ fn failed(error: &legacy::Error, to: &str) -> ForwardError {
         return ForwardError::Connect { to, reason };
     }
     ForwardError::Broken { to, reason }
-}
-
-/// Opens connections, for a bounded time: the limit of the connector itself leaves out the lookup.
-#[derive(Clone, Debug)]
-struct Dial {
-    tcp: HttpConnector,
-    limit: Duration,
-}
-
-type Dialled = Result<TokioIo<TcpStream>, Box<dyn StdError + Send + Sync>>;
-
-impl Service<Uri> for Dial {
-    type Response = TokioIo<TcpStream>;
-    type Error = Box<dyn StdError + Send + Sync>;
-    type Future = Pin<Box<dyn Future<Output = Dialled> + Send>>;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        self.tcp.poll_ready(context).map_err(Into::into)
-    }
-
-    fn call(&mut self, to: Uri) -> Self::Future {
-        let (dialling, limit) = (self.tcp.call(to), self.limit);
-        Box::pin(async move {
-            match tokio::time::timeout(limit, dialling).await {
-                Ok(dialled) => dialled.map_err(Into::into),
-                Err(_) => {
-                    let text = format!("no connection within {limit:?}");
-                    Err(io::Error::new(io::ErrorKind::TimedOut, text).into())
-                }
-            }
-        })
-    }
 }
 
 #[cfg(test)]

@@ -11,15 +11,17 @@ use axum::extract::{ConnectInfo, Request};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::server::graceful::GracefulShutdown;
+use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use tokio::net::{TcpListener, TcpStream};
 use tower_service::Service;
 
 use super::guard::Guarded;
 use super::permits::{Answer, Permit, Permits};
+use super::secure::{Encrypted, Secure};
 use super::wrap::{app, without_slash};
 use crate::host::to_listen;
 use crate::shutdown::Shutdown;
+use crate::tls::Stream;
 
 /// Connections served at a time. For a further one that which has idled longest is closed.
 pub const CONNECTIONS_MAX: usize = 4096;
@@ -58,6 +60,7 @@ pub async fn serve(
     let router = app(guarded);
     let permits = Permits::new(CONNECTIONS_MAX);
     let graceful = GracefulShutdown::new();
+    let secure = Secure::of_process().map(Arc::new);
     tracing::info!(%addr, "http server listening");
     let accepting = async {
         loop {
@@ -66,7 +69,13 @@ pub async fn serve(
                     // A socket for all addresses shows an IPv4 peer as one of IPv6.
                     let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
                     let permit = permits.take().await;
-                    connect(stream, peer, router.clone(), &graceful, permit);
+                    let client = Accepted {
+                        peer,
+                        permit,
+                        watcher: graceful.watcher(),
+                    };
+                    let shutdown = shutdown.clone();
+                    tokio::spawn(client.run(stream, router.clone(), secure.clone(), shutdown));
                 }
                 Err(_) if permits.end_one() => tokio::time::sleep(CLOSE_PAUSE).await,
                 Err(error) => {
@@ -85,40 +94,67 @@ pub async fn serve(
     Ok(())
 }
 
-fn connect(
-    stream: TcpStream,
+/// A connection that has its place among [`CONNECTIONS_MAX`].
+struct Accepted {
     peer: SocketAddr,
-    router: Router,
-    graceful: &GracefulShutdown,
     permit: Arc<Permit>,
-) {
-    // Without it small replies wait for the peer's delayed acknowledgement.
-    let _ = stream.set_nodelay(true);
-    let shared = permit.clone();
-    let service = service_fn(move |request| {
-        let busy = shared.busy();
-        let mut request: Request = Request::map(request, axum::body::Body::new);
-        without_slash(&mut request);
-        request.extensions_mut().insert(ConnectInfo(peer));
-        let answered = router.clone().call(request);
-        async move {
-            let response = answered.await?;
-            Ok::<_, Infallible>(response.map(|body| Answer::new(body, busy)))
-        }
-    });
-    let connection = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_MAX)
-        .serve_connection(TokioIo::new(stream), service);
-    let watched = graceful.watch(connection);
-    tokio::spawn(async move {
-        tokio::select! {
-            ended = watched => if let Err(error) = ended {
+    watcher: Watcher,
+}
+
+impl Accepted {
+    /// Serves the connection until it ends or loses its place. A handshake counts as idle.
+    async fn run(
+        self,
+        tcp: TcpStream,
+        router: Router,
+        secure: Option<Arc<Secure>>,
+        shutdown: Shutdown,
+    ) {
+        // Without it small replies wait for the peer's delayed acknowledgement.
+        let _ = tcp.set_nodelay(true);
+        let (peer, permit) = (self.peer, self.permit.clone());
+        let serving = async {
+            let accepted = match secure {
+                None => Some((Stream::Plain(tcp), router)),
+                Some(secure) => tokio::select! {
+                    accepted = Box::pin(secure.accept(tcp, peer, router)) => accepted,
+                    () = shutdown.requested() => None,
+                },
+            };
+            if let Some((stream, router)) = accepted
+                && let Err(error) = self.serve(stream, router).await
+            {
                 tracing::debug!(%peer, %error, "http connection ended");
-            },
+            }
+        };
+        tokio::select! {
+            () = serving => {}
             () = permit.given_away() => {
                 tracing::debug!(%peer, "idle http connection closed for a new one");
             }
         }
-    });
+    }
+
+    async fn serve(self, stream: Stream, router: Router) -> hyper::Result<()> {
+        let (peer, permit, is_tls) = (self.peer, self.permit, stream.is_tls());
+        let service = service_fn(move |request| {
+            let busy = permit.busy();
+            let mut request: Request = Request::map(request, axum::body::Body::new);
+            without_slash(&mut request);
+            request.extensions_mut().insert(ConnectInfo(peer));
+            if is_tls {
+                request.extensions_mut().insert(Encrypted);
+            }
+            let answered = router.clone().call(request);
+            async move {
+                let response = answered.await?;
+                Ok::<_, Infallible>(response.map(|body| Answer::new(body, busy)))
+            }
+        });
+        let connection = http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEAD_MAX)
+            .serve_connection(TokioIo::new(stream), service);
+        self.watcher.watch(connection).await
+    }
 }

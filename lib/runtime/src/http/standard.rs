@@ -1,7 +1,8 @@
 //! The routes that every daemon serves in addition to its own.
 //!
 //! `/live`: the process is running. `/ready`: it can accept traffic. `/metrics`: Prometheus
-//! metrics. `PUT /loglevel/{level}`, from this host only: sets the log level.
+//! metrics. `/certificates`: the validity of its TLS certificates. `PUT /loglevel/{level}`, from
+//! this host only: sets the log level.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -13,9 +14,9 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, put};
 
-use super::reply::{ApiError, ok};
+use super::reply::{ApiError, json, ok};
 use crate::metrics::{self, Metrics};
-use crate::telemetry;
+use crate::{telemetry, tls};
 
 type Ready = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 type Remark = Arc<dyn Fn() -> Option<String> + Send + Sync>;
@@ -71,6 +72,10 @@ impl Standard {
         } = self;
         let routes = Router::new()
             .route("/live", get(|| async { "live\n" }))
+            .route(
+                "/certificates",
+                get(|| async { json(&tls::certificates()) }),
+            )
             .route(
                 "/ready",
                 get(move || async move { readiness(&ready, &remark) }),

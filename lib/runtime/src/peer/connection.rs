@@ -8,12 +8,11 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use bytes::BytesMut;
-use codis_core::addr::Addr;
 use codis_core::resp::{Limits, ReplyScanner, Value, encode_command};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use tokio::io::AsyncReadExt as _;
 
 use super::{CONNECT_MAX, Error, Info};
+use crate::tls::{self, Stream};
 
 /// The longest answer: what servers say of themselves is a hundredth of it.
 const ANSWER_BYTES_MAX: usize = 1024 * 1024;
@@ -28,7 +27,8 @@ const MAXMEMORY: &[u8] = b"*3\r\n$6\r\nCONFIG\r\n$3\r\nGET\r\n$9\r\nmaxmemory\r\
 #[derive(Debug)]
 pub struct Connection {
     addr: String,
-    stream: TcpStream,
+    stream: Stream,
+    has_answered: bool,
     /// The answer so far. Its room is kept for the next one.
     buf: BytesMut,
 }
@@ -51,9 +51,7 @@ impl Connection {
             addr: addr.to_owned(),
             reason,
         };
-        let parsed: Addr = addr.parse().map_err(|error| broken(format!("{error}")))?;
-        let opening = TcpStream::connect((parsed.host(), parsed.port()));
-        let opened = tokio::time::timeout(CONNECT_MAX, opening).await;
+        let opened = tokio::time::timeout(CONNECT_MAX, tls::connect(addr)).await;
         let stream = opened.map_err(|_| Error::TimedOut {
             addr: addr.to_owned(),
         })?;
@@ -61,9 +59,9 @@ impl Connection {
         let mut connection = Self {
             addr: addr.to_owned(),
             stream,
+            has_answered: false,
             buf: BytesMut::with_capacity(ANSWER_BYTES),
         };
-        // Each question is one packet, so there is nothing that could wait for an acknowledgement.
         connection.login(auth).await?;
         Ok(connection)
     }
@@ -109,9 +107,13 @@ impl Connection {
     }
 
     async fn ask(&mut self, question: &[u8]) -> Result<Answer, Error> {
-        let sent = self.stream.write_all(question).await;
+        let sent = self.stream.send(question).await;
         sent.map_err(|error| self.broken(&error))?;
-        let end = self.read().await?;
+        let end = match self.read().await {
+            Err(error) if !self.has_answered => return Err(error.at_first_request()),
+            read => read?,
+        };
+        self.has_answered = true;
         if self.buf.first() == Some(&b'$') {
             let header = memchr::memchr(b'\n', &self.buf).unwrap_or(end);
             let text = header + 1..end.saturating_sub(LINE_END.len());
@@ -176,6 +178,7 @@ fn lossy(text: &[u8]) -> Box<str> {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::AsyncWriteExt as _;
     use tokio::net::TcpListener;
 
     use super::*;

@@ -19,7 +19,7 @@ pub async fn meet(addr: &str, login: &Login, limit: Duration) -> Result<(Peer, F
         reason: reason.to_owned(),
     };
     let mut peer = Peer::connect(addr, "", limit).await?;
-    match peer.info().await {
+    match peer.info().await.map_err(Error::at_first_request) {
         Ok(info) if login.password.is_empty() => return Ok((peer, info)),
         Ok(_) => return Err(unfit("it has no password")),
         Err(error) if !asks_for_login(&error) || login.password.is_empty() => return Err(error),

@@ -1,10 +1,15 @@
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 
+use tokio_rustls::TlsConnector;
+
+use super::trust::Trust;
 use super::*;
 
 /// An authority, and a directory for what it signs.
@@ -81,7 +86,7 @@ fn anonymous() -> TlsConnector {
         Trust::new(
             files::authorities(&authority.settings()).unwrap(),
             &provider,
-            true,
+            &Settings::default(),
         )
         .unwrap(),
     );

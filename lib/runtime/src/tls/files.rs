@@ -1,6 +1,7 @@
 //! Reading certificates and keys.
 
-use std::io;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use pkcs8::EncryptedPrivateKeyInfoRef;
@@ -9,6 +10,9 @@ use rustls_pki_types::pem::{PemObject as _, SectionKind};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
 use super::settings::{Identity, Settings};
+
+/// The size limit of a file. The bundle of all public authorities has 250 KiB.
+const FILE_BYTES_MAX: u64 = 4 << 20;
 
 /// Why TLS cannot be used as configured. Each text is complete.
 #[derive(Debug, thiserror::Error)]
@@ -47,20 +51,81 @@ pub enum Error {
     /// The authorities cannot be used.
     #[error("cannot use the certificate authorities: {0}")]
     Authorities(String),
+    /// A setting is invalid, or needs another one.
+    #[error("{0}")]
+    Setting(String),
+    /// The thread that reloads the files cannot be started.
+    #[error("cannot watch the certificate files: {0}")]
+    Watch(io::Error),
 }
 
-fn content(path: &Path, reason: impl ToString) -> Error {
+pub(super) fn content(path: &Path, reason: impl ToString) -> Error {
     Error::Content {
         path: path.to_owned(),
         reason: reason.to_string(),
     }
 }
 
+/// Returns the error for a certificate and key that rustls does not accept.
+pub(super) fn unusable(identity: &Identity<'_>, error: rustls::Error) -> Error {
+    match error {
+        rustls::Error::InconsistentKeys(_) => {
+            let cert = identity.cert.display();
+            let reason = format!("the key does not belong to the first certificate in {cert}");
+            content(identity.key, reason)
+        }
+        rustls::Error::InvalidCertificate(error) => {
+            let reason = format!("the certificate is malformed, or not X.509 version 3: {error}");
+            content(identity.cert, reason)
+        }
+        other => Error::Refused(other),
+    }
+}
+
+/// Reads a file without its byte order mark.
 fn read(path: &Path) -> Result<Vec<u8>, Error> {
-    std::fs::read(path).map_err(|error| Error::File {
+    let failed = |error| Error::File {
         path: path.to_owned(),
         error,
-    })
+    };
+    // Opening a pipe would block.
+    if !path.metadata().map_err(failed)?.is_file() {
+        return Err(content(path, "it is not a regular file"));
+    }
+    let mut bytes = Vec::new();
+    let mut file = std::fs::File::open(path)
+        .map_err(failed)?
+        .take(FILE_BYTES_MAX + 1);
+    if file.read_to_end(&mut bytes).map_err(failed)? as u64 > FILE_BYTES_MAX {
+        return Err(content(path, "it is larger than 4 MiB"));
+    }
+    match bytes.as_slice() {
+        [0xef, 0xbb, 0xbf, rest @ ..] => Ok(rest.to_vec()),
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Err(content(path, "it is UTF-16: save it as UTF-8")),
+        [0x30, 0x81..=0x84, ..] => Err(content(
+            path,
+            "it is in a binary format (DER or PKCS #12): convert it to PEM with openssl",
+        )),
+        _ => Ok(bytes),
+    }
+}
+
+/// Returns a hash that changes with the content of any file of the settings.
+pub(super) fn fingerprint(settings: &Settings) -> u64 {
+    let named = [
+        &settings.cert_file,
+        &settings.key_file,
+        &settings.client_cert_file,
+        &settings.client_key_file,
+        &settings.ca_cert_file,
+    ];
+    let listed = settings.ca_cert_dir.as_deref().map(files_in);
+    let listed = listed.and_then(Result::ok).unwrap_or_default();
+    let mut hasher = DefaultHasher::new();
+    for path in named.into_iter().flatten().chain(&listed) {
+        read(path).ok().hash(&mut hasher);
+    }
+    hasher.finish()
 }
 
 /// The certificate with those that lead to its authority, and its key.
@@ -113,7 +178,8 @@ fn decrypted(path: &Path, pem: &[u8], pass: Option<&str>) -> Result<PrivateKeyDe
     let Some(pass) = pass else {
         return Err(content(
             path,
-            "the key is encrypted and there is no password for it (`tls-key-file-pass`)",
+            "the key is encrypted and there is no password for it (`tls-key-file-pass` or \
+             `tls_key_file_pass`)",
         ));
     };
     let (_, document) =
@@ -144,6 +210,17 @@ pub(super) fn authorities(settings: &Settings) -> Result<Vec<CertificateDer<'sta
     }
     if settings.ca_cert_file.is_none() && settings.ca_cert_dir.is_none() {
         return Err(Error::NoAuthorities);
+    }
+    Ok(all)
+}
+
+/// Returns the authorities that the host trusts.
+pub(super) fn system_authorities() -> Result<Vec<CertificateDer<'static>>, Error> {
+    let mut all = rustls_native_certs::load_native_certs().certs;
+    all.retain(|it| rustls::RootCertStore::empty().add(it.clone()).is_ok());
+    if all.is_empty() {
+        let reason = "the system has none: set tls_ca_file, or install ca-certificates";
+        return Err(Error::Authorities(reason.to_owned()));
     }
     Ok(all)
 }

@@ -1,14 +1,15 @@
-//! The `tls-*` directives.
+//! Files and rules of TLS, as in the `tls-*` directives of Redis.
 
 use std::path::{Path, PathBuf};
 
 use rustls::SupportedProtocolVersion;
 use rustls::version::{TLS12, TLS13};
 
-use super::Error;
+use super::{Error, Mode};
 
 /// Which certificates clients must show.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum, serde::Serialize)]
+#[serde(rename_all = "lowercase")]
 pub enum AuthClients {
     /// A valid one.
     #[default]
@@ -17,6 +18,15 @@ pub enum AuthClients {
     No,
     /// A valid one or none.
     Optional,
+}
+
+impl AuthClients {
+    /// The rules by name.
+    pub const NAMES: &[(&str, Self)] = &[
+        ("yes", Self::Yes),
+        ("no", Self::No),
+        ("optional", Self::Optional),
+    ];
 }
 
 /// The directives that have an effect.
@@ -42,6 +52,10 @@ pub struct Settings {
     pub auth_clients: AuthClients,
     /// `tls-replication`: links use TLS.
     pub replication: bool,
+    /// `tls-replication mixed`: but only to peers that use it.
+    pub mixed: bool,
+    /// `tls-verify-name`: a server's certificate must name the host. Redis never checks this.
+    pub verify_name: bool,
     /// `tls-protocols`; all that there are when absent.
     pub protocols: Option<Protocols>,
 }
@@ -99,7 +113,11 @@ impl Settings {
             "tls-client-key-file-pass" => self.client_key_file_pass = text(),
             "tls-ca-cert-file" => self.ca_cert_file = path(),
             "tls-ca-cert-dir" => self.ca_cert_dir = path(),
-            "tls-replication" => self.replication = crate::conf::server::yes_no(value)?,
+            "tls-replication" => {
+                self.mixed = value.eq_ignore_ascii_case("mixed");
+                self.replication = self.mixed || yes_no(value)?;
+            }
+            "tls-verify-name" => self.verify_name = yes_no(value)?,
             "tls-protocols" => self.protocols = protocols(value)?,
             "tls-auth-clients" => {
                 self.auth_clients = match value.to_ascii_lowercase().as_str() {
@@ -112,6 +130,20 @@ impl Settings {
             _ => return Ok(false),
         }
         Ok(true)
+    }
+
+    /// Returns the mode of outgoing connections.
+    pub const fn mode(&self) -> Mode {
+        match (self.replication, self.mixed) {
+            (false, _) => Mode::Off,
+            (true, true) => Mode::Mixed,
+            (true, false) => Mode::On,
+        }
+    }
+
+    /// Returns the file or folder of the authorities.
+    pub(super) fn authorities(&self) -> Option<&Path> {
+        self.ca_cert_file.as_deref().or(self.ca_cert_dir.as_deref())
     }
 
     pub(super) fn versions(&self) -> Vec<&'static SupportedProtocolVersion> {
@@ -147,6 +179,14 @@ impl Settings {
                 .ok_or(Error::Missing { name })?,
             pass: self.client_key_file_pass.as_deref(),
         })
+    }
+}
+
+fn yes_no(value: &str) -> Result<bool, String> {
+    match value.to_ascii_lowercase().as_str() {
+        "yes" => Ok(true),
+        "no" => Ok(false),
+        _ => Err(format!("`{value}`: must be `yes` or `no`")),
     }
 }
 

@@ -1,19 +1,22 @@
-//! Whose certificates are accepted: those that lead to a configured authority.
+//! Verifies that a certificate leads to a configured authority.
 //!
-//! A certificate that is itself among the configured authorities is accepted as it is: many small
-//! installations sign one certificate by itself and give it to everybody as both.
+//! A certificate that is itself a configured authority needs no chain: many small installations
+//! use one self-signed certificate everywhere. Its dates and names are still checked.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::{DigitallySignedStruct, DistinguishedName, RootCertStore, SignatureScheme};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, RootCertStore, SignatureScheme,
+};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
-use super::Error;
+use super::{AuthClients, Error, Settings, validity};
 
 /// Checks the certificates of clients and of servers.
 #[derive(Debug)]
@@ -22,14 +25,15 @@ pub(super) struct Trust {
     roots: Arc<RootCertStore>,
     provider: Arc<CryptoProvider>,
     clients: Arc<dyn ClientCertVerifier>,
+    verify_name: bool,
 }
 
 impl Trust {
-    /// Trusts these authorities; clients without a certificate only unless it is `mandatory`.
+    /// Trusts these authorities, by the rules of `settings`.
     pub(super) fn new(
         configured: Vec<CertificateDer<'static>>,
         provider: &Arc<CryptoProvider>,
-        mandatory: bool,
+        settings: &Settings,
     ) -> Result<Self, Error> {
         let mut roots = RootCertStore::empty();
         for authority in &configured {
@@ -39,7 +43,7 @@ impl Trust {
         let roots = Arc::new(roots);
         let builder =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(provider));
-        let builder = if mandatory {
+        let builder = if settings.auth_clients == AuthClients::Yes {
             builder
         } else {
             builder.allow_unauthenticated()
@@ -48,6 +52,7 @@ impl Trust {
         Ok(Self {
             configured,
             roots,
+            verify_name: settings.verify_name,
             provider: Arc::clone(provider),
             clients: clients.map_err(|error| Error::Authorities(error.to_string()))?,
         })
@@ -58,16 +63,31 @@ impl Trust {
     }
 }
 
+fn check_dates(certificate: &CertificateDer<'_>, time: UnixTime) -> Result<(), CertificateError> {
+    let validity = validity::of(certificate).ok_or(CertificateError::BadEncoding)?;
+    let [not_before, not_after] = [validity.not_before, validity.not_after]
+        .map(|seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds.unsigned_abs())));
+    if time > not_after {
+        return Err(CertificateError::ExpiredContext { time, not_after });
+    }
+    if time < not_before {
+        return Err(CertificateError::NotValidYetContext { time, not_before });
+    }
+    Ok(())
+}
+
 impl ServerCertVerifier for Trust {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
+        name: &ServerName<'_>,
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        if !self.is_configured(end_entity) {
+        if self.is_configured(end_entity) {
+            check_dates(end_entity, now)?;
+        } else {
             verify_server_cert_signed_by_trust_anchor(
                 &ParsedCertificate::try_from(end_entity)?,
                 &self.roots,
@@ -75,6 +95,9 @@ impl ServerCertVerifier for Trust {
                 now,
                 self.provider.signature_verification_algorithms.all,
             )?;
+        }
+        if self.verify_name {
+            verify_server_name(&ParsedCertificate::try_from(end_entity)?, name)?;
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -121,6 +144,7 @@ impl ClientCertVerifier for Trust {
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
         if self.is_configured(end_entity) {
+            check_dates(end_entity, now)?;
             return Ok(ClientCertVerified::assertion());
         }
         self.clients

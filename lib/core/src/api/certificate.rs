@@ -1,0 +1,22 @@
+//! The TLS certificates of a process.
+
+use serde::{Deserialize, Serialize};
+
+/// The period in which a certificate is valid, in Unix seconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Validity {
+    /// Its start.
+    pub not_before: i64,
+    /// Its end.
+    pub not_after: i64,
+}
+
+/// An element of the reply to `GET /certificates`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Certificate {
+    /// The file on the host of the process.
+    pub file: String,
+    /// When the loaded certificate is valid.
+    #[serde(flatten)]
+    pub validity: Validity,
+}

@@ -1,0 +1,120 @@
+//! TLS certificates that are unusable, or expire soon.
+
+use super::{Code, Symptom};
+use crate::api::Severity::{Critical, Warning};
+use crate::api::Validity;
+
+const HOUR: i64 = 60 * 60;
+const DAY: i64 = 24 * HOUR;
+/// How long before its end a certificate is reported.
+const NOTICE: i64 = 21 * DAY;
+/// A short-lived certificate is reported only in this last part of its life, after the usual time
+/// of its renewal.
+const NOTICE_DIVISOR: i64 = 5;
+/// The most certificates that the detail of a finding lists.
+const LISTED_MAX: usize = 16;
+
+/// The last check of one certificate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CheckedCertificate {
+    /// The address of the process, and the file if it is known.
+    pub holder: String,
+    /// Its validity, or the error of a handshake with it.
+    pub outcome: Result<Validity, String>,
+}
+
+/// Reports one finding of each kind: certificates tend to be issued, and to expire, together.
+pub(super) fn check(all: &[CheckedCertificate], now: i64, out: &mut Vec<Symptom>) {
+    let (mut invalid, mut expiring) = (Vec::new(), Vec::new());
+    for CheckedCertificate { holder, outcome } in all {
+        match outcome {
+            Err(error) => invalid.push((holder, format!("{holder}: {error}"))),
+            Ok(validity) if validity.not_after < now => {
+                invalid.push((holder, format!("{holder}: the certificate has expired")));
+            }
+            Ok(validity) if expires_soon(*validity, now) => {
+                expiring.push((validity.not_after - now, holder));
+            }
+            Ok(_) => {}
+        }
+    }
+    if let Some((holder, _)) = invalid.first() {
+        let symptom = Symptom::new(Critical, Code::CertificateInvalid, "")
+            .summary(format!("The TLS certificate of {holder} is not usable."))
+            .effect("Open connections continue, but new ones fail.")
+            .advice("Replace the certificates that the detail lists.");
+        out.push(symptom.detail(listed(invalid.iter().map(|(_, line)| line.clone()))));
+    }
+    expiring.sort_unstable();
+    if let Some(&(left, holder)) = expiring.first() {
+        let (days, hours) = (left / DAY, left / HOUR);
+        let summary = match days {
+            2.. => format!("The TLS certificate of {holder} expires in {days} days."),
+            _ => format!("The TLS certificate of {holder} expires in {hours} h."),
+        };
+        let line = |(left, holder): &(i64, &String)| {
+            format!("{holder}: {} d {} h left", left / DAY, left % DAY / HOUR)
+        };
+        let symptom = Symptom::new(Warning, Code::CertificateExpires, "")
+            .summary(summary)
+            .effect("After that, new connections fail.")
+            .advice("Replace the certificates that the detail lists.");
+        out.push(symptom.detail(listed(expiring.iter().map(line))));
+    }
+}
+
+fn expires_soon(validity: Validity, now: i64) -> bool {
+    let life = validity.not_after.saturating_sub(validity.not_before);
+    validity.not_after.saturating_sub(now) < NOTICE.min(life / NOTICE_DIVISOR)
+}
+
+fn listed(lines: impl ExactSizeIterator<Item = String>) -> String {
+    let more = lines.len().saturating_sub(LISTED_MAX);
+    let more = (more > 0).then(|| format!("and {more} more"));
+    let lines: Vec<String> = lines.take(LISTED_MAX).chain(more).collect();
+    lines.join("; ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: i64 = 1_000 * DAY;
+
+    fn findings(periods: &[(i64, i64)]) -> Vec<(Code, String, String)> {
+        let checked = |(index, (life, left)): (usize, &(i64, i64))| CheckedCertificate {
+            holder: format!("h{index}:1"),
+            outcome: Ok(Validity {
+                not_before: NOW + left - life,
+                not_after: NOW + left,
+            }),
+        };
+        let all: Vec<_> = periods.iter().enumerate().map(checked).collect();
+        let mut out = Vec::new();
+        check(&all, NOW, &mut out);
+        let parts = |it: Symptom| (it.code, it.finding.summary, it.finding.detail);
+        out.into_iter().map(parts).collect()
+    }
+
+    #[test]
+    fn the_first_to_expire_is_named_and_the_others_are_listed() {
+        let year = 365 * DAY;
+        let found = findings(&[(year, 20 * DAY), (year, 22 * DAY), (year, 3 * DAY + HOUR)]);
+        let summary = "The TLS certificate of h2:1 expires in 3 days.".to_owned();
+        let detail = "h2:1: 3 d 1 h left; h0:1: 20 d 0 h left".to_owned();
+        assert_eq!(found, [(Code::CertificateExpires, summary, detail)]);
+    }
+
+    #[test]
+    fn a_short_lived_certificate_is_reported_only_near_its_end() {
+        assert_eq!(findings(&[(DAY, 8 * HOUR)]), []);
+        assert!(findings(&[(DAY, 4 * HOUR)])[0].1.ends_with("in 4 h."));
+    }
+
+    #[test]
+    fn expired_certificates_are_one_finding_with_a_bounded_list() {
+        let found = findings(&[(DAY, -1); 20]);
+        assert_eq!((found.len(), found[0].0), (1, Code::CertificateInvalid));
+        assert!(found[0].2.ends_with("; and 4 more"), "{found:?}");
+    }
+}

@@ -1,0 +1,283 @@
+//! Loaded certificates, which follow their files.
+
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use codis_core::api::{Certificate, Validity};
+use rustls::client::Resumption;
+use rustls::crypto::CryptoProvider;
+use rustls::{ClientConfig, ServerConfig};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+use super::settings::Identity;
+use super::trust::Trust;
+use super::{AuthClients, Dialer, Error, Settings, files, policy, validity};
+
+/// How often the files are compared with what was loaded.
+const WATCH_EVERY: Duration = Duration::from_secs(1);
+
+/// The certificates for accepting and opening connections.
+pub struct Tls {
+    settings: Settings,
+    serves: bool,
+    loaded: Mutex<Loaded>,
+}
+
+#[derive(Default)]
+struct Loaded {
+    acceptor: Option<TlsAcceptor>,
+    connector: Option<TlsConnector>,
+    /// The files of certificates that are shown to peers.
+    own: Vec<(PathBuf, Validity)>,
+    /// The authority that expires last: while one replaces another, a file has both.
+    authority: Option<(PathBuf, Validity)>,
+    /// See [`files::fingerprint`].
+    fingerprint: u64,
+}
+
+impl Tls {
+    /// Reads the files by the rules of Redis: those for accepting if a port `serves` TLS, and with
+    /// `replication` a certificate and authorities for connecting.
+    ///
+    /// # Errors
+    /// A file is missing or unusable, or a required directive is absent.
+    pub fn load(settings: Settings, serves: bool) -> Result<Self, Error> {
+        if settings.replication {
+            settings.client_identity()?;
+            if settings.authorities().is_none() {
+                return Err(Error::NoAuthorities);
+            }
+        }
+        Self::read(settings, serves)
+    }
+
+    /// Like [`Self::load`], but the client certificate is optional, and servers are verified by
+    /// the system's authorities if none are configured.
+    pub(super) fn read(settings: Settings, serves: bool) -> Result<Self, Error> {
+        let loaded = Mutex::new(Loaded::read(&settings, serves)?);
+        Ok(Self {
+            settings,
+            serves,
+            loaded,
+        })
+    }
+
+    /// Reads the files, reloads them when they change, and lists them in
+    /// [`certificates`](super::certificates()). A client certificate is optional, and servers are
+    /// verified by the system's authorities if none are configured.
+    ///
+    /// # Errors
+    /// As [`Self::load`]. An expired certificate is only logged, since a program has other work.
+    pub fn watched(settings: Settings, serves: bool) -> Result<Arc<Self>, Error> {
+        let tls = Arc::new(Self::read(settings, serves)?);
+        if let Err(error) = tls.check_validity() {
+            tracing::error!("{error}");
+        }
+        tls.watch(|outcome| match outcome {
+            Ok(()) => tracing::info!("reloaded the TLS certificates"),
+            Err(error) => {
+                tracing::error!("cannot reload the TLS certificates, using the old ones: {error}");
+            }
+        })?;
+        policy::register(&tls);
+        Ok(tls)
+    }
+
+    /// Reloads the files whenever they change, until `self` is dropped. A failed reload is retried,
+    /// but `report` sees its error only once. The first failure is not reported, because a
+    /// certificate and its key are replaced one after the other.
+    ///
+    /// # Errors
+    /// The thread cannot be started.
+    pub fn watch(
+        self: &Arc<Self>,
+        report: impl Fn(Result<(), &Error>) + Send + 'static,
+    ) -> Result<(), Error> {
+        let weak = Arc::downgrade(self);
+        let watch = move || {
+            let (mut last, mut repeats) = (String::new(), 0_u32);
+            loop {
+                std::thread::sleep(WATCH_EVERY);
+                let Some(tls) = weak.upgrade() else { return };
+                if files::fingerprint(&tls.settings) == tls.loaded().fingerprint {
+                    last.clear();
+                    continue;
+                }
+                match tls.reload() {
+                    Ok(()) => report(Ok(())),
+                    Err(error) if error.to_string() == last => {
+                        repeats = repeats.saturating_add(1);
+                        if repeats == 1 {
+                            report(Err(&error));
+                        }
+                    }
+                    Err(error) => (last, repeats) = (error.to_string(), 0),
+                }
+            }
+        };
+        let thread = std::thread::Builder::new().name("tls-files".to_owned());
+        thread.spawn(watch).map(drop).map_err(Error::Watch)
+    }
+
+    /// Reads the files again, for new connections. Open connections are not affected.
+    ///
+    /// # Errors
+    /// As [`Self::load`], or a certificate is not valid now. The old ones stay in use.
+    pub fn reload(&self) -> Result<(), Error> {
+        let loaded = Loaded::read(&self.settings, self.serves)?;
+        loaded.check_validity()?;
+        *self.loaded() = loaded;
+        Ok(())
+    }
+
+    /// Checks that the certificates are valid now.
+    ///
+    /// # Errors
+    /// One has expired, or is not valid yet.
+    pub fn check_validity(&self) -> Result<(), Error> {
+        self.loaded().check_validity()
+    }
+
+    /// Returns true if any file is in use.
+    pub fn is_used(&self) -> bool {
+        self.serves || self.settings.replication
+    }
+
+    /// Returns the acceptor, if a port serves TLS.
+    pub fn acceptor(&self) -> Option<TlsAcceptor> {
+        self.loaded().acceptor.clone()
+    }
+
+    /// Returns the connector, if outgoing connections use TLS.
+    pub fn connector(&self) -> Option<TlsConnector> {
+        self.loaded().connector.clone()
+    }
+
+    /// Returns a dialer in the mode of `tls-replication`.
+    pub fn dialer(self: &Arc<Self>) -> Dialer {
+        Dialer::new(self.settings.mode(), Arc::clone(self))
+    }
+
+    /// Returns the files in use, with their validity.
+    pub fn certificates(&self) -> Vec<Certificate> {
+        let loaded = self.loaded();
+        let all = loaded.own.iter().chain(&loaded.authority);
+        all.map(|(file, validity)| Certificate {
+            file: file.display().to_string(),
+            validity: *validity,
+        })
+        .collect()
+    }
+
+    fn loaded(&self) -> MutexGuard<'_, Loaded> {
+        self.loaded.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl std::fmt::Debug for Tls {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Tls")
+            .field("settings", &self.settings)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Loaded {
+    fn read(settings: &Settings, serves: bool) -> Result<Self, Error> {
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        // Taken first, so that a change during the load causes another one.
+        let mut loaded = Self {
+            fingerprint: files::fingerprint(settings),
+            ..Self::default()
+        };
+        if serves {
+            loaded.acceptor = Some(Arc::new(loaded.server(settings, &provider)?).into());
+        }
+        if settings.replication {
+            loaded.connector = Some(Arc::new(loaded.client(settings, &provider)?).into());
+        }
+        Ok(loaded)
+    }
+
+    fn server(
+        &mut self,
+        settings: &Settings,
+        provider: &Arc<CryptoProvider>,
+    ) -> Result<ServerConfig, Error> {
+        let identity = settings.server_identity()?;
+        let (chain, key) = self.identity(&identity)?;
+        let builder = ServerConfig::builder_with_provider(Arc::clone(provider))
+            .with_protocol_versions(&settings.versions())
+            .map_err(Error::Refused)?;
+        let builder = match settings.auth_clients {
+            AuthClients::No => builder.with_no_client_auth(),
+            AuthClients::Yes | AuthClients::Optional => {
+                let trust = Trust::new(self.authorities(settings)?, provider, settings)?;
+                builder.with_client_cert_verifier(Arc::new(trust))
+            }
+        };
+        let config = builder.with_single_cert(chain, key);
+        config.map_err(|error| files::unusable(&identity, error))
+    }
+
+    fn client(
+        &mut self,
+        settings: &Settings,
+        provider: &Arc<CryptoProvider>,
+    ) -> Result<ClientConfig, Error> {
+        let authorities = match settings.authorities() {
+            Some(_) => self.authorities(settings)?,
+            None => files::system_authorities()?,
+        };
+        let trust = Trust::new(authorities, provider, settings)?;
+        let builder = ClientConfig::builder_with_provider(Arc::clone(provider))
+            .with_protocol_versions(&settings.versions())
+            .map_err(Error::Refused)?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(trust));
+        let mut config = if settings.cert_file.is_none() && settings.client_cert_file.is_none() {
+            builder.with_no_client_auth()
+        } else {
+            let identity = settings.client_identity()?;
+            let (chain, key) = self.identity(&identity)?;
+            let config = builder.with_client_auth_cert(chain, key);
+            config.map_err(|error| files::unusable(&identity, error))?
+        };
+        // A resumed session would hide a certificate that has changed or expired since.
+        config.resumption = Resumption::disabled();
+        Ok(config)
+    }
+
+    fn identity(
+        &mut self,
+        identity: &Identity<'_>,
+    ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), Error> {
+        let (chain, key) = files::identity(identity)?;
+        if self.own.iter().all(|(file, _)| file != identity.cert) {
+            let validity = validity::of_chain(&chain);
+            self.own
+                .extend(validity.map(|it| (identity.cert.to_owned(), it)));
+        }
+        Ok((chain, key))
+    }
+
+    fn authorities(&mut self, settings: &Settings) -> Result<Vec<CertificateDer<'static>>, Error> {
+        let all = files::authorities(settings)?;
+        let last = all.iter().filter_map(validity::of);
+        let last = last.max_by_key(|it| it.not_after);
+        self.authority = settings.authorities().map(PathBuf::from).zip(last);
+        Ok(all)
+    }
+
+    fn check_validity(&self) -> Result<(), Error> {
+        let now = jiff::Timestamp::now().as_second();
+        for (path, validity) in self.own.iter().chain(&self.authority) {
+            if let Some(problem) = validity::problem(*validity, now) {
+                return Err(files::content(path, format!("the certificate {problem}")));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,125 @@
+//! TLS errors in words that name the cause and the remedy.
+
+use std::io;
+
+use rustls::{AlertDescription, CertificateError, InvalidMessage};
+use rustls_pki_types::UnixTime;
+
+use super::validity;
+
+/// A peer is running, but TLS with it has failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Failure {
+    #[error(
+        "TLS: the peer does not use TLS on this port: enable it there, or use the mode `mixed` \
+         (tls_redis, tls_http) until it does"
+    )]
+    Plaintext,
+    #[error("TLS: {0}")]
+    Other(String),
+}
+
+impl From<Failure> for io::Error {
+    fn from(failure: Failure) -> Self {
+        Self::new(io::ErrorKind::InvalidData, failure)
+    }
+}
+
+pub(super) fn failure(error: &io::Error) -> Option<&Failure> {
+    error.get_ref()?.downcast_ref()
+}
+
+/// Returns true if TLS failed with a peer that answered, which proves that the peer is running.
+pub fn is_failure(error: &io::Error) -> bool {
+    failure(error).is_some()
+}
+
+/// Replaces an error of rustls by its [explanation](explain). Other errors are returned unchanged.
+pub fn explained(error: io::Error) -> io::Error {
+    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        None => error,
+        Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => {
+            Failure::Plaintext.into()
+        }
+        Some(error) => Failure::Other(explain(error)).into(),
+    }
+}
+
+/// Returns the cause of a TLS error and what to do about it.
+pub fn explain(error: &rustls::Error) -> String {
+    match error {
+        rustls::Error::InvalidCertificate(error) => {
+            format!("the peer's certificate {}", certificate(error))
+        }
+        rustls::Error::AlertReceived(alert) => rejection(*alert),
+        rustls::Error::NoCertificatesPresented => {
+            "the peer sent no client certificate, and one is required".to_owned()
+        }
+        rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
+            "the peer does not use TLS".to_owned()
+        }
+        other => other.to_string(),
+    }
+}
+
+fn certificate(error: &CertificateError) -> String {
+    let seconds = |time: &UnixTime| i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
+    match error {
+        CertificateError::ExpiredContext { not_after, .. } => validity::expired(seconds(not_after)),
+        CertificateError::NotValidYetContext { not_before, .. } => {
+            validity::premature(seconds(not_before))
+        }
+        CertificateError::NotValidForNameContext {
+            expected,
+            presented,
+        } => format!(
+            "has the wrong name: it is for [{}], not for {}; issue one with that subject \
+             alternative name",
+            presented.join(", "),
+            expected.to_str()
+        ),
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+            "is from an unknown CA: add its CA to the CA file (tls_ca_file), or have the peer send \
+             its intermediate certificates"
+                .to_owned()
+        }
+        CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
+            "is not for this purpose: issue one with the extended key usages serverAuth and \
+             clientAuth"
+                .to_owned()
+        }
+        CertificateError::Other(other) => match format!("{other:?}") {
+            text if text.contains("CaUsedAsEndEntity") => {
+                "is self-signed, or from an unknown CA: add it to the CA file (tls_ca_file)".into()
+            }
+            text if text.contains("UnsupportedCertVersion") => {
+                "is not of X.509 version 3: issue one with a subject alternative name".into()
+            }
+            _ => format!("is invalid: {other}"),
+        },
+        other => format!("is invalid: {other}"),
+    }
+}
+
+fn rejection(alert: AlertDescription) -> String {
+    let reason = match alert {
+        AlertDescription::CertificateRequired => {
+            return "the peer requires a client certificate: set one (tls_cert_file and \
+                    tls_key_file)"
+                .to_owned();
+        }
+        AlertDescription::CertificateExpired => "as expired: renew it",
+        AlertDescription::UnknownCA | AlertDescription::DecryptError => {
+            "as from an unknown CA: add our CA to the peer's CA file"
+        }
+        AlertDescription::UnsupportedCertificate => {
+            "as not for this purpose: issue one with the extended key usages serverAuth and \
+             clientAuth"
+        }
+        AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
+            "as invalid: check its names, dates and CA"
+        }
+        other => return format!("the peer ended the handshake with the alert {other:?}"),
+    };
+    format!("the peer rejected our certificate {reason}")
+}
