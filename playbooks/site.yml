@@ -19,6 +19,9 @@
     - name: Check the variables
       ansible.builtin.import_tasks: tasks/check-site.yml
 
+    - name: Check TLS
+      ansible.builtin.import_role: {name: tls, tasks_from: check}
+
 - name: Programs
   hosts: servers:sentinels:proxies:dashboards:web
   any_errors_fatal: true
@@ -29,6 +32,62 @@
   hosts: servers:sentinels:proxies:dashboards:web:coordinators:monitoring
   any_errors_fatal: true
   roles: [codis, firewall]
+
+- name: Certificates
+  hosts: servers:sentinels:proxies:dashboards:web
+  any_errors_fatal: true
+  roles: [codis, {role: tls, when: codis_tls | bool and not codis_is_bare | default(false)}]
+
+# The next four plays convert a running product, in either direction. The hosts stay in the stage
+# `mixed` until all servers have switched, so a run that was interrupted is repeated from here.
+- name: Start of a conversion
+  hosts: servers:sentinels:proxies:dashboards:web
+  any_errors_fatal: true
+  vars: {codis_tls_stage: mixed}
+  roles: [codis]
+  tasks:
+    - name: Record the stage
+      ansible.builtin.import_role: {name: tls, tasks_from: stage}
+      when: tls_converts and (codis_tls | bool or tls_host.has_folder) and not ansible_check_mode
+
+- name: Coordinators accept TLS and plaintext
+  hosts: coordinators
+  any_errors_fatal: true
+  vars: {codis_tls_stage: mixed}
+  roles: [codis]
+  tasks:
+    - name: Configure the coordinator
+      ansible.builtin.include_role: {name: coordinator}
+      when: tls_converts and not ansible_check_mode
+
+# In any order, as such a process works with peers in any stage.
+- name: Programs accept and use TLS and plaintext
+  hosts: sentinels:proxies:dashboards:web:servers
+  serial: 1
+  vars: {codis_tls_stage: mixed}
+  roles: [codis]
+  tasks:
+    - name: Restart the processes of this host
+      ansible.builtin.include_tasks: tasks/restart-mixed.yml
+      when: tls_converts and (codis_tls | bool or tls_host.has_folder) and not ansible_check_mode
+
+- name: Servers switch to TLS or plaintext
+  hosts: servers
+  any_errors_fatal: true
+  roles: [codis]
+  tasks:
+    - name: Switch the servers
+      ansible.builtin.include_tasks: tasks/switch-servers.yml
+      when: tls_converts
+
+- name: Stage of TLS
+  hosts: servers:sentinels:proxies:dashboards:web
+  any_errors_fatal: true
+  roles: [codis]
+  tasks:
+    - name: Record the stage
+      ansible.builtin.import_role: {name: tls, tasks_from: stage}
+      when: tls_host.has_folder or (codis_tls | bool and not ansible_check_mode)
 
 - name: Coordinators
   hosts: coordinators
@@ -56,7 +115,7 @@
   roles: [codis]
   tasks:
     - name: Restart the dashboard with the new passwords
-      ansible.builtin.include_role: {name: restart, tasks_from: passwords}
+      ansible.builtin.include_role: {name: restart, tasks_from: settings}
       vars: {restart_kind: dashboard, restart_port: 18080}
       when: passwords_differ | default([]) | reject('match', 'codis_session_auth') | list | length > 0
         and 'codis-dashboard' in passwords.units
@@ -67,7 +126,7 @@
   roles: [codis]
   tasks:
     - name: Restart the proxy with the new passwords
-      ansible.builtin.include_role: {name: restart, tasks_from: passwords}
+      ansible.builtin.include_role: {name: restart, tasks_from: settings}
       vars: {restart_kind: proxy, restart_port: 11080}
       when: passwords_differ | default([]) | length > 0 and 'codis-proxy' in passwords.units
 
@@ -104,6 +163,10 @@
   ansible.builtin.import_playbook: restart.yml
 
 # Last, since its first backup needs a product that serves.
-- name: Backup timer
+- name: Backup timer, and files that are no longer needed
   hosts: servers:sentinels:proxies:dashboards:web
   roles: [codis, {role: backup, when: not codis_is_bare | default(false)}]
+  tasks:
+    - name: Delete the key once no process uses TLS
+      ansible.builtin.file: {path: /etc/codis/tls, state: absent}
+      when: tls_host.has_folder and not codis_tls | bool

@@ -4,12 +4,14 @@
   load.py SECONDS PROXY...     writes for so long, reads everything back, and prints the result as JSON
 
 The keys begin with `codis-drill:` and expire after ten minutes. CODIS_SESSION_AUTH is the
-password of the proxies.
+password of the proxies. A PROXY is HOST:PORT, or rediss://HOST:PORT with the CA in CODIS_TLS_CA_FILE and
+optionally a client certificate in CODIS_TLS_CERT_FILE and CODIS_TLS_KEY_FILE.
 """
 
 import json
 import os
 import socket
+import ssl
 import sys
 import threading
 import time
@@ -26,9 +28,14 @@ class Connection:
     """One connection to a proxy."""
 
     def __init__(self, address):
-        host, port = address.split(":")
+        host, port = address.removeprefix("rediss://").split(":")
         self.socket = socket.create_connection((host, int(port)), timeout=TIMEOUT_SECONDS)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if address.startswith("rediss://"):
+            context = ssl.create_default_context(cafile=os.environ.get("CODIS_TLS_CA_FILE"))
+            if os.environ.get("CODIS_TLS_CERT_FILE"):
+                context.load_cert_chain(os.environ["CODIS_TLS_CERT_FILE"], os.environ.get("CODIS_TLS_KEY_FILE"))
+            self.socket = context.wrap_socket(self.socket, server_hostname=host)
         self.replies = self.socket.makefile("rb")
         if os.environ.get("CODIS_SESSION_AUTH"):
             self.call("AUTH", os.environ["CODIS_SESSION_AUTH"])
@@ -81,7 +88,7 @@ class Client(threading.Thread):
                     connection = Connection(self.proxies[turn % len(self.proxies)])
                 try:
                     connection.call("SET", key, count, "EX", self.key_seconds)
-                except ConnectionError:
+                except (ConnectionError, ssl.SSLEOFError, ssl.SSLZeroReturnError):
                     # Common clients do the same: a proxy that stops closes idle connections.
                     turn += 1
                     connection = Connection(self.proxies[turn % len(self.proxies)])

@@ -7,6 +7,7 @@ import ipaddress
 import json
 import re
 import socket
+import subprocess
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -113,6 +114,32 @@ def alert_value(value: Any, may_be_quoted: bool = False) -> str:
     raise AnsibleFilterError("alerts.conf cannot hold a value that needs quotes and contains both \" and '")
 
 
+def pem_blocks(source: str, kind: str) -> list[str]:
+    blocks = re.findall(rf"-----BEGIN {kind}-----.*?-----END {kind}-----", str(source), re.DOTALL)
+    return [block.replace("\r", "") + "\n" for block in blocks]
+
+
+def certificates(source: str) -> str:
+    """Returns the certificates of a PEM file, without keys and comments."""
+    if blocks := pem_blocks(source, "CERTIFICATE"):
+        return "".join(blocks)
+    raise AnsibleFilterError(
+        "codis_tls_ca_file or codis_tls_cert_file has no certificate in PEM format. Convert it with `openssl x509`"
+    )
+
+
+def private_key(source: str) -> str:
+    """Returns the key of a PEM file as PKCS #8, which is the one format that all programs read."""
+    key = "".join(pem_blocks(source, "[A-Z ]*PRIVATE KEY"))
+    done = subprocess.run(["openssl", "pkey", "-passin", "pass:"], input=key, capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise AnsibleFilterError(
+            "codis_tls_key_file has no key in PEM format, or the key has a password. Convert it with "
+            "`openssl pkey`, and protect the file with ansible-vault"
+        )
+    return done.stdout
+
+
 def twemproxy_pools(source: str) -> Any:
     """Reads nutcracker.yml as twemproxy does: each scalar is a string."""
     return yaml.load(str(source), Loader=yaml.BaseLoader)
@@ -139,10 +166,12 @@ class FilterModule:
         return {
             "codis_address": address,
             "codis_alert_value": alert_value,
+            "codis_certificates": certificates,
             "codis_environment_value": environment_value,
             "codis_is_ip": is_ip,
             "codis_is_network": is_network,
             "codis_is_ports": is_ports,
+            "codis_private_key": private_key,
             "codis_redis_arguments": redis_arguments,
             "codis_redis_lines": redis_lines,
             "codis_redis_word": redis_word,

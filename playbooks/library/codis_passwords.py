@@ -14,6 +14,7 @@ from ansible.module_utils.codis import (
     Admin,
     CodisError,
     Redis,
+    redis_word,
     take_secrets,
     text_values,
 )
@@ -50,18 +51,6 @@ VARIABLES = {
         "session_auth_previous": "codis_session_auth_previous",
     },
 }
-ESCAPES = {b"n": b"\n", b"r": b"\r", b"t": b"\t", b"b": b"\b", b"a": b"\a"}
-
-
-def redis_word(text: str) -> str:
-    """Reads one argument as Redis does in its configuration file."""
-
-    def unescape(match: re.Match[bytes]) -> bytes:
-        return bytes.fromhex(match[1].decode()) if match[1] else ESCAPES.get(match[2], match[2])
-
-    if text.startswith('"'):
-        return re.sub(rb"\\(?:x([0-9a-fA-F]{2})|(.))", unescape, text[1:-1].encode()).decode(errors="replace")
-    return text[1:-1].replace("\\'", "'") if text.startswith("'") else text
 
 
 def toml_string(text: str) -> str:

@@ -6,6 +6,7 @@ import os
 import time
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.codis import tls_environment
 
 DOCUMENTATION = r"""
 module: codis_product
@@ -77,6 +78,7 @@ class Product:
     def __init__(self, module):
         self.module = module
         self.acts = []
+        os.environ.update(tls_environment())
         os.environ["CODIS_DASHBOARD"] = module.params["dashboards"]
         if module.params["admin_auth"]:
             os.environ["CODIS_ADMIN_AUTH"] = module.params["admin_auth"]

@@ -6,13 +6,14 @@ from __future__ import annotations
 import shlex
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.codis import SECRET_ENVIRONMENT, take_secrets, text_values
+from ansible.module_utils.codis import SECRET_ENVIRONMENT, take_secrets, text_values, tls_environment
 
 DOCUMENTATION = r"""
 module: codis_run
 short_description: Runs a command with passwords in its environment
 description:
   - The keyword C(environment) puts values on a command line, which ps shows and sudo logs. This module does not.
+  - The command also gets the TLS variables of this host.
 options:
   cmd: {description: The command. No shell runs it., type: str, required: true}
   stdin: {description: Its input., type: str}
@@ -38,7 +39,7 @@ def main() -> None:
     status, output, error = module.run_command(
         shlex.split(module.params["cmd"]),
         data=secrets["stdin"],
-        environ_update=text_values(secrets["env"]),
+        environ_update=tls_environment() | text_values(secrets["env"]),
         expand_user_and_vars=False,
     )
     result = {"changed": changed, "rc": status, "stdout": output.rstrip("\n"), "stderr": error.rstrip("\n")}

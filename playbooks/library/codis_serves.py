@@ -15,6 +15,7 @@ from ansible.module_utils.codis import (
     SECRET_ENVIRONMENT,
     Admin,
     Redis,
+    connect_to_proxy,
     describe,
     slot_of,
     stops_writes,
@@ -72,7 +73,7 @@ class Host:
         if not slots:
             return ["no slot has a group"]
         for line in lines:
-            with closing(Redis(line["proxy_addr"], self.secrets["session_auth"])) as proxy:
+            with closing(connect_to_proxy(line["proxy_addr"], self.secrets["session_auth"])) as proxy:
                 if previous := self.secrets["session_auth_previous"]:
                     proxy.call("AUTH", previous)
                 for slot in slots.values():

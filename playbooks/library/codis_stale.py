@@ -30,7 +30,8 @@ units:
 
 # What a service reads at its start.
 SETTINGS = {
-    "codis-sentinel": ["/etc/codis/sentinel.conf"],
+    "codis-sentinel": ["/etc/codis/sentinel.conf", "/etc/codis/tls/environment"],
+    "codis-fe": ["/etc/codis/tls/environment"],
     "codis-dashboard": ["/etc/codis/dashboard.toml"],
     "codis-proxy": ["/etc/codis/proxy.toml"],
 }

@@ -3,11 +3,21 @@
 
 import json
 import os
-import socket
 import time
+from contextlib import closing, suppress
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.codis import PROXY_FAULTS, REPLICA_FAULTS, Admin, CodisError, describe, stops_writes
+from ansible.module_utils.codis import (
+    PROXY_FAULTS,
+    REPLICA_FAULTS,
+    Admin,
+    CodisError,
+    Redis,
+    connect_to_proxy,
+    describe,
+    stops_writes,
+    tls_environment,
+)
 
 DOCUMENTATION = r"""
 module: codis_works
@@ -55,28 +65,12 @@ notes:
   returned: success
 """
 
-ANSWER_SECONDS = 5
-
-
-def ask(address, *commands):
-    """Sends commands to a server and returns the first line of each reply."""
-    host, _, port = address.rpartition(":")
-    with socket.create_connection((host.strip("[]"), int(port)), ANSWER_SECONDS) as connection:
-        replies = connection.makefile("rb")
-        answers = []
-        for words in commands:
-            parts = [f"*{len(words)}\r\n"] + [f"${len(word.encode())}\r\n{word}\r\n" for word in words]
-            connection.sendall("".join(parts).encode())
-            answers.append(replies.readline().decode(errors="replace").strip())
-            if answers[-1].startswith("$") and answers[-1] != "$-1":
-                replies.read(int(answers[-1][1:]) + 2)
-        return answers
-
 
 class Product:
     def __init__(self, module):
         self.module = module
         self.notes = []
+        os.environ.update(tls_environment())
         os.environ["CODIS_DASHBOARD"] = module.params["dashboards"]
         if module.params["admin_auth"]:
             os.environ["CODIS_ADMIN_AUTH"] = module.params["admin_auth"]
@@ -89,15 +83,17 @@ class Product:
             return None
         return output
 
-    def check(self, address, auth, *command):
+    def check(self, connect, address, auth, *command):
         """The reply must not be an error."""
-        login = [("AUTH", auth)] if auth else []
         try:
-            answer = ask(address, *login, command)[-1]
-        except OSError as error:
-            answer = f"-{error}"
-        if answer.startswith("-") or not answer:
-            self.faults.append(f"{address}: {' '.join(command)}: {answer[1:] or 'no answer'}")
+            with closing(connect(address, "")) as connection:
+                # A process without a password refuses AUTH.
+                with suppress(CodisError):
+                    if auth:
+                        connection.call("AUTH", auth)
+                connection.call(*command)
+        except (CodisError, OSError) as error:
+            self.faults.append(f"{' '.join(command)} at {address}: {error}")
 
     def find_faults(self):
         self.faults = []
@@ -116,13 +112,13 @@ class Product:
         stats = json.loads(output)
         parameters = self.module.params
         for proxy in stats["proxy"]["models"]:
-            self.check(proxy["proxy_addr"], parameters["session_auth"], "GET", "codis")
+            self.check(connect_to_proxy, proxy["proxy_addr"], parameters["session_auth"], "GET", "codis")
         name = json.loads(self.admin("model") or "{}").get("product_name")
         for sentinel in stats["sentinels"]["model"].get("servers") or []:
             for group in stats["group"]["models"]:
                 if group["servers"]:
                     words = ("SENTINEL", "CKQUORUM", f"{name}-{group['id']}")
-                    self.check(sentinel, parameters["sentinel_auth"], *words)
+                    self.check(Redis, sentinel, parameters["sentinel_auth"], *words)
         return self.faults
 
 

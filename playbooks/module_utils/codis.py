@@ -1,16 +1,20 @@
-"""What the modules share: secrets, codis-admin, and a Redis client."""
+"""What the modules share: secrets, TLS, codis-admin, and clients for Redis and HTTP."""
 
 from __future__ import annotations
 
+import base64
 import binascii
+import http.client
 import json
 import os
 import re
 import socket
+import ssl
 import subprocess
 import time
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
+from pathlib import Path
 from typing import Any
 
 SLOTS = 1024
@@ -20,6 +24,10 @@ STALL_SECONDS = 30
 DATED = "[0-9][0-9][0-9][0-9]-[0-9][0-9]-[0-9][0-9]T[0-9][0-9][0-9][0-9][0-9][0-9]Z"
 SECRET_ENVIRONMENT = {"type": "dict", "default": {}, "no_log": True}
 SECRET = {"type": "str", "default": "", "no_log": True}
+# Exists on the hosts of a product that uses TLS or is being converted.
+TLS_FOLDER = Path("/etc/codis/tls")
+PROXY_TLS_PORT = 19443
+ESCAPES = {b"n": b"\n", b"r": b"\r", b"t": b"\t", b"b": b"\b", b"a": b"\a"}
 
 Finding = dict[str, Any]
 # The codes of findings that mean that the state is unknown, or that a process does not do its work.
@@ -49,6 +57,73 @@ def text_values(values: dict[str, Any]) -> dict[str, str]:
     return {name: "" if value is None else str(value) for name, value in values.items()}
 
 
+def redis_word(text: str) -> str:
+    """Reads one argument as Redis does in its configuration file."""
+
+    def unescape(match: re.Match[bytes]) -> bytes:
+        return bytes.fromhex(match[1].decode()) if match[1] else ESCAPES.get(match[2], match[2])
+
+    if text.startswith('"'):
+        return re.sub(rb"\\(?:x([0-9a-fA-F]{2})|(.))", unescape, text[1:-1].encode()).decode(errors="replace")
+    return text[1:-1].replace("\\'", "'") if text.startswith("'") else text
+
+
+def tls_environment() -> dict[str, str]:
+    """Returns the TLS variables of this host. Those of the ssh session may be outdated, and are emptied."""
+    variables = {name: "" for name in os.environ if name.startswith("CODIS_TLS_")}
+    with suppress(FileNotFoundError):
+        variables.update(re.findall(r"(?m)^(\w+)=(.*)$", (TLS_FOLDER / "environment").read_text()))
+    return variables
+
+
+def tls_stage() -> str:
+    """Returns `off`, `on`, or during a conversion `mixed`."""
+    return tls_environment().get("CODIS_TLS_REDIS") or "off"
+
+
+def tls_context(verify: bool = True) -> ssl.SSLContext:
+    """Returns the settings of a client that presents the certificate of this host."""
+    context = ssl.create_default_context(cafile=TLS_FOLDER / "ca.pem")
+    context.load_cert_chain(TLS_FOLDER / "host.pem")
+    if not verify:
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
+    return context
+
+
+def connect(address: str, stage: str, timeout: float, verify: bool = True) -> socket.socket:
+    """Connects to a server or a sentinel. In the stage `mixed` it uses plaintext if the port accepts that."""
+    host, _, port = address.rpartition(":")
+    target = (host.strip("[]"), int(port))
+    if stage == "mixed":
+        # A plaintext Redis may never answer a TLS handshake.
+        with socket.create_connection(target, timeout) as probe, suppress(ConnectionError):
+            probe.sendall(b"PING\r\n")
+            if probe.recv(1) in (b"+", b"-"):
+                stage = "off"
+    connection = socket.create_connection(target, timeout)
+    return connection if stage == "off" else tls_context(verify).wrap_socket(connection, server_hostname=target[0])
+
+
+def http_get(address: str, path: str, password: str = "", timeout: float = 30) -> tuple[int, str]:
+    """Returns the status and the body. In the stage `mixed` it uses TLS if the port accepts that."""
+
+    def get(connection: http.client.HTTPConnection) -> tuple[int, str]:
+        login = base64.b64encode(f"codis:{password}".encode()).decode()
+        with closing(connection):
+            connection.request("GET", path, headers={"Authorization": f"Basic {login}"} if password else {})
+            answer = connection.getresponse()
+            return answer.status, answer.read().decode(errors="replace")
+
+    if (stage := tls_stage()) != "off":
+        try:
+            return get(http.client.HTTPSConnection(address, timeout=timeout, context=tls_context()))
+        except ssl.SSLError as error:
+            if stage == "on" or error.reason not in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE"):
+                raise
+    return get(http.client.HTTPConnection(address, timeout=timeout))
+
+
 class Admin:
     """Runs codis-admin with passwords in its environment."""
 
@@ -59,7 +134,7 @@ class Admin:
         try:
             return subprocess.run(
                 ["codis-admin", *arguments, "--output=json"],
-                env=os.environ | self.environment,
+                env=os.environ | tls_environment() | self.environment,
                 stdin=subprocess.DEVNULL,
                 capture_output=True,
                 check=False,
@@ -86,15 +161,16 @@ class Admin:
 class Redis:
     """A connection to a server, a sentinel or a proxy: HOST:PORT, or the path of a socket."""
 
-    def __init__(self, address: str, password: str = "", timeout: float = 5) -> None:
+    def __init__(
+        self, address: str, password: str = "", timeout: float = 5, stage: str = "", verify: bool = True
+    ) -> None:
         self.address = address
         if address.startswith("/"):
             self.socket = socket.socket(socket.AF_UNIX)
             self.socket.settimeout(timeout)
             self.socket.connect(address)
         else:
-            host, _, port = address.rpartition(":")
-            self.socket = socket.create_connection((host.strip("[]"), int(port)), timeout)
+            self.socket = connect(address, stage or tls_stage(), timeout, verify)
         self.stream = self.socket.makefile("rb")
         if password:
             self.call("AUTH", password)
@@ -130,6 +206,14 @@ class Redis:
         if kind == b"$":
             return None if int(rest) < 0 else self.stream.read(int(rest) + 2)[:-2]
         return int(rest) if kind == b":" else rest
+
+
+def connect_to_proxy(address: str, password: str) -> Redis:
+    """Connects to the proxy that the dashboard lists at this address, on its TLS port if the product has TLS."""
+    host, _, port = address.rpartition(":")
+    if tls_stage() == "on" or port == str(PROXY_TLS_PORT):
+        return Redis(f"{host}:{PROXY_TLS_PORT}", password, stage="on")
+    return Redis(address, password, stage="off")
 
 
 def count_keys(address: str, password: str) -> int:

@@ -24,11 +24,10 @@
   run_once: true
 
 - name: Ask whether the dashboard leads
-  ansible.builtin.uri:
-    url: http://{{ codis_address }}:18080/topom/leader
-    url_username: codis
-    url_password: "{{ codis_admin_auth | codis_text | string }}"
-    force_basic_auth: true
+  codis_ask:
+    address: "{{ codis_address }}:18080"
+    path: /topom/leader
+    password: "{{ codis_admin_auth | codis_text | string }}"
   register: restore_leader
   failed_when: false
   check_mode: false

@@ -2,6 +2,7 @@
 
 import os
 import re
+import signal
 import subprocess
 import sys
 import time
@@ -46,8 +47,7 @@ def install_debian(packages):
         ssh(host, script.format(names), seconds=600)
 
 
-def playbook(name, *arguments, version="1.0", unreachable=(), output=None, folder=PLAYBOOKS):
-    """Runs a playbook; gives the tasks that changed something, by host."""
+def start_playbook(name, *arguments, version="1.0", folder=PLAYBOOKS):
     environment = os.environ | {
         # One connection serves all tasks, as it does by default.
         "ANSIBLE_SSH_ARGS": f"-F {SSH} -o ControlMaster=auto -o ControlPersist=60s",
@@ -56,14 +56,33 @@ def playbook(name, *arguments, version="1.0", unreachable=(), output=None, folde
         "ANSIBLE_CONFIG": str(folder / "ansible.cfg"),
     }
     packages = ["--extra-vars", f"codis_packages={PACKAGES / version}"] if version else []
-    done = subprocess.run(
+    return subprocess.Popen(
         [
             "ansible-playbook", PLAYBOOKS / name, *arguments, *packages,
             # Compressing what stays on this machine would cost more than all modules.
             "--extra-vars", "mitogen_ssh_compression=false",
         ],
-        capture_output=True, text=True, check=False, env=environment, cwd=folder,
+        stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=environment, cwd=folder, start_new_session=True,
     )
+
+
+def interrupt_playbook(at, name, *arguments):
+    """Kills a playbook when it prints a line with `at`."""
+    lines = []
+    with start_playbook(name, *arguments) as process:
+        for line in process.stdout:
+            lines.append(line)
+            if at in line:
+                os.killpg(process.pid, signal.SIGKILL)
+                return
+        raise Failed(f"{name} ended before {at!r}:\n{''.join(lines)[-6000:]}{process.stderr.read()[-2000:]}")
+
+
+def playbook(name, *arguments, version="1.0", unreachable=(), output=None, folder=PLAYBOOKS):
+    """Runs a playbook, and returns the tasks that changed something, by host."""
+    with start_playbook(name, *arguments, version=version, folder=folder) as process:
+        stdout, stderr = process.communicate()
+    done = subprocess.CompletedProcess(process.args, process.returncode, stdout, stderr)
     if output is not None:
         output.append(done.stdout + done.stderr)
     recap = re.findall(

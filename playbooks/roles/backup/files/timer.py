@@ -13,6 +13,8 @@ import hmac
 import json
 import os
 import shutil
+import socket
+import ssl
 import sys
 import tempfile
 import time
@@ -21,7 +23,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
-from .codis import DATED, Admin, CodisError
+from .codis import DATED, TLS_FOLDER, Admin, CodisError, tls_stage
 from .codis_snapshots import (
     NAME_FORMAT,
     checksum,
@@ -33,6 +35,7 @@ from .codis_snapshots import (
 
 SETTINGS = Path("/etc/codis/backup.json")
 METRICS_PORT = 9356
+TLS_HANDSHAKE = b"\x16"
 # Distinct from the prefix of backup.yml, which may write to the same shared folder.
 INCOMPLETE = ".incomplete.timer-"
 
@@ -171,8 +174,25 @@ class Metrics(BaseHTTPRequestHandler):
         """Keeps scrapes out of the journal."""
 
 
+class MetricsServer(ThreadingHTTPServer):
+    def finish_request(self, request: Any, client_address: Any) -> None:
+        """Reads the stage and the certificate for each connection, so that neither needs a restart."""
+        request.settimeout(Metrics.timeout)
+        stage = tls_stage()
+        if stage == "on" or (stage == "mixed" and request.recv(1, socket.MSG_PEEK) == TLS_HANDSHAKE):
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(TLS_FOLDER / "host.pem")
+            with context.wrap_socket(request, server_side=True) as encrypted:
+                super().finish_request(encrypted, client_address)
+        else:
+            super().finish_request(request, client_address)
+
+    def handle_error(self, request: Any, client_address: Any) -> None:
+        print(f"warning: request of {client_address[0]} failed: {sys.exc_info()[1]}")
+
+
 def serve(settings: dict[str, Any]) -> None:
-    ThreadingHTTPServer((settings["address"], METRICS_PORT), Metrics).serve_forever()
+    MetricsServer((settings["address"], METRICS_PORT), Metrics).serve_forever()
 
 
 def main() -> None:

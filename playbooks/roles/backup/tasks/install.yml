@@ -51,14 +51,12 @@
       loop: [codis-backup.timer, codis-backup-metrics.service]
 
     - name: Read the time of the newest backup
-      ansible.builtin.uri:
-        url: http://{{ codis_address }}:9356/metrics
-        url_username: codis
-        url_password: "{{ codis_admin_auth | codis_text | string }}"
-        force_basic_auth: true
-        return_content: true
+      codis_ask:
+        address: "{{ codis_address }}:9356"
+        path: /metrics
+        password: "{{ codis_admin_auth | codis_text | string }}"
       register: backup_metrics
-      until: backup_metrics.status == 200
+      until: backup_metrics is succeeded
       retries: 10
       delay: 1
 

@@ -27,8 +27,26 @@ codis_sentinel_auth: ""
 codis_session_auth_previous: ""
 # `user:password` at etcd or ZooKeeper. The plays create no users there.
 codis_coordinator_auth: ""
-# Permits changes of passwords that clients notice: see docs/playbooks.md.
+# Permits changes of passwords and of TLS that clients notice: see docs/playbooks.md.
 codis_allow_outage: false
+# A file of this machine with the users of the proxies (docs/users.md). Empty: none.
+codis_proxy_acl_file: ""
+
+# TLS between all processes and on their HTTP ports, and for clients on port 19443 of the proxies.
+codis_tls: false
+# Refuses clients on port 19000. Set it once all applications use port 19443.
+codis_tls_only: false
+# Where this machine keeps the CA that site.yml creates, and the certificates that it issues. Back it up.
+codis_tls_folder: ~/codis-tls/{{ codis_product }}
+# Further names and addresses in a host's certificate, such as those of a load balancer.
+codis_tls_names: []
+# How long they are valid, and how many days before their end site.yml renews them.
+codis_tls_days: 365
+codis_tls_renew_days: 90
+# Your own certificates instead: PEM files of this machine, such as `certs/{{ inventory_hostname }}.crt`.
+codis_tls_ca_file: ""
+codis_tls_cert_file: ""
+codis_tls_key_file: ""
 
 # Debian packages for the hosts of servers and sentinels.
 codis_extra_packages: [logrotate]
@@ -59,7 +77,7 @@ backup_temporary: /var/tmp
 
 # Closes all TCP ports except ssh and those below. The hosts of the product reach each other's ports.
 codis_firewall: false
-# Addresses and networks that reach the proxies: ports 19000 and 11080.
+# Addresses and networks that reach the proxies: ports 19000, 19443 and 11080.
 codis_firewall_clients: [0.0.0.0/0, "::/0"]
 # Those that reach all ports of the product: operators, your own Prometheus, clients of the sentinels.
 codis_firewall_trusted: []
@@ -142,3 +160,33 @@ codis_passwords:
     sentinel_auth_pass: "{{ codis_proxy_settings.sentinel_auth_pass | default(codis_sentinel_auth) | codis_text | string }}"
     session_auth: "{{ codis_proxy_settings.session_auth | default(codis_session_auth) | codis_text | string }}"
     session_auth_previous: "{{ codis_proxy_settings.session_auth_previous | default(codis_session_auth_previous) | codis_text | string }}"
+
+# The plays that convert a running product set the stage to `mixed`, in which all ports accept both.
+codis_tls_stage: "{{ 'on' if codis_tls | bool else 'off' }}"
+# On the hosts. Key and certificate share a file, so that a renewal replaces both at once.
+codis_tls_ca: /etc/codis/tls/ca.pem
+codis_tls_pem: /etc/codis/tls/host.pem
+# Their content.
+codis_tls_path: "{{ codis_tls_folder | expanduser | realpath }}"
+codis_tls_issued: "{{ codis_tls_path }}/hosts/{{ inventory_hostname }}.pem"
+codis_tls_ca_text: "{{ lookup('ansible.builtin.file', codis_tls_ca_file | expanduser | realpath if codis_tls_ca_file
+  else codis_tls_path ~ '/ca.pem') | codis_certificates }}"
+codis_tls_pem_text: "{{ lookup('ansible.builtin.file', codis_tls_key_file | expanduser | realpath if codis_tls_key_file
+  else codis_tls_issued) | codis_private_key
+  ~ lookup('ansible.builtin.file', codis_tls_cert_file | expanduser | realpath if codis_tls_cert_file
+  else codis_tls_issued) | codis_certificates }}"
+# False in a check that would issue the certificate first.
+codis_tls_has_files: "{{ codis_tls | bool and not (ansible_check_mode and tls_issued.changed | default(false)) }}"
+# For proxy.toml and dashboard.toml.
+codis_tls_settings: "{{ {} if codis_tls_stage == 'off' else {'tls_redis': codis_tls_stage, 'tls_http': codis_tls_stage,
+  'tls_ca_file': codis_tls_ca, 'tls_cert_file': codis_tls_pem, 'tls_key_file': codis_tls_pem} }}"
+# For the other programs and for the modules, in /etc/codis/tls/environment.
+codis_tls_environment: "{{ {'CODIS_TLS_REDIS': codis_tls_stage, 'CODIS_TLS_HTTP': codis_tls_stage}
+  | combine({} if codis_tls_stage == 'off' else
+    {'CODIS_TLS_CA_FILE': codis_tls_ca, 'CODIS_TLS_CERT_FILE': codis_tls_pem, 'CODIS_TLS_KEY_FILE': codis_tls_pem}) }}"
+# For servers and sentinels.
+codis_tls_directives:
+  tls-ca-cert-file: "{{ codis_tls_ca }}"
+  tls-cert-file: "{{ codis_tls_pem }}"
+  tls-key-file: "{{ codis_tls_pem }}"
+  tls-auth-clients: "yes"

@@ -8,10 +8,11 @@
     state: started
 
 - name: Wait until it accepts calls
-  ansible.builtin.uri:
-    url: http://{{ codis_address }}:18080/ready
+  codis_ask:
+    address: "{{ codis_address }}:18080"
+    path: /ready
   register: dashboard_ready
-  until: dashboard_ready.status == 200
+  until: dashboard_ready is succeeded
   retries: 30
   delay: 1
   check_mode: false

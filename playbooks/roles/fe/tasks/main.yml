@@ -1,11 +1,5 @@
-- name: Write the options
-  ansible.builtin.template:
-    src: defaults.j2
-    dest: /etc/default/codis-fe
-    owner: root
-    group: codis
-    mode: "0640"
-  diff: false
+- name: Write the files
+  ansible.builtin.import_tasks: settings.yml
 
 - name: Start the web page
   ansible.builtin.systemd:

@@ -3,6 +3,13 @@
   vars:
     package_debian: [prometheus, prometheus-alertmanager]
 
+- name: Write the CA of the product
+  ansible.builtin.copy:
+    dest: /etc/prometheus/codis-ca.pem
+    content: "{{ codis_tls_ca_text }}"
+    mode: "0644"
+  when: codis_tls_has_files | bool
+
 - name: Write the scrape configuration
   ansible.builtin.template:
     src: prometheus.yml.j2

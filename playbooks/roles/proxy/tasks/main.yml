@@ -9,10 +9,11 @@
   loop: [codis-proxy.socket, codis-proxy.service]
 
 - name: Wait until it serves clients
-  ansible.builtin.uri:
-    url: http://{{ codis_address }}:11080/ready
+  codis_ask:
+    address: "{{ codis_address }}:11080"
+    path: /ready
   register: proxy_ready
-  until: proxy_ready.status == 200
+  until: proxy_ready is succeeded
   retries: 30
   delay: 1
   check_mode: false

@@ -1,3 +1,15 @@
+# A running proxy reloads the file.
+- name: Write the users
+  ansible.builtin.copy:
+    src: "{{ codis_proxy_acl_file | expanduser | realpath }}"
+    dest: /etc/codis/users.acl
+    owner: root
+    group: codis
+    mode: "0640"
+    validate: bash -c 'codis-proxy --check-config --config=<(echo "proxy_acl_file = \"$0\"")' %s
+  diff: false
+  when: codis_proxy_acl_file | length > 0
+
 - name: Write the settings
   ansible.builtin.template:
     src: proxy.toml.j2
@@ -16,3 +28,11 @@
       OPTIONS="--dashboard={{ codis_dashboard_addresses }} --host-proxy={{ codis_address
       }}:19000 --host-admin={{ codis_address }}:11080"
     mode: "0644"
+
+# systemd refuses to start the socket of a running service: the next restart of the proxy starts it.
+- name: Switch the socket of the TLS port
+  ansible.builtin.systemd:
+    name: codis-proxy-tls.socket
+    enabled: "{{ codis_tls_stage != 'off' }}"
+    state: "{{ 'stopped' if codis_tls_stage == 'off' else omit }}"
+  when: codis_tls_stage != 'off' or tls_host.has_folder

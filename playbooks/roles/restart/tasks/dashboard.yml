@@ -2,11 +2,10 @@
   when: "'codis-dashboard' in codis_stale_units"
   block:
     - name: Ask which dashboard leads
-      ansible.builtin.uri:
-        url: http://{{ codis_address }}:18080/topom/leader
-        url_username: codis
-        url_password: "{{ codis_admin_auth | codis_text | string }}"
-        force_basic_auth: "{{ codis_admin_auth | codis_text | length > 0 }}"
+      codis_ask:
+        address: "{{ codis_address }}:18080"
+        path: /topom/leader
+        password: "{{ codis_admin_auth | codis_text | string }}"
       register: restart_leads
       check_mode: false
 

@@ -1,14 +1,14 @@
 # Restarts one Redis server if it has the role `restart_role`. A master first hands over to a replica.
 - name: Read the role
-  codis_run:
-    cmd: redis-cli -h {{ codis_address }} -p {{ restart_unit.split('@')[1] }} info replication
-    reads_only: true
-    env: "{{ codis_environment }}"
+  codis_ask:
+    address: "{{ codis_address }}:{{ restart_unit.split('@')[1] }}"
+    info: replication
+    password: "{{ codis_product_auth | codis_text | string }}"
   register: restart_replication
-  failed_when: "'role:' not in restart_replication.stdout | default('') and not ansible_check_mode"
+  failed_when: restart_replication is failed and not ansible_check_mode
 
 - name: Restart {{ restart_unit }}
-  when: "'role:' ~ restart_role in restart_replication.stdout"
+  when: "'role:' ~ restart_role in restart_replication.content"
   vars:
     restart_address: "{{ codis_address }}:{{ restart_unit.split('@')[1] }}"
   block:
@@ -43,19 +43,19 @@
         state: restarted
 
     - name: Wait until it has the data of its master
-      codis_run:
-        cmd: redis-cli -h {{ codis_address }} -p {{ restart_unit.split('@')[1] }} info replication
-        reads_only: true
-        env: "{{ codis_environment }}"
+      codis_ask:
+        address: "{{ codis_address }}:{{ restart_unit.split('@')[1] }}"
+        info: replication
+        password: "{{ codis_product_auth | codis_text | string }}"
       register: restart_link
-      until: "'master_link_status:up' in restart_link.stdout or 'role:master' in restart_link.stdout"
+      until: "'master_link_status:up' in restart_link.content or 'role:master' in restart_link.content"
       retries: 600
       delay: 1
       when: not ansible_check_mode
 
     - name: Wait until it is in the in-sync set
       codis_groups: {require: nothing, member: "{{ restart_address }}", seconds: 120, env: "{{ codis_environment }}"}
-      when: not ansible_check_mode and 'slave_priority:0' not in restart_link.stdout
+      when: not ansible_check_mode and 'slave_priority:0' not in restart_link.content
 
     - name: Mark it as restarted
       ansible.builtin.set_fact:

@@ -7,10 +7,11 @@
         state: restarted
 
     - name: Wait until it is ready
-      ansible.builtin.uri:
-        url: http://{{ codis_address }}:{{ restart_port }}/ready
+      codis_ask:
+        address: "{{ codis_address }}:{{ restart_port }}"
+        path: /ready
       register: restart_ready
-      until: restart_ready.status == 200
+      until: restart_ready is succeeded
       retries: 60
       delay: 1
       when: not ansible_check_mode
