@@ -74,7 +74,7 @@ class Server:
             with closing(self.connect()) as server:
                 server.call("CONFIG", "SET", *(word for pair in settings.items() for word in pair))
         lines = MARK + "".join(f"{name} {value}\n" for name, value in on.items()) if enable else ""
-        self.rewrite(self.file.read_text(encoding="utf-8").partition(MARK)[0] + lines)
+        self.rewrite(re.split(f"(?m)^{MARK}", self.file.read_text(encoding="utf-8"))[0] + lines)
 
     def rewrite(self, text: str) -> None:
         """Keeps the time of the file, by which codis_stale decides on a restart."""

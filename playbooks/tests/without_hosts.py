@@ -2,16 +2,16 @@
 """Tests of templates, filters and scripts that need no booted host."""
 
 import hashlib
-import importlib
+import importlib.util
 import json
 import os
 import runpy
 import shutil
+import socket
 import subprocess
 import sys
 import tempfile
 import tomllib
-import types
 import unittest
 from contextlib import closing
 from pathlib import Path
@@ -69,6 +69,9 @@ class Templates(unittest.TestCase):
     def test_an_old_proxy_gets_no_setting_for_a_second_password(self):
         self.assertNotIn("session_auth_previous", self.files["proxy"])
 
+    def test_no_file_mentions_tls_by_default(self):
+        self.assertEqual([name for name, text in self.files.items() if "tls" in text.lower()], [])
+
     def test_redis_settings_are_quoted(self):
         lines = self.files["server"].splitlines()
         for line in ('requirepass "a \\"b\\\\n #$c \N{KEY}"', "appendonly yes", "save 9 1", "save 3 5", 'logfile ""'):
@@ -81,6 +84,118 @@ class Templates(unittest.TestCase):
     def test_the_coordinator_login_reaches_its_clients(self):
         self.assertEqual(tomllib.loads(self.files["dashboard"])["coordinator_auth"], "user:a b")
         self.assertIn('CODIS_ETCD_AUTH="user:a b"', self.files["fe"])
+
+
+def import_file(path):
+    specification = importlib.util.spec_from_file_location(path.stem, path)
+    module = importlib.util.module_from_spec(specification)
+    specification.loader.exec_module(module)
+    return module
+
+
+def load_module(name):
+    """Returns the functions of a module of `library`, and its module_utils."""
+    shared = import_file(PLAYBOOKS / "module_utils/codis.py")
+    with mock.patch.dict(sys.modules, {"ansible.module_utils.basic": mock.Mock(), "ansible.module_utils.codis": shared}):
+        return vars(import_file(PLAYBOOKS / f"library/{name}.py")), shared
+
+
+class Certificates(unittest.TestCase):
+    def setUp(self):
+        self.module, self.shared = load_module("codis_certificate")
+        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.options = {
+            "folder": self.folder / "ca", "host": "one", "names": ["127.0.0.1", "one"], "days": 365, "renew_days": 90,
+            "installed_cas": [], "installed": "",
+        }
+        self.assertTrue(self.issue())
+        self.ca, self.pem = self.read("ca")
+
+    def read(self, name):
+        return [(self.folder / name / file).read_text() for file in ("ca.pem", "hosts/one.pem")]
+
+    def issue(self, **options):
+        return self.module["issue"](self.options | options, False)
+
+    def check(self, pem, **options):
+        self.module["check"](self.options | {"ca": self.ca} | options, pem)
+
+    def test_a_certificate_is_renewed_only_near_its_end_or_for_other_names(self):
+        self.check(self.pem)
+        self.assertFalse(self.issue())
+        self.assertTrue(self.issue(renew_days=366))
+        self.assertTrue(self.issue(names=["127.0.0.1"]))
+        self.assertEqual(self.read("ca")[0], self.ca)
+
+    def test_a_lost_ca_is_not_replaced(self):
+        with self.assertRaisesRegex(self.shared.CodisError, "Restore that folder"):
+            self.issue(folder=self.folder / "lost", installed_cas=[self.ca])
+        self.assertFalse((self.folder / "lost").exists())
+
+    def test_each_fault_of_a_certificate_is_named(self):
+        def signed(extensions="", days=1, names="IP:127.0.0.1, DNS:one"):
+            return self.module["sign"]("one", f"subjectAltName = {names}\n{extensions}", days, self.folder / "ca")
+
+        cases = {
+            "has expired": signed(days=-0.5),
+            "not valid for 127.0.0.1": signed(names="DNS:one"),
+            "not valid for one": signed(names="IP:127.0.0.1"),
+            "serverAuth and clientAuth": signed("extendedKeyUsage = serverAuth\n"),
+            "does not belong to the key": (signed()[0], signed()[1]),
+            "not valid under the CA": self.module["sign"]("other", "", 1, None),
+        }
+        for text, parts in cases.items():
+            with self.subTest(text), self.assertRaisesRegex(self.shared.CodisError, text):
+                self.check("".join(parts))
+
+    def test_a_ca_is_replaced_in_three_steps(self):
+        self.issue(folder=self.folder / "new")
+        new_ca, new_pem = self.read("new")
+        both = self.ca + new_ca
+        with self.assertRaisesRegex(self.shared.CodisError, "do not trust its CA"):
+            self.check(new_pem, ca=both, installed_cas=[self.ca], installed=self.pem)
+        with self.assertRaisesRegex(self.shared.CodisError, "would be removed"):
+            self.check(new_pem, ca=new_ca, installed_cas=[both], installed=self.pem)
+        self.check(self.pem, ca=both, installed_cas=[self.ca], installed=self.pem)
+        self.check(new_pem, ca=both, installed_cas=[both], installed=self.pem)
+        self.check(new_pem, ca=new_ca, installed_cas=[both], installed=new_pem)
+
+    def test_files_as_people_save_them_are_read(self):
+        file = self.folder / "ca/hosts/one.pem"
+        key = "\ufeff" + run("openssl", "ec", "-in", file).replace("\n", "\r\n").strip()
+        chain = "\ufeff" + self.pem.replace("\n", "\r\n").strip()
+        self.assertEqual(FILTERS["private_key"](key) + FILTERS["certificates"](chain), self.pem.partition("\n")[2])
+        with self.assertRaisesRegex(FILTERS["AnsibleFilterError"], "has a password"):
+            FILTERS["private_key"](run("openssl", "pkey", "-in", file, "-aes128", "-passout", "pass:word"))
+
+    def test_a_running_server_switches_reloads_and_switches_back(self):
+        module, shared = load_module("codis_tls")
+        shared.TLS_FOLDER = module["TLS_FOLDER"] = self.folder
+        pem, ca = self.folder / "host.pem", self.folder / "ca.pem"
+        pem.write_text(self.pem)
+        ca.write_text(self.ca)
+        (self.folder / "environment").write_text("CODIS_TLS_REDIS=mixed\n")
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            port = free.getsockname()[1]
+        file, plain = self.folder / f"{port}.conf", f'bind 127.0.0.1\nport {port}\nsave ""\nrequirepass "a \\"# TLS"\n'
+        file.write_text(plain)
+        written = file.stat().st_mtime_ns
+        process = self.enterContext(subprocess.Popen(["redis-server", file], stdout=subprocess.PIPE, cwd=self.folder))
+        self.addCleanup(process.kill)
+        next(line for line in process.stdout if b"ready to accept" in line.lower())
+        server = module["Server"](file, "127.0.0.1")
+        self.assertTrue(server.supports_tls())
+        directives = {"tls-cert-file": str(pem), "tls-key-file": str(pem), "tls-ca-cert-file": str(ca)}
+        for _ in range(2):
+            server.switch(True, directives, True)
+        shared.Redis(server.address, 'a "# TLS', stage="on").close()
+        self.assertEqual(file.read_text().count("tls-port"), 1)
+        self.issue(renew_days=366)
+        pem.write_text(self.read("ca")[1])
+        self.assertEqual([server.reload(), server.reload()], [True, False])
+        server.switch(False, directives, True)
+        shared.Redis(server.address, 'a "# TLS', stage="off").close()
+        self.assertEqual((file.read_text(), file.stat().st_mtime_ns), (plain, written))
 
 
 class Twemproxy(unittest.TestCase):
@@ -164,17 +279,14 @@ class Timer(unittest.TestCase):
 
 class Restore(unittest.TestCase):
     def test_keys_of_a_pinned_database_belong_to_its_slot(self):
-        shared = types.ModuleType("codis")
-        vars(shared).update(runpy.run_path(str(PLAYBOOKS / "module_utils/codis.py")))
-        with mock.patch.dict(sys.modules, {"ansible.module_utils.basic": mock.Mock(), "ansible.module_utils.codis": shared}):
-            module = runpy.run_path(str(PLAYBOOKS / "library/codis_backup_load.py"))
+        module, shared = load_module("codis_backup_load")
         folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        socket = folder / "socket"
-        command = ["redis-server", "--port", "0", "--unixsocket", socket, "--dir", folder, "--dbfilename", "group-1.rdb"]
+        path = folder / "socket"
+        command = ["redis-server", "--port", "0", "--unixsocket", path, "--dir", folder, "--dbfilename", "group-1.rdb"]
         with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
             try:
                 next(line for line in process.stdout if b"ready to accept" in line.lower())
-                with closing(shared.Redis(str(socket))) as server:
+                with closing(shared.Redis(str(path))) as server:
                     for db in "012":
                         server.call("SELECT", db)
                         server.call("MSET", "a", "1", "b", "1", "c", "1")
