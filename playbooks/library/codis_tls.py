@@ -133,6 +133,7 @@ def inspect(module: Any, units: list[str], servers: list[Server]) -> dict[str, A
     stage = tls_stage()
     is_installed = stage != "off" and (TLS_FOLDER / "host.pem").exists() and (TLS_FOLDER / "ca.pem").exists()
     has_proxy = "codis-proxy" in units
+    is_tls_only = has_proxy and "\nproxy_tls_only = true" in Path("/etc/codis/proxy.toml").read_text(encoding="utf-8")
     return {
         "stage": stage,
         "units": units,
@@ -140,7 +141,7 @@ def inspect(module: Any, units: list[str], servers: list[Server]) -> dict[str, A
         "has_folder": TLS_FOLDER.exists(),
         "ca": "".join(certificates("ca.pem")) if is_installed else "",
         "certificate": "".join(certificates("host.pem")) if is_installed else "",
-        "plain_clients": clients_of(PROXY_PORT) if has_proxy else [],
+        "plain_clients": clients_of(PROXY_PORT) if has_proxy and not is_tls_only else [],
         "tls_clients": clients_of(PROXY_TLS_PORT) if has_proxy else [],
         "faults": find_faults(module, servers) if module.params["enable"] and units and stage == "off" else [],
     }

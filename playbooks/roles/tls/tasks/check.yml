@@ -33,7 +33,7 @@
     port: "{{ 19000 if codis_tls | bool else 19443 }}"
     clients: "{{ tls_hosts | map(attribute='plain_clients' if codis_tls | bool else 'tls_clients') | flatten | unique | sort }}"
   run_once: true
-  when: codis_tls_only | bool if codis_tls | bool else tls_converts
+  when: (codis_tls_only | bool if codis_tls | bool else tls_converts)
 
 - name: Check that the product can be converted
   when: tls_converts
