@@ -1,169 +1,67 @@
-//! Who may do what: users, their passwords, and the commands and channels they may use.
+//! The sentinel's users: the rules of [`codis_acl`] applied to its command table, and the config
+//! directives that declare them.
 //!
-//! The rules, their texts and their errors are those of Redis 7.2, so that lines written for it can
-//! be used as they are, and so can lines of Valkey 9.1. Everything in here is a value: no socket,
-//! no file, no clock. The command port asks for a verdict before it carries out a request, and
-//! keeps the record of refusals.
+//! A sentinel has no keys and no databases. Rules about them are stored and have no effect.
 
-use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
-mod channels;
-mod databases;
+use codis_acl::{Catalog, Needs, Table};
+use codis_core::command::Args;
+
+use crate::port::table::{self, Spec};
+
 mod declare;
 mod file;
-pub mod log;
-mod merge;
-mod password;
-mod rule_error;
-mod rules;
-mod selector;
 pub mod settings;
-mod user;
 
-pub use channels::Lost;
+pub use codis_acl::{
+    DEFAULT, Denied, Digest, FileErrors, Log, Lost, PubsubDefault, RuleError, Selector, SetError,
+    USERS_MAX, Unmatched, log,
+};
 pub use declare::{DeclarationError, Declared};
-pub use file::{FileErrors, parse as parse_file, text as file_text};
-pub use log::Log;
-pub use merge::Unmatched;
-pub use password::Digest;
-pub use rule_error::RuleError;
-pub use selector::Selector;
+pub use file::{parse as parse_file, text as file_text};
 pub use settings::{Settings, fingerprint};
-pub use user::{Denied, User};
 
-/// The user that a connection is before it gives a name.
-pub const DEFAULT: &str = "default";
+/// A user of the sentinel.
+pub type User = codis_acl::User<Commands>;
 
-/// Users at the same time.
-pub const USERS_MAX: usize = 4096;
+/// All users of the sentinel.
+pub type Users = codis_acl::Users<Commands>;
 
-/// What a new user may do with channels: `acl-pubsub-default`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum PubsubDefault {
-    /// `allchannels`.
-    AllChannels,
-    /// `resetchannels`.
-    #[default]
-    ResetChannels,
-}
+/// The sentinel's command table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Commands;
 
-/// All users. There is always a default one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Users {
-    by_name: BTreeMap<String, User>,
-    pubsub: PubsubDefault,
-}
+impl Table for Commands {
+    type Command = Spec;
 
-/// Why SETUSER changed nothing. The texts follow the code of the error reply.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SetError {
-    /// The name cannot be written into a file.
-    #[error("Usernames can't contain spaces or null characters")]
-    Name,
-    /// A parenthesis is not closed.
-    #[error(transparent)]
-    Unmatched(#[from] Unmatched),
-    /// A rule is wrong.
-    #[error("Error in ACL SETUSER modifier '{rule}': {error}")]
-    Rule {
-        /// The rule as it was sent.
-        rule: String,
-        /// What is wrong with it.
-        error: RuleError,
-    },
-    /// There are too many users.
-    #[error("There are {USERS_MAX} users, which is the limit")]
-    TooMany,
-}
+    const HAS_DATABASES: bool = false;
 
-impl Users {
-    /// The default user alone, who may do everything without a password.
-    pub fn new(pubsub: PubsubDefault) -> Self {
-        let by_name = BTreeMap::from([(DEFAULT.to_owned(), User::unrestricted(DEFAULT))]);
-        Self { by_name, pubsub }
+    fn catalog() -> &'static Catalog {
+        static CATALOG: LazyLock<Catalog> = LazyLock::new(|| {
+            let rows = table::rows().iter().map(|row| {
+                let categories = row.categories.iter().map(String::as_str);
+                (row.name.clone(), categories.collect())
+            });
+            Catalog::new(&table::CATEGORIES, rows)
+        });
+        &CATALOG
     }
 
-    /// Gives the default user this password alone, or none: `requirepass`.
-    pub fn require(&mut self, password: Option<&[u8]>) {
-        self.default_mut().require(password);
-    }
-
-    /// A user by name.
-    pub fn get(&self, name: &str) -> Option<&User> {
-        self.by_name.get(name)
-    }
-
-    /// The default user.
-    pub fn default_user(&self) -> &User {
-        self.get(DEFAULT).expect("it cannot be removed")
-    }
-
-    fn default_mut(&mut self) -> &mut User {
-        let made = || User::unrestricted(DEFAULT);
-        self.by_name.entry(DEFAULT.to_owned()).or_insert_with(made)
-    }
-
-    /// All users in the order of their names.
-    pub fn iter(&self) -> impl Iterator<Item = &User> {
-        self.by_name.values()
-    }
-
-    /// Whether a connection is let in without AUTH.
-    pub fn is_open(&self) -> bool {
-        self.default_user().lets_in_without_password()
-    }
-
-    /// Whether these are the credentials of a user that is on.
-    pub fn accepts(&self, name: &str, password: &[u8]) -> bool {
-        let digest = Digest::of(password);
-        self.get(name).is_some_and(|user| user.accepts(&digest))
-    }
-
-    /// Makes or changes a user by rules, all of them or none; what the user was before.
-    ///
-    /// # Errors
-    /// A name or a rule that Redis refuses too, or too many users.
-    pub fn set(&mut self, name: &[u8], rules: &[&[u8]]) -> Result<Option<User>, SetError> {
-        let name = user::checked_name(name).ok_or(SetError::Name)?;
-        let before = self.get(name);
-        if before.is_none() && self.by_name.len() >= USERS_MAX {
-            return Err(SetError::TooMany);
+    fn needs<A: Args + ?Sized>(spec: &Spec, args: &A) -> Needs {
+        // Unsubscribing needs no channel permission.
+        let channels = match spec.name.as_str() {
+            "publish" => 1..args.count().min(2),
+            "subscribe" | "psubscribe" => 1..args.count(),
+            _ => 0..0,
+        };
+        Needs {
+            exempt: spec.has_flag("no_auth"),
+            channels,
+            channels_are_patterns: spec.name == "psubscribe",
+            ..Needs::command(spec.number)
         }
-        let mut user = before.map_or_else(|| User::new(name, self.pubsub), User::clone);
-        for rule in merge::selectors(rules)? {
-            user.apply(&rule, self.pubsub)
-                .map_err(|error| SetError::Rule {
-                    rule: shown(&rule),
-                    error,
-                })?;
-        }
-        Ok(self.put(user))
     }
-
-    /// Puts a user in the place of one of the same name.
-    fn put(&mut self, user: User) -> Option<User> {
-        self.by_name.insert(user.name().to_owned(), user)
-    }
-
-    /// Removes a user; whether there was one. The default user stays.
-    pub fn remove(&mut self, name: &str) -> bool {
-        name != DEFAULT && self.by_name.remove(name).is_some()
-    }
-
-    /// What new users may do with channels.
-    pub const fn pubsub_default(&self) -> PubsubDefault {
-        self.pubsub
-    }
-
-    /// The lines that make these users, in the form of a config file and of ACL LIST.
-    pub fn lines(&self) -> Vec<String> {
-        self.iter().map(|user| format!("user {user}")).collect()
-    }
-}
-
-/// A rule for the error reply. It goes to nobody but the client that sent the rule.
-fn shown(rule: &[u8]) -> String {
-    String::from_utf8_lossy(rule).into_owned()
 }
 
 #[cfg(test)]

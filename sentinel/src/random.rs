@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{self, Read};
 
-fn fill(buffer: &mut [u8]) -> io::Result<()> {
+pub(crate) fn fill(buffer: &mut [u8]) -> io::Result<()> {
     File::open("/dev/urandom")?.read_exact(buffer)
 }
 

@@ -3,7 +3,9 @@
 
 use std::fmt;
 
-use super::{DEFAULT, PubsubDefault, RuleError, USERS_MAX, User, Users, merge, user};
+use codis_acl::{checked_name, merge};
+
+use super::{DEFAULT, PubsubDefault, RuleError, USERS_MAX, User, Users};
 
 /// The users that a config file declares.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -54,7 +56,7 @@ impl Declared {
     pub fn add(&mut self, words: &[&str]) -> Result<(), DeclarationError> {
         let (name, rules) = words.split_first().ok_or(DeclarationError::NoName)?;
         let owned = || (*name).to_owned();
-        user::checked_name(name.as_bytes()).ok_or_else(|| DeclarationError::Name(owned()))?;
+        checked_name(name.as_bytes()).ok_or_else(|| DeclarationError::Name(owned()))?;
         if self.0.iter().any(|(known, _)| known == name) {
             return Err(DeclarationError::Twice(owned()));
         }

@@ -12,35 +12,11 @@ use serde::Deserialize;
 
 mod find;
 
+pub use codis_acl::CATEGORIES;
 pub use find::{find, resolve, unknown};
 
-/// Rows that fit into a set of commands.
+/// The maximum number of rows.
 pub const ROWS_MAX: usize = 128;
-
-/// Every ACL category of Redis, in the order in which it lists them.
-pub const CATEGORIES: [&str; 21] = [
-    "keyspace",
-    "read",
-    "write",
-    "set",
-    "sortedset",
-    "list",
-    "hash",
-    "string",
-    "bitmap",
-    "hyperloglog",
-    "geo",
-    "stream",
-    "pubsub",
-    "admin",
-    "fast",
-    "slow",
-    "blocking",
-    "dangerous",
-    "connection",
-    "transaction",
-    "scripting",
-];
 
 /// The files that hold the rows.
 const FILES: [&str; 5] = [

@@ -7,24 +7,17 @@ use super::super::render::bulk;
 use super::super::session::Session;
 use super::super::table;
 use super::text;
-use crate::acl::log::{Entry, Moment};
-use crate::acl::{Digest, Selector, User};
+use crate::acl::User;
 use crate::random;
 
 pub mod change;
 pub mod file;
 
-/// Entries of ACL LOG that are shown when no number is given.
-const LOG_SHOWN: usize = 10;
-
-/// Bits of ACL GENPASS when no number is given, and at most.
-const GENPASS_BITS: usize = 256;
-const GENPASS_BITS_MAX: usize = 4096;
-
 /// Answers what changes no user; the name and the number of words are right.
 pub(super) fn answer(session: &Session, subcommand: &str, args: &[Bytes]) -> Value {
     let access = &session.shared.access;
     let rest = &args[2..];
+    let word = rest.first().map(|word| &word[..]);
     match (subcommand, rest) {
         ("whoami", _) => bulk(session.user.as_str()),
         ("users", _) => {
@@ -35,15 +28,13 @@ pub(super) fn answer(session: &Session, subcommand: &str, args: &[Bytes]) -> Val
         ("getuser", [name]) => {
             let state = access.state();
             let user = state.users.get(&text(name));
-            user.map_or(Value::Null, describe)
+            user.map_or(Value::Null, User::describe)
         }
         ("cat", []) => Value::array(table::CATEGORIES.map(bulk)),
         ("cat", [category]) => category_of(category),
         ("dryrun", [name, request @ ..]) => dry_run(session, name, request),
-        ("genpass", []) => generate(GENPASS_BITS),
-        ("genpass", [bits]) => generate_given(bits),
-        ("log", []) => show_log(session, LOG_SHOWN),
-        ("log", [word]) => log(session, word),
+        ("genpass", [] | [_]) => codis_acl::genpass(word, |bytes| random::fill(bytes).is_ok()),
+        ("log", [] | [_]) => access.state().log.command(word, access.now()),
         ("help", _) => Value::array(HELP.lines().map(Value::simple)),
         _ => wrong_words(&args[1]),
     }
@@ -71,31 +62,6 @@ fn category_of(category: &Bytes) -> Value {
     Value::array(listed.map(|row| bulk(row.name.as_str())))
 }
 
-fn describe(user: &User) -> Value {
-    let flags = user.flags().into_iter().map(bulk).collect();
-    let digest = |digest: &Digest| bulk(digest.to_string());
-    let mut pairs = vec![
-        (bulk("flags"), Value::Set(flags)),
-        (
-            bulk("passwords"),
-            Value::array(user.passwords().iter().map(digest)),
-        ),
-    ];
-    pairs.extend(permissions(user.root()));
-    let selectors = user.selectors().iter();
-    let selectors = selectors.map(|selector| Value::Map(permissions(selector).into()));
-    pairs.push((bulk("selectors"), Value::array(selectors)));
-    Value::Map(pairs)
-}
-
-fn permissions(selector: &Selector) -> [(Value, Value); 3] {
-    [
-        (bulk("commands"), bulk(selector.commands())),
-        (bulk("keys"), bulk(selector.keys())),
-        (bulk("channels"), bulk(selector.channels())),
-    ]
-}
-
 fn dry_run(session: &Session, name: &Bytes, request: &[Bytes]) -> Value {
     let name = text(name);
     let state = session.shared.access.state();
@@ -116,74 +82,6 @@ fn dry_run(session: &Session, name: &Bytes, request: &[Bytes]) -> Value {
         Ok(()) => Value::ok(),
         Err(denied) => bulk(denied.sentence(&name)),
     }
-}
-
-fn generate_given(bits: &Bytes) -> Value {
-    let Ok(bits) = text(bits).parse::<i64>() else {
-        return Value::error("ERR value is not an integer or out of range");
-    };
-    match usize::try_from(bits) {
-        Ok(bits) if (1..=GENPASS_BITS_MAX).contains(&bits) => generate(bits),
-        _ => error(format!(
-            "ERR ACL GENPASS argument must be the number of bits for the output password, a \
-             positive number up to {GENPASS_BITS_MAX}"
-        )),
-    }
-}
-
-/// Random hexadecimal digits that hold at least so many bits.
-fn generate(bits: usize) -> Value {
-    let digits = bits.div_ceil(4);
-    match random::hex(digits.div_ceil(2)) {
-        Ok(mut password) => {
-            password.truncate(digits);
-            bulk(password)
-        }
-        Err(_) => Value::error("ERR cannot read random numbers"),
-    }
-}
-
-fn log(session: &Session, word: &Bytes) -> Value {
-    let word = text(word);
-    if word.eq_ignore_ascii_case("reset") {
-        session.shared.access.state().log.clear();
-        return Value::ok();
-    }
-    match word.parse::<i64>() {
-        Ok(count) => show_log(session, usize::try_from(count).unwrap_or(0)),
-        Err(_) => Value::error("ERR value is not an integer or out of range"),
-    }
-}
-
-fn show_log(session: &Session, count: usize) -> Value {
-    let access = &session.shared.access;
-    let now = access.now();
-    let state = access.state();
-    Value::array(state.log.iter().take(count).map(|entry| show(entry, now)))
-}
-
-fn show(entry: &Entry, now: Moment) -> Value {
-    let number = |number: u64| Value::Integer(i64::try_from(number).unwrap_or(i64::MAX));
-    let age = now.time.since(entry.updated.time).as_millis() as f64 / 1000.0;
-    Value::Map(vec![
-        (bulk("count"), number(entry.count)),
-        (bulk("reason"), bulk(entry.reason)),
-        // There are no transactions and no scripts in a sentinel.
-        (bulk("context"), bulk("toplevel")),
-        (bulk("object"), bulk(entry.object.as_str())),
-        (bulk("username"), bulk(entry.username.as_str())),
-        (bulk("age-seconds"), Value::Double(age.to_string().into())),
-        (bulk("client-info"), bulk(entry.client.as_str())),
-        (bulk("entry-id"), number(entry.id)),
-        (
-            bulk("timestamp-created"),
-            Value::Integer(entry.created.unix_ms),
-        ),
-        (
-            bulk("timestamp-last-updated"),
-            Value::Integer(entry.updated.unix_ms),
-        ),
-    ])
 }
 
 const HELP: &str = "\

@@ -1,89 +1,43 @@
-//! One user: whether it is on, its passwords, and its permissions.
+//! One user: its state, passwords and selectors.
 
 use std::fmt;
+use std::marker::PhantomData;
 
 use bytes::Bytes;
+use codis_core::command::{Args, Name};
 
-use super::selector::Refusal;
-use super::{Digest, PubsubDefault, RuleError, Selector};
-use crate::port::table::Spec;
+use crate::selector::Refusal;
+use crate::{Denied, Digest, Needs, PubsubDefault, RuleError, Selector, Table};
 
-/// Passwords of one user.
+/// The maximum number of passwords of a user.
 const PASSWORDS_MAX: usize = 128;
 
-/// Selectors of one user besides its own permissions.
+/// The maximum number of selectors of a user, excluding the root selector.
 const SELECTORS_MAX: usize = 128;
 
-/// A user.
+/// A user of a program whose command table is `T`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct User {
+pub struct User<T> {
     name: String,
     enabled: bool,
     nopass: bool,
-    /// What was said about payloads, which a sentinel does not have.
+    /// Stored for display only: it has no effect.
     sanitize_payload: Option<bool>,
     passwords: Vec<Digest>,
     root: Selector,
     selectors: Vec<Selector>,
+    table: PhantomData<T>,
 }
 
-/// Why a request is refused.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Denied {
-    /// The command is not allowed; its name with that of the subcommand.
-    Command(String),
-    /// A channel is not allowed.
-    Channel(Bytes),
-}
-
-impl Denied {
-    /// The word for it in ACL LOG.
-    pub const fn reason(&self) -> &'static str {
-        match self {
-            Self::Command(_) => "command",
-            Self::Channel(_) => "channel",
-        }
-    }
-
-    /// What was refused.
-    pub fn object(&self) -> String {
-        match self {
-            Self::Command(name) => name.clone(),
-            Self::Channel(channel) => String::from_utf8_lossy(channel).into_owned(),
-        }
-    }
-
-    /// The sentence of ACL DRYRUN.
-    pub fn sentence(&self, user: &str) -> String {
-        let object = self.object();
-        match self {
-            Self::Command(_) => {
-                format!("User {user} has no permissions to run the '{object}' command")
-            }
-            Self::Channel(_) => {
-                format!("User {user} has no permissions to access the '{object}' channel")
-            }
-        }
-    }
-
-    /// The error reply. It does not repeat a channel.
-    pub fn error(&self, user: &str) -> String {
-        match self {
-            Self::Command(_) => format!("NOPERM {}", self.sentence(user)),
-            Self::Channel(_) => "NOPERM No permissions to access a channel".into(),
-        }
-    }
-}
-
-/// A name that can be written into a file.
-pub(super) fn checked_name(name: &[u8]) -> Option<&str> {
+/// Returns the name if it is valid, that is, if it can be written to a file.
+pub fn checked_name(name: &[u8]) -> Option<&str> {
     let name = std::str::from_utf8(name).ok()?;
     let bad = |c: char| c.is_ascii_whitespace() || c == '\u{b}' || c == '\0';
     (!name.contains(bad)).then_some(name)
 }
 
-impl User {
-    /// One that is off and may do nothing.
+impl<T: Table> User<T> {
+    /// Creates a disabled user without permissions.
     pub fn new(name: &str, pubsub: PubsubDefault) -> Self {
         Self {
             name: name.to_owned(),
@@ -93,10 +47,11 @@ impl User {
             passwords: Vec::new(),
             root: Selector::new(pubsub),
             selectors: Vec::new(),
+            table: PhantomData,
         }
     }
 
-    /// One that may do everything without a password.
+    /// Creates a user that may do everything and needs no password.
     pub fn unrestricted(name: &str) -> Self {
         Self {
             enabled: true,
@@ -106,29 +61,39 @@ impl User {
         }
     }
 
-    /// Its name.
+    /// Returns the name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Whether a connection may be this user without AUTH.
+    /// Returns true if the user is `on`.
+    pub const fn is_enabled(&self) -> bool {
+        self.enabled
+    }
+
+    /// Returns true if no request can be denied, so that callers can skip the checks.
+    pub fn is_unrestricted(&self) -> bool {
+        self.all_selectors().any(Selector::is_unrestricted)
+    }
+
+    /// Returns true if a connection can be this user without `AUTH`.
     pub const fn lets_in_without_password(&self) -> bool {
         self.nopass && self.enabled
     }
 
-    /// Whether any password is accepted.
+    /// Returns true if any password is accepted.
     pub const fn needs_no_password(&self) -> bool {
         self.nopass
     }
 
-    /// This password alone, or none.
-    pub(super) fn require(&mut self, password: Option<&[u8]>) {
+    /// Replaces all passwords. `None` sets `nopass`.
+    pub(crate) fn require(&mut self, password: Option<&[u8]>) {
         self.nopass = password.is_none();
         self.passwords = password.into_iter().map(Digest::of).collect();
     }
 
-    /// Whether a password is right. All are compared, so that the time says nothing.
-    pub(super) fn accepts(&self, given: &Digest) -> bool {
+    /// Checks a password. All digests are compared, so the timing reveals nothing.
+    pub(crate) fn accepts(&self, given: &Digest) -> bool {
         let known = self
             .passwords
             .iter()
@@ -139,7 +104,7 @@ impl User {
     /// Applies one rule.
     ///
     /// # Errors
-    /// The rule is wrong, and the user may be half-changed.
+    /// The rule is invalid. The user may be partly changed.
     pub fn apply(&mut self, rule: &[u8], pubsub: PubsubDefault) -> Result<(), RuleError> {
         match rule.first() {
             None => return Ok(()),
@@ -160,12 +125,12 @@ impl User {
             return self.add_selector(rule, pubsub);
         }
         if !self.apply_flag(rule, pubsub) {
-            return self.root.apply(rule);
+            return self.root.apply(rule, T::catalog());
         }
         Ok(())
     }
 
-    /// Applies a rule about the user as a whole; whether it is one.
+    /// Applies a rule about the user as a whole. Returns false for any other rule.
     fn apply_flag(&mut self, rule: &str, pubsub: PubsubDefault) -> bool {
         match rule.to_ascii_lowercase().as_str() {
             "on" => self.enabled = true,
@@ -210,7 +175,7 @@ impl User {
     }
 
     fn add_selector(&mut self, rule: &str, pubsub: PubsubDefault) -> Result<(), RuleError> {
-        let selector = Selector::from_text(rule, Selector::new(pubsub))?;
+        let selector = Selector::from_text(rule, Selector::new(pubsub), T::catalog())?;
         if self.selectors.len() >= SELECTORS_MAX {
             return Err(RuleError::TooMany);
         }
@@ -218,45 +183,63 @@ impl User {
         Ok(())
     }
 
-    /// Whether a request is allowed, whose row in the command table is known.
+    /// Checks a request in database 0. `args` includes the command name.
     ///
     /// # Errors
-    /// What is missing, by the selector that allows most of it.
-    pub fn check(&self, spec: &Spec, args: &[Bytes]) -> Result<(), Denied> {
-        let mut worst = Refusal::Command;
+    /// The permission that the closest selector lacks.
+    pub fn check(&self, command: &T::Command, args: &[Bytes]) -> Result<(), Denied> {
+        self.check_needs(&T::needs(command, args), 0, args)
+    }
+
+    pub(crate) fn check_needs<A: Args + ?Sized>(
+        &self,
+        needs: &Needs,
+        db: u32,
+        args: &A,
+    ) -> Result<(), Denied> {
+        let mut closest = Refusal::Database(None);
         for selector in self.all_selectors() {
-            match selector.check(spec, args) {
+            match selector.check(needs, db, args) {
                 Ok(()) => return Ok(()),
-                Err(refusal) => worst = worst.max(refusal),
+                Err(refusal) => closest = closest.max(refusal),
             }
         }
-        Err(match worst {
-            Refusal::Command => Denied::Command(spec.name.clone()),
-            Refusal::Channel(index) => Denied::Channel(args[index].clone()),
+        let command = || match needs.row {
+            Some(row) => T::catalog().name(row).to_owned(),
+            None => Name::shown(args.get(0)).to_ascii_lowercase(),
+        };
+        let arg = |index| Bytes::copy_from_slice(args.get(index));
+        Err(match closest {
+            Refusal::Database(None) => Denied::Database(command()),
+            Refusal::Database(Some(index)) => Denied::Database(Name::shown(args.get(index))),
+            Refusal::Command => Denied::Command(command()),
+            Refusal::Key(index) => Denied::Key(index.map(arg).unwrap_or_default()),
+            Refusal::Channel(index) => Denied::Channel(arg(index)),
+            Refusal::SortPattern(option) => Denied::SortPattern(option),
         })
     }
 
-    /// Its own permissions, and those in parentheses.
-    pub(super) fn all_selectors(&self) -> impl Iterator<Item = &Selector> {
+    /// Returns the root selector, followed by the others.
+    pub(crate) fn all_selectors(&self) -> impl Iterator<Item = &Selector> {
         std::iter::once(&self.root).chain(&self.selectors)
     }
 
-    /// Its own permissions.
+    /// Returns the permissions outside parentheses.
     pub const fn root(&self) -> &Selector {
         &self.root
     }
 
-    /// The permissions in parentheses.
+    /// Returns the permissions in parentheses.
     pub fn selectors(&self) -> &[Selector] {
         &self.selectors
     }
 
-    /// The digests of its passwords.
+    /// Returns the password digests.
     pub fn passwords(&self) -> &[Digest] {
         &self.passwords
     }
 
-    /// The rules that make it.
+    /// Returns the rules that define the user.
     pub fn rules(&self) -> String {
         let flags = self.flags().into_iter().map(str::to_owned);
         let passwords = self.passwords.iter().map(|digest| format!("#{digest}"));
@@ -266,7 +249,7 @@ impl User {
         all.collect::<Vec<_>>().join(" ")
     }
 
-    /// The words for what it is as a whole, in the order of Redis.
+    /// Returns the user's flags in the order of Redis.
     pub fn flags(&self) -> Vec<&'static str> {
         let mut flags = vec![if self.enabled { "on" } else { "off" }];
         if self.nopass {
@@ -281,8 +264,8 @@ impl User {
     }
 }
 
-/// The name and the rules that make it.
-impl fmt::Display for User {
+/// Writes the name and the rules.
+impl<T: Table> fmt::Display for User<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.name, self.rules())
     }

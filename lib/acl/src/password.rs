@@ -1,10 +1,10 @@
-//! Passwords, which are kept as their SHA-256 alone.
+//! Passwords. Only their SHA-256 digests are stored.
 
 use std::fmt;
 
 use sha2::{Digest as _, Sha256};
 
-/// Characters of a digest in hexadecimal.
+/// The length of a digest in hexadecimal.
 const HEX_LEN: usize = 64;
 
 /// The SHA-256 of a password.
@@ -12,12 +12,12 @@ const HEX_LEN: usize = 64;
 pub struct Digest([u8; 32]);
 
 impl Digest {
-    /// Of a password.
+    /// Hashes a password.
     pub fn of(password: &[u8]) -> Self {
         Self(Sha256::digest(password).into())
     }
 
-    /// From 64 lower-case hexadecimal digits.
+    /// Parses 64 lower-case hexadecimal digits.
     pub fn from_hex(text: &[u8]) -> Option<Self> {
         let digit = |byte: u8| match byte {
             b'0'..=b'9' => Some(byte - b'0'),
@@ -35,7 +35,7 @@ impl Digest {
     }
 }
 
-/// Takes the same time wherever the first difference is.
+/// Compares in constant time.
 impl PartialEq for Digest {
     fn eq(&self, other: &Self) -> bool {
         let pairs = self.0.iter().zip(&other.0);
@@ -53,7 +53,7 @@ impl fmt::Display for Digest {
     }
 }
 
-/// Not the digest: whoever has it can try passwords at leisure.
+/// Hides the digest, which would allow guessing the password offline.
 impl fmt::Debug for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Digest(..)")

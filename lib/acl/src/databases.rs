@@ -1,23 +1,29 @@
-//! The databases that a selector is for, a rule of Valkey 9.1: `alldbs`, `resetdbs`, `db=0,1`.
-//!
-//! A sentinel has no databases, so they forbid nothing. They are kept for files and ACL LIST.
+//! The database rules of Valkey 9.1: `alldbs`, `resetdbs`, `db=0,1`.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
-use super::RuleError;
-use super::selector::RULES_MAX;
+use crate::RuleError;
+use crate::selector::RULES_MAX;
 
-/// All databases, or these.
+/// The databases that a selector applies to; `None` means all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Databases(Option<BTreeSet<u32>>);
+pub(crate) struct Databases(Option<BTreeSet<u32>>);
 
 impl Databases {
-    pub(super) const ALL: Self = Self(None);
-    pub(super) const NONE: Self = Self(Some(BTreeSet::new()));
+    pub(crate) const ALL: Self = Self(None);
+    pub(crate) const NONE: Self = Self(Some(BTreeSet::new()));
 
-    /// The numbers after `db=`.
-    pub(super) fn listed(numbers: &str) -> Result<Self, RuleError> {
+    pub(crate) const fn is_all(&self) -> bool {
+        self.0.is_none()
+    }
+
+    pub(crate) fn contains(&self, db: u32) -> bool {
+        self.0.as_ref().is_none_or(|numbers| numbers.contains(&db))
+    }
+
+    /// Parses the numbers after `db=`.
+    pub(crate) fn listed(numbers: &str) -> Result<Self, RuleError> {
         let number = |text: &str| match text.parse::<i64>() {
             Ok(number) => u32::try_from(number).map_err(|_| RuleError::DatabaseOutOfRange),
             Err(_) => Err(RuleError::Syntax),
@@ -30,8 +36,7 @@ impl Databases {
     }
 }
 
-/// The rule that makes it, followed by a blank. Redis does not have it, and all databases are what
-/// a new selector has: then it is left out.
+/// Writes the rule and a space. `alldbs` is the default and unknown to Redis, so it is omitted.
 impl fmt::Display for Databases {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(numbers) = &self.0 else {

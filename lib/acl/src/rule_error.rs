@@ -1,6 +1,6 @@
-//! What can be wrong with a rule, in the words of Redis.
+//! Errors in rules, with the texts of Redis.
 
-/// What is wrong with a rule.
+/// Why a rule is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RuleError {
     /// No such command or category.
@@ -21,10 +21,10 @@ pub enum RuleError {
          not have any effect. Try 'resetchannels' to start with an empty list of channels"
     )]
     AfterAllChannels,
-    /// A password to remove that is not there.
+    /// The password to remove does not exist.
     #[error("The password you are trying to remove from the user does not exist")]
     NoSuchPassword,
-    /// A hash that is none.
+    /// A malformed password hash.
     #[error(
         "The password hash must be exactly 64 characters and contain only lowercase hexadecimal \
          characters"

@@ -1,24 +1,23 @@
-//! Subscriptions that a change of rules takes away.
+//! Subscriptions that a change of rules revokes.
 
 use bytes::Bytes;
 
-use super::selector::is_listed;
-use super::{Selector, User};
+use crate::pattern::{Pattern, allow_channel};
+use crate::{Selector, Table, User};
 
-/// What a user may still do with channels, when that is less than before.
+/// The remaining channel permissions of a user that has lost some.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lost {
-    /// The patterns that remain.
-    patterns: Vec<String>,
+    patterns: Vec<Pattern>,
 }
 
 impl Lost {
-    /// What a change takes away; `None` when whoever was subscribed may stay.
-    pub fn between(old: &User, new: &User) -> Option<Self> {
+    /// Compares two versions of a user. Returns `None` if all subscriptions remain allowed.
+    pub fn between<T: Table>(old: &User<T>, new: &User<T>) -> Option<Self> {
         if new.all_selectors().any(Selector::has_all_channels) {
             return None;
         }
-        let of = |user: &User| -> Vec<String> {
+        let of = |user: &User<T>| -> Vec<Pattern> {
             let patterns = user.all_selectors().flat_map(Selector::channel_patterns);
             patterns.cloned().collect()
         };
@@ -30,13 +29,13 @@ impl Lost {
         Some(Self { patterns })
     }
 
-    /// Whether a session with these subscriptions has to go.
+    /// Returns true if a session with these subscriptions must be closed.
     pub fn concerns<'a>(
         &self,
         mut channels: impl Iterator<Item = &'a Bytes>,
         mut patterns: impl Iterator<Item = &'a Bytes>,
     ) -> bool {
-        channels.any(|channel| !is_listed(&self.patterns, channel, false))
-            || patterns.any(|pattern| !is_listed(&self.patterns, pattern, true))
+        channels.any(|channel| !allow_channel(&self.patterns, channel, false))
+            || patterns.any(|pattern| !allow_channel(&self.patterns, pattern, true))
     }
 }

@@ -1,50 +1,71 @@
-//! What was refused lately, for ACL LOG.
+//! Recent denials and failed logins, for `ACL LOG`.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use codis_core::time::Time;
 
-/// How long an entry takes up others like it.
+/// Equal events within this time are counted in one entry.
 const MERGE_WITHIN: Duration = Duration::from_secs(60);
 
-/// The newest entries among which one like it is looked for, as in Redis.
+/// How many of the newest entries are searched for an equal one, as in Redis.
 const MERGE_AMONG: usize = 10;
 
-/// Bytes of one text of an entry.
+/// The maximum length of each text in an entry.
 const TEXT_BYTES_MAX: usize = 1024;
 
-/// Entries when nothing else is configured.
+/// The default number of entries.
 pub const LEN_DEFAULT: usize = 128;
 
-/// Entries at most, whatever is configured.
+/// The upper limit for the configured number of entries.
 pub const LEN_MAX: usize = 100_000;
 
-/// Something that was refused.
+/// Where a denied command was sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Context {
+    /// Outside a transaction.
+    TopLevel,
+    /// Inside a transaction.
+    Multi,
+}
+
+impl Context {
+    /// Returns the `context` field of `ACL LOG`.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::TopLevel => "toplevel",
+            Self::Multi => "multi",
+        }
+    }
+}
+
+/// A denial or failed login.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Its number.
+    /// The sequence number.
     pub id: u64,
-    /// How often.
+    /// How many equal events it counts.
     pub count: u64,
-    /// `auth`, `command` or `channel`.
+    /// `auth`, `command`, `key`, `channel` or `database`.
     pub reason: &'static str,
-    /// The command, the channel, or the command that carried the wrong password.
+    /// Where the command was sent.
+    pub context: Context,
+    /// What was denied; for a failed login, the command that carried the password.
     pub object: String,
-    /// Who it was, or said to be.
+    /// The user, or the name that a failed login claimed.
     pub username: String,
-    /// The line of CLIENT LIST at the last time.
+    /// The client's `CLIENT LIST` line at the last event.
     pub client: String,
-    /// The first time, on the clock of the log and on that of the wall.
+    /// The time of the first event.
     pub created: Moment,
-    /// The last time.
+    /// The time of the last event.
     pub updated: Moment,
 }
 
-/// A moment on both clocks.
+/// A point in time on the monotonic clock and the wall clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moment {
-    /// For ages.
+    /// Monotonic time, for ages.
     pub time: Time,
     /// Milliseconds since 1970.
     pub unix_ms: i64,
@@ -59,7 +80,7 @@ pub struct Log {
 }
 
 impl Log {
-    /// An empty log of that many entries.
+    /// Creates an empty log that keeps `len_max` entries.
     pub fn new(len_max: usize) -> Self {
         Self {
             entries: VecDeque::new(),
@@ -68,9 +89,22 @@ impl Log {
         }
     }
 
-    /// Adds a refusal, to an entry of the last minute that is like it if there is one.
+    /// Records an event outside a transaction; see [`Self::add_in`].
     pub fn add(
         &mut self,
+        now: Moment,
+        reason: &'static str,
+        object: &str,
+        username: &str,
+        client: String,
+    ) {
+        self.add_in(Context::TopLevel, now, reason, object, username, client);
+    }
+
+    /// Records an event, or counts it in an equal entry of the last minute.
+    pub fn add_in(
+        &mut self,
+        context: Context,
         now: Moment,
         reason: &'static str,
         object: &str,
@@ -80,6 +114,7 @@ impl Log {
         let (object, username) = (shortened(object), shortened(username));
         let alike = |entry: &Entry| {
             entry.reason == reason
+                && entry.context == context
                 && entry.object == object
                 && entry.username == username
                 && now.time.since(entry.updated.time) <= MERGE_WITHIN
@@ -92,6 +127,7 @@ impl Log {
                 id: self.next_id - 1,
                 count: 0,
                 reason,
+                context,
                 object: object.to_owned(),
                 username: username.to_owned(),
                 client: String::new(),
@@ -106,12 +142,12 @@ impl Log {
         self.entries.truncate(self.len_max);
     }
 
-    /// The entries, the newest first.
+    /// Returns the entries, newest first.
     pub fn iter(&self) -> impl Iterator<Item = &Entry> {
         self.entries.iter()
     }
 
-    /// Removes all.
+    /// Removes all entries.
     pub fn clear(&mut self) {
         self.entries.clear();
     }

@@ -1,26 +1,25 @@
-//! Reading the rules of a selector.
+//! Parses the rules of a selector.
 
-use super::RuleError;
-use super::databases::Databases;
-use super::selector::{KeyPattern, Selector};
-use crate::port::table;
 use codis_core::lex;
 
+use crate::databases::Databases;
+use crate::{Catalog, KeyAccess, RuleError, Selector};
+
 impl Selector {
-    /// A selector from its text with parentheses. It starts with nothing allowed.
-    pub(super) fn from_text(text: &str, empty: Self) -> Result<Self, RuleError> {
+    /// Applies the rules between the parentheses of `text` to `empty`.
+    pub(crate) fn from_text(text: &str, empty: Self, catalog: &Catalog) -> Result<Self, RuleError> {
         let inner = text.strip_prefix('(').and_then(|t| t.strip_suffix(')'));
         let inner = inner.ok_or(RuleError::Syntax)?.trim_matches(' ');
         let words = lex::split_text(inner).ok_or(RuleError::Syntax)?;
         let mut selector = empty;
         for word in words {
-            selector.apply(&word)?;
+            selector.apply(&word, catalog)?;
         }
         Ok(selector)
     }
 
     /// Applies one rule.
-    pub(super) fn apply(&mut self, rule: &str) -> Result<(), RuleError> {
+    pub(crate) fn apply(&mut self, rule: &str, catalog: &Catalog) -> Result<(), RuleError> {
         match rule.to_ascii_lowercase().as_str() {
             "allkeys" | "~*" => self.allow_all_keys(),
             "resetkeys" => self.reset_keys(),
@@ -32,33 +31,33 @@ impl Selector {
             "resetdbs" => self.databases = Databases::NONE,
             lower => match lower.strip_prefix("db=") {
                 Some(numbers) => self.databases = Databases::listed(numbers)?,
-                None => return self.apply_sign(rule),
+                None => return self.apply_sign(rule, catalog),
             },
         }
         Ok(())
     }
 
-    fn apply_sign(&mut self, rule: &str) -> Result<(), RuleError> {
+    fn apply_sign(&mut self, rule: &str, catalog: &Catalog) -> Result<(), RuleError> {
         let mut chars = rule.chars();
         let sign = chars.next();
         let subject = chars.as_str();
         match sign {
-            Some('~') => self.keys_rule(subject, true, true),
+            Some('~') => self.keys_rule(subject, KeyAccess::BOTH),
             Some('%') => self.keys_with_permission(subject),
             Some('&') => self.channels_rule(subject),
             Some('+') => match subject.strip_prefix('@') {
-                Some(category) => self.category(category, true),
-                None => self.allow(subject),
+                Some(category) => self.category(category, true, catalog),
+                None => self.allow(subject, catalog),
             },
             Some('-') => match subject.strip_prefix('@') {
-                Some(category) => self.category(category, false),
-                None => self.forbid(subject),
+                Some(category) => self.category(category, false, catalog),
+                None => self.forbid(subject, catalog),
             },
             _ => Err(RuleError::Syntax),
         }
     }
 
-    /// `R~pattern` and the like. As in Redis the pattern may be left out together with its tilde.
+    /// Applies `R~pattern` and the like. As in Redis, the tilde and the pattern may be omitted.
     fn keys_with_permission(&mut self, rest: &str) -> Result<(), RuleError> {
         if self.has_all_keys() {
             return Err(RuleError::AfterAllKeys);
@@ -75,18 +74,14 @@ impl Selector {
         if !read && !write {
             return Err(RuleError::Syntax);
         }
-        self.keys_rule(pattern, read, write)
+        self.keys_rule(pattern, KeyAccess::new(read, write))
     }
 
-    fn keys_rule(&mut self, pattern: &str, read: bool, write: bool) -> Result<(), RuleError> {
+    fn keys_rule(&mut self, pattern: &str, access: KeyAccess) -> Result<(), RuleError> {
         if self.has_all_keys() {
             return Err(RuleError::AfterAllKeys);
         }
-        self.add_keys(KeyPattern {
-            read,
-            write,
-            pattern: without_blanks(pattern)?.to_owned(),
-        })
+        self.add_keys(without_blanks(pattern)?, access)
     }
 
     fn channels_rule(&mut self, pattern: &str) -> Result<(), RuleError> {
@@ -96,45 +91,47 @@ impl Selector {
         self.add_channels(without_blanks(pattern)?)
     }
 
-    fn category(&mut self, category: &str, allow: bool) -> Result<(), RuleError> {
-        let category = category.to_ascii_lowercase();
-        if !table::CATEGORIES.contains(&category.as_str()) {
+    fn category(&mut self, name: &str, allow: bool, catalog: &Catalog) -> Result<(), RuleError> {
+        let name = name.to_ascii_lowercase();
+        if !catalog.categories().contains(&name.as_str()) {
             return Err(RuleError::Unknown);
         }
-        for row in table::rows().iter().filter(|row| row.is_in(&category)) {
-            self.permit(row, allow);
+        for row in catalog.members(&name) {
+            self.permit(row, allow, catalog);
         }
-        self.keep_rule(&format!("@{category}"), allow)
+        self.keep_rule(&format!("@{name}"), allow)
     }
 
-    fn allow(&mut self, name: &str) -> Result<(), RuleError> {
+    fn allow(&mut self, name: &str, catalog: &Catalog) -> Result<(), RuleError> {
+        let find = |name| catalog.find(name).ok_or(RuleError::Unknown);
         let Some((command, part)) = name.rsplit_once('|') else {
-            self.permit(table::get(name).ok_or(RuleError::Unknown)?, true);
+            self.permit(find(name)?, true, catalog);
             return self.keep_rule(name, true);
         };
-        let row = table::get(command).ok_or(RuleError::Unknown)?;
-        if row.is_subcommand() {
+        let row = find(command)?;
+        if command.contains('|') {
             return Err(RuleError::FirstArgOfSubcommand);
         }
         if part.is_empty() {
             return Err(RuleError::Syntax);
         }
-        if row.is_container() {
-            self.permit(table::get(name).ok_or(RuleError::Unknown)?, true);
+        if !catalog.subcommands(row).is_empty() {
+            self.permit(find(name)?, true, catalog);
             return self.keep_rule(name, true);
         }
         self.keep_rule(name, true)?;
-        self.permit_first_arg(row.number, part);
+        self.permit_first_arg(row, part);
         Ok(())
     }
 
-    fn forbid(&mut self, name: &str) -> Result<(), RuleError> {
-        self.permit(table::get(name).ok_or(RuleError::Unknown)?, false);
+    fn forbid(&mut self, name: &str, catalog: &Catalog) -> Result<(), RuleError> {
+        let row = catalog.find(name).ok_or(RuleError::Unknown)?;
+        self.permit(row, false, catalog);
         self.keep_rule(name, false)
     }
 }
 
-/// A pattern that can be written into a file.
+/// Rejects patterns that could not be written to a file.
 fn without_blanks(pattern: &str) -> Result<&str, RuleError> {
     let blank = |c: char| c.is_ascii_whitespace() || c == '\0' || c == '\u{b}';
     if pattern.contains(blank) {

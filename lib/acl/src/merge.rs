@@ -1,4 +1,4 @@
-//! Selectors that were split at blanks: `(+ping` and `~x)` are one rule.
+//! Joins selectors that were split at spaces: `(+ping` and `~x)` are one rule.
 
 use std::borrow::Cow;
 
@@ -7,7 +7,10 @@ use std::borrow::Cow;
 #[error("Unmatched parenthesis in acl selector starting at '{0}'.")]
 pub struct Unmatched(pub String);
 
-/// The rules, each selector in one piece.
+/// Returns the rules with each selector joined into one.
+///
+/// # Errors
+/// A parenthesis is not closed.
 pub fn selectors<'a>(words: &[&'a [u8]]) -> Result<Vec<Cow<'a, [u8]>>, Unmatched> {
     let mut rules: Vec<Cow<'a, [u8]>> = Vec::new();
     let mut open: Option<(&[u8], Vec<u8>)> = None;
