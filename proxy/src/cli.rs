@@ -11,6 +11,7 @@ use codis_runtime::config::read_text;
 use codis_runtime::daemon::{self, Common, Threads};
 use codis_runtime::secret::Secret;
 use codis_runtime::shutdown::Shutdown;
+use codis_runtime::tls::Role;
 use sd_notify::NotifyState;
 
 use crate::control::cache;
@@ -98,7 +99,7 @@ impl daemon::Flags for Flags {
     }
 
     fn check(&self) -> anyhow::Result<()> {
-        settings(self).map(drop)
+        settings(self)?.check_tls()
     }
 }
 
@@ -135,6 +136,7 @@ fn start(flags: &Flags) -> anyhow::Result<()> {
     let slots = flags.fillslots.as_ref().map(read_slots).transpose()?;
     let base = &flags.common.base;
     let log = base.start_log()?;
+    settings.tls.install(Role::Server)?;
     run::abort_when_a_worker_panics(Some(log.clone()));
     raise_file_limit(&settings);
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);

@@ -22,8 +22,9 @@ use tokio::task::JoinHandle;
 use crate::control::jodis::{self, Registration};
 use crate::control::metrics::SAMPLE_PERIOD;
 use crate::control::{Control, admin, report};
-use crate::data::net::socket::{self, Bound, Listener, Wanted};
+use crate::data::net::socket::{self, Bound, Listener, Purpose, Wanted};
 use crate::data::shared::Shared;
+use crate::data::shared::tls_port::TlsPort;
 use crate::settings::Settings;
 pub use inherit::Inherited;
 use workers::WorkerPool;
@@ -61,6 +62,8 @@ pub struct Proxy {
     pub addr: Bound,
     /// Where the clients of `proxy_pinned_database` connect.
     pub pinned_addr: Option<Bound>,
+    /// Where clients connect with TLS.
+    pub tls_addr: Option<Bound>,
     /// Where the admin API listens.
     pub admin_addr: std::net::SocketAddr,
     pool: Arc<Mutex<WorkerPool>>,
@@ -80,6 +83,17 @@ struct Admin {
     serving: Option<JoinHandle<()>>,
     /// Ends it, later than the process is told to stop: `/ready` says so meanwhile.
     end: Shutdown,
+}
+
+impl Admin {
+    fn new(listener: tokio::net::TcpListener) -> std::io::Result<Self> {
+        Ok(Self {
+            copy: listener.as_fd().try_clone_to_owned()?,
+            listener: Some(listener),
+            serving: None,
+            end: Shutdown::new(),
+        })
+    }
 }
 
 impl Proxy {
@@ -112,14 +126,18 @@ impl Proxy {
         let inherited = options.inherited.take().unwrap_or_default();
         let had_clients = !inherited.clients.is_empty();
         let mut listeners = inherited.clients;
-        let mut listen = |is_pinned| {
+        let certificates = settings.client_port_tls()?;
+        let mut listen = |purpose| {
             let counts = (workers, workers_max);
-            listen_for_clients(&settings, &mut listeners, is_pinned, counts)
+            listen_for_clients(&settings, &mut listeners, purpose, counts)
         };
-        let addr = listen(false)?;
-        let has_pinned = !settings.proxy_pinned_addr.is_empty();
-        let pinned_addr = has_pinned.then(|| listen(true).context("proxy_pinned_addr"));
-        let pinned_addr = pinned_addr.transpose()?;
+        let addr = listen(Purpose::Main)?;
+        let mut listen_if_set = |purpose| {
+            let is_set = !address(&settings, purpose).is_empty();
+            is_set.then(|| listen(purpose)).transpose()
+        };
+        let pinned_addr = listen_if_set(Purpose::Pinned).context("proxy_pinned_addr")?;
+        let tls_addr = listen_if_set(Purpose::Tls).context("proxy_tls_addr")?;
         let listener = match inherited.admin {
             Some(held) => tokio::net::TcpListener::from_std(held)?,
             None => http::bind(&host::to_listen(&settings.admin_addr)).await?,
@@ -127,16 +145,22 @@ impl Proxy {
         let admin_addr = listener
             .local_addr()
             .context("address of the admin listener")?;
-        let model = identity(&settings, &options, &addr, admin_addr)?;
+        let model = identity(&settings, &options, (&addr, tls_addr.as_ref()), admin_addr)?;
         tracing::info!(
             proxy = model.proxy_addr,
             pinned = pinned_addr.as_ref().map(tracing::field::display),
+            tls = tls_addr.as_ref().map(tracing::field::display),
             admin = model.admin_addr,
             workers,
             "starting"
         );
         let jodis = Registration::prepare(&settings, &model).await?;
-        let shared = Arc::new(Shared::new(Arc::new(settings), workers_max));
+        let mut shared = Shared::new(Arc::new(settings), workers_max);
+        if let Some((addr, tls)) = tls_addr.as_ref().zip(certificates) {
+            let port = TlsPort::start(addr.port(), tls, workers_max);
+            shared.tls_port = Some(Arc::new(port.context("start the threads for handshakes")?));
+        }
+        let shared = Arc::new(shared);
         if had_clients {
             wait_with_accepting(shared.clone());
         }
@@ -149,15 +173,11 @@ impl Proxy {
             files: addrs.filter_map(SocketFile::of).collect(),
             addr,
             pinned_addr,
+            tls_addr,
             admin_addr,
             growing: tokio::spawn(workers::grow(pool.clone())),
             pool,
-            admin: Admin {
-                copy: listener.as_fd().try_clone_to_owned()?,
-                listener: Some(listener),
-                serving: None,
-                end: Shutdown::new(),
-            },
+            admin: Admin::new(listener)?,
         })
     }
 
@@ -231,30 +251,40 @@ impl Proxy {
     }
 }
 
-/// Opens the sockets of `proxy_addr` or `proxy_pinned_addr`, unless `listeners` has inherited them.
-/// Returns their address.
+/// Returns the address that the settings have for a purpose; empty for none.
+fn address(settings: &Settings, purpose: Purpose) -> &str {
+    match purpose {
+        Purpose::Main => &settings.proxy_addr,
+        Purpose::Pinned => &settings.proxy_pinned_addr,
+        Purpose::Tls => &settings.proxy_tls.addr,
+        Purpose::Unused => "",
+    }
+}
+
+/// Opens the sockets for a purpose, unless `listeners` has inherited them. Returns their address.
 fn listen_for_clients(
     settings: &Settings,
     listeners: &mut Vec<Listener>,
-    is_pinned: bool,
+    purpose: Purpose,
     (workers, workers_max): (usize, usize),
 ) -> anyhow::Result<Bound> {
-    if let Some(inherited) = listeners.iter().find(|it| it.is_pinned == is_pinned) {
+    if let Some(inherited) = listeners.iter().find(|it| it.purpose == purpose) {
         return inherited.bound().context("address of the client listener");
     }
+    let is_tcp_beside_unix = purpose == Purpose::Tls && settings.proto_type.starts_with("unix");
     let mut opened = socket::bind(Wanted {
-        proto: &settings.proto_type,
-        address: if is_pinned {
-            &settings.proxy_pinned_addr
+        proto: if is_tcp_beside_unix {
+            "tcp"
         } else {
-            &settings.proxy_addr
+            &settings.proto_type
         },
+        address: address(settings, purpose),
         mode: settings.unix_mode(),
         count: workers,
         may_grow: workers_max > workers,
     })?;
     let bound = opened[0].bound();
-    opened.iter_mut().for_each(|it| it.is_pinned = is_pinned);
+    opened.iter_mut().for_each(|it| it.purpose = purpose);
     listeners.append(&mut opened);
     bound.context("address of the client listener")
 }
@@ -301,12 +331,20 @@ fn inode(path: &Path) -> Option<(u64, u64)> {
 fn identity(
     settings: &Settings,
     options: &Options,
-    addr: &Bound,
+    (addr, tls_addr): (&Bound, Option<&Bound>),
     admin_addr: std::net::SocketAddr,
 ) -> anyhow::Result<model::Proxy> {
     let (listen, admin) = (addr.to_string(), admin_addr.to_string());
     let proxy_addr = match addr {
-        Bound::Tcp(addr) => host::advertise(*addr, options.host_proxy.as_deref())?,
+        Bound::Tcp(addr) => {
+            let published = host::advertise(*addr, options.host_proxy.as_deref())?;
+            // Clients that discover the proxy must not be sent to a port that refuses them.
+            let host = published.strip_suffix(&format!(":{}", addr.port()));
+            match host.zip(tls_addr).filter(|_| settings.proxy_tls.only) {
+                Some((host, tls_addr)) => format!("{host}:{}", tls_addr.port()),
+                None => published,
+            }
+        }
         Bound::Unix(_) => options.host_proxy.clone().unwrap_or_else(|| listen.clone()),
     };
     let token = xauth::proxy_token(&host::macs(), &settings.product_name, &listen, &admin);

@@ -5,6 +5,7 @@
 
 mod hold;
 mod read;
+mod tls;
 
 use std::sync::LazyLock;
 
@@ -13,6 +14,7 @@ use serde::Serialize;
 
 pub use hold::{Failovers, HaHold, HoldNow};
 pub use read::ACKS_TOO_LATE;
+pub use tls::ProxyTls;
 
 /// All settings, valid once loaded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -48,7 +50,13 @@ pub struct Settings {
     pub proxy_pinned_addr: String,
     /// The pinned database that clients of `proxy_pinned_addr` use as database 0.
     pub proxy_pinned_database: u16,
-    /// The permissions of those paths, in octal; empty leaves them to the umask of the process.
+    /// The `proxy_tls_*` keys: the TLS port for clients.
+    #[serde(flatten)]
+    pub proxy_tls: ProxyTls,
+    /// The `tls_*` keys: certificates, the admin API, and all outgoing connections.
+    #[serde(flatten)]
+    pub tls: codis_runtime::tls::Options,
+    /// The permissions of Unix sockets, in octal; empty leaves them to the umask of the process.
     pub proxy_unix_mode: String,
     /// The socket path through which a successor, started with `--takeover`, receives the listening
     /// sockets; empty disables handover.
@@ -233,6 +241,8 @@ static DEFAULTS: LazyLock<Settings> = LazyLock::new(|| Settings {
     proxy_addr: "0.0.0.0:19000".to_owned(),
     proxy_pinned_addr: String::new(),
     proxy_pinned_database: 1,
+    proxy_tls: ProxyTls::default(),
+    tls: codis_runtime::tls::Options::default(),
     proxy_unix_mode: String::new(),
     proxy_handover: String::new(),
     drain_delay: seconds(0),

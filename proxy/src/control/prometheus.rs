@@ -4,6 +4,7 @@ mod failovers;
 mod pubsub;
 mod slots;
 mod stalls;
+mod tls;
 mod tracking;
 mod write_acks;
 
@@ -44,6 +45,7 @@ impl Collector for ProxyCollector {
         failovers::encode(&self.0, out)?;
         write_acks::encode(&self.0, out)?;
         pubsub::encode(&self.0, out)?;
+        tls::encode(&self.0, out)?;
         tracking::encode(&self.0, out)?;
         backends(out, metrics)?;
         epochs(out, &self.0)?;

@@ -14,8 +14,7 @@ use bytes::BytesMut;
 use codis_core::api::Problem;
 use codis_core::resp::encode_command;
 use codis_core::time::Time;
-use tokio::io::AsyncWriteExt as _;
-use tokio::net::TcpStream;
+use codis_runtime::tls;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
@@ -178,7 +177,7 @@ impl Control {
     async fn ping(
         &self,
         address: &str,
-        kept: &mut Option<TcpStream>,
+        kept: &mut Option<tls::Stream>,
         has_link: bool,
     ) -> Result<(), String> {
         let (mut request, mut count) = (Vec::new(), 1);
@@ -194,7 +193,7 @@ impl Control {
                 .await
                 .map_err(|error| error.to_string())?,
         };
-        let sent = stream.write_all(&request).await;
+        let sent = stream.send(&request).await;
         sent.map_err(|error| error.to_string())?;
         let mut buf = BytesMut::new();
         for _ in 0..count {

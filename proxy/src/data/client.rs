@@ -3,6 +3,7 @@
 
 pub(crate) mod connection;
 pub(crate) mod execute;
+mod handshake;
 pub mod inbox;
 pub mod io;
 pub mod listen;

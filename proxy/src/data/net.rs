@@ -8,4 +8,5 @@ pub mod poller;
 pub mod ready_set;
 pub mod socket;
 pub mod stream;
+pub(crate) mod tls;
 pub mod unsafe_io;

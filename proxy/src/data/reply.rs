@@ -66,6 +66,10 @@ pub const PONG: Bytes = Bytes::from_static(b"+PONG\r\n");
 pub const MAX_CLIENTS: &[u8] = b"-ERR max number of clients reached\r\n";
 /// Sent on accept before `start`.
 pub const NOT_ONLINE: &[u8] = b"-ERR router is not online\r\n";
+/// Sent in plaintext to a client that does not start a handshake on a TLS port.
+pub(crate) const TLS_EXPECTED: &[u8] = b"-ERR this port requires TLS: enable TLS in the client\r\n";
+/// Sent on accept at a TLS socket of systemd that no setting names.
+pub(crate) const TLS_OFF: &[u8] = b"-ERR this port is not in use: check proxy_tls_addr\r\n";
 /// Sent to a session that did not authenticate.
 pub const NO_AUTH: Bytes = Bytes::from_static(b"-NOAUTH Authentication required\r\n");
 /// HELLO with a version that is not spoken.
@@ -111,6 +115,13 @@ pub fn error(text: &str) -> Bytes {
     );
     out.push_str("\r\n");
     Bytes::from(out)
+}
+
+/// Sent on accept at the plaintext port under `proxy_tls_only`.
+pub(crate) fn tls_only(port: u16) -> Bytes {
+    error(&format!(
+        "ERR this proxy accepts only TLS: connect with TLS to port {port}"
+    ))
 }
 
 /// A command that clients may not send.

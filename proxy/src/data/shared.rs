@@ -8,6 +8,7 @@ pub mod fence;
 pub mod held;
 pub mod pubsub;
 pub mod scripts;
+pub mod tls_port;
 
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
@@ -22,6 +23,7 @@ use crate::data::shared::drained::Drained;
 use crate::data::shared::fence::Fence;
 use crate::data::shared::pubsub::PubSub;
 use crate::data::shared::scripts::Scripts;
+use crate::data::shared::tls_port::TlsPort;
 use crate::data::stats::counters::Counters;
 use crate::data::stats::metrics::{Info, LinkMetrics, Refusals};
 use crate::data::stats::seldom::Seldom;
@@ -50,6 +52,8 @@ pub struct Shared {
     pub stopping: AtomicBool,
     /// Whether another process listens on the same sockets.
     pub handed_over: AtomicBool,
+    /// Runs the handshakes of clients; none without `proxy_tls_addr`.
+    pub tls_port: Option<Arc<TlsPort>>,
     /// Open sessions.
     pub alive: AtomicUsize,
     /// Clients that wait in a blocking command.
@@ -155,6 +159,7 @@ impl Shared {
             accepting: watch::Sender::new(true),
             stopping: AtomicBool::new(false),
             handed_over: AtomicBool::new(false),
+            tls_port: None,
             alive: AtomicUsize::new(0),
             blocked: AtomicUsize::new(0),
             knows_resp3: AtomicBool::new(false),

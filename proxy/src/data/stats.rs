@@ -5,3 +5,4 @@ pub mod latency;
 pub mod metrics;
 pub mod seldom;
 pub mod slow;
+pub mod tls;

@@ -37,7 +37,7 @@ use crate::settings::Settings;
 const STEP_MAX: Duration = Duration::from_secs(10);
 /// Sockets in one message; the kernel takes up to 253.
 const FDS_PER_MESSAGE: usize = 64;
-/// The maximum number of sockets to take over: two for each worker, and the admin API's.
+/// The maximum number of sockets to take over: three for each worker, and the admin API's.
 const FDS_MAX: usize = 4096;
 /// The maximum size of a snapshot.
 const STATE_BYTES_MAX: usize = 16 * 1024 * 1024;

@@ -6,8 +6,11 @@ use std::os::fd::OwnedFd;
 use anyhow::{Context, anyhow, ensure};
 use listenfd::ListenFd;
 
-use crate::data::net::socket::{Bound, Listener};
+use crate::data::net::socket::{Bound, Listener, Purpose};
 use crate::settings::Settings;
+
+/// The unit of the TLS socket. It is switched on and off separately from `proxy_tls_addr`.
+const TLS_UNIT: &str = "codis-proxy-tls.socket";
 
 /// Listening sockets, by purpose.
 #[derive(Debug, Default)]
@@ -24,6 +27,7 @@ impl Inherited {
     /// # Errors
     /// A socket does not match the settings.
     pub fn from_systemd(settings: &Settings) -> anyhow::Result<Option<Self>> {
+        let names = std::env::var("LISTEN_FDNAMES").unwrap_or_default();
         let mut passed = ListenFd::from_env();
         let mut sockets = Vec::new();
         for n in 0..passed.len() {
@@ -35,53 +39,72 @@ impl Inherited {
                     .with_context(|| format!("socket {n} of LISTEN_FDS"))?
                     .map(OwnedFd::from),
             };
-            sockets.extend(fd);
+            sockets.extend(fd.map(|fd| (fd, names.split(':').nth(n))));
         }
         if sockets.is_empty() {
             return Ok(None);
         }
         let mut inherited = Self::default();
-        for fd in sockets {
-            if let Some(bound) = inherited.sort_in(settings, fd).context("LISTEN_FDS")? {
+        for (fd, name) in sockets {
+            let Some(unused) = inherited.sort_in(settings, fd).context("LISTEN_FDS")? else {
+                continue;
+            };
+            let bound = unused.bound()?;
+            if name != Some(TLS_UNIT) {
                 return Err(unexpected(settings, &bound).context("LISTEN_FDS"));
             }
+            tracing::warn!(
+                %bound,
+                "refusing the clients of {TLS_UNIT}: set proxy_tls_addr to its address, or disable it"
+            );
+            inherited.clients.push(unused);
         }
         Ok(Some(inherited))
     }
 
-    /// The sockets of a predecessor. Its pinned listener is closed if the settings no longer have
-    /// that address.
+    /// The sockets of a predecessor. Its pinned and TLS listeners are closed if the settings no
+    /// longer have their addresses.
     pub(super) fn from_predecessor(settings: &Settings, fds: Vec<OwnedFd>) -> anyhow::Result<Self> {
-        let (mut inherited, mut unused) = (Self::default(), None);
+        let (mut inherited, mut unused) = (Self::default(), Vec::new());
         for fd in fds {
-            unused = inherited.sort_in(settings, fd)?.or(unused);
+            if let Some(listener) = inherited.sort_in(settings, fd)?
+                && let bound = listener.bound()?
+                && !unused.contains(&bound)
+            {
+                unused.push(bound);
+            }
         }
-        if let Some(bound) = unused {
-            let has_clients = inherited.clients.iter().any(|it| !it.is_pinned);
+        for bound in unused {
+            let has_clients = inherited
+                .clients
+                .iter()
+                .any(|it| it.purpose == Purpose::Main);
             if !has_clients || inherited.admin.is_none() {
                 return Err(unexpected(settings, &bound));
             }
-            tracing::warn!(%bound, "closing the proxy_pinned_addr of the old proxy");
+            tracing::warn!(%bound, "closing an address of the old proxy that no setting names");
         }
         Ok(inherited)
     }
 
-    /// Classifies a socket by its address. Returns the address if no setting has it.
-    fn sort_in(&mut self, settings: &Settings, fd: OwnedFd) -> anyhow::Result<Option<Bound>> {
+    /// Classifies a socket by its address. Returns it if no setting has that address.
+    fn sort_in(&mut self, settings: &Settings, fd: OwnedFd) -> anyhow::Result<Option<Listener>> {
         let mut listener = Listener::adopt(fd)?;
         let bound = listener.bound()?;
         let is_for = |wanted: &str| match &bound {
             Bound::Unix(path) => path.as_os_str() == wanted,
             Bound::Tcp(addr) => is_at(*addr, wanted),
         };
-        listener.is_pinned = is_for(&settings.proxy_pinned_addr);
-        if listener.is_pinned || is_for(&settings.proxy_addr) {
+        let mut purposes = Purpose::SERVED.into_iter();
+        let purpose = purposes.find(|it| is_for(super::address(settings, *it)));
+        listener.purpose = purpose.unwrap_or(Purpose::Unused);
+        if purpose.is_some() {
             self.clients.push(listener);
         } else if matches!(bound, Bound::Tcp(_)) && is_for(&settings.admin_addr) {
             ensure!(self.admin.is_none(), "two sockets for admin_addr {bound}");
             self.admin = Some(listener.into());
         } else {
-            return Ok(Some(bound));
+            return Ok(Some(listener));
         }
         Ok(None)
     }
@@ -90,7 +113,7 @@ impl Inherited {
 fn unexpected(settings: &Settings, bound: &Bound) -> anyhow::Error {
     anyhow!(
         "a socket listens on {bound}, which is neither proxy_addr {} nor admin_addr {} nor \
-         proxy_pinned_addr",
+         proxy_pinned_addr nor proxy_tls_addr",
         settings.proxy_addr,
         settings.admin_addr
     )

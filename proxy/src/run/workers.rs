@@ -11,7 +11,7 @@ use codis_runtime::{process, telemetry};
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::{Mutex, oneshot};
 
-use crate::data::net::socket::Listener;
+use crate::data::net::socket::{Listener, Purpose};
 use crate::data::worker::{Shared, Worker};
 
 /// How often the load is checked.
@@ -48,9 +48,7 @@ impl WorkerPool {
         // A queue without a worker would keep its clients waiting forever.
         for listener in listeners {
             let earlier = pool.listeners.iter();
-            let n = earlier
-                .filter(|it| it.is_pinned == listener.is_pinned)
-                .count();
+            let n = earlier.filter(|it| it.purpose == listener.purpose).count();
             pool.listeners.push(listener.try_clone()?);
             shares[n % count].push(listener);
         }
@@ -74,8 +72,8 @@ impl WorkerPool {
     /// Starts a worker with `listeners`, and with a new socket for each address that they lack.
     async fn add_with(&mut self, mut listeners: Vec<Listener>) -> anyhow::Result<()> {
         let given = listeners.len();
-        for is_pinned in [false, true] {
-            let is_alike = |it: &Listener| it.is_pinned == is_pinned;
+        for purpose in Purpose::SERVED {
+            let is_alike = |it: &Listener| it.purpose == purpose;
             if !listeners.iter().any(is_alike)
                 && let Some(pattern) = self.listeners.iter().find(|it| is_alike(it))
             {

@@ -57,6 +57,7 @@ impl Settings {
         s.read_spans(d);
         s.read_numbers(d);
         s.read_pinned_listener(d);
+        s.read_tls(d);
         match (s.jodis_name.as_str(), s.jodis_addr.is_empty()) {
             ("", true) => {}
             (_, true) => d.problem("jodis_addr", "required when jodis_name is set"),

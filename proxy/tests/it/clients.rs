@@ -15,7 +15,7 @@ use codis_proxy::settings::Settings;
 use super::harness::{Fixture, Server, free_port, settings};
 
 /// Where `scripts/clients` puts the libraries.
-fn libraries() -> PathBuf {
+pub fn libraries() -> PathBuf {
     let libraries = fetched("clients");
     assert!(
         libraries.join("ready").exists(),

@@ -13,10 +13,14 @@ use super::harness::{Client, Server, Text, spread, wait_for};
 use codis_bed::process::Signal;
 
 /// Clients that connect, ask, and leave, all the time. Gives what went wrong.
-fn keep_connecting(addr: &str, stop: &AtomicBool, served: &AtomicUsize) -> Vec<String> {
+fn keep_connecting(
+    ask: impl Fn() -> Result<(), String>,
+    stop: &AtomicBool,
+    served: &AtomicUsize,
+) -> Vec<String> {
     let mut wrong = Vec::new();
     while !stop.load(Ordering::Relaxed) {
-        match ask_once(addr) {
+        match ask() {
             Ok(()) => {
                 served.fetch_add(1, Ordering::Relaxed);
             }
@@ -50,10 +54,18 @@ fn ask_once(addr: &str) -> Result<(), String> {
 
 /// Runs `restarts` while clients connect, and shows that none was refused, reset or left alone.
 pub fn without_a_refused_client(addr: &str, restarts: impl FnOnce(&dyn Fn())) {
+    without_a_failure(|| ask_once(addr), restarts);
+}
+
+/// The same for clients that repeat `ask`.
+pub fn without_a_failure(
+    ask: impl Fn() -> Result<(), String> + Sync,
+    restarts: impl FnOnce(&dyn Fn()),
+) {
     let (stop, served) = (AtomicBool::new(false), AtomicUsize::new(0));
     let wrong: Vec<String> = std::thread::scope(|scope| {
         let clients: Vec<_> = (0..3)
-            .map(|_| scope.spawn(|| keep_connecting(addr, &stop, &served)))
+            .map(|_| scope.spawn(|| keep_connecting(&ask, &stop, &served)))
             .collect();
         restarts(&|| {
             let before = served.load(Ordering::Relaxed);
@@ -123,8 +135,9 @@ fn a_successor_that_fails_leaves_everything_as_it_was() {
     assert!(place.is_served() && next.is_running());
 }
 
-/// Starts a proxy as systemd does: with `sockets` as descriptors from 3 on.
-fn activated(place: &Place, sockets: &[&std::net::TcpListener], notify: &str) -> Daemon {
+/// Starts a proxy as systemd does: with `sockets` as descriptors from 3 on. The third one
+/// belongs to the TLS unit.
+pub fn activated(place: &Place, sockets: &[&std::net::TcpListener], notify: &str) -> Daemon {
     let mut script = String::new();
     for (n, socket) in sockets.iter().enumerate() {
         rustix::io::fcntl_setfd(socket.as_fd(), rustix::io::FdFlags::empty()).unwrap();
@@ -136,8 +149,14 @@ fn activated(place: &Place, sockets: &[&std::net::TcpListener], notify: &str) ->
          --fillslots=slots.json --ncpu=2",
         sockets.len()
     );
+    let names = [
+        "codis-proxy.socket",
+        "codis-proxy.socket",
+        "codis-proxy-tls.socket",
+    ];
     let mut command = Command::new("bash");
     command
+        .env("LISTEN_FDNAMES", names[..sockets.len()].join(":"))
         .current_dir(place.dir.path())
         .args(["-c", &script])
         .env("NOTIFY_SOCKET", notify);

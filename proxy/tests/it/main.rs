@@ -65,6 +65,7 @@ mod slots;
 mod slowlog;
 mod sockets;
 mod starts;
+mod tls;
 mod together;
 mod tracking;
 mod transactions;

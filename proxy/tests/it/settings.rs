@@ -75,11 +75,13 @@ fn defaults() -> BTreeMap<String, String> {
         let (key, _) = line.strip_prefix("    ")?.split_once(": ")?;
         (!key.starts_with(' ')).then(|| key.to_owned())
     });
-    let with_default = fields.map(|key| {
-        let default = serialized.get(&key).map(ToString::to_string);
-        (key, default.unwrap_or_else(|| "\"\"".to_owned()))
-    });
-    with_default.collect()
+    // The keys of these two fields are serialized without them.
+    let fields = fields.filter(|key| !["tls", "proxy_tls"].contains(&key.as_str()));
+    let secrets = fields.chain(["tls_key_file_pass".to_owned()]);
+    let mut all: BTreeMap<_, _> = secrets.map(|key| (key, "\"\"".to_owned())).collect();
+    let shown = serialized.as_object().unwrap().iter();
+    all.extend(shown.map(|(key, default)| (key.clone(), default.to_string())));
+    all
 }
 
 /// The shipped file has a line for each key, the page a row: `| `key` | `default` | ...`.

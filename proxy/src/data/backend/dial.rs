@@ -9,8 +9,8 @@ use std::time::Duration;
 use bytes::BytesMut;
 use codis_core::addr::unix_path;
 use codis_core::resp::{Limits, Protocol, ReplyScanner, Value, encode_command};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use codis_runtime::tls;
+use tokio::io::AsyncReadExt;
 
 use super::conn::Conn;
 use super::pool::Backends;
@@ -30,8 +30,9 @@ pub(crate) async fn open(backends: &Backends, conn: &Conn) -> Result<(Stream, bo
     let opened = tokio::time::timeout(DIAL_MAX, dial(backends, conn)).await;
     match opened {
         Ok(Ok((stream, has_scripts))) => {
-            let stream = stream.into_std().map_err(|error| error.to_string())?;
-            Ok((Stream::from(OwnedFd::from(stream)), has_scripts))
+            let (socket, session) = stream.into_parts();
+            let socket = OwnedFd::from(socket.into_std().map_err(say)?);
+            Ok((Stream::new(socket, session), has_scripts))
         }
         Ok(Err(reason)) => Err(format!("dial {}: {reason}", conn.address)),
         Err(_) => Err(format!("dial {}: i/o timeout", conn.address)),
@@ -74,7 +75,10 @@ impl From<String> for DialError {
 }
 
 /// Dials for a connection that is not a link: authenticates, and loads the scripts of clients.
-pub(crate) async fn open_plain(backends: &Backends, to: Endpoint<'_>) -> Result<TcpStream, String> {
+pub(crate) async fn open_plain(
+    backends: &Backends,
+    to: Endpoint<'_>,
+) -> Result<tls::Stream, String> {
     match tokio::time::timeout(DIAL_MAX, dial_endpoint(backends, to, false)).await {
         Ok(Ok((stream, _))) => Ok(stream),
         Ok(Err(error)) => Err(format!("dial {}: {}", to.address, error.reason)),
@@ -102,7 +106,7 @@ fn handshake(settings: &Settings, to: Endpoint<'_>) -> (Vec<Step>, Vec<u8>) {
     (steps, out)
 }
 
-async fn dial(backends: &Backends, conn: &Conn) -> Result<(TcpStream, bool), String> {
+async fn dial(backends: &Backends, conn: &Conn) -> Result<(tls::Stream, bool), String> {
     let to = Endpoint {
         address: &conn.address,
         db: conn.db,
@@ -120,12 +124,12 @@ async fn dial_endpoint(
     backends: &Backends,
     to: Endpoint<'_>,
     warns: bool,
-) -> Result<(TcpStream, bool), DialError> {
+) -> Result<(tls::Stream, bool), DialError> {
     let mut stream = connect(to.address, backends.settings())
         .await
         .map_err(say)?;
     let (steps, asked) = handshake(backends.settings(), to);
-    stream.write_all(&asked).await.map_err(say)?;
+    stream.send(&asked).await.map_err(say)?;
     let mut buf = BytesMut::new();
     for step in steps {
         let reply = read_reply(&mut stream, &mut buf).await?;
@@ -177,7 +181,7 @@ fn say(error: io::Error) -> String {
 /// replicas and its append-only file, and a new master has many connections opened at once.
 async fn load_scripts(
     backends: &Backends,
-    stream: &mut TcpStream,
+    stream: &mut tls::Stream,
     buf: &mut BytesMut,
 ) -> Result<bool, String> {
     let scripts = backends.shared.scripts.all();
@@ -188,7 +192,7 @@ async fn load_scripts(
     words.extend(scripts.iter().map(|(name, _)| &name[..]));
     let mut out = Vec::new();
     encode_command(&mut out, &words);
-    stream.write_all(&out).await.map_err(say)?;
+    stream.send(&out).await.map_err(say)?;
     let reply = read_reply(stream, buf).await?;
     let parsed = Value::parse(&reply, &Limits::default());
     let Some(found) = parsed.ok().flatten().and_then(|(found, _)| flags(&found)) else {
@@ -196,7 +200,7 @@ async fn load_scripts(
     };
     let lacking = scripts.iter().zip(found).filter(|(_, has)| !has);
     let loads: Vec<Vec<u8>> = lacking.map(|((_, text), _)| scripts::load(text)).collect();
-    stream.write_all(&loads.concat()).await.map_err(say)?;
+    stream.send(&loads.concat()).await.map_err(say)?;
     for _ in loads {
         read_reply(stream, buf).await?;
     }
@@ -223,7 +227,7 @@ pub(crate) async fn load_scripts_late(backends: &Backends, conn: &Conn) -> Infal
 }
 
 pub(crate) async fn read_reply(
-    stream: &mut TcpStream,
+    stream: &mut tls::Stream,
     buf: &mut BytesMut,
 ) -> Result<BytesMut, String> {
     let mut scanner = ReplyScanner::new(Limits::default());
@@ -239,12 +243,12 @@ pub(crate) async fn read_reply(
     }
 }
 
-pub(crate) async fn connect(address: &str, settings: &Settings) -> io::Result<TcpStream> {
+/// Connects under `tls_redis`. A Unix socket never uses TLS.
+pub(crate) async fn connect(address: &str, settings: &Settings) -> io::Result<tls::Stream> {
     if let Some(path) = unix_path(address) {
-        return socket::dial_path(path).await;
+        return socket::dial_path(path).await.map(tls::Stream::Plain);
     }
-    let stream = TcpStream::connect(address).await?;
-    stream.set_nodelay(true)?;
-    socket::keepalive(&stream, settings.backend_keepalive_period.duration())?;
+    let stream = Box::pin(tls::connect(address)).await?;
+    socket::keepalive(stream.tcp(), settings.backend_keepalive_period.duration())?;
     Ok(stream)
 }

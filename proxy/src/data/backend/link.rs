@@ -151,7 +151,7 @@ impl Link {
         if self.readable {
             self.read_replies()?;
         }
-        if !is_event || !self.out.is_empty() {
+        if !is_event || !self.out.is_empty() || !self.stream.is_flushed() {
             self.write();
         }
         let mut state = self.conn.state.borrow_mut();
@@ -206,6 +206,10 @@ impl Link {
         while self.broken.is_none() && self.writable {
             self.gather();
             if self.out.is_empty() {
+                match self.stream.flush() {
+                    Ok(is_flushed) => self.writable = is_flushed,
+                    Err(error) => self.broken = Some(error),
+                }
                 break;
             }
             match self.out.write(&self.stream) {
@@ -248,7 +252,7 @@ impl Link {
                 return Ok(false);
             }
             Some(0) => return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "EOF")),
-            Some(n) if n == spare => {
+            Some(n) if self.stream.may_have_more(n, spare) => {
                 let max = self.backends.settings().backend_recv_bufsize.as_usize();
                 self.read_bytes = (self.read_bytes * 2).min(max.max(self.read_bytes));
             }

@@ -2,8 +2,8 @@
 
 use bytes::{Bytes, BytesMut};
 use codis_core::resp::ReplyScanner;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use codis_runtime::tls;
+use tokio::io::AsyncReadExt;
 
 use super::dial::{self, Endpoint};
 use super::link::REPLY_LIMITS;
@@ -16,7 +16,7 @@ const READ_BYTES_MIN: usize = 512;
 /// See the module. Each error is the reason why the connection is unusable.
 #[derive(Debug)]
 pub(crate) struct Plain {
-    stream: TcpStream,
+    stream: tls::Stream,
     buf: BytesMut,
     scanner: ReplyScanner,
 }
@@ -32,7 +32,7 @@ impl Plain {
     }
 
     pub async fn send(&mut self, requests: &[u8]) -> Result<(), String> {
-        let written = self.stream.write_all(requests).await;
+        let written = self.stream.send(requests).await;
         written.map_err(|error| error.to_string())
     }
 
@@ -65,7 +65,7 @@ impl Plain {
     /// Returns true if the server has neither sent anything unread nor closed the connection.
     pub fn is_quiet(&self) -> bool {
         let flags = rustix::net::RecvFlags::PEEK | rustix::net::RecvFlags::DONTWAIT;
-        let peeked = rustix::net::recv(&self.stream, &mut [0], flags);
+        let peeked = rustix::net::recv(self.stream.tcp(), &mut [0], flags);
         self.buf.is_empty() && matches!(peeked, Err(rustix::io::Errno::AGAIN))
     }
 }

@@ -15,7 +15,6 @@ use crate::data::commands::ClientState;
 use crate::data::net::peers::{Next, Peer};
 use crate::data::net::poller::Ready;
 use crate::data::net::stream::Stream;
-use crate::data::net::unsafe_io::unsent;
 use crate::data::reply::{self, Reply};
 use crate::data::session::memory::Share;
 use crate::data::session::unread;
@@ -112,6 +111,8 @@ impl Peer for Client {
                 linger(stream).await;
                 drop(alive);
             });
+        } else {
+            self.io.stream.close_tls();
         }
     }
 
@@ -166,8 +167,7 @@ impl Client {
     /// Checks whether the client reads its replies, which may take several turns.
     #[cold]
     fn watch_reader(&self) {
-        let unsent = || unsent(&self.io.stream).unwrap_or(0);
-        if self.io.session.watch_reader(unsent) {
+        if self.io.session.watch_reader(|| self.io.stream.unsent()) {
             let session = self.io.session.clone();
             tokio::task::spawn_local(async move {
                 tokio::time::sleep(unread::PAUSE).await;
@@ -241,6 +241,7 @@ impl Client {
             return false;
         }
         let is_answered = session.is_answered() && !self.is_blocked;
-        session.unread() == 0 && (session.has_ended() || (input == Input::Ended && is_answered))
+        let is_sent = session.unread() == 0 && self.io.stream.is_flushed();
+        is_sent && (session.has_ended() || (input == Input::Ended && is_answered))
     }
 }

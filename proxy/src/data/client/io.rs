@@ -114,7 +114,7 @@ impl Io {
     /// Writes the replies that are complete, as far as the socket accepts them.
     pub fn flush(&mut self) -> io::Result<()> {
         if self.writable {
-            self.writable = self.session.flush(&self.stream)?;
+            self.writable = self.session.flush(&self.stream)? && self.stream.flush()?;
         }
         Ok(())
     }
@@ -157,7 +157,7 @@ impl Io {
         if read == 0 {
             self.input = Input::Ended;
             self.ended = true;
-        } else if read == spare {
+        } else if self.stream.may_have_more(read, spare) {
             let max = self.router.local.settings.session_recv_bufsize.as_usize();
             self.read_bytes = (self.read_bytes * 2).min(max.max(READ_BYTES_MIN));
         } else {

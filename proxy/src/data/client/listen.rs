@@ -4,32 +4,48 @@ use std::io;
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use rustix::net::sockopt::set_tcp_nodelay;
 use tokio::io::unix::AsyncFd;
 
 use super::connection::{self, Alive};
+use super::handshake::{self, Outcome};
 use super::io::linger;
 use super::registry::Clients;
 use crate::data::net::packets;
-use crate::data::net::socket::{self, Bound, Listener};
+use crate::data::net::socket::{self, Bound, Listener, Purpose};
 use crate::data::net::stream::Stream;
 use crate::data::net::unsafe_io::watch;
 use crate::data::reply;
+use crate::data::shared::Shared;
+use crate::data::shared::tls_port::TlsPort;
+use crate::data::stats::tls::Reason;
 
 /// Refused clients of one worker that are given the time to read why.
 const LINGERING_MAX: usize = 1024;
 /// The pause after a failed accept: out of file descriptors, most often.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
+/// What happens to the clients of a listening socket.
+enum Admission {
+    Plain,
+    Tls(Arc<TlsPort>),
+    /// `proxy_tls_only` refuses them with this reply.
+    TlsOnly(Bytes),
+    Unused,
+}
+
 /// Accepts clients until the worker stops accepting. Those that wait in the kernel's queue then
 /// are still taken, unless a successor listens on the same socket.
 pub(crate) async fn accept(clients: Rc<Clients>, listener: Listener) {
     let settings = &clients.local.settings;
     let period = settings.session_keepalive_period.duration();
-    let first_db = if listener.is_pinned {
+    let purpose = listener.purpose;
+    let first_db = if purpose == Purpose::Pinned {
         settings.proxy_pinned_database
     } else {
         0
@@ -38,6 +54,7 @@ pub(crate) async fn accept(clients: Rc<Clients>, listener: Listener) {
         Ok(acceptor) => acceptor,
         Err(error) => return tracing::error!(%error, "cannot accept clients"),
     };
+    let admission = Admission::new(&clients.local.shared, purpose, acceptor.is_tcp);
     let mut closing = clients.closing.subscribe();
     let mut accepting = clients.local.shared.accepting.subscribe();
     let mut failing = false;
@@ -54,7 +71,7 @@ pub(crate) async fn accept(clients: Rc<Clients>, listener: Listener) {
         match accepted {
             Ok((accepted, peer)) => {
                 failing = false;
-                greet(&clients, accepted, peer, first_db);
+                admission.admit(&clients, accepted, peer, first_db).await;
             }
             Err(error) => {
                 if !std::mem::replace(&mut failing, true) {
@@ -66,15 +83,97 @@ pub(crate) async fn accept(clients: Rc<Clients>, listener: Listener) {
     }
     if !clients.local.shared.handed_over.load(Ordering::Relaxed) {
         while let Ok((accepted, peer)) = acceptor.accept_now() {
-            greet(&clients, accepted, peer, first_db);
+            admission.admit(&clients, accepted, peer, first_db).await;
         }
     }
+}
+
+impl Admission {
+    fn new(shared: &Shared, purpose: Purpose, is_tcp: bool) -> Self {
+        let port = shared.tls_port.as_ref();
+        let required = port.filter(|_| is_tcp && shared.settings.proxy_tls.only);
+        match (purpose, port, required) {
+            (Purpose::Tls, Some(port), _) | (Purpose::Pinned, _, Some(port)) => {
+                Self::Tls(port.clone())
+            }
+            (Purpose::Main, _, Some(port)) => Self::TlsOnly(reply::tls_only(port.number)),
+            (Purpose::Main | Purpose::Pinned, _, None) => Self::Plain,
+            (Purpose::Tls, None, _) | (Purpose::Unused, ..) => Self::Unused,
+        }
+    }
+
+    /// Waits only while too many handshakes are in progress, which leaves further clients in the
+    /// kernel's queue.
+    async fn admit(
+        &self,
+        clients: &Rc<Clients>,
+        accepted: OwnedFd,
+        peer: Option<SocketAddr>,
+        first_db: u16,
+    ) {
+        let counters = &clients.local.counters().tls;
+        match self {
+            Self::Plain => greet(clients, accepted.into(), peer, first_db),
+            Self::Tls(port) => {
+                let permit = port.permits.clone().acquire_owned().await;
+                counters.in_progress.add(1);
+                let (clients, port) = (clients.clone(), port.clone());
+                tokio::task::spawn_local(async move {
+                    if let Some(stream) = secure(&clients, &port, accepted, peer).await {
+                        greet(&clients, stream, peer, first_db);
+                    }
+                    clients.local.counters().tls.in_progress.sub(1);
+                    drop(permit);
+                });
+            }
+            Self::TlsOnly(refusal) => {
+                counters.refused.add(1);
+                refuse(clients, accepted.into(), refusal);
+            }
+            Self::Unused => refuse(clients, accepted.into(), reply::TLS_OFF),
+        }
+    }
+}
+
+/// Runs the handshake of a client on another thread, and reports a failure.
+async fn secure(
+    clients: &Rc<Clients>,
+    port: &Arc<TlsPort>,
+    accepted: OwnedFd,
+    peer: Option<SocketAddr>,
+) -> Option<Stream> {
+    let (shared, copy) = (clients.local.shared.clone(), port.clone());
+    let running = async move { handshake::run(&shared, &copy, accepted).await };
+    let outcome = port.threads.spawn(running).await;
+    let counters = &clients.local.counters().tls;
+    match outcome.unwrap_or_else(|error| Err(error.into())) {
+        Ok(Outcome::Established(stream)) => {
+            counters.completed.add(1);
+            return Some(stream);
+        }
+        Ok(Outcome::Failed(stream, failure)) => {
+            counters.failed[failure.reason as usize].add(1);
+            if port.logged[failure.reason as usize].is_due() {
+                let client = peer.map(tracing::field::display);
+                tracing::warn!(client, cause = failure.cause, "TLS handshake failed");
+            }
+            match failure.reason {
+                Reason::Plaintext => refuse(clients, stream, reply::TLS_EXPECTED),
+                Reason::Certificate | Reason::Protocol => close_later(clients, stream),
+                Reason::Closed | Reason::Evicted | Reason::Timeout => {}
+            }
+        }
+        Ok(Outcome::Probed) => {}
+        Err(error) => tracing::warn!(%error, "cannot start a session"),
+    }
+    None
 }
 
 /// A listening socket that is watched.
 struct Acceptor {
     listener: AsyncFd<OwnedFd>,
     has_packets: bool,
+    is_tcp: bool,
 }
 
 impl Acceptor {
@@ -90,6 +189,7 @@ impl Acceptor {
         Ok(Self {
             listener: watch(listener)?,
             has_packets,
+            is_tcp,
         })
     }
 
@@ -114,7 +214,7 @@ impl Acceptor {
     }
 }
 
-fn greet(clients: &Rc<Clients>, accepted: OwnedFd, peer: Option<SocketAddr>, first_db: u16) {
+fn greet(clients: &Rc<Clients>, stream: Stream, peer: Option<SocketAddr>, first_db: u16) {
     clients.local.tick();
     let settings = &clients.local.settings;
     let counters = clients.local.counters();
@@ -128,7 +228,6 @@ fn greet(clients: &Rc<Clients>, accepted: OwnedFd, peer: Option<SocketAddr>, fir
     } else {
         None
     };
-    let stream = Stream::from(accepted);
     match refusal {
         Some(refusal) => {
             counters.fails.add(1);
@@ -144,9 +243,15 @@ fn greet(clients: &Rc<Clients>, accepted: OwnedFd, peer: Option<SocketAddr>, fir
     }
 }
 
-/// Says why, and stays for a moment so that the client can read it; unless too many do.
-fn refuse(clients: &Rc<Clients>, stream: Stream, refusal: &'static [u8]) {
-    if stream.write(refusal).is_err() || clients.lingering.get() >= LINGERING_MAX {
+fn refuse(clients: &Rc<Clients>, stream: Stream, refusal: &[u8]) {
+    if stream.write(refusal).is_ok() {
+        close_later(clients, stream);
+    }
+}
+
+/// Leaves a refused client time to read why, unless too many are waiting for that.
+fn close_later(clients: &Rc<Clients>, stream: Stream) {
+    if clients.lingering.get() >= LINGERING_MAX {
         return;
     }
     clients.lingering.set(clients.lingering.get() + 1);

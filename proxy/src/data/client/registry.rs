@@ -60,8 +60,9 @@ impl Clients {
         self.sessions.borrow_mut().remove(&session.id);
     }
 
+    /// Returns true if there is neither a session nor a handshake that will start one.
     pub fn is_empty(&self) -> bool {
-        self.sessions.borrow().is_empty()
+        self.sessions.borrow().is_empty() && self.local.counters().tls.in_progress.get() == 0
     }
 
     /// Closes the RESP3 sessions once a server turns out not to support RESP3. When their clients

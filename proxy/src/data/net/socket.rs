@@ -61,12 +61,29 @@ pub struct Wanted<'a> {
     pub may_grow: bool,
 }
 
+/// The setting that a listening socket belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// `proxy_addr`.
+    Main,
+    /// `proxy_pinned_addr`.
+    Pinned,
+    /// `proxy_tls_addr`.
+    Tls,
+    /// None. systemd keeps the socket open, so its clients have to be refused.
+    Unused,
+}
+
+impl Purpose {
+    /// The purposes that have a setting.
+    pub const SERVED: [Self; 3] = [Self::Main, Self::Pinned, Self::Tls];
+}
+
 /// A listening socket.
 #[derive(Debug)]
 pub struct Listener {
     socket: Socket,
-    /// Whether it listens on `proxy_pinned_addr`.
-    pub(crate) is_pinned: bool,
+    pub(crate) purpose: Purpose,
 }
 
 impl AsFd for Listener {
@@ -91,7 +108,7 @@ impl Listener {
     const fn new(socket: Socket) -> Self {
         Self {
             socket,
-            is_pinned: false,
+            purpose: Purpose::Main,
         }
     }
 
@@ -139,7 +156,7 @@ impl Listener {
     pub fn try_clone(&self) -> io::Result<Self> {
         Ok(Self {
             socket: self.socket.try_clone()?,
-            is_pinned: self.is_pinned,
+            purpose: self.purpose,
         })
     }
 
@@ -151,7 +168,7 @@ impl Listener {
         match self.bound()? {
             Bound::Tcp(addr) if self.socket.reuse_port()? => {
                 let mut sibling = Self::listen(tcp(addr, true, self.only_v6())?, BACKLOG)?;
-                sibling.is_pinned = self.is_pinned;
+                sibling.purpose = self.purpose;
                 Ok(sibling)
             }
             Bound::Tcp(_) | Bound::Unix(_) => self.try_clone(),

@@ -1,5 +1,6 @@
-//! A connected stream socket, without waiting.
+//! A connected stream socket, with or without TLS, that never waits.
 
+use std::cell::RefCell;
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
@@ -8,52 +9,87 @@ use bytes::BytesMut;
 use rustix::io::{Errno, retry_on_intr};
 use rustix::net::{SendAncillaryBuffer, SendFlags, Shutdown, getsockname, send, sendmsg, shutdown};
 
-use super::unsafe_io::read_spare;
+use super::tls::Tls;
+use super::unsafe_io::{read_spare, unsent};
 
 /// A stream socket of any family in non-blocking mode.
 #[derive(Debug)]
-pub struct Stream(OwnedFd);
+pub struct Stream {
+    fd: OwnedFd,
+    transport: Transport,
+}
+
+#[derive(Debug)]
+enum Transport {
+    Plain,
+    Tls(Box<RefCell<Tls>>),
+}
 
 impl From<OwnedFd> for Stream {
     fn from(fd: OwnedFd) -> Self {
-        Self(fd)
+        Self::new(fd, None)
     }
 }
 
 impl From<Stream> for OwnedFd {
     fn from(stream: Stream) -> Self {
-        stream.0
+        stream.fd
     }
 }
 
 impl AsFd for Stream {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        self.0.as_fd()
+        self.fd.as_fd()
     }
 }
 
 impl AsRawFd for Stream {
     fn as_raw_fd(&self) -> RawFd {
-        self.0.as_raw_fd()
+        self.fd.as_raw_fd()
     }
 }
 
 impl Stream {
+    /// Wraps a socket, with the TLS session whose handshake has been completed on it.
+    pub(crate) fn new(fd: OwnedFd, session: Option<rustls::Connection>) -> Self {
+        let transport = session.map_or(Transport::Plain, |session| {
+            Transport::Tls(Box::new(RefCell::new(Tls::new(session))))
+        });
+        Self { fd, transport }
+    }
+
     /// Reads into the spare room of `buf`, which there must be. `None` when nothing is there,
     /// 0 when the peer has closed its half.
     ///
     /// # Errors
     /// The socket failed.
     pub fn read(&self, buf: &mut BytesMut) -> io::Result<Option<usize>> {
-        read_spare(&self.0, buf)
+        match &self.transport {
+            Transport::Plain => read_spare(&self.fd, buf),
+            Transport::Tls(tls) => tls.borrow_mut().read(self.fd.as_fd(), buf),
+        }
     }
 
-    /// Writes what the socket takes now; `None` when it takes nothing.
+    /// Returns true if the last read, which returned `len` bytes for `spare` bytes of room, may
+    /// have left input that no further event announces.
+    #[inline]
+    pub(crate) fn may_have_more(&self, len: usize, spare: usize) -> bool {
+        match &self.transport {
+            Transport::Plain => len == spare,
+            Transport::Tls(tls) => tls.borrow().may_have_more(),
+        }
+    }
+
+    /// Writes what the stream takes now; `None` when it takes nothing. These bytes count as sent,
+    /// but with TLS some of them may wait for [`Stream::flush`].
     ///
     /// # Errors
     /// The socket failed.
     pub fn write(&self, data: &[u8]) -> io::Result<Option<usize>> {
-        taken(retry_on_intr(|| send(&self.0, data, SendFlags::NOSIGNAL)))
+        match &self.transport {
+            Transport::Plain => taken(retry_on_intr(|| send(&self.fd, data, SendFlags::NOSIGNAL))),
+            Transport::Tls(_) => self.write_vectored(&[IoSlice::new(data)]),
+        }
     }
 
     /// Like [`Stream::write`], from several pieces.
@@ -61,20 +97,61 @@ impl Stream {
     /// # Errors
     /// The socket failed.
     pub fn write_vectored(&self, pieces: &[IoSlice<'_>]) -> io::Result<Option<usize>> {
-        taken(retry_on_intr(|| {
-            let mut none = SendAncillaryBuffer::default();
-            sendmsg(&self.0, pieces, &mut none, SendFlags::NOSIGNAL)
-        }))
+        match &self.transport {
+            Transport::Plain => taken(retry_on_intr(|| {
+                let mut none = SendAncillaryBuffer::default();
+                sendmsg(&self.fd, pieces, &mut none, SendFlags::NOSIGNAL)
+            })),
+            Transport::Tls(tls) => tls.borrow_mut().write(self.fd.as_fd(), pieces),
+        }
+    }
+
+    /// Sends what earlier writes have left. Returns true if the socket took all of it.
+    ///
+    /// # Errors
+    /// The socket failed.
+    #[inline]
+    pub fn flush(&self) -> io::Result<bool> {
+        match &self.transport {
+            Transport::Plain => Ok(true),
+            Transport::Tls(tls) => tls.borrow_mut().flush(self.fd.as_fd()),
+        }
+    }
+
+    /// Returns true if the socket has taken everything that was written.
+    #[inline]
+    pub(crate) fn is_flushed(&self) -> bool {
+        match &self.transport {
+            Transport::Plain => true,
+            Transport::Tls(tls) => tls.borrow().is_flushed(),
+        }
+    }
+
+    /// Returns the bytes that were written and that the peer has not taken.
+    pub(crate) fn unsent(&self) -> usize {
+        let in_kernel = unsent(&self.fd).unwrap_or(0);
+        match &self.transport {
+            Transport::Plain => in_kernel,
+            Transport::Tls(tls) => in_kernel + tls.borrow_mut().unsent(),
+        }
     }
 
     /// The address that the peer has dialled; none for a Unix socket.
     pub fn local_addr(&self) -> Option<SocketAddr> {
-        getsockname(&self.0).ok()?.try_into().ok()
+        getsockname(&self.fd).ok()?.try_into().ok()
     }
 
     /// Says that nothing more will be written.
     pub fn finish(&self) {
-        let _ = shutdown(&self.0, Shutdown::Write);
+        self.close_tls();
+        let _ = shutdown(&self.fd, Shutdown::Write);
+    }
+
+    /// Ends the TLS session, if there is one. Without this, OpenSSL reports a close as an error.
+    pub(crate) fn close_tls(&self) {
+        if let Transport::Tls(tls) = &self.transport {
+            tls.borrow_mut().close(self.fd.as_fd());
+        }
     }
 }
 

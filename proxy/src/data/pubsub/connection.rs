@@ -8,9 +8,8 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use codis_core::resp::{Limits, ReplyScanner, encode_command};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::net::tcp::{ReadHalf, WriteHalf};
+use codis_runtime::tls::Stream;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
 
@@ -104,9 +103,9 @@ async fn run(
     reporter: &Reporter,
 ) -> Result<Infallible, String> {
     let opened = tokio::time::timeout(OPEN_MAX, open(address, settings)).await;
-    let (mut stream, is_master) = opened.map_err(|_| "i/o timeout")??;
+    let (stream, is_master) = opened.map_err(|_| "i/o timeout")??;
     reporter.send(Event::Opened { is_master }).await;
-    let (reader, writer) = stream.split();
+    let (reader, writer) = tokio::io::split(stream);
     tokio::select! {
         lost = read(reader, reporter) => lost,
         lost = write(writer, outbox) => lost,
@@ -114,7 +113,7 @@ async fn run(
 }
 
 /// Authenticates, and turns keyspace notifications on. Returns whether the server is a master.
-async fn open(address: &str, settings: &Settings) -> Result<(TcpStream, bool), String> {
+async fn open(address: &str, settings: &Settings) -> Result<(Stream, bool), String> {
     let stream = connect(address, settings).await;
     let mut stream = stream.map_err(|error| error.to_string())?;
     let (password, flags) = (
@@ -130,7 +129,7 @@ async fn open(address: &str, settings: &Settings) -> Result<(TcpStream, bool), S
     }
     let mut out = Vec::new();
     commands.iter().for_each(|it| encode_command(&mut out, it));
-    let written = stream.write_all(&out).await;
+    let written = stream.send(&out).await;
     written.map_err(|error| error.to_string())?;
     let (mut buf, mut is_master) = (BytesMut::new(), true);
     for command in &commands {
@@ -151,7 +150,7 @@ async fn open(address: &str, settings: &Settings) -> Result<(TcpStream, bool), S
     Ok((stream, is_master))
 }
 
-async fn read(mut reader: ReadHalf<'_>, reporter: &Reporter) -> Result<Infallible, String> {
+async fn read(mut reader: ReadHalf<Stream>, reporter: &Reporter) -> Result<Infallible, String> {
     let (mut buf, mut scanner) = (BytesMut::new(), ReplyScanner::new(Limits::default()));
     loop {
         if buf.capacity() - buf.len() < READ_BYTES / 4 {
@@ -173,11 +172,11 @@ async fn read(mut reader: ReadHalf<'_>, reporter: &Reporter) -> Result<Infallibl
     }
 }
 
-async fn write(mut writer: WriteHalf<'_>, outbox: &Outbox) -> Result<Infallible, String> {
+async fn write(mut writer: WriteHalf<Stream>, outbox: &Outbox) -> Result<Infallible, String> {
     loop {
         outbox.filled.notified().await;
         let unsent = outbox.unsent.take();
-        if writer.write_all(&unsent).await.is_err() {
+        if writer.write_all(&unsent).await.is_err() || writer.flush().await.is_err() {
             // The reader ends too, after the messages that have already arrived.
             return std::future::pending().await;
         }

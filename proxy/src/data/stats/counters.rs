@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use codis_core::command;
 
 use super::latency::{Class, Latency};
+use super::tls::TlsCounters;
 
 /// Index of the counters for all names that the command table does not have.
 pub const COMMAND_UNKNOWN: usize = command::COUNT;
@@ -149,6 +150,8 @@ pub struct Counters {
     pub bytes_out: Counter,
     /// Error replies by the first word of their text: [`ERROR_CODES`], then all others.
     pub codes: [Counter; ERROR_CODES.len() + 1],
+    /// Handshakes and refusals of TLS clients.
+    pub tls: TlsCounters,
     /// Times of requests.
     pub latency: Latency,
     /// By index of [`command::Command::index`], then [`COMMAND_UNKNOWN`] and [`COMMAND_BAD`].
@@ -188,6 +191,7 @@ impl Default for Counters {
             bytes_in: Counter::default(),
             bytes_out: Counter::default(),
             codes: Default::default(),
+            tls: TlsCounters::default(),
             latency: Latency::default(),
             commands: command_counters(),
         }

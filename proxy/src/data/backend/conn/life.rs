@@ -42,11 +42,11 @@ pub(crate) async fn run(backends: Rc<Backends>, conn: Rc<Conn>) {
             Err(reason) => reason,
         };
         backends.local.tick();
-        let is_first_loss = {
+        let is_news = {
             let state = conn.state.borrow();
-            !state.closing && !matches!(state.link, LinkState::Down(..))
+            !state.closing && is_news(&state.link, &reason)
         };
-        if is_first_loss {
+        if is_news {
             tracing::warn!(backend = %conn.address, db = conn.db, reason, "backend link lost");
         }
         conn.lost(&backends, &reason);
@@ -67,6 +67,16 @@ pub(crate) async fn run(backends: Rc<Backends>, conn: Rc<Conn>) {
     }
     conn.show_acks(&backends, Some("closed"));
     conn.lose_marks(&backends, "closed");
+}
+
+/// Returns true if a loss is to be logged. A bad certificate usually follows the restart of a
+/// server, so it is not the first reason of its outage.
+fn is_news(link: &LinkState, reason: &str) -> bool {
+    let is_tls = |reason: &str| reason.contains("TLS: ");
+    match link {
+        LinkState::Down(_, earlier) => is_tls(reason) && !is_tls(earlier),
+        LinkState::Fresh | LinkState::Dialled(_) | LinkState::Up => true,
+    }
 }
 
 /// Waits until the connection is needed: a request waits, or the link has been lost and is to be

@@ -8,8 +8,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use codis_core::in_sync::Member;
 use codis_core::resp::encode_command;
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
+use codis_runtime::tls;
 use tokio::task::AbortHandle;
 
 use crate::data::backend::conn::Conn;
@@ -118,7 +117,7 @@ async fn open(
     channel: &str,
     member: &Member,
     buf: &mut BytesMut,
-) -> Result<TcpStream, String> {
+) -> Result<tls::Stream, String> {
     let settings = backends.settings();
     let stream = connect(&member.addr.to_string(), settings).await;
     let mut stream = stream.map_err(|error| error.to_string())?;
@@ -127,7 +126,7 @@ async fn open(
     let commands = &commands[usize::from(settings.product_auth.is_empty())..];
     let mut out = Vec::new();
     commands.iter().for_each(|it| encode_command(&mut out, it));
-    let written = stream.write_all(&out).await;
+    let written = stream.send(&out).await;
     written.map_err(|error| error.to_string())?;
     for [name, _] in commands {
         let reply = read_reply(&mut stream, buf).await?;
@@ -147,7 +146,7 @@ async fn receive(
     backends: &Rc<Backends>,
     conn: &Rc<Conn>,
     shared: &Shared,
-    mut stream: TcpStream,
+    mut stream: tls::Stream,
     mut buf: BytesMut,
 ) -> Result<Infallible, String> {
     loop {
