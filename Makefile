@@ -118,7 +118,7 @@ upgrade: build setup
 
 versions: setup
 	@scripts/peers
-	@scripts/test-run --ignored import::versions::
+	@scripts/test-run --ignored import::versions:: rights::versions
 
 applications: build
 	@scripts/setup applications

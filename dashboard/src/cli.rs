@@ -11,6 +11,7 @@ use crate::run;
 
 /// The commented settings that `--default-config` prints.
 const DEFAULT_CONFIG: &str = include_str!("../../conf/dashboard.toml");
+const SENTINEL_SERVER_PASS: Secret = Secret::of("CODIS_SENTINEL_SERVER_PASS");
 
 /// Manages the slots, groups and proxies of one Codis cluster.
 #[derive(Parser, Clone, Debug, Default)]
@@ -79,6 +80,15 @@ pub fn settings(options: &Options) -> anyhow::Result<Settings> {
     }
     if let Some(auth) = Secret::PRODUCT.read(options.product_auth.as_deref())? {
         document.set("--product_auth", "product_auth", auth);
+    }
+    for (secret, key) in [
+        (Secret::PRODUCT_USER, "product_auth_user"),
+        (Secret::PRODUCT_PASS, "product_auth_pass"),
+        (SENTINEL_SERVER_PASS, "sentinel_server_pass"),
+    ] {
+        if let Some(value) = secret.read(None)? {
+            document.set(secret.variable, key, value);
+        }
     }
     Ok(Settings::read(document)?)
 }

@@ -9,6 +9,7 @@ use codis_runtime::peer::Login;
 use serde::Serialize;
 
 mod ha_lease;
+mod logins;
 mod refused_after;
 mod write_ack;
 
@@ -75,6 +76,16 @@ pub struct Settings {
     /// The password of the Redis servers; also an input to each proxy's `xauth`.
     #[serde(skip)]
     pub product_auth: String,
+    /// The dashboard's ACL user at the servers; empty for `default`.
+    pub product_auth_user: String,
+    /// Its password; empty for `product_auth`.
+    #[serde(serialize_with = "masked")]
+    pub product_auth_pass: String,
+    /// The sentinels' ACL user at the servers; empty for the dashboard's login.
+    pub sentinel_server_user: String,
+    /// Its password; empty for `product_auth`.
+    #[serde(serialize_with = "masked")]
+    pub sentinel_server_pass: String,
     /// How keys migrate.
     pub migration_method: MigrationMethod,
     /// Maximum number of slots that migrate concurrently.
@@ -156,6 +167,10 @@ impl Default for Settings {
             admin_hosts: String::new(),
             product_name: "codis-demo".to_owned(),
             product_auth: String::new(),
+            product_auth_user: String::new(),
+            product_auth_pass: String::new(),
+            sentinel_server_user: String::new(),
+            sentinel_server_pass: String::new(),
             migration_method: MigrationMethod::SemiAsync,
             migration_parallel_slots: 100,
             migration_async_maxbulks: 200,
@@ -220,7 +235,7 @@ impl Settings {
         d.text("admin_auth", &mut s.admin_auth, one_line);
         d.text("admin_hosts", &mut s.admin_hosts, host_names);
         d.text("product_name", &mut s.product_name, product_name);
-        d.text("product_auth", &mut s.product_auth, anything);
+        s.read_server_logins(d);
         let methods = [
             ("sync", MigrationMethod::Sync),
             ("semi-async", MigrationMethod::SemiAsync),

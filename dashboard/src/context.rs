@@ -3,9 +3,12 @@
 //! It is made of parts that do not depend on any task, so that each task can be read, moved and
 //! tested by itself.
 
+use std::time::Duration;
+
 use codis_core::model::Topom;
 use codis_core::records::Term;
 use codis_core::write_ack::WriteAck;
+use codis_runtime::peer::{self, Peer};
 use codis_transfer::Copying;
 
 use crate::audit::AuditLog;
@@ -57,6 +60,14 @@ impl Context {
     /// The term has ended.
     pub fn order(&self) -> Result<Term, Failure> {
         self.lease.order()
+    }
+
+    /// Connects to a server of the product. Each command may take `limit`.
+    ///
+    /// # Errors
+    /// The server cannot be reached, or refuses the login.
+    pub async fn connect(&self, addr: &str, limit: Duration) -> Result<Peer, peer::Error> {
+        Peer::connect_as(addr, &self.settings.server_login(), limit).await
     }
 
     /// Returns the acknowledgement mode of the product.

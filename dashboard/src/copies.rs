@@ -7,7 +7,6 @@ mod stops;
 use std::sync::Arc;
 
 use codis_core::slot::SlotId;
-use codis_runtime::peer::Login;
 use codis_topom::mover::{Outcome, SlotCopy};
 use codis_transfer::{Failure, Migrations, Names, STOPPED, SlotCall};
 
@@ -34,7 +33,7 @@ impl Copies {
         let own = context.clone();
         let may_write = move || own.order().map(drop).map_err(|it| it.to_string());
         let names = Names::new(&model.product_name, &process).guarded(may_write);
-        let login = Login::with_password(&context.settings.product_auth);
+        let login = context.settings.server_login();
         Self {
             migrations: Migrations::new(Leader::new(context.clone()), login, names),
             context,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codis_runtime::host;
-use codis_runtime::peer::{Error, Peer};
+use codis_runtime::peer::Error;
 use codis_topom::Cluster;
 use codis_topom::edit::{self, Lent};
 use futures_util::future::join_all;
@@ -131,7 +131,7 @@ async fn set(context: &Context, audit: &Audit, duty: &Duty) -> Result<(), Failur
 }
 
 async fn present(context: &Context, addr: &str) -> Result<u32, Error> {
-    let mut peer = Peer::connect(addr, &context.settings.product_auth, ANSWER_MAX).await?;
+    let mut peer = context.connect(addr, ANSWER_MAX).await?;
     let mut command = redis::cmd("CONFIG");
     command.arg("GET").arg(NAME);
     let reply: Vec<String> = peer.call(&command).await?;

@@ -37,16 +37,16 @@ pub async fn follow(
     master: Option<&str>,
     limit: Duration,
 ) -> Result<(), Error> {
-    let auth = &context.settings.product_auth;
+    let login = context.settings.server_login();
     let words = match master.map(|master| (master, master.parse::<Addr>())) {
         None => "SLAVEOF NO ONE".to_owned(),
         Some((_, Ok(addr))) => format!("SLAVEOF {} {}", addr.host(), addr.port()),
         Some((text, Err(_))) => format!("SLAVEOF {text}"),
     };
     let work = async {
-        let mut peer = Peer::connect(server, auth, limit).await?;
+        let mut peer = context.connect(server, limit).await?;
         may_order(context)?;
-        match peer.follow(master, auth).await {
+        match peer.follow_as(master, &login).await {
             Err(Error::Refused(why)) if is_discarded(&why) => {
                 tracing::warn!(
                     server,

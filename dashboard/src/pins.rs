@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use codis_core::model::Proxy;
-use codis_runtime::peer::{Error, Peer};
+use codis_runtime::peer::Error;
 use codis_topom::Refusal;
 use futures_util::future::{join, join_all};
 
@@ -83,7 +83,7 @@ async fn problem_of(
     is_pinning: bool,
 ) -> Result<Option<String>, Error> {
     let greeted = async {
-        let mut peer = Peer::connect(addr, &context.settings.product_auth, ANSWER_MAX).await?;
+        let mut peer = context.connect(addr, ANSWER_MAX).await?;
         Ok::<_, Error>((peer.info().await?, peer))
     };
     let late = |_| Error::TimedOut {
@@ -128,10 +128,10 @@ async fn problem_of(
     }))
 }
 
-/// Turns an error reply into `None`.
+/// Turns an error reply into `None`, unless a right is missing: that says nothing about the server.
 fn unless_refused<T>(reply: Result<T, Error>) -> Result<Option<T>, Error> {
     match reply {
-        Err(error) if error.is_refusal() => Ok(None),
+        Err(error) if error.is_refusal() && !error.is_denial() => Ok(None),
         reply => reply.map(Some),
     }
 }

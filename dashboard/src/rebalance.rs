@@ -138,9 +138,9 @@ async fn count_all(context: &Context) -> Result<BTreeMap<u16, u64>, Failure> {
             continue;
         };
         let (id, addr) = (group.id, master.addr.clone());
-        let auth = context.settings.product_auth.clone();
+        let login = context.settings.server_login();
         counting.spawn(async move {
-            let counted = tokio::time::timeout(COUNT_MAX, count(&addr, &auth)).await;
+            let counted = tokio::time::timeout(COUNT_MAX, count(&addr, &login)).await;
             let late = peer::Error::TimedOut { addr };
             (id, counted.unwrap_or(Err(late)))
         });
@@ -188,9 +188,9 @@ enum Counted {
     ByDatabase(BTreeMap<u32, u64>),
 }
 
-async fn count(addr: &str, auth: &str) -> Result<Counted, peer::Error> {
+async fn count(addr: &str, login: &peer::Login) -> Result<Counted, peer::Error> {
     let greeted = async {
-        let mut peer = Peer::connect(addr, auth, COUNT_MAX).await?;
+        let mut peer = Peer::connect_as(addr, login, COUNT_MAX).await?;
         let dbs = keyspace::read(&mut peer).await?;
         Ok((peer, dbs))
     };

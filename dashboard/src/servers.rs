@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use codis_runtime::peer::{Error, Fields, Peer};
+use codis_runtime::peer::{Error, Fields};
 use codis_topom::inquiry::ServerState;
 use tokio::net::TcpStream;
 
@@ -21,10 +21,7 @@ const ORDER_MAX: Duration = Duration::from_secs(2);
 /// # Errors
 /// It does not answer, or refuses.
 pub async fn info(context: &Context, addr: &str) -> Result<Fields, Error> {
-    Peer::connect(addr, &context.settings.product_auth, ANSWER_MAX)
-        .await?
-        .info()
-        .await
+    context.connect(addr, ANSWER_MAX).await?.info().await
 }
 
 /// Looks whether anybody listens. Only the word of the host that nobody does is proof that a server
@@ -68,7 +65,7 @@ pub async fn configure(
     (name, value): (&str, u32),
 ) -> Result<(), Error> {
     let work = async {
-        let mut peer = Peer::connect(addr, &context.settings.product_auth, ORDER_MAX).await?;
+        let mut peer = context.connect(addr, ORDER_MAX).await?;
         orders::may_order(context)?;
         let mut command = redis::cmd("CONFIG");
         command.arg("SET").arg(name).arg(value);

@@ -14,6 +14,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, ensure};
 use codis_core::addr::Addr;
 use codis_runtime::daemon::{Base, Threads};
+use codis_runtime::peer::Login;
 use codis_runtime::secret::Secret;
 
 use file::Settings;
@@ -63,7 +64,7 @@ pub fn start(
         "-c {server}: port {port} is not a port of a server"
     );
     let settings = Settings::load(&flags.file)?;
-    let redis_auth = Secret::PRODUCT.read(None)?.unwrap_or_default();
+    let login = Login::from_environment(None)?;
     let zookeeper_auth = ZOOKEEPER_AUTH.read(None)?.unwrap_or_default();
     if flags.background && background::start()? {
         return Ok(());
@@ -84,7 +85,7 @@ pub fn start(
         server: server.to_string(),
         place,
         down_after: settings.down_after,
-        redis_auth,
+        login,
         listen: listen.map(str::to_owned),
         base: base.clone(),
         log: log.clone(),

@@ -90,7 +90,7 @@ def redis_lines(settings: Mapping[str, Any]) -> list[str]:
 
 def toml_value(value: Any, name: str) -> str:
     """Formats a setting for TOML; the result is valid YAML too."""
-    if name.endswith(("_auth", "_auth_pass", "_auth_previous")):
+    if name.endswith(("_auth", "_pass", "_auth_previous")):
         value = text(value)
     return json.dumps(value, ensure_ascii=False, default=str)
 

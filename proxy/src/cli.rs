@@ -116,7 +116,14 @@ pub fn settings(flags: &Flags) -> anyhow::Result<Settings> {
     let mut document = flags.common.document()?;
     let product_auth = Secret::PRODUCT.read(flags.product_auth.as_deref())?;
     let session_auth = Secret::SESSION.read(flags.session_auth.as_deref())?;
+    let (user, password) = (Secret::PRODUCT_USER, Secret::PRODUCT_PASS);
     let overrides = [
+        (user.variable, "product_auth_user", &user.read(None)?),
+        (
+            password.variable,
+            "product_auth_pass",
+            &password.read(None)?,
+        ),
         ("--product_name", "product_name", &flags.product_name),
         ("--product_auth", "product_auth", &product_auth),
         ("--session_auth", "session_auth", &session_auth),

@@ -10,6 +10,7 @@ mod tls;
 use std::sync::LazyLock;
 
 use codis_core::units::{ByteSize, TimeSpan};
+use codis_runtime::peer::Login;
 use serde::Serialize;
 
 pub use hold::{Failovers, HaHold, HoldNow};
@@ -24,6 +25,11 @@ pub struct Settings {
     /// The password of backends, and part of the secret of the admin API.
     #[serde(skip)]
     pub product_auth: String,
+    /// The proxy's ACL user at the servers; empty for `default`.
+    pub product_auth_user: String,
+    /// Its password; empty for `product_auth`.
+    #[serde(skip)]
+    pub product_auth_pass: String,
     /// The password of clients; empty disables authentication.
     #[serde(skip)]
     pub session_auth: String,
@@ -230,6 +236,8 @@ const fn seconds(count: i64) -> TimeSpan {
 static DEFAULTS: LazyLock<Settings> = LazyLock::new(|| Settings {
     product_name: "codis-demo".to_owned(),
     product_auth: String::new(),
+    product_auth_user: String::new(),
+    product_auth_pass: String::new(),
     session_auth: String::new(),
     session_auth_previous: String::new(),
     sentinel_auth_user: String::new(),
@@ -318,6 +326,12 @@ impl Default for Settings {
 }
 
 impl Settings {
+    /// Returns the proxy's login at the servers.
+    pub fn server_login(&self) -> Login {
+        let (user, password) = (&self.product_auth_user, &self.product_auth_pass);
+        Login::of_product(user, password, &self.product_auth)
+    }
+
     /// Returns the permissions of the client socket, if they are set.
     pub fn unix_mode(&self) -> Option<u32> {
         u32::from_str_radix(&self.proxy_unix_mode, 8).ok()
@@ -403,6 +417,7 @@ mod tests {
         let mut keys: Vec<String> = known.as_object().unwrap().keys().cloned().collect();
         let secret = [
             "product_auth",
+            "product_auth_pass",
             "session_auth",
             "session_auth_previous",
             "sentinel_auth_pass",

@@ -13,6 +13,7 @@ pub mod args;
 pub mod ask;
 pub mod data;
 pub mod decide;
+mod default_user;
 pub mod endpoint;
 mod followers;
 pub mod operator;

@@ -151,6 +151,12 @@ impl Operator {
         (!value.is_empty()).then_some(value)
     }
 
+    /// All settings, with those of included files.
+    pub(crate) fn flattened(&self) -> String {
+        let lines: Vec<&str> = self.lines.iter().map(|line| &*line.text).collect();
+        lines.join("\n")
+    }
+
     /// A port; 0 and none are no port.
     fn port(&self, names: &[&str]) -> anyhow::Result<Option<u16>> {
         let Some((line, value)) = self.line(names).zip(self.value(names)) else {

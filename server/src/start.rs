@@ -80,6 +80,9 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let state = open_state(&dir, &operator)?;
     let permit = dir.join(START_EMPTY);
     let mut files = DataFiles::of_form(&operator, &dir, state.is_appending(&operator))?;
+    if state.is_appending(&operator) {
+        crate::default_user::warn_if_restricted(&operator, &dir);
+    }
     files.trim_unwritten()?;
     let before = state.before(&operator)?;
     let (role, group) = match question {

@@ -329,7 +329,8 @@ pub struct Source {
     /// PASSWORD or USER:PASSWORD of the source; prefer CODIS_FROM_AUTH or CODIS_FROM_AUTH_FILE
     #[arg(long, value_name = "AUTH")]
     pub from_auth: Option<String>,
-    /// product_auth; prefer CODIS_PRODUCT_AUTH or CODIS_PRODUCT_AUTH_FILE
+    /// Password of the product's servers; prefer CODIS_PRODUCT_AUTH or CODIS_PRODUCT_AUTH_FILE.
+    /// For an ACL user, set CODIS_PRODUCT_AUTH_USER and CODIS_PRODUCT_AUTH_PASS
     #[arg(long, value_name = "AUTH")]
     pub auth: Option<String>,
 }

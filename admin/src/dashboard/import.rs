@@ -160,9 +160,9 @@ pub async fn verify(dashboard: &Dashboard, source: &command::Source) -> anyhow::
 /// Returns the sources, and the login of the product's servers.
 async fn open(source: &command::Source) -> anyhow::Result<(Vec<Source>, Login)> {
     let auth = Secret::of("CODIS_FROM_AUTH").read(source.from_auth.as_deref())?;
-    let product = Secret::PRODUCT.read(source.auth.as_deref())?;
+    let product = Login::from_environment(source.auth.as_deref())?;
     let sources = sources::open(&source.from, &auth.unwrap_or_default()).await?;
-    Ok((sources, Login::with_password(&product.unwrap_or_default())))
+    Ok((sources, product))
 }
 
 /// The context of an error after which the import is not retried.

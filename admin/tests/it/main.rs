@@ -11,6 +11,7 @@ mod legacy;
 mod life;
 mod mock_dashboard;
 mod records;
+mod rights;
 mod terminal;
 mod tool;
 mod usage;

@@ -14,7 +14,6 @@ use super::call::{Call, is_forced};
 use super::{App, Reply, done};
 use crate::groups::{self, NewServer};
 use crate::{maintenance, promote};
-use codis_runtime::peer::Peer;
 
 /// The response header that carries warnings about a successful change.
 const WARNING: HeaderName = HeaderName::from_static(codis_runtime::http::WARNING);
@@ -136,8 +135,13 @@ async fn info(call: Call) -> Reply {
     if call.context.state.cluster().find_server(addr).is_none() {
         return Err(Refusal::ServerMissing(addr.to_owned()).into());
     }
-    let auth = &call.context.settings.product_auth;
-    let asked = async { Peer::connect(addr, auth, INFO_MAX).await?.full_info().await };
+    let asked = async {
+        call.context
+            .connect(addr, INFO_MAX)
+            .await?
+            .full_info()
+            .await
+    };
     let info = asked
         .await
         .map_err(|error| ApiError::new(error.to_string()))?;

@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use codis_core::addr::Addr;
-use codis_runtime::peer::{Error, Peer};
+use codis_runtime::peer::{Error, Login, Peer};
 use codis_topom::mover::{Command, Outcome};
 use redis::Cmd;
 
@@ -24,7 +24,7 @@ const KEPT_FOR: Duration = Duration::from_secs(10);
 /// kept while it is good and used.
 #[derive(Debug)]
 pub struct Connections {
-    auth: String,
+    login: Login,
     method: MigrationMethod,
     timeout: Duration,
     maxbulks: u32,
@@ -49,7 +49,7 @@ impl Connections {
     /// No connections yet.
     pub fn new(settings: &Settings) -> Self {
         Self {
-            auth: settings.product_auth.clone(),
+            login: settings.server_login(),
             method: settings.migration_method,
             timeout: settings.migration_timeout.duration(),
             maxbulks: settings.migration_async_maxbulks,
@@ -100,7 +100,7 @@ impl Connections {
     /// # Errors
     /// The source does not answer.
     pub async fn quiesce(&self, source: &str) -> Result<(), Error> {
-        let mut peer = Peer::connect(source, &self.auth, ANSWER_MAX).await?;
+        let mut peer = Peer::connect_as(source, &self.login, ANSWER_MAX).await?;
         let () = peer.call(&redis::cmd("PING")).await?;
         if self.method == MigrationMethod::Sync {
             return Ok(());
@@ -121,7 +121,7 @@ impl Connections {
         if let Some(source) = kept.filter(|source| source.used.elapsed() < KEPT_FOR) {
             return Ok(source);
         }
-        let peer = Peer::connect(addr, &self.auth, self.timeout + ANSWER_MAX).await?;
+        let peer = Peer::connect_as(addr, &self.login, self.timeout + ANSWER_MAX).await?;
         Ok(Source {
             peer,
             db: None,

@@ -61,7 +61,8 @@ fn the_page_tells_every_key_and_its_default() {
 #[test]
 fn passwords_are_not_shown() {
     let secret = "product_auth = \"s3cret\"\ncoordinator_auth = \"u:s3cret\"\n\
-                  sentinel_auth_pass = \"s3cret\"";
+                  sentinel_auth_pass = \"s3cret\"\nproduct_auth_pass = \"s3cret\"\n\
+                  sentinel_server_user = \"s\"\nsentinel_server_pass = \"s3cret\"";
     let read = read(secret).unwrap();
     let shown = read.shown().to_string();
     assert!(!shown.contains("s3cret"), "{shown}");
@@ -93,6 +94,9 @@ fn additions_are_refused_out_of_their_range() {
         "audit_log = 1",
         "sentinel_auth_user = \"two words\"",
         "sentinel_auth_user = \"without-password\"",
+        "product_auth_user = \"without-password\"",
+        "sentinel_server_user = \"without-password\"",
+        "sentinel_server_pass = \"without-user\"",
     ] {
         let key = bad.split_once(' ').unwrap().0;
         let problems = read(bad).expect_err(bad).to_string();

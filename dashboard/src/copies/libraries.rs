@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use codis_runtime::peer::Login;
 use codis_topom::Cluster;
 
 use crate::context::Context;
@@ -17,7 +16,7 @@ pub fn spread_libraries(context: &Context, before: &Cluster) {
     };
     for target in new.difference(&old) {
         let (source, target) = (source.clone(), target.clone());
-        let login = Login::with_password(&context.settings.product_auth);
+        let login = context.settings.server_login();
         context.lease.spawn(async move {
             if let Err(error) = codis_transfer::copy_libraries(&source, &target, &login).await {
                 let advice = "if the product has libraries of functions, load them again";

@@ -10,7 +10,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use codis_core::model::ActionState;
-use codis_runtime::peer::Peer;
 use codis_transfer::{Obstacle, STOPPED};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
@@ -182,7 +181,6 @@ fn lock(groups: &Mutex<ByGroup>) -> MutexGuard<'_, ByGroup> {
 }
 
 async fn memory_limit(context: &Context, server: &str) -> Option<u64> {
-    let auth = &context.settings.product_auth;
-    let mut peer = Peer::connect(server, auth, ANSWER_MAX).await.ok()?;
+    let mut peer = context.connect(server, ANSWER_MAX).await.ok()?;
     peer.info().await.ok()?.get("maxmemory")?.parse().ok()
 }

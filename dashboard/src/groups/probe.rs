@@ -127,7 +127,8 @@ impl Finding {
                 .to_owned(),
             Self::WrongPassword { why } => format!(
                 "it refuses the password of the product ({why}): set its requirepass to \
-                 product_auth of dashboard.toml, or leave both empty"
+                 product_auth of dashboard.toml, or leave both empty. With product_auth_user, it \
+                 needs that user, and a default user that is off or has a password"
             ),
             Self::SameServer { addr, group } => format!(
                 "it is server-[{addr}] of group-[{group}] under another address: remove that first \
@@ -264,8 +265,7 @@ async fn ask(context: &Context, addr: &str) -> Result<Asked, Failure> {
         .map_err(|error| Failure::new(format!("{error}")))?;
     let connected = TcpStream::connect((parsed.host(), parsed.port())).await;
     drop(connected.map_err(|error| Failure::new(format!("{addr}: {error}")))?);
-    let auth = &context.settings.product_auth;
-    let (mut peer, info) = match greet(addr, auth).await {
+    let (mut peer, info) = match greet(addr, &context.settings.server_login()).await {
         Ok(greeted) => greeted,
         Err(Error::WrongPassword { reason, .. }) => {
             return Ok(Asked::Wrong(without_password(addr, reason).await));
@@ -288,14 +288,14 @@ async fn ask(context: &Context, addr: &str) -> Result<Asked, Failure> {
     Ok(Asked::Server { info, keys })
 }
 
-async fn greet(addr: &str, auth: &str) -> Result<(Peer, Fields), Error> {
+async fn greet(addr: &str, login: &Login) -> Result<(Peer, Fields), Error> {
     // Nobody knows yet who is there.
-    peer::meet(addr, &Login::with_password(auth), ANSWER_MAX).await
+    peer::meet(addr, login, ANSWER_MAX).await
 }
 
 /// A sentinel has no password as a rule, so it is recognised without one.
 async fn without_password(addr: &str, why: String) -> Finding {
-    match greet(addr, "").await {
+    match greet(addr, &Login::default()).await {
         Ok((_, info)) => kind(&info).unwrap_or(Finding::WrongPassword { why }),
         Err(_) => Finding::WrongPassword { why },
     }

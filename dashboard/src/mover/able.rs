@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use codis_core::model::{ActionState, SlotMapping};
 use codis_core::slot::SlotId;
-use codis_runtime::peer::{Error, Login, Peer};
+use codis_runtime::peer::{Error, Peer};
 use codis_topom::dashboard::Way;
 use codis_transfer::check_migration;
 use futures_util::future::join_all;
@@ -65,7 +65,7 @@ async fn preflight(context: &Context, slot: &SlotMapping) -> Way {
     let queued = cluster.slots().iter().filter(is_queued);
     let queued = queued.filter(|it| groups(it) == groups(slot));
     let slots = queued.filter_map(|it| SlotId::new(it.id)).collect();
-    let login = Login::with_password(&context.settings.product_auth);
+    let login = context.settings.server_login();
     let may_evict = context.settings.migration_allow_eviction;
     match check_migration((source, target), &login, &slots, may_evict).await {
         Ok(()) => Way::Commands,
@@ -86,7 +86,7 @@ async fn has_commands(context: &Context, addr: &str) -> Result<bool, Error> {
         return Ok(is_mover);
     }
     let asked = async {
-        let mut peer = Peer::connect(addr, &context.settings.product_auth, ANSWER_MAX).await?;
+        let mut peer = context.connect(addr, ANSWER_MAX).await?;
         ask(&mut peer, context.settings.migration_method).await
     };
     let asked = tokio::time::timeout(ANSWER_MAX, asked).await;
@@ -126,12 +126,11 @@ pub async fn stranded(context: &Context, slot: u16) -> Result<Option<u32>, Failu
     let cluster = context.state.cluster();
     let record = cluster.slot(slot)?;
     let (source, target) = (record.group_id, record.action.target_id);
-    let auth = &context.settings.product_auth;
-    let mut peer = Peer::connect(cluster.master(source), auth, SCAN_MAX).await?;
+    let mut peer = context.connect(cluster.master(source), SCAN_MAX).await?;
     if ask(&mut peer, context.settings.migration_method).await? {
         return Ok(None);
     }
-    let mut other = Peer::connect(cluster.master(target), auth, SCAN_MAX).await?;
+    let mut other = context.connect(cluster.master(target), SCAN_MAX).await?;
     let here = keyspace::has_slot(&mut peer, cluster.pins(), slot).await?;
     match (
         here,

@@ -1,6 +1,6 @@
 //! Asks servers whether they have the commands that a promotion takes.
 
-use codis_runtime::peer::{Error, Peer};
+use codis_runtime::peer::Error;
 use redis::Value;
 
 use super::ANSWER_MAX;
@@ -15,7 +15,7 @@ pub async fn ask(context: &Context, addr: &str, run_id: &str) {
         return;
     }
     let asked = async {
-        let mut peer = Peer::connect(addr, &context.settings.product_auth, ANSWER_MAX).await?;
+        let mut peer = context.connect(addr, ANSWER_MAX).await?;
         let mut command = redis::cmd("COMMAND");
         command.arg("INFO").arg(&NEEDED);
         peer.call::<Vec<Value>>(&command).await

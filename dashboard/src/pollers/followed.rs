@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use codis_runtime::peer::{self, Fields, Login, master_of};
+use codis_runtime::peer::{self, Fields, master_of};
 use tokio::time::Instant;
 
 use super::ANSWER_MAX;
@@ -32,7 +32,7 @@ impl Followed {
         if context.polls.on_record(master).is_some() || !self.asked.as_ref().is_none_or(is_new) {
             return;
         }
-        let login = Login::with_password(&context.settings.product_auth);
+        let login = context.settings.server_login();
         let asked = peer::meet(master, &login, ANSWER_MAX);
         if let Ok(Ok((_, shown))) = tokio::time::timeout(ANSWER_MAX, asked).await {
             context.polls.learn_one(master, &shown);

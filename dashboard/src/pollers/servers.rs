@@ -98,7 +98,7 @@ async fn ask(
             }
         }
     }
-    let mut open = Connection::open(addr, &context.settings.product_auth).await?;
+    let mut open = Connection::open_as(addr, &context.settings.server_login()).await?;
     let info = open.full_info().await?;
     *connection = Some(open);
     Ok(info)

@@ -78,7 +78,7 @@ impl Inspected {
                 if let answer @ (ServerState::Gone | ServerState::Unknown(_)) = knock(addr).await {
                     return answer;
                 }
-                match Peer::connect(addr, &context.settings.product_auth, ANSWER_MAX).await {
+                match context.connect(addr, ANSWER_MAX).await {
                     Ok(peer) => ask(peer).await,
                     Err(error) => Err(error),
                 }

@@ -217,7 +217,7 @@ fn options(settings: &Settings, cluster: &Cluster) -> Options {
         min_sync: settings.ha_min_sync,
         unclean_after: settings.ha_unclean_after.duration(),
         failover_timeout: settings.sentinel_failover_timeout.duration(),
-        auth_pass: settings.product_auth.clone(),
+        auth_pass: settings.monitor_login().password,
         notification_script: settings.sentinel_notification_script.clone(),
         client_reconfig_script: settings.sentinel_client_reconfig_script.clone(),
     }
@@ -231,7 +231,14 @@ async fn give(
     order: &Order,
 ) -> Result<bool, Error> {
     let told = match command(order) {
-        Some(command) => orders::give::<Value>(context, audit, peer, &command).await,
+        Some(mut command) => {
+            // Without a user the option stays as it is: sentinels before Redis 6 do not know it.
+            let user = context.settings.monitor_login().user;
+            if matches!(order, Order::Password { .. }) && !user.is_empty() {
+                command.arg("auth-user").arg(user);
+            }
+            orders::give::<Value>(context, audit, peer, &command).await
+        }
         None => Ok(Value::Nil),
     };
     match order {

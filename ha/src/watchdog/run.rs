@@ -8,6 +8,7 @@ use codis_core::time::Time;
 use codis_runtime::daemon::Base;
 use codis_runtime::http::{self, Guard, Standard};
 use codis_runtime::metrics::Metrics;
+use codis_runtime::peer::Login;
 use codis_runtime::shutdown::Shutdown;
 use codis_runtime::{build, telemetry};
 use prometheus_client::metrics::counter::Counter;
@@ -31,8 +32,8 @@ pub struct Options {
     pub place: Place,
     /// A server is dead after this long without an answer.
     pub down_after: Duration,
-    /// The password of all servers of the set, or empty.
-    pub redis_auth: String,
+    /// The login at all servers of the set.
+    pub login: Login,
     /// The address for metrics, if any.
     pub listen: Option<String>,
     /// The common flags.
@@ -83,7 +84,7 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
     let began = Instant::now();
     let mut watchdog = Watchdog {
         duty: Duty::new(Time::ZERO, &server, options.down_after),
-        servers: Servers::new(options.redis_auth),
+        servers: Servers::new(options.login),
         server,
         reader,
         began,

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use codis_core::addr::Addr;
-use codis_runtime::peer::{self, Fields, Peer};
+use codis_runtime::peer::{self, Fields, Login, Peer};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
@@ -31,7 +31,7 @@ const HANDOVER_MAX: Duration = Duration::from_secs(2);
 /// The last observed state of the servers of a set.
 #[derive(Debug)]
 pub struct Servers {
-    auth: String,
+    login: Login,
     shared: Arc<Shared>,
     tasks: BTreeMap<String, JoinHandle<()>>,
 }
@@ -43,10 +43,10 @@ struct Shared {
 }
 
 impl Servers {
-    /// Creates an empty set whose servers have the password `auth`, or none if it is empty.
-    pub fn new(auth: String) -> Self {
+    /// Creates an empty set whose servers accept `login`.
+    pub fn new(login: Login) -> Self {
         Self {
-            auth,
+            login,
             shared: Arc::default(),
             tasks: BTreeMap::new(),
         }
@@ -64,8 +64,8 @@ impl Servers {
         });
         for addr in addrs {
             if !self.tasks.contains_key(addr) {
-                let (shared, auth) = (self.shared.clone(), self.auth.clone());
-                let task = tokio::spawn(poll(addr.clone(), auth, shared));
+                let (shared, login) = (self.shared.clone(), self.login.clone());
+                let task = tokio::spawn(poll(addr.clone(), login, shared));
                 self.tasks.insert(addr.clone(), task);
             }
         }
@@ -102,7 +102,7 @@ impl Servers {
     /// # Errors
     /// It refused, or did not answer.
     pub async fn point(&self, addr: &str, master: Option<&str>) -> Result<Peer, peer::Error> {
-        let mut server = Peer::connect(addr, &self.auth, ANSWER_MAX).await?;
+        let mut server = Peer::connect_as(addr, &self.login, ANSWER_MAX).await?;
         self.give_password(&mut server).await?;
         let mut order = redis::cmd("SLAVEOF");
         match master.map(str::parse::<Addr>) {
@@ -122,12 +122,12 @@ impl Servers {
     pub async fn hand_over(&self, from: &str, to: &str) -> Result<(), peer::Error> {
         let refused = |error: codis_core::addr::ParseError| peer::Error::Refused(error.to_string());
         let successor: Addr = to.parse().map_err(refused)?;
-        let mut master = Peer::connect(from, &self.auth, ANSWER_MAX).await?;
+        let mut master = Peer::connect_as(from, &self.login, ANSWER_MAX).await?;
         self.give_password(&mut master).await?;
         let host = replica_host(&master.info().await?, &successor);
         // The master will replicate this address, and its replica may not listen there.
         let called = Addr::new(host.as_str(), successor.port()).to_string();
-        let mut replica = Peer::connect(&called, &self.auth, ANSWER_MAX).await?;
+        let mut replica = Peer::connect_as(&called, &self.login, ANSWER_MAX).await?;
         let mut order = redis::cmd("FAILOVER");
         order.arg("TO").arg(host).arg(successor.port());
         order.arg("TIMEOUT").arg(ANSWER_MAX.as_millis() as u64);
@@ -147,11 +147,11 @@ impl Servers {
 
     /// A replica needs the password of its master.
     async fn give_password(&self, server: &mut Peer) -> Result<(), peer::Error> {
-        if self.auth.is_empty() {
+        let Some(password) = self.login.masterauth().filter(|it| !it.is_empty()) else {
             return Ok(());
-        }
+        };
         let mut order = redis::cmd("CONFIG");
-        order.arg("SET").arg("masterauth").arg(&self.auth);
+        order.arg("SET").arg("masterauth").arg(password);
         server.call::<String>(&order).await.map(drop)
     }
 
@@ -185,11 +185,11 @@ impl Shared {
 }
 
 /// Polls a server until the task is aborted.
-async fn poll(addr: String, auth: String, shared: Arc<Shared>) {
+async fn poll(addr: String, login: Login, shared: Arc<Shared>) {
     let mut trouble = String::new();
     loop {
         let error = match timeout(ANSWER_MAX, TcpStream::connect(&addr)).await {
-            Ok(Ok(wire)) => match Peer::connect(&addr, &auth, ANSWER_MAX).await {
+            Ok(Ok(wire)) => match Peer::connect_as(&addr, &login, ANSWER_MAX).await {
                 Ok(server) => match poll_while_connected(&addr, server, wire, &shared).await {
                     // The next attempt shows whether the process has exited.
                     None => {

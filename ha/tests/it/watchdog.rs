@@ -158,6 +158,43 @@ async fn the_old_command_line_starts_a_daemon() {
     assert_eq!(logs.count(), 1);
 }
 
+/// The servers have the shipped users. The default user stays on for the test's own commands.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_rights_of_its_user_suffice_for_a_hand_over() {
+    let bed = Bed::new();
+    let users = include_str!("../../../conf/server-users.acl").lines();
+    let users = users.filter(|line| !line.starts_with("user default "));
+    let password = |line: &str| format!("{line} >of-{}\n", line.split(' ').nth(1).unwrap());
+    let file = bed.path("users.acl");
+    std::fs::write(&file, users.map(password).collect::<String>()).unwrap();
+    let settings = format!(
+        "aclfile {}\nmasteruser codis-replica\nmasterauth of-codis-replica\n",
+        file.display()
+    );
+    let (first, second) = (bed.redis(&settings).await, bed.redis(&settings).await);
+    let watchdog = |server: &Redis| {
+        let mut command = bed.command();
+        command.args(["-c", &server.addr, SET]);
+        command.env("CODIS_PRODUCT_AUTH_USER", "codis-watchdog");
+        command.env("CODIS_PRODUCT_AUTH_PASS", "of-codis-watchdog");
+        Process::start(command, &bed.path("stderr"))
+    };
+    let mut of_first = watchdog(&first);
+    bed.settles(&[&first]).await;
+    let _of_second = watchdog(&second);
+    bed.settles(&[&first, &second]).await;
+    of_first.kill();
+    bed.settles(&[&second]).await;
+    until("it follows", async || first.follows(&second).await).await;
+    for server in [&first, &second] {
+        let log = server.call(&["ACL", "LOG"]).await.unwrap();
+        assert_eq!(log, Value::Array(Vec::new()));
+    }
+    let clients = second.call(&["CLIENT", "LIST"]).await.unwrap();
+    let clients: String = redis::from_redis_value(clients).unwrap();
+    assert!(clients.contains("user=codis-watchdog"), "{clients}");
+}
+
 /// Everything that can end ends once, and comes back.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_next_server_leads_when_one_dies_and_the_old_one_follows() {

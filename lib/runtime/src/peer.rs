@@ -5,6 +5,7 @@ mod history;
 mod info;
 mod lease;
 mod meet;
+mod rights;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -25,6 +26,7 @@ use crate::tls;
 pub use connection::Connection;
 pub use info::{Info, master_of};
 pub use meet::meet;
+pub use rights::{explain_denial, is_denial};
 
 /// How long a connection may take to open.
 pub const CONNECT_MAX: Duration = Duration::from_secs(1);
@@ -68,6 +70,11 @@ impl Error {
     /// Whether the peer answered with an error of its own.
     pub const fn is_refusal(&self) -> bool {
         matches!(self, Self::Refused(_))
+    }
+
+    /// Returns true if the peer refused because the user lacks a right.
+    pub fn is_denial(&self) -> bool {
+        matches!(self, Self::Refused(reply) if is_denial(reply))
     }
 
     /// Adds a hint to the error of the first request on a plaintext connection, if the peer closed
@@ -143,6 +150,7 @@ impl fmt::Debug for Login {
 #[derive(Clone)]
 pub struct Peer {
     addr: String,
+    user: String,
     connection: MultiplexedConnection,
     /// The task that does the I/O. It ends with the last clone, even if a reply is outstanding.
     _driver: Arc<AbortOnDropHandle<()>>,
@@ -188,7 +196,8 @@ pub async fn subscribe(
         }
         Ok(subscription)
     };
-    open(addr, CONNECT_MAX, subscribe).await
+    let opened = open(addr, CONNECT_MAX, subscribe).await;
+    opened.map_err(|error| error.explained(addr, &login.user, "SUBSCRIBE"))
 }
 
 impl Peer {
@@ -211,6 +220,7 @@ impl Peer {
         let (connection, driver) = open(addr, limit.min(CONNECT_MAX), setup).await?;
         Ok(Self {
             addr: addr.to_owned(),
+            user: login.user.clone(),
             connection,
             _driver: Arc::new(AbortOnDropHandle::new(tokio::spawn(driver))),
         })
@@ -227,7 +237,7 @@ impl Peer {
     /// See [`Error`].
     pub async fn call<T: FromRedisValue>(&mut self, command: &Cmd) -> Result<T, Error> {
         let outcome = command.query_async(&mut self.connection).await;
-        outcome.map_err(|error| Error::from_redis(&self.addr, &error))
+        outcome.map_err(|error| self.explain(command, &error))
     }
 
     /// `INFO`, as fields.
@@ -279,6 +289,15 @@ impl Peer {
     /// The server refused a part of it. A server that runs without a config file cannot keep the
     /// order, but took it.
     pub async fn follow(&mut self, master: Option<&str>, masterauth: &str) -> Result<(), Error> {
+        self.follow_as(master, &Login::with_password(masterauth))
+            .await
+    }
+
+    /// The same for a caller with this login, which decides on [`Login::masterauth`].
+    ///
+    /// # Errors
+    /// See [`Self::follow`].
+    pub async fn follow_as(&mut self, master: Option<&str>, login: &Login) -> Result<(), Error> {
         let (host, port) = match master.map(str::parse::<Addr>) {
             None => ("NO".to_owned(), "ONE".to_owned()),
             Some(Ok(addr)) => (addr.host().to_owned(), addr.port().to_string()),
@@ -286,20 +305,19 @@ impl Peer {
         };
         let mut pipe = redis::pipe();
         pipe.atomic().ignore_errors();
-        pipe.cmd("CONFIG")
-            .arg("SET")
-            .arg("masterauth")
-            .arg(masterauth);
+        if let Some(password) = login.masterauth() {
+            let command = pipe.cmd("CONFIG").arg("SET");
+            command.arg("masterauth").arg(password);
+        }
+        let skipped = usize::from(login.masterauth().is_none());
         pipe.cmd("SLAVEOF").arg(host).arg(port);
         pipe.cmd("CONFIG").arg("REWRITE");
         pipe.cmd("CLIENT").arg("KILL").arg("TYPE").arg("normal");
         let replies: Result<Vec<Result<redis::Value, RedisError>>, _> =
             pipe.query_async(&mut self.connection).await;
-        let replies = replies.map_err(|error| Error::from_redis(&self.addr, &error))?;
-        let refused: Vec<Option<String>> = replies
-            .iter()
-            .map(|reply| reply.as_ref().err().map(refusal_text))
-            .collect();
+        let replies = replies.map_err(|it| self.explain_abort(&FOLLOW_PARTS[skipped..], it))?;
+        let mut refused = vec![None; skipped];
+        refused.extend(replies.iter().map(|it| it.as_ref().err().map(refusal_text)));
         match judge_follow(&self.addr, &refused)? {
             Kept::InFile => {}
             Kept::InMemory => tracing::warn!(

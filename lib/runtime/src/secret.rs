@@ -38,6 +38,10 @@ impl Secret {
     /// The password of the Redis servers, and of the admin API of proxies: `--product_auth`, and
     /// `--auth` of codis-admin.
     pub const PRODUCT: Self = Self::of("CODIS_PRODUCT_AUTH");
+    /// The ACL user at the Redis servers.
+    pub const PRODUCT_USER: Self = Self::of("CODIS_PRODUCT_AUTH_USER");
+    /// The password at the Redis servers, if it differs from [`Self::PRODUCT`].
+    pub const PRODUCT_PASS: Self = Self::of("CODIS_PRODUCT_AUTH_PASS");
     /// The password that clients give to a proxy: `--session_auth`.
     pub const SESSION: Self = Self::of("CODIS_SESSION_AUTH");
 

@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 
 use crate::error::Error;
 use crate::fence::value;
-use crate::link::{Link, broken, refused};
+use crate::link::{Link, broken};
 
 /// The name of the connections on which proxies send blocking reads.
 const EXCLUSIVE: &str = "codis-proxy-exclusive";
@@ -30,7 +30,7 @@ pub async fn recall(link: &mut Link) -> Result<(), Error> {
     for _ in ids {
         let reply = link.receive().await?;
         if let Some(error) = reply.as_error() {
-            outcome = Err(refused(link.addr(), &error));
+            outcome = Err(link.refused("CLIENT UNBLOCK", &error));
         }
     }
     outcome

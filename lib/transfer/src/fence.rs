@@ -9,7 +9,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::error::Error;
+use crate::error::{Error, Refusal};
 use crate::link::{Link, broken};
 
 /// The names that one process uses.
@@ -110,6 +110,8 @@ impl Name {
         let list = list.ok_or_else(|| broken(link.addr(), &"unexpected reply to CLIENT LIST"))?;
         for id in self.unused(&list) {
             match link.call(&["CLIENT", "KILL", "ID", id]).await {
+                // Without the right, an earlier copier could still write.
+                Err(error) if error.refusal() == Some(Refusal::Forbidden) => return Err(error),
                 Ok(_) | Err(Error::Refused { .. }) => {}
                 Err(error) => return Err(error),
             }

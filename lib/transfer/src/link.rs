@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use codis_core::resp::{Limits, ReplyScanner, Value, encode_command};
-use codis_runtime::peer::{CONNECT_MAX, Login};
+use codis_runtime::peer::{CONNECT_MAX, Login, explain_denial};
 use codis_runtime::tls::{self, Stream};
 use tokio::io::AsyncReadExt as _;
 
@@ -33,6 +33,7 @@ pub const fn limits() -> Limits {
 #[derive(Debug)]
 pub struct Link {
     addr: String,
+    user: String,
     stream: Stream,
     output: Vec<u8>,
     input: BytesMut,
@@ -47,17 +48,16 @@ impl Link {
         let stream = stream.map_err(|error| broken(addr, &error))?;
         let mut link = Self {
             addr: addr.to_owned(),
+            user: login.user.clone(),
             stream,
             output: Vec::new(),
             input: BytesMut::with_capacity(INPUT_BYTES),
             scanner: ReplyScanner::new(limits()),
         };
-        let words: &[&str] = match (login.user.as_str(), login.password.as_str()) {
-            ("", "") => return Ok(link),
-            ("", password) => &["AUTH", password],
-            (user, password) => &["AUTH", user, password],
+        let Some(auth) = login.command() else {
+            return Ok(link);
         };
-        match link.call(words).await {
+        match link.call(&auth).await {
             Err(Error::Refused { addr, reply }) => Err(Error::WrongPassword {
                 addr,
                 reason: reply,
@@ -69,6 +69,16 @@ impl Link {
     /// The address of the server, as it was given.
     pub fn addr(&self) -> &str {
         &self.addr
+    }
+
+    /// The ACL user of the connection; empty for the default user.
+    pub fn user(&self) -> &str {
+        &self.user
+    }
+
+    /// Returns the error of a command that the server refuses. The command may be unknown.
+    pub fn refused(&self, command: &str, reply: &str) -> Error {
+        refused(&self.addr, &self.user, command, reply)
     }
 
     /// Queues a command.
@@ -108,10 +118,14 @@ impl Link {
 
     /// The next reply. An error reply is an error.
     pub async fn reply(&mut self) -> Result<Value, Error> {
+        self.reply_to(b"").await
+    }
+
+    async fn reply_to(&mut self, command: &[u8]) -> Result<Value, Error> {
         let value = self.receive().await?;
         match value.as_error() {
             None => Ok(value),
-            Some(text) => Err(refused(&self.addr, &text)),
+            Some(text) => Err(self.refused(&String::from_utf8_lossy(command), &text)),
         }
     }
 
@@ -127,7 +141,7 @@ impl Link {
             let len = self.complete().await?;
             if self.input[0] == b'-' {
                 let text = String::from_utf8_lossy(&self.input[1..len]);
-                return Err(refused(&self.addr, text.trim_end()));
+                return Err(self.refused("", text.trim_end()));
             }
             self.input.advance(len);
         }
@@ -137,8 +151,9 @@ impl Link {
     /// Sends a command and reads its reply. An error reply is an error.
     pub async fn call<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Value, Error> {
         self.push(args);
+        let command = args.first().map_or(&[][..], AsRef::as_ref);
         self.flush().await?;
-        self.reply().await
+        self.reply_to(command).await
     }
 
     /// A section of `INFO`.
@@ -170,10 +185,10 @@ impl Link {
 }
 
 /// The error of a command that a server refuses.
-pub fn refused(addr: &str, reply: &str) -> Error {
+pub fn refused(addr: &str, user: &str, command: &str, reply: &str) -> Error {
     Error::Refused {
         addr: addr.to_owned(),
-        reply: reply.to_owned(),
+        reply: explain_denial(addr, user, command, reply),
     }
 }
 

@@ -86,6 +86,8 @@ impl Memory {
 pub struct Survey {
     /// The address.
     pub addr: String,
+    /// The ACL user; empty for the default user.
+    pub user: String,
     /// The program and its version, such as `Redis 7.0.15`.
     pub version: String,
     /// The number of databases that can be selected.
@@ -141,6 +143,7 @@ impl Survey {
         let databases = count_databases(link).await?;
         Ok(Self {
             denied: denied(link, commands).await?,
+            user: link.user().to_owned(),
             ..Self::of_info(link.addr(), &info, databases)
         })
     }
@@ -153,6 +156,7 @@ impl Survey {
         };
         Self {
             addr: addr.to_owned(),
+            user: String::new(),
             version,
             databases,
             keys: sweep::keys_by_database(info),
@@ -167,7 +171,10 @@ impl Survey {
     pub fn obstacles(&self) -> Vec<Obstacle> {
         let denied = (!self.denied.is_empty()).then(|| Obstacle::Denied {
             server: self.addr.clone(),
-            reason: self.denied.join(", "),
+            reason: match self.user.as_str() {
+                "" => self.denied.join(", "),
+                user => format!("{} for user '{user}'", self.denied.join(", ")),
+            },
         });
         let paused = self.is_paused.then(|| Obstacle::Paused(self.addr.clone()));
         denied.into_iter().chain(paused).collect()

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use codis_core::resp::Value;
 
 use crate::error::{Error, Refusal};
-use crate::link::{Link, broken, refused};
+use crate::link::{Link, broken};
 use crate::replication;
 use crate::scan::Page;
 use crate::slots::Slots;
@@ -251,7 +251,7 @@ impl PendingRead {
                 .as_error()
                 .filter(|it| !self.read.allows(Refusal::of(it)))
             {
-                return Err(refused(link.addr(), &error));
+                return Err(link.refused("", &error));
             }
             values.push(value);
         }

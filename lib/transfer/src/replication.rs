@@ -128,7 +128,7 @@ impl ReplicationStream {
     }
 
     async fn psync(link: Link, position: Position) -> Result<Self, Error> {
-        let addr = link.addr().to_owned();
+        let (addr, user) = (link.addr().to_owned(), link.user().to_owned());
         let mut this = Self {
             stream: link.into_parts().0,
             input: BytesMut::with_capacity(INPUT_BYTES),
@@ -149,7 +149,7 @@ impl ReplicationStream {
             return Ok(this);
         }
         Err(match answer.strip_prefix('-') {
-            Some(reply) => refused(&this.addr, reply),
+            Some(reply) => refused(&this.addr, &user, "PSYNC", reply),
             None => Error::NotFollowed {
                 addr: this.addr,
                 reply: answer,

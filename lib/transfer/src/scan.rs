@@ -4,7 +4,7 @@ use bytes::Bytes;
 use codis_core::resp::Value;
 
 use crate::error::Error;
-use crate::link::{Link, broken, refused};
+use crate::link::{Link, broken};
 
 /// `COUNT` of a scan whose keys are collected.
 const COLLECT_COUNT: &str = "1000";
@@ -42,7 +42,7 @@ impl Page {
         Self::parse(&reply, is_wanted).ok_or_else(|| {
             let value = Value::of_reply(&reply).ok().flatten();
             match value.as_ref().and_then(Value::as_error) {
-                Some(text) => refused(link.addr(), &text),
+                Some(text) => link.refused("SCAN", &text),
                 None => broken(link.addr(), &"unexpected reply to SCAN"),
             }
         })

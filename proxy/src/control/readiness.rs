@@ -181,9 +181,9 @@ impl Control {
         has_link: bool,
     ) -> Result<(), String> {
         let (mut request, mut count) = (Vec::new(), 1);
-        let auth = &self.settings().product_auth;
-        if kept.is_none() && !auth.is_empty() {
-            encode_command(&mut request, &["AUTH", auth]);
+        let login = self.settings().server_login();
+        if let Some(auth) = login.command().filter(|_| kept.is_none()) {
+            encode_command(&mut request, &auth);
             count += 1;
         }
         encode_command(&mut request, &["PING"]);

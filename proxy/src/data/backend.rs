@@ -16,5 +16,6 @@ pub mod pool;
 pub mod refused;
 mod reroute;
 pub mod retry;
+pub(crate) mod rights;
 pub(crate) mod scripts;
 pub mod write_acks;

@@ -52,6 +52,7 @@ impl Settings {
         d.text("jodis_twemproxy", &mut s.jodis_twemproxy, node_name);
         let flags = &mut s.backend_notify_keyspace_events;
         d.text("backend_notify_keyspace_events", flags, event_flags);
+        s.read_server_login(d);
         s.read_texts(d);
         s.read_sizes(d);
         s.read_spans(d);
@@ -94,6 +95,16 @@ impl Settings {
         Ok(s)
     }
 
+    fn read_server_login(&mut self, d: &mut Document) {
+        d.text("product_auth", &mut self.product_auth, |_| Ok(()));
+        d.text("product_auth_user", &mut self.product_auth_user, one_word);
+        d.text("product_auth_pass", &mut self.product_auth_pass, |_| Ok(()));
+        if self.server_login().lacks_password() {
+            let text = "a user needs a password: set product_auth_pass too";
+            d.problem("product_auth_user", text);
+        }
+    }
+
     fn read_pinned_listener(&mut self, d: &mut Document) {
         d.text("proxy_pinned_addr", &mut self.proxy_pinned_addr, |_| Ok(()));
         d.integer(
@@ -119,7 +130,6 @@ impl Settings {
 
     fn read_texts(&mut self, d: &mut Document) {
         let texts = [
-            ("product_auth", &mut self.product_auth),
             ("session_auth", &mut self.session_auth),
             ("session_auth_previous", &mut self.session_auth_previous),
             ("sentinel_auth_pass", &mut self.sentinel_auth_pass),

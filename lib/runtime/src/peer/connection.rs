@@ -11,7 +11,7 @@ use bytes::BytesMut;
 use codis_core::resp::{Limits, ReplyScanner, Value, encode_command};
 use tokio::io::AsyncReadExt as _;
 
-use super::{CONNECT_MAX, Error, Info};
+use super::{CONNECT_MAX, Error, Info, Login, explain_denial};
 use crate::tls::{self, Stream};
 
 /// The longest answer: what servers say of themselves is a hundredth of it.
@@ -27,6 +27,7 @@ const MAXMEMORY: &[u8] = b"*3\r\n$6\r\nCONFIG\r\n$3\r\nGET\r\n$9\r\nmaxmemory\r\
 #[derive(Debug)]
 pub struct Connection {
     addr: String,
+    user: String,
     stream: Stream,
     has_answered: bool,
     /// The answer so far. Its room is kept for the next one.
@@ -47,6 +48,14 @@ impl Connection {
     /// # Errors
     /// See [`Error`].
     pub async fn open(addr: &str, auth: &str) -> Result<Self, Error> {
+        Self::open_as(addr, &Login::with_password(auth)).await
+    }
+
+    /// The same with a user.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn open_as(addr: &str, login: &Login) -> Result<Self, Error> {
         let broken = |reason: String| Error::Broken {
             addr: addr.to_owned(),
             reason,
@@ -58,11 +67,12 @@ impl Connection {
         let stream = stream.map_err(|error| broken(error.to_string()))?;
         let mut connection = Self {
             addr: addr.to_owned(),
+            user: login.user.clone(),
             stream,
             has_answered: false,
             buf: BytesMut::with_capacity(ANSWER_BYTES),
         };
-        connection.login(auth).await?;
+        connection.login(login).await?;
         Ok(connection)
     }
 
@@ -90,12 +100,12 @@ impl Connection {
         Ok(info.with_maxmemory(value))
     }
 
-    async fn login(&mut self, auth: &str) -> Result<(), Error> {
-        if auth.is_empty() {
+    async fn login(&mut self, login: &Login) -> Result<(), Error> {
+        let Some(auth) = login.command() else {
             return Ok(());
-        }
+        };
         let mut question = Vec::new();
-        encode_command(&mut question, &["AUTH", auth]);
+        encode_command(&mut question, &auth);
         match self.ask(&question).await {
             Ok(_) => Ok(()),
             Err(Error::Refused(reason)) => Err(Error::WrongPassword {
@@ -132,7 +142,10 @@ impl Connection {
                 let addr = self.addr.clone();
                 Err(Error::WrongPassword { addr, reason })
             }
-            Some(reason) => Err(Error::Refused(reason)),
+            Some(reason) => {
+                let reason = explain_denial(&self.addr, &self.user, "", &reason);
+                Err(Error::Refused(reason))
+            }
         }
     }
 

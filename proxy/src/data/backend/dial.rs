@@ -14,7 +14,7 @@ use tokio::io::AsyncReadExt;
 
 use super::conn::Conn;
 use super::pool::Backends;
-use super::{retry, scripts};
+use super::{retry, rights, scripts};
 use crate::data::net::socket;
 use crate::data::net::stream::Stream;
 use crate::settings::Settings;
@@ -93,8 +93,8 @@ fn handshake(settings: &Settings, to: Endpoint<'_>) -> (Vec<Step>, Vec<u8>) {
         steps.push(step);
         encode_command(&mut out, words);
     };
-    if !settings.product_auth.is_empty() {
-        ask(Step::Auth, &["AUTH", &settings.product_auth]);
+    if let Some(auth) = settings.server_login().command() {
+        ask(Step::Auth, &auth);
     }
     if to.protocol == Protocol::Resp3 {
         ask(Step::Hello, &["HELLO", "3"]);
@@ -133,6 +133,7 @@ async fn dial_endpoint(
     let mut buf = BytesMut::new();
     for step in steps {
         let reply = read_reply(&mut stream, &mut buf).await?;
+        rights::note(backends.settings(), to.address, "", &reply);
         if step == Step::Hello && retry::lacks_resp3(&reply) {
             let text = String::from_utf8_lossy(&reply);
             if backends.shared.decline_resp3() {
@@ -168,7 +169,7 @@ async fn dial_endpoint(
             backends.shared.note_hello(&reply);
         }
     }
-    let has_scripts = load_scripts(backends, &mut stream, &mut buf).await?;
+    let has_scripts = load_scripts(backends, to.address, &mut stream, &mut buf).await?;
     Ok((stream, has_scripts))
 }
 
@@ -181,6 +182,7 @@ fn say(error: io::Error) -> String {
 /// replicas and its append-only file, and a new master has many connections opened at once.
 async fn load_scripts(
     backends: &Backends,
+    address: &str,
     stream: &mut tls::Stream,
     buf: &mut BytesMut,
 ) -> Result<bool, String> {
@@ -194,6 +196,7 @@ async fn load_scripts(
     encode_command(&mut out, &words);
     stream.send(&out).await.map_err(say)?;
     let reply = read_reply(stream, buf).await?;
+    rights::note(backends.settings(), address, "SCRIPT EXISTS", &reply);
     let parsed = Value::parse(&reply, &Limits::default());
     let Some(found) = parsed.ok().flatten().and_then(|(found, _)| flags(&found)) else {
         return Ok(retry::is_final(&reply));
@@ -202,7 +205,8 @@ async fn load_scripts(
     let loads: Vec<Vec<u8>> = lacking.map(|((_, text), _)| scripts::load(text)).collect();
     stream.send(&loads.concat()).await.map_err(say)?;
     for _ in loads {
-        read_reply(stream, buf).await?;
+        let reply = read_reply(stream, buf).await?;
+        rights::note(backends.settings(), address, "SCRIPT LOAD", &reply);
     }
     Ok(true)
 }

@@ -12,7 +12,7 @@ use super::deadlines::PROBE;
 use super::lease::{self, Permit};
 use super::loss::Flight;
 use super::pool::Backends;
-use super::retry;
+use super::{retry, rights};
 use crate::data::net::buffer;
 use crate::data::net::outgoing::{Outgoing, SHARE_BYTES_MIN};
 use crate::data::net::peers::{Next, Peer};
@@ -276,6 +276,7 @@ impl Link {
         let cause = self.queue_error.take();
         let is_aborted = |_: &mut Request| cause.is_some() && reply.starts_with(b"-EXECABORT ");
         if flight.request.is_none() {
+            rights::note(self.backends.settings(), &self.conn.address, "", reply);
             // `+OK` is the reply to `MULTI`, so earlier errors belong to other requests.
             let error = || {
                 reply
@@ -435,6 +436,7 @@ fn answer(backends: &Rc<Backends>, conn: &Conn, flight: &mut Flight, reply: Repl
 /// Returns true if the request is to be retried instead of failing with this error reply.
 #[cold]
 fn should_retry(backends: &Rc<Backends>, conn: &Conn, request: &mut Request, reply: &[u8]) -> bool {
+    rights::note_request(backends.settings(), &conn.address, &request.raw, reply);
     if !request.is_routed() {
         return false;
     }

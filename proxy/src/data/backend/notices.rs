@@ -20,6 +20,7 @@ use super::deadlines::PROBE;
 use super::dial::Endpoint;
 use super::plain::Plain;
 use super::pool::Backends;
+use super::rights;
 use crate::data::request::raw;
 use crate::route::BackendId;
 
@@ -202,6 +203,7 @@ async fn open(backends: &Backends, backend: BackendId, options: &[&[u8]]) -> Res
     let command: [&[u8]; 3] = [b"CLIENT", b"TRACKING", b"ON"];
     let reply = plain.call(&[&command, options].concat()).await?;
     if !reply.starts_with(b"+") {
+        rights::note(backends.settings(), &address, "client|tracking", &reply);
         return Err(String::from_utf8_lossy(&reply).trim().to_owned());
     }
     Ok(plain)

@@ -26,7 +26,7 @@ use self::layout::Layout;
 use self::plan::{Dump, Kind};
 pub(crate) use self::plan::{Plan, TEMPORARY};
 use super::{Answer, Order, Task};
-use crate::data::backend::retry;
+use crate::data::backend::{retry, rights};
 use crate::data::reply::{self, CROSS_GROUP_REMEDY, Failure};
 use crate::data::routing::lines::{Name, Place};
 use crate::route::BackendId;
@@ -63,7 +63,7 @@ impl Stop {
         if retry::is_not_executed(&error) {
             return Self::Retry(None);
         }
-        if retry::is_unsupported(&error) {
+        if retry::is_unsupported(&error) && !rights::is_denial(&error) {
             return Self::cross_slot("a server lacks a command that is needed to combine them");
         }
         Self::Fail(Failure(error, reply::Outcome::Answered))

@@ -15,6 +15,7 @@ use tokio::task::AbortHandle;
 
 use super::links::LinkId;
 use crate::data::backend::dial::{connect, read_reply};
+use crate::data::backend::rights;
 use crate::data::shared::pubsub::TOPICS_BYTES_MAX;
 use crate::data::shared::pubsub::message::Frame;
 use crate::settings::Settings;
@@ -106,8 +107,9 @@ async fn run(
     let (stream, is_master) = opened.map_err(|_| "i/o timeout")??;
     reporter.send(Event::Opened { is_master }).await;
     let (reader, writer) = tokio::io::split(stream);
+    let on_error = |reply: &[u8]| rights::note(settings, address, "the subscription", reply);
     tokio::select! {
-        lost = read(reader, reporter) => lost,
+        lost = read(reader, reporter, on_error) => lost,
         lost = write(writer, outbox) => lost,
     }
 }
@@ -116,14 +118,10 @@ async fn run(
 async fn open(address: &str, settings: &Settings) -> Result<(Stream, bool), String> {
     let stream = connect(address, settings).await;
     let mut stream = stream.map_err(|error| error.to_string())?;
-    let (password, flags) = (
-        &settings.product_auth,
-        &settings.backend_notify_keyspace_events,
-    );
-    let mut commands = vec![vec!["INFO", "replication"]];
-    if !password.is_empty() {
-        commands.insert(0, vec!["AUTH", password]);
-    }
+    let login = settings.server_login();
+    let flags = &settings.backend_notify_keyspace_events;
+    let mut commands = Vec::from_iter(login.command());
+    commands.push(vec!["INFO", "replication"]);
     if !flags.is_empty() {
         commands.push(vec!["CONFIG", "SET", "notify-keyspace-events", flags]);
     }
@@ -134,6 +132,7 @@ async fn open(address: &str, settings: &Settings) -> Result<(Stream, bool), Stri
     let (mut buf, mut is_master) = (BytesMut::new(), true);
     for command in &commands {
         let reply = read_reply(&mut stream, &mut buf).await?;
+        rights::note(settings, address, "", &reply);
         let reply = String::from_utf8_lossy(&reply);
         match (command[0], reply.trim_end().strip_prefix('-')) {
             ("CONFIG", Some(error)) if error.starts_with("ERR") || error.starts_with("NOPERM") => {
@@ -150,7 +149,11 @@ async fn open(address: &str, settings: &Settings) -> Result<(Stream, bool), Stri
     Ok((stream, is_master))
 }
 
-async fn read(mut reader: ReadHalf<Stream>, reporter: &Reporter) -> Result<Infallible, String> {
+async fn read(
+    mut reader: ReadHalf<Stream>,
+    reporter: &Reporter,
+    on_error: impl Fn(&[u8]),
+) -> Result<Infallible, String> {
     let (mut buf, mut scanner) = (BytesMut::new(), ReplyScanner::new(Limits::default()));
     loop {
         if buf.capacity() - buf.len() < READ_BYTES / 4 {
@@ -163,7 +166,11 @@ async fn read(mut reader: ReadHalf<Stream>, reporter: &Reporter) -> Result<Infal
         let mut frames = Vec::new();
         while let Some(len) = scanner.scan(&buf).map_err(|error| error.to_string())? {
             scanner.reset();
-            frames.extend(Frame::parse(buf.split_to(len).freeze()));
+            let frame = Frame::parse(buf.split_to(len).freeze());
+            if let Some(Frame::Error(error)) = &frame {
+                on_error(error);
+            }
+            frames.extend(frame);
         }
         if buf.is_empty() && buf.capacity() > 4 * READ_BYTES {
             buf = BytesMut::new();

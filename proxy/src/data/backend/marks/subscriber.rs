@@ -14,6 +14,7 @@ use tokio::task::AbortHandle;
 use crate::data::backend::conn::Conn;
 use crate::data::backend::dial::{connect, read_reply};
 use crate::data::backend::pool::Backends;
+use crate::data::backend::rights;
 
 /// How long a subscription may take to open.
 const OPEN_MAX: Duration = Duration::from_secs(2);
@@ -121,21 +122,22 @@ async fn open(
     let settings = backends.settings();
     let stream = connect(&member.addr.to_string(), settings).await;
     let mut stream = stream.map_err(|error| error.to_string())?;
-    let auth = ["AUTH", &settings.product_auth];
-    let commands = [auth, ["INFO", "server"], ["SUBSCRIBE", channel]];
-    let commands = &commands[usize::from(settings.product_auth.is_empty())..];
+    let login = settings.server_login();
+    let mut commands = Vec::from_iter(login.command());
+    commands.extend([vec!["INFO", "server"], vec!["SUBSCRIBE", channel]]);
     let mut out = Vec::new();
     commands.iter().for_each(|it| encode_command(&mut out, it));
     let written = stream.send(&out).await;
     written.map_err(|error| error.to_string())?;
-    for [name, _] in commands {
+    for name in commands.iter().map(|words| words[0]) {
         let reply = read_reply(&mut stream, buf).await?;
-        let reply = String::from_utf8_lossy(&reply);
-        if let Some(error) = reply.strip_prefix('-') {
-            return Err(format!("{name}: {}", error.trim_end()));
+        if reply.starts_with(b"-") {
+            let error = rights::explain(settings, &member.addr.to_string(), name, &reply);
+            return Err(format!("{name}: {error}"));
         }
+        let reply = String::from_utf8_lossy(&reply);
         let is_member = |line: &str| line.strip_prefix("run_id:") == Some(&member.run_id);
-        if *name == "INFO" && !reply.lines().any(is_member) {
+        if name == "INFO" && !reply.lines().any(is_member) {
             return Err("the member has restarted".to_owned());
         }
     }

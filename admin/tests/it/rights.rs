@@ -1,0 +1,300 @@
+//! Products whose servers have only the users of `conf/server-users.acl`.
+
+mod clients;
+mod servers;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::Command;
+
+use codis_bed::plain::{Client, Text as _};
+use codis_bed::process::{Process, neighbour, peer};
+use codis_bed::product::{Bed, Dashboard, Redis, call, until};
+
+use crate::tool::{admin_with, refusal, stdout};
+use servers::{DEBIAN, SHIPPED, Server, bed, run};
+
+/// Runs a command of codis-admin that must succeed.
+fn admin(board: &Dashboard, line: &str) {
+    let words: Vec<&str> = line.split(' ').collect();
+    stdout(&admin_with(&board.addr, &words));
+}
+
+/// Creates a group of a master and a replica.
+async fn group(bed: &Bed, board: &Dashboard, id: u32, version: &str) -> [Server; 2] {
+    let servers = [
+        Server::start(bed, version).await,
+        Server::start(bed, version).await,
+    ];
+    admin(board, &format!("group create {id}"));
+    for server in &servers {
+        admin(board, &format!("group add-server {id} {}", server.addr));
+    }
+    admin(board, &format!("group replicate {}", servers[1].addr));
+    servers[1].until_follows(&servers[0]).await;
+    servers
+}
+
+/// Returns a proxy that is online, its admin address and its client address.
+async fn proxy(bed: &Bed, board: &Dashboard) -> (Process, String, String) {
+    let proxy = bed.proxy().await;
+    board.put(&format!("proxy/create/X/{}", proxy.1)).await;
+    until_writes(&proxy.2).await;
+    proxy
+}
+
+async fn until_writes(proxy: &str) {
+    until("both groups accept writes", async || {
+        run(&mut Client::connect(proxy), "MSET {low}w 1 {B}w 1") == "OK"
+    })
+    .await;
+}
+
+/// Makes the replica of a group its master, once no earlier change delays that.
+async fn promote(board: &Dashboard, id: u32, servers: &mut [Server; 2]) {
+    let words = ["group", "promote", &id.to_string(), &servers[1].addr];
+    until("the promotion succeeds", async || {
+        admin_with(&board.addr, &words).status.success()
+            || board.order(id).await[0] == servers[1].addr
+    })
+    .await;
+    servers.swap(0, 1);
+    servers[1].until_follows(&servers[0]).await;
+}
+
+/// Kills the master of group 1, and restarts it after the failover. Returns the commands it ran.
+async fn fail_over(
+    board: &Dashboard,
+    sentinels: &[Redis],
+    servers: &mut [Server; 2],
+) -> BTreeSet<String> {
+    let used = servers[0].audit();
+    servers[0].process.kill();
+    servers.swap(0, 1);
+    until("the replica is the master", async || {
+        board.order(1).await[0] == servers[0].addr
+    })
+    .await;
+    let sentinels: Vec<&str> = sentinels.iter().map(|it| it.addr.as_str()).collect();
+    servers[1].restart(&sentinels.join(",")).await;
+    servers[1].until_follows(&servers[0]).await;
+    used
+}
+
+/// Migrates slots of group 1 by a scan, then of group 2 by a snapshot.
+async fn migrate(board: &Dashboard, proxy: &str, masters: [&Server; 2]) {
+    let snapshots = |master: &Server| master.info("sync_full").parse::<u32>().unwrap();
+    let before = masters.map(snapshots);
+    let mut blocked = clients::blocked(proxy, masters).await;
+    masters[0].run("CONFIG SET repl-diskless-sync-delay 1");
+    admin(board, "slots move 0-255 --to 2 --wait");
+    assert_eq!(snapshots(masters[0]), before[0]);
+    let (mut client, value) = (Client::connect(proxy), "v".repeat(30_000));
+    for n in 0..600 {
+        assert_eq!(client.text(&["SET", &format!("k{n}"), &value]), "OK");
+    }
+    admin(board, "slots move 512-1023 --to 1 --wait");
+    assert!(snapshots(masters[1]) > before[1]);
+    assert_eq!(run(&mut client, "RPUSH {low}queue job"), "1");
+    assert_eq!(blocked.read().text(), "{low}queue job");
+    assert_eq!(run(&mut client, "MGET low B {low}logged"), "2 4 yes");
+    assert_eq!(run(&mut client, "STRLEN {low}large"), "3000001");
+}
+
+async fn import(bed: &Bed, board: &Dashboard, proxy: &str, version: &str) -> Server {
+    let source = Server::source(bed, version).await;
+    let (mut client, value) = (source.client(), "v".repeat(30_000));
+    for n in 0..300 {
+        client.run(&["SET", &format!("imported{n}"), &value, "EX", "5000"]);
+    }
+    run(&mut client, "XADD imported-stream * f v");
+    let output = Command::new(env!("CARGO_BIN_EXE_codis-admin"))
+        .args(["import", "run", &source.addr, "--cut-over"])
+        .env("CODIS_DASHBOARD", &board.addr)
+        .env("CODIS_FROM_AUTH", "codis-source:secret-codis-source")
+        .env("CODIS_PRODUCT_AUTH", "xauth")
+        .env("CODIS_PRODUCT_AUTH_USER", "codis-import")
+        .env("CODIS_PRODUCT_AUTH_PASS", "secret-codis-import")
+        .output();
+    assert!(stdout(&output.unwrap()).contains("301 of 301 keys"));
+    let length = run(&mut Client::connect(proxy), "XLEN imported-stream");
+    assert_eq!(length, "1");
+    source
+}
+
+/// Runs all operations of a product. Returns the commands that its servers have run.
+async fn operate(version: &str) -> BTreeSet<String> {
+    let bed = bed();
+    let board = bed.dashboard().await;
+    let mut first = group(&bed, &board, 1, version).await;
+    let mut second = group(&bed, &board, 2, version).await;
+    board.give(0..=511, 1).await;
+    board.give(512..=1023, 2).await;
+    // Without sentinels the dashboard changes the roles itself.
+    promote(&board, 2, &mut second).await;
+    let sentinels = bed.sentinels(&neighbour("codis-sentinel"), &board, 1).await;
+    let check = ["SENTINEL", "SET", "demo-1", "master-write-check", "report"];
+    sentinels[0].call(&check).await.unwrap();
+    let (process, proxy_admin, proxy) = proxy(&bed, &board).await;
+    admin(&board, "db pin 1-2 --slot 700");
+    clients::run_all(&proxy, version, [&first[0], &second[0]]).await;
+    migrate(&board, &proxy, [&first[0], &second[0]]).await;
+    let source = import(&bed, &board, &proxy, version).await;
+
+    admin(&board, "write-ack 1");
+    until("a write has waited for a replica", async || {
+        run(&mut Client::connect(&proxy), "SET counted 1") == "OK"
+            && first[0]
+                .run("CONFIG GET min-replicas-to-write")
+                .ends_with('1')
+    })
+    .await;
+    admin(&board, "write-ack sync");
+    until("a member confirms writes", async || {
+        until_writes(&proxy).await;
+        first[1].run("PUBSUB CHANNELS").contains("codis:ack:")
+    })
+    .await;
+    promote(&board, 1, &mut first).await;
+    until("the old master is a member", async || {
+        until_writes(&proxy).await;
+        first[1].run("PUBSUB CHANNELS").contains("codis:ack:")
+    })
+    .await;
+    let mut used = fail_over(&board, &sentinels, &mut first).await;
+    until_writes(&proxy).await;
+
+    source.audit();
+    used.extend(first.iter().chain(&second).flat_map(Server::audit));
+    let shown = call(&proxy_admin, "GET", "/proxy", "").await.unwrap().body;
+    let (overview, audit) = (board.read("/topom").await, board.audit("order").await);
+    let logs = [process.log(), board.process.log(), format!("{audit:?}")];
+    for text in logs.iter().chain([&shown, &overview.body]) {
+        assert!(!text.contains("secret-"), "{text}");
+        assert!(!text.contains("server-users.md"), "{text}");
+    }
+    used
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_shipped_rights_suffice_and_each_named_command_is_used() {
+    let used = operate(DEBIAN).await;
+    let granted = SHIPPED
+        .split_whitespace()
+        .filter_map(|it| it.strip_prefix('+'));
+    let is_unused = |name: &&str| !name.starts_with('@') && !used.contains(*name);
+    assert_eq!(granted.filter(is_unused).collect::<Vec<_>>(), [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs scripts/peers: make versions"]
+async fn versions_need_only_the_documented_changes() {
+    for version in ["redis-6.2", "redis-8", "valkey-9"] {
+        assert!(peer(version).is_some());
+        operate(version).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stock_sentinels_fail_over_as_their_user() {
+    let bed = bed();
+    let board = bed.dashboard().await;
+    let mut servers = group(&bed, &board, 1, DEBIAN).await;
+    let sentinels = bed.sentinels(Path::new("redis-sentinel"), &board, 1).await;
+    fail_over(&board, &sentinels, &mut servers).await;
+    for server in &servers {
+        server.audit();
+    }
+}
+
+/// With a plain `user default off`, Redis skips the transaction.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restarted_server_loads_the_transactions_of_its_append_only_file() {
+    let bed = bed();
+    let mut server = Server::start(&bed, DEBIAN).await;
+    let mut client = server.client();
+    for line in ["MULTI", "SET a 1", "SET b 2", "EXEC"] {
+        run(&mut client, line);
+    }
+    assert!(run(&mut Client::connect(&server.addr), "GET a").starts_with("-NOAUTH"));
+    server.process.stop();
+    server.restart("").await;
+    until("it has loaded", async || server.info("loading") == "0").await;
+    assert_eq!(server.run("MGET a b"), "1 2");
+
+    let warning = "the default user lacks rights";
+    assert!(!server.process.log().contains(warning));
+    server.run("ACL SETUSER default -@all");
+    assert_eq!(server.run("ACL SAVE"), "OK");
+    server.process.stop();
+    server.restart("").await;
+    assert!(server.process.log().contains(warning));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_missing_right_is_named_and_stops_what_would_be_unsafe() {
+    let bed = bed();
+    let board = bed.dashboard().await;
+    let first = group(&bed, &board, 1, DEBIAN).await;
+    let second = group(&bed, &board, 2, DEBIAN).await;
+    board.give(0..=511, 1).await;
+    board.give(512..=1023, 2).await;
+    let (process, _, proxy) = proxy(&bed, &board).await;
+    let set = |user: &str, rule: &str| {
+        for master in [&first[0], &second[0]] {
+            assert_eq!(master.run(&format!("ACL SETUSER {user} {rule}")), "OK");
+        }
+    };
+    let advice = |command: &str, user: &str| {
+        format!("(grant {command} to user '{user}': see docs/server-users.md)")
+    };
+
+    // The list of clients shows whether an import is running.
+    set("codis-dashboard", "-client|list");
+    let message = refusal(&admin_with(&board.addr, &["db", "pin", "1"]));
+    let expected = advice("CLIENT LIST", "codis-dashboard");
+    assert!(message.contains(&expected), "{message}");
+    set("codis-dashboard", "+client|list");
+    admin(&board, "db pin 1 --slot 700");
+
+    // The connection of an earlier copier must be closed before a copy begins.
+    let mut earlier = second[0].client();
+    run(&mut earlier, "CLIENT SETNAME codis-transfer:demo:earlier:1");
+    let mut client = Client::connect(&proxy);
+    for n in 0..50 {
+        run(&mut client, &format!("SET k{n} v"));
+    }
+    set("codis-dashboard", "-client|kill");
+    admin(&board, "slots move 0-255 --to 2");
+    until("the migration reports the right", async || {
+        let stats = board.read("/topom/stats").await.body;
+        stats.contains("'client|kill'") && stats.contains("user 'codis-dashboard'")
+    })
+    .await;
+    assert_eq!(board.stats().await.slots[0].group_id, 1);
+    set("codis-dashboard", "+client|kill");
+    until("the slots have migrated", async || {
+        board.stats().await.slots[..256]
+            .iter()
+            .all(|it| it.group_id == 2)
+    })
+    .await;
+    assert!(earlier.try_run(&["PING"]).is_none());
+
+    set("codis-proxy", "-hget");
+    assert!(run(&mut client, "HGET h f").starts_with("-NOPERM"));
+    let expected = advice("HGET", "codis-proxy");
+    until("the proxy logs it", async || {
+        process.log().contains(&expected)
+    })
+    .await;
+
+    set("codis-proxy", "-wait");
+    admin(&board, "write-ack 1");
+    until("writes are not acknowledged", async || {
+        run(&mut client, "SET low 1").contains("NOPERM")
+    })
+    .await;
+    set("codis-proxy", "+wait");
+    until_writes(&proxy).await;
+}

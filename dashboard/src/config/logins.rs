@@ -1,0 +1,70 @@
+//! The users and passwords at the servers.
+
+use codis_runtime::config::Document;
+use codis_runtime::peer::Login;
+
+use super::{Settings, anything, one_word};
+
+impl Settings {
+    /// Returns the dashboard's own login at the servers.
+    pub fn server_login(&self) -> Login {
+        let (user, password) = (&self.product_auth_user, &self.product_auth_pass);
+        Login::of_product(user, password, &self.product_auth)
+    }
+
+    /// Returns the sentinels' login at the servers.
+    pub fn monitor_login(&self) -> Login {
+        match self.sentinel_server_user.as_str() {
+            "" => self.server_login(),
+            user => Login::of_product(user, &self.sentinel_server_pass, &self.product_auth),
+        }
+    }
+
+    pub(super) fn read_server_logins(&mut self, d: &mut Document) {
+        d.text("product_auth", &mut self.product_auth, anything);
+        d.text("product_auth_user", &mut self.product_auth_user, one_word);
+        d.text("product_auth_pass", &mut self.product_auth_pass, anything);
+        let (user, password) = (
+            &mut self.sentinel_server_user,
+            &mut self.sentinel_server_pass,
+        );
+        d.text("sentinel_server_user", user, one_word);
+        d.text("sentinel_server_pass", password, anything);
+        if user.is_empty() && !password.is_empty() {
+            let text = "a password needs a user: set sentinel_server_user too";
+            d.problem("sentinel_server_pass", text);
+        }
+        if self.server_login().lacks_password() {
+            let text = "a user needs a password: set product_auth_pass too";
+            d.problem("product_auth_user", text);
+        } else if self.monitor_login().lacks_password() {
+            let text = "a user needs a password: set sentinel_server_pass too";
+            d.problem("sentinel_server_user", text);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sentinels_use_the_login_of_the_dashboard_unless_they_have_a_user() {
+        let logins = |lines: &[&str]| {
+            let read = Settings::read(Document::parse("t", &lines.join("\n")).unwrap()).unwrap();
+            [read.server_login(), read.monitor_login()].map(|it| it.user + ":" + &it.password)
+        };
+        let lines = [
+            "product_auth = 'all'",
+            "product_auth_user = 'd'",
+            "product_auth_pass = 'own'",
+            "sentinel_server_user = 's'",
+            "sentinel_server_pass = 'its'",
+        ];
+        assert_eq!(logins(&lines[..1]), [":all", ":all"]);
+        assert_eq!(logins(&lines[..2]), ["d:all", "d:all"]);
+        assert_eq!(logins(&lines[..3]), ["d:own", "d:own"]);
+        assert_eq!(logins(&lines[..4]), ["d:own", "s:all"]);
+        assert_eq!(logins(&lines), ["d:own", "s:its"]);
+    }
+}
