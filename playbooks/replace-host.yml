@@ -36,9 +36,10 @@
   tasks:
     - name: Replace the member of etcd
       codis_etcd_member:
-        etcd: "{{ codis_address }}:2379"
+        etcd: "{{ codis_address }}"
+        auth: "{{ codis_coordinator_auth }}"
         name: "{{ host }}"
-        peer: http://{{ host | codis_address(hostvars) }}:2380
+        peer: "{{ host | codis_address(hostvars) }}:2380"
       register: member
       run_once: true
       when: codis_coordinator == 'etcd' and host in groups.coordinators

@@ -1,98 +1,97 @@
 #!/usr/bin/python3
-"""Replaces the member of an etcd cluster that lost its data."""
+"""Changes the list of members of an etcd cluster."""
 
-import json
-import urllib.error
-import urllib.request
+from __future__ import annotations
+
+from urllib.parse import urlsplit
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.codis import SECRET, take_secrets
+from ansible.module_utils.codis_coordinator import CoordinatorError, Etcd, fault
 
 DOCUMENTATION = r"""
 module: codis_etcd_member
-short_description: Replace a member of an etcd cluster
+short_description: Replace a member of an etcd cluster, or change its peer URL
 description:
-  - A member that lost its data, or has another address, cannot return under its old id. This removes
+  - A member that lost its data, or has another address, cannot return under its old id. C(replace) removes
     the old member and announces the new one, which must then start with the state C(existing).
-  - A member that answers is left alone.
+    A member that answers is left alone.
+  - The other members try each peer URL of a member in turn. So its peer port can change to TLS or back at
+    any time between C(add_url) and C(set_url).
 options:
   etcd:
-    description: Address of a live member.
+    description: IP address of the live member on this host.
     type: str
     required: true
+  auth:
+    description: C(user:password), if etcd requires a login.
+    type: str
+    default: ""
+  step:
+    description: C(add_url) and C(set_url) change the member on this host.
+    type: str
+    choices: [replace, add_url, set_url]
+    default: replace
   name:
-    description: Name of the member.
+    description: Name of the member to replace.
     type: str
-    required: true
   peer:
-    description: The URL by which the other members reach it.
+    description: The URL by which the other members reach it. C(replace) takes C(host:port), and uses the scheme of the live member.
     type: str
     required: true
 """
 
 EXAMPLES = r"""
-- codis_etcd_member: {etcd: "10.0.10.21:2379", name: codis01, peer: "http://10.0.10.20:2380"}
+- codis_etcd_member: {etcd: 10.0.10.21, name: codis01, peer: "10.0.10.20:2380"}
+- codis_etcd_member: {etcd: 10.0.10.21, step: add_url, peer: "https://10.0.10.21:2380"}
 """
 
 RETURN = r""" # """
 
-TIMEOUT_SECONDS = 10
 
-
-class Etcd:
-    """The HTTP interface of etcd 3.4 and newer."""
-
-    def __init__(self, module):
-        self.module = module
-
-    def call(self, what, arguments):
-        request = urllib.request.Request(
-            f"http://{self.module.params['etcd']}/v3/cluster/member/{what}",
-            json.dumps(arguments).encode(),
-        )
-        try:
-            with urllib.request.urlopen(request, timeout=TIMEOUT_SECONDS) as answer:
-                return json.load(answer)
-        except urllib.error.HTTPError as error:
-            reason = error.read().decode(errors="replace").strip()
-        except (OSError, ValueError) as error:
-            reason = str(error)
-        return self.module.fail_json(msg=f"etcd at {self.module.params['etcd']}: {what}: {reason}")
-
-
-def answers(member):
-    """Whether a member is alive and has its data."""
-    for url in member.get("clientURLs", []):
-        try:
-            with urllib.request.urlopen(f"{url}/health", timeout=2) as answer:
-                return json.load(answer).get("health") == "true"
-        except (OSError, ValueError):
-            continue
-    return False
-
-
-def main():
-    words = {"type": "str", "required": True}
-    module = AnsibleModule(
-        argument_spec={"etcd": words, "name": words, "peer": words}, supports_check_mode=True
-    )
-    peer = module.params["peer"]
-    etcd = Etcd(module)
-    members = etcd.call("list", {})["members"]
+def replace(etcd: Etcd, name: str, peer: str, dry_run: bool) -> dict[str, bool]:
+    listed = etcd.call("list", {})
+    members = listed["members"]
     old = [
         member
         for member in members
-        if member.get("name") == module.params["name"] or peer in member.get("peerURLs", [])
+        if member.get("name") == name or peer in [urlsplit(url).netloc for url in member.get("peerURLs", [])]
     ]
-    if any(answers(member) for member in old):
-        module.exit_json(changed=False)
+    if any(not fault("etcd", urlsplit(url).hostname) for member in old for url in member.get("clientURLs", [])):
+        return {"changed": False}
+    own = next(member for member in members if member["ID"] == listed["header"]["member_id"])
+    peer = f"{urlsplit(own['peerURLs'][0]).scheme}://{peer}"
     # One that was announced by a run that failed has no name yet, and can start as it is.
     if [member for member in old if member.get("peerURLs") == [peer] and not member.get("name")]:
-        module.exit_json(changed=False, joins=True)
-    if not module.check_mode:
+        return {"changed": False, "joins": True}
+    if not dry_run:
         for member in old:
             etcd.call("remove", {"ID": member["ID"]})
         etcd.call("add", {"peerURLs": [peer]})
-    module.exit_json(changed=True, joins=True)
+    return {"changed": True, "joins": True}
+
+
+def main() -> None:
+    words = {"type": "str", "required": True}
+    module = AnsibleModule(
+        argument_spec={
+            "etcd": words,
+            "auth": SECRET,
+            "step": {"type": "str", "choices": ["replace", "add_url", "set_url"], "default": "replace"},
+            "name": {"type": "str"},
+            "peer": words,
+        },
+        required_if=[("step", "replace", ["name"])],
+        supports_check_mode=True,
+    )
+    etcd = Etcd(module.params["etcd"], take_secrets(module)["auth"])
+    step, peer = module.params["step"], module.params["peer"]
+    try:
+        if step == "replace":
+            module.exit_json(**replace(etcd, module.params["name"], peer, module.check_mode))
+        module.exit_json(changed=etcd.announce(peer, step == "set_url", module.check_mode))
+    except CoordinatorError as error:
+        module.fail_json(msg=str(error))
 
 
 if __name__ == "__main__":

@@ -41,4 +41,6 @@ def again():
 if __name__ == "__main__":
     os.environ["ANSIBLE_ROLES_PATH"] = str(PLAYBOOKS / "roles")
     os.environ["ANSIBLE_FILTER_PLUGINS"] = str(PLAYBOOKS / "filter_plugins")
+    os.environ["ANSIBLE_LIBRARY"] = str(PLAYBOOKS / "library")
+    os.environ["ANSIBLE_MODULE_UTILS"] = str(PLAYBOOKS / "module_utils")
     hosts.run([take_over, kill, again])

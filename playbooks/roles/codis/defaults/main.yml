@@ -119,9 +119,10 @@ codis_dashboard_addresses: "{{ groups.dashboards | map('codis_address', hostvars
   | map('regex_replace', '$', ':18080') | join(',') }}"
 codis_sentinel_addresses: "{{ groups.sentinels | map('codis_address', hostvars)
   | map('regex_replace', '$', ':26379') | join(',') }}"
-codis_coordinator_port: "{{ {'etcd': 2379, 'zookeeper': 2181}[codis_coordinator] }}"
+codis_coordinator_port: "{{ {'etcd': 2479 if codis_tls | bool else 2379, 'zookeeper': 2181}[codis_coordinator] }}"
 codis_coordinator_addresses: "{{ groups.coordinators | map('codis_address', hostvars)
-  | map('regex_replace', '$', ':' ~ codis_coordinator_port) | join(',') }}"
+  | map('regex_replace', '$', ':' ~ codis_coordinator_port) | join(',')
+  ~ ('?ca=' ~ codis_tls_ca ~ '&cert=' ~ codis_tls_pem ~ '&key=' ~ codis_tls_pem if codis_tls | bool else '') }}"
 codis_group_addresses: >-
   {%- set all = {} -%}
   {%- for gid, servers in codis_groups.items() -%}

@@ -1,16 +1,19 @@
+- name: Read the level of TLS that the member has
+  ansible.builtin.shell: |
+    if grep -qs '^# Written by the playbook' {{ coordinator_file }}; then
+        grep -oP '^# TLS level \K[1-3]$' {{ coordinator_file }} || echo 0
+    elif systemctl --quiet is-active {{ coordinator.service }}; then
+        echo 0
+    fi
+  register: coordinator_found
+  changed_when: false
+  check_mode: false
+
 # Not started by the package: an etcd that started alone never joins the others.
 - name: Install the coordinator
   ansible.builtin.include_role: {name: package, tasks_from: debian}
   vars:
     package_debian: "{{ coordinator.packages }}"
-
-- name: Write its settings
-  ansible.builtin.template:
-    src: "{{ item.key }}.j2"
-    dest: "{{ item.value }}"
-    mode: "0644"
-  loop: "{{ coordinator.files | dict2items }}"
-  register: coordinator_settings
 
 - name: Create a folder for settings of its unit
   ansible.builtin.file:
@@ -34,52 +37,47 @@
     mode: "0644"
   register: coordinator_unit
 
-- name: Write a unit that runs ZooKeeper in the foreground
-  ansible.builtin.copy:
-    src: zookeeper.service
-    dest: /etc/systemd/system/
-    mode: "0644"
-  register: coordinator_foreground
-  when: codis_coordinator == 'zookeeper'
+# No member may continue after another has failed: see the levels in vars/main.yml.
+- name: Configure the members
+  any_errors_fatal: true
+  block:
+    - name: Install the certificates
+      ansible.builtin.include_role: {name: tls, tasks_from: files}
+      vars:
+        tls_folder: "{{ coordinator_tls_folder }}"
+        tls_group: "{{ coordinator.service }}"
+      when: codis_tls | bool
 
-# systemd must stop a running process by the unit that started it, so before the reload.
-- name: Switch to the new unit, one member at a time # noqa command-instead-of-module no-handler
-  ansible.builtin.shell: |
-    systemctl stop zookeeper && systemctl daemon-reload && systemctl enable --now zookeeper &&
-        timeout 60 bash -c 'until : 2>/dev/null <>/dev/tcp/127.0.0.1/2181; do sleep 0.5; done'
-  throttle: 1
-  changed_when: true
-  when: coordinator_foreground is changed
+    - name: Check for certificates
+      ansible.builtin.stat:
+        path: "{{ coordinator_tls_folder }}/host.pem"
+        get_checksum: false
+      register: coordinator_certificate
 
-- name: Let a new member join the others at its first start
-  ansible.builtin.command: systemctl set-environment ETCD_INITIAL_CLUSTER_STATE=existing # noqa command-instead-of-module
-  changed_when: false
-  when: codis_coordinator_joins | default(false)
+    - name: Add the libraries that ZooKeeper needs for TLS
+      ansible.builtin.lineinfile:
+        path: /etc/default/zookeeper
+        line: "{{ coordinator_netty }}"
+        create: true
+        mode: "0644"
+      when: codis_coordinator == 'zookeeper' and codis_tls | bool
 
-# All hosts at once: the first start waits for most members.
-- name: Start the coordinator
-  ansible.builtin.systemd:
-    name: "{{ coordinator.service }}"
-    enabled: true
-    state: started
-    daemon_reload: "{{ coordinator_unit.changed }}"
-  register: coordinator_started
+    - name: Apply each level
+      ansible.builtin.include_tasks: level.yml
+      loop: "{{ coordinator_levels }}"
+      loop_control: {loop_var: coordinator_level, index_var: coordinator_step}
 
-- name: Restore the configured start mode
-  ansible.builtin.command: systemctl unset-environment ETCD_INITIAL_CLUSTER_STATE # noqa command-instead-of-module
-  changed_when: false
-  when: codis_coordinator_joins | default(false)
+- name: Remove what TLS needed
+  when: coordinator_wanted | int == 0 and coordinator_certificate.stat.exists
+  block:
+    - name: Remove the libraries from ZooKeeper's class path
+      ansible.builtin.lineinfile:
+        path: /etc/default/zookeeper
+        line: "{{ coordinator_netty }}"
+        state: absent
+      when: codis_coordinator == 'zookeeper'
 
-- name: Restart the coordinator with the new settings, one member at a time
-  ansible.builtin.systemd:
-    name: "{{ coordinator.service }}"
-    state: restarted
-  throttle: 1
-  when: coordinator_settings is changed and coordinator_started is not changed and coordinator_foreground is not changed
-
-- name: Wait until it accepts connections
-  ansible.builtin.wait_for:
-    host: "{{ codis_address }}"
-    port: "{{ codis_coordinator_port | int }}"
-    timeout: 60
-  when: not ansible_check_mode
+    - name: Remove the certificates
+      ansible.builtin.file:
+        path: "{{ coordinator_tls_folder }}"
+        state: absent

@@ -14,5 +14,6 @@ firewall_ports: "{{ (codis_groups.values() | flatten | select('match', inventory
   + ([18090] if 'web' in group_names else [])
   + ([9090, 9093, 9094] if 'monitoring' in group_names else [])
   + ([9356] if codis_backs_up | bool else [])
-  + ({'etcd': [2379, 2380], 'zookeeper': [2181, 2888, 3888]}[codis_coordinator] if 'coordinators' in group_names else [])
+  + ({'etcd': [2379, 2380] + ([2479] if codis_tls | bool or tls_converts | default(false) else []),
+    'zookeeper': [2181, 2888, 3888]}[codis_coordinator] if 'coordinators' in group_names else [])
   + firewall_listening.servers | default([])) | unique | sort }}"
