@@ -5,6 +5,7 @@
 //! lock and ephemeral record has its own lease. Every change is one transaction.
 
 mod address;
+mod channel;
 mod connection;
 mod pages;
 mod record;

@@ -24,6 +24,7 @@ mod hold;
 mod lock;
 mod memory;
 mod path;
+mod tls;
 mod watch;
 mod zookeeper;
 

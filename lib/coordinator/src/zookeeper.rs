@@ -7,6 +7,7 @@ mod claim;
 mod connection;
 mod nodes;
 mod record;
+mod tunnel;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,11 +81,12 @@ enum Owner {
 }
 
 impl ZooKeeper {
-    /// A store at `addr`, `host:port,host:port/root`; nothing is sent yet. `session` is how long
-    /// locks and ephemeral records outlive a dead process, within the limits of the server.
+    /// Creates a store at `addr`, `host:port,host:port/root?ca=FILE&cert=FILE&key=FILE`, without
+    /// connecting. `session` is how long locks and ephemeral records outlive a dead process, within
+    /// the limits of the server.
     ///
     /// # Errors
-    /// The address is not valid.
+    /// The address is not valid, or a file that it names cannot be used.
     pub fn open(
         addr: &str,
         auth: Option<Credentials>,

@@ -1,9 +1,8 @@
 //! Where etcd is: `host:port,host:port`, or `https://host:port,...?ca=FILE&cert=FILE&key=FILE`.
 
-use std::fs;
-
 use codis_core::addr::to_dial;
-use etcd_client::{Certificate, Identity, TlsOptions};
+
+use crate::tls::{Certificates, Files};
 
 const PORT_DEFAULT: u16 = 2379;
 
@@ -13,16 +12,13 @@ pub struct Address {
     /// `scheme://host:port` each; at least one.
     pub endpoints: Vec<String>,
     /// Set for `https`.
-    pub tls: Option<TlsOptions>,
+    pub tls: Option<Certificates>,
 }
 
 impl Address {
     /// Reads a list of servers, and the files that it names.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let (list, options) = match text.split_once('?') {
-            Some((list, options)) => (list, Files::parse(options)?),
-            None => (text, Files::default()),
-        };
+        let (list, options) = Files::split(text)?;
         let mut endpoints = Vec::new();
         let mut schemes = Vec::new();
         for server in list.split(',') {
@@ -65,56 +61,6 @@ fn with_port(server: &str) -> Result<String, String> {
             _ => Err(invalid()),
         },
     }
-}
-
-/// Files that say whom to trust, and who we are.
-#[derive(Debug, Default)]
-struct Files<'a> {
-    ca: Option<&'a str>,
-    cert: Option<&'a str>,
-    key: Option<&'a str>,
-}
-
-impl<'a> Files<'a> {
-    fn parse(options: &'a str) -> Result<Self, String> {
-        let mut files = Self::default();
-        for option in options.split('&') {
-            let slot = match option.split_once('=') {
-                Some(("ca", file)) if !file.is_empty() => (&mut files.ca, file),
-                Some(("cert", file)) if !file.is_empty() => (&mut files.cert, file),
-                Some(("key", file)) if !file.is_empty() => (&mut files.key, file),
-                _ => {
-                    let known = "expected ca=FILE, cert=FILE or key=FILE";
-                    return Err(format!("unknown option `{option}`, {known}"));
-                }
-            };
-            *slot.0 = Some(slot.1);
-        }
-        if files.cert.is_some() == files.key.is_some() {
-            Ok(files)
-        } else {
-            Err("cert and key must be given together".to_owned())
-        }
-    }
-
-    const fn is_some(&self) -> bool {
-        self.ca.is_some() || self.cert.is_some()
-    }
-
-    fn load(&self) -> Result<TlsOptions, String> {
-        let mut tls = match self.ca {
-            Some(ca) => TlsOptions::new().ca_certificate(Certificate::from_pem(read(ca)?)),
-            None => TlsOptions::new().with_native_roots(),
-        };
-        if let (Some(cert), Some(key)) = (self.cert, self.key) {
-            tls = tls.identity(Identity::from_pem(read(cert)?, read(key)?));
-        }
-        Ok(tls)
-    }
-}
-
-fn read(file: &str) -> Result<Vec<u8>, String> {
-    fs::read(file).map_err(|error| format!("read {file}: {error}"))
 }
 
 #[cfg(test)]

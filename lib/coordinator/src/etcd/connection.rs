@@ -1,21 +1,14 @@
 //! One connection to one server of the cluster, and the next server when that fails.
 
-use std::time::Duration;
-
 use etcd_client::{Client, ConnectOptions, Error as Fault};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
+use tonic::Code;
 
 use super::address::Address;
+use super::channel::{self, CONNECT_MAX};
 use crate::{At, CALL_MAX, Credentials, Error};
 
-/// How long one server may take to be reached and to show that it lives.
-const CONNECT_MAX: Duration = Duration::from_secs(2);
-/// A connection on which an answer is awaited, or a watch runs, is probed after this silence. etcd
-/// allows one probe in 5 s, and none on an idle connection; it closes one that gets more.
-const PROBE_PERIOD: Duration = Duration::from_secs(6);
-/// How long the answer to a probe may take.
-const PROBE_MAX: Duration = Duration::from_secs(3);
 /// Asked for on a new connection. Whether it exists, or may be read, does not matter.
 const PROBE_KEY: &str = "/";
 
@@ -29,17 +22,6 @@ const LOGIN_NEEDED: [&str; 4] = [
 ];
 /// Its message for a login while authentication is off.
 const LOGIN_OFF: &str = "authentication is not enabled";
-
-/// Code numbers of gRPC. Their type is of a crate that is not ours to name.
-mod code {
-    pub const INVALID_ARGUMENT: i32 = 3;
-    pub const NOT_FOUND: i32 = 5;
-    pub const PERMISSION_DENIED: i32 = 7;
-    pub const RESOURCE_EXHAUSTED: i32 = 8;
-    pub const FAILED_PRECONDITION: i32 = 9;
-    pub const OUT_OF_RANGE: i32 = 11;
-    pub const UNIMPLEMENTED: i32 = 12;
-}
 
 /// The way to a cluster.
 #[derive(Debug)]
@@ -191,17 +173,11 @@ impl Connection {
     }
 
     async fn connect(&self, endpoint: &str) -> Result<Client, Failure> {
-        let mut options = ConnectOptions::new()
-            .with_connect_timeout(CONNECT_MAX)
-            .with_keep_alive(PROBE_PERIOD, PROBE_MAX)
-            .with_keep_alive_while_idle(false)
-            .with_tcp_keepalive(PROBE_PERIOD)
-            .with_require_leader(true);
-        if let Some(tls) = &self.address.tls {
-            options = options.with_tls(tls.clone());
-        }
+        let certificates = self.address.tls.as_ref();
         let connect = async {
-            let mut client = Client::connect([endpoint], Some(options)).await?;
+            let channel = channel::open(endpoint, certificates)?;
+            let options = ConnectOptions::new().with_require_leader(true);
+            let mut client = Client::from_channel(channel, Some(options)).await?;
             self.log_in(&mut client).await?;
             // A server without the majority, or a learner, does not answer this. Any other answer
             // will do: the call to come gets its own.
@@ -214,7 +190,11 @@ impl Connection {
             Ok(Ok(client)) => Ok(client),
             Ok(Err(fault)) => Err(match failure(&fault) {
                 Failure::Unanswered(reason) => {
-                    Failure::Unreachable(format!("{endpoint}: {reason}"))
+                    let cause = match certificates {
+                        Some(certificates) => channel::diagnose(endpoint, certificates).await,
+                        None => None,
+                    };
+                    Failure::Unreachable(format!("{endpoint}: {}", cause.unwrap_or(reason)))
                 }
                 other => other,
             }),
@@ -236,7 +216,7 @@ impl Connection {
 
 /// Whether the server says that there is no such lease.
 pub fn is_not_found(fault: &Fault) -> bool {
-    matches!(fault, Fault::GRpcStatus(status) if status.code() as i32 == code::NOT_FOUND)
+    matches!(fault, Fault::GRpcStatus(status) if status.code() == Code::NotFound)
 }
 
 fn says(fault: &Fault, words: &[&str]) -> bool {
@@ -257,14 +237,14 @@ fn failure(fault: &Fault) -> Failure {
     if let Some(cause) = cause {
         text = format!("{text}: {cause}");
     }
-    match status.code() as i32 {
-        code::INVALID_ARGUMENT
-        | code::NOT_FOUND
-        | code::PERMISSION_DENIED
-        | code::RESOURCE_EXHAUSTED
-        | code::FAILED_PRECONDITION
-        | code::OUT_OF_RANGE
-        | code::UNIMPLEMENTED => Failure::Refused(text),
+    match status.code() {
+        Code::InvalidArgument
+        | Code::NotFound
+        | Code::PermissionDenied
+        | Code::ResourceExhausted
+        | Code::FailedPrecondition
+        | Code::OutOfRange
+        | Code::Unimplemented => Failure::Refused(text),
         _ => Failure::Unanswered(text),
     }
 }

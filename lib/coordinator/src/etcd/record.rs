@@ -14,6 +14,9 @@ use crate::hold::{OwnedRecord, Renewer, Validity};
 
 /// The shortest lease that etcd gives with its default settings.
 const LEASE_SECONDS_MIN: u64 = 2;
+/// How often a failed renewal is retried within the span of a lease. During a rolling restart of
+/// etcd, two regular renewals in a row can each meet a server that has just stopped.
+const RETRIES_PER_SPAN: u32 = 20;
 
 /// A record of ours with its lease.
 pub struct Leased {
@@ -94,8 +97,13 @@ impl Lease {
         loop {
             tokio::select! {
                 _ = ticks.tick() => {
-                    if let Err(lost) = self.renew().await {
-                        return lost;
+                    match self.renew().await {
+                        Ok(true) => {}
+                        Ok(false) => {
+                            ticks.reset_after(self.span / RETRIES_PER_SPAN);
+                            continue;
+                        }
+                        Err(lost) => return lost,
                     }
                     validity.extend(self.until.into_std());
                     if events.is_none() {
@@ -116,8 +124,8 @@ impl Lease {
     }
 
     /// Waits no longer than the lease lives, except once for a lease that may have run out while
-    /// this process slept: etcd knows.
-    async fn renew(&mut self) -> Result<(), String> {
+    /// this process slept: etcd knows. Returns true if the lease was renewed.
+    async fn renew(&mut self) -> Result<bool, String> {
         let (id, sent) = (self.id, Instant::now());
         let renewal = self
             .connection
@@ -134,7 +142,7 @@ impl Lease {
         match renewed {
             Ok(Ok(())) => {
                 self.until = sent + self.span;
-                Ok(())
+                Ok(true)
             }
             // The client library has words and no code for a lease that is gone.
             Ok(Err(error)) if error.to_string().contains("lease not found") => {
@@ -145,7 +153,7 @@ impl Lease {
             }
             Ok(Err(error)) => {
                 tracing::debug!(%error, "lease not renewed");
-                Ok(())
+                Ok(false)
             }
             Err(_) => Err(format!("its lease of {:?} expired", self.span)),
         }

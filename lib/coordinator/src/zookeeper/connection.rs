@@ -4,18 +4,24 @@
 //! session that way. What it sends while it is not connected would wait for as long as that takes,
 //! so nothing is sent before the session is connected: what could not be sent was not done.
 
+use std::borrow::Cow;
+use std::io;
 use std::time::Duration;
 
 use codis_core::addr::to_dial;
-use tokio::sync::Mutex;
+use futures_util::future::try_join_all;
+use tokio::sync::{Mutex, OnceCell};
 use tokio::time::{Instant, timeout_at};
 use zookeeper_client::{Client, Error as Fault, SessionState};
 
 use super::nodes::directory;
+use super::tunnel::Tunnel;
+use crate::tls::{Certificates, Files};
 use crate::{At, CALL_MAX, Credentials, Error, OpenError};
 
 /// Silence after which a connection counts as broken, when the session is long enough for that.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
+const TLS_SCHEME: &str = "tls://";
 
 /// The way to an ensemble.
 #[derive(Debug)]
@@ -25,21 +31,28 @@ pub struct Connection {
     /// The node that all paths are below; empty for the root.
     root: String,
     auth: Option<Credentials>,
+    /// Set for TLS.
+    certificates: Option<Certificates>,
+    /// With TLS, one for each server, from the first connection on.
+    tunnels: OnceCell<Vec<Tunnel>>,
     session: Duration,
     client: Mutex<Option<Client>>,
 }
 
 impl Connection {
-    /// Reads `host:port,host:port/root`.
+    /// Reads `host:port,host:port/root`. The prefix `tls://`, or files after a `?`, select TLS.
     pub fn parse(
         addr: &str,
         auth: Option<Credentials>,
         session: Duration,
     ) -> Result<Self, OpenError> {
         let invalid = |reason: &str| OpenError::address("zookeeper", addr, reason);
-        let (servers, root) = match addr.find('/') {
-            Some(at) => addr.split_at(at),
-            None => (addr, ""),
+        let (list, files) = Files::split(addr).map_err(|reason| invalid(&reason))?;
+        let is_secure = files.is_some() || list.contains(TLS_SCHEME);
+        let list = list.replace(TLS_SCHEME, "");
+        let (servers, root) = match list.find('/') {
+            Some(at) => list.split_at(at),
+            None => (list.as_str(), ""),
         };
         let root = root.trim_end_matches('/');
         if !root.is_empty() {
@@ -50,7 +63,10 @@ impl Connection {
         for server in &servers {
             check_server(server).ok_or_else(|| invalid("expected host:port,host:port/root"))?;
         }
+        let certificates = is_secure.then(|| files.load()).transpose();
         Ok(Self {
+            certificates: certificates.map_err(|reason| invalid(&reason))?,
+            tunnels: OnceCell::new(),
             servers: servers.join(","),
             root: root.to_owned(),
             auth,
@@ -127,7 +143,11 @@ impl Connection {
         path: &str,
         deadline: Instant,
     ) -> Result<Client, Error> {
-        match timeout_at(deadline, self.client()).await {
+        let servers = self.dialled().await.map_err(|error| {
+            let reason = format!("cannot open a port on 127.0.0.1 for TLS: {error}");
+            self.unreachable(operation, path, reason)
+        })?;
+        match timeout_at(deadline, self.client(&servers)).await {
             Ok(Ok(client)) => Ok(client),
             Ok(Err(fault)) => Err(self.unreachable(operation, path, fault.to_string())),
             Err(_) => {
@@ -166,7 +186,12 @@ impl Connection {
         self.explain(operation, path, fault)
     }
 
-    fn unreachable(&self, operation: &'static str, path: &str, reason: String) -> Error {
+    fn unreachable(&self, operation: &'static str, path: &str, mut reason: String) -> Error {
+        // The library sees only that a tunnel has closed its connection.
+        let tunnels = self.tunnels.get().into_iter().flatten();
+        for failure in tunnels.filter_map(Tunnel::failure) {
+            reason = format!("{reason}; {failure}");
+        }
         let at = self.at(operation, path);
         Error::Unreachable { at, reason }
     }
@@ -186,8 +211,22 @@ impl Connection {
         Error::Refused { at, reason }
     }
 
+    /// Returns the addresses for the client library: the servers, or the tunnels to them.
+    async fn dialled(&self) -> io::Result<Cow<'_, str>> {
+        let Some(certificates) = &self.certificates else {
+            return Ok(Cow::Borrowed(&self.servers));
+        };
+        let open = || {
+            let servers = self.servers.split(',');
+            try_join_all(servers.map(|server| Tunnel::open(server, certificates.clone())))
+        };
+        let tunnels = self.tunnels.get_or_try_init(open).await?;
+        let addrs: Vec<_> = tunnels.iter().map(|it| it.addr().to_string()).collect();
+        Ok(Cow::Owned(addrs.join(",")))
+    }
+
     /// A session that is connected.
-    pub async fn client(&self) -> Result<Client, Fault> {
+    async fn client(&self, servers: &str) -> Result<Client, Fault> {
         let mut held = self.client.lock().await;
         if let Some(client) = &*held {
             if !settled(client).await.is_terminated() {
@@ -195,12 +234,12 @@ impl Connection {
             }
             *held = None;
         }
-        let client = self.connect().await?;
+        let client = self.connect(servers).await?;
         *held = Some(client.clone());
         Ok(client)
     }
 
-    async fn connect(&self) -> Result<Client, Fault> {
+    async fn connect(&self, servers: &str) -> Result<Client, Fault> {
         let mut connector = Client::connector()
             .with_session_timeout(self.session)
             .with_connection_timeout(SILENCE_MAX.min(self.session * 2 / 5))
@@ -209,7 +248,7 @@ impl Connection {
             let identity = format!("{}:{}", auth.user, auth.password);
             connector = connector.with_auth("digest", identity.as_bytes());
         }
-        let client = connector.connect(&self.servers).await?;
+        let client = connector.connect(servers).await?;
         if self.root.is_empty() {
             return Ok(client);
         }
@@ -275,7 +314,16 @@ mod tests {
         );
         assert_eq!(read("a:1/").unwrap().root, "");
         assert_eq!(read(":2181").unwrap().servers, "127.0.0.1:2181");
+        assert!(full.certificates.is_none());
+        for secure in ["tls://a:1,b/x", "tls://a:1,tls://b/x"] {
+            let secure = read(secure).unwrap();
+            assert_eq!((&*secure.servers, &*secure.root), ("a:1,b", "/x"));
+            assert!(secure.certificates.is_some());
+        }
         for bad in [
+            "a:1?ca=/nonexistent",
+            "a:1?cert=/x",
+            "tls://",
             "",
             "a,",
             "a:0",

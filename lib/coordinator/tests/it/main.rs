@@ -13,3 +13,4 @@ mod files;
 mod processes;
 mod servers;
 mod support;
+mod tls;
