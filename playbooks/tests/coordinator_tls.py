@@ -112,19 +112,18 @@ def plaintext() -> None:
 
 
 def interrupt() -> None:
-    """no member restarts while another is down"""
-    ssh("codis03", f"systemctl stop {KIND} && mkdir -p /run/systemd/system/{KIND}.service.d && printf "
-        f"'[Service]\\nType=simple\\nExecStart=\\nExecStart=sleep infinity\\n' >/run/systemd/system/{KIND}.service.d/down.conf"
-        " && systemctl daemon-reload")
-    wait_until("the dashboard leads", term)
+    """a member fails to start with TLS, and no other member restarts"""
+    folder = f"/run/systemd/system/{KIND}.service.d"
+    unit = r"[Service]\nType=simple\nExecStart=\nExecStart=sleep infinity\n"
+    ssh("codis01", f"mkdir -p {folder} && printf '{unit}' >{folder}/broken.conf && systemctl daemon-reload")
+    failure = ""
     try:
         play(True, "mixed")
-        raise AssertionError("the play succeeded")
     except Failed as error:
-        if "would have no majority" not in str(error):
-            raise
+        failure = " ".join(str(error).split())
+    expect(f"refusals in {failure}", 2, failure.count("would have no majority"))
     expect("the others answer", True, answers(address(False)))
-    ssh("codis03", f"systemctl stop {KIND} && rm -r /run/systemd/system/{KIND}.service.d && systemctl daemon-reload")
+    ssh("codis01", f"systemctl stop {KIND} && rm -r {folder} && systemctl daemon-reload")
 
 
 def convert() -> None:
