@@ -2,6 +2,7 @@
 //! hangs makes nobody else's figures old. Servers are asked less often while nobody reads their
 //! figures. The proxies are asked by the dashboard's machine.
 
+mod certificates;
 mod commands;
 mod followed;
 mod losses;
@@ -25,8 +26,9 @@ pub const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 /// Runs a poller for each server and sentinel on record.
 pub async fn watch(context: Arc<Context>) {
-    let mut losses = JoinSet::new();
-    losses.spawn(losses::poll(context.clone()));
+    let mut others = JoinSet::new();
+    others.spawn(losses::poll(context.clone()));
+    others.spawn(certificates::poll(context.clone()));
     let (mut servers, mut sentinels) = (Keyed::default(), Keyed::default());
     let mut views = context.state.subscribe();
     loop {

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use codis_core::api::{ProxyReport, ProxyStats, SentinelStats, ServerStats};
-use codis_core::findings::LostWrites;
+use codis_core::findings::{CheckedCertificate, LostWrites};
 use tokio::sync::Notify;
 
 pub use pace::{EVERY, Pace};
@@ -45,6 +45,7 @@ pub struct Polls {
     /// Told whenever a sentinel was asked, by its address.
     asked: Mutex<BTreeMap<String, Arc<Notify>>>,
     losses: Mutex<Vec<LostWrites>>,
+    certificates: Mutex<Vec<CheckedCertificate>>,
 }
 
 impl Polls {
@@ -115,6 +116,16 @@ impl Polls {
     /// Replaces them.
     pub fn set_losses(&self, losses: Vec<LostWrites>) {
         *held(&self.losses) = losses;
+    }
+
+    /// Returns the last check of the TLS certificates.
+    pub fn certificates(&self) -> Vec<CheckedCertificate> {
+        held(&self.certificates).clone()
+    }
+
+    /// Replaces it.
+    pub fn set_certificates(&self, checked: Vec<CheckedCertificate>) {
+        *held(&self.certificates) = checked;
     }
 
     /// By proxy token.

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use codis_core::api::{ProxyStats, Slot, SlowRequest};
+use codis_core::api::{Certificate, ProxyStats, Slot, SlowRequest};
 use codis_core::model::{Proxy, Sentinel};
 use codis_core::records::{TERM_HEADER, Term};
 use codis_core::table::{LAYOUT_HEADER, Layout};
@@ -112,6 +112,11 @@ impl ProxyApi {
     pub async fn slots(&self, proxy: &Proxy) -> Result<Vec<Slot>, ClientError> {
         let path = format!("/api/proxy/slots/{}", self.xauth(&proxy.token));
         self.client.get(&proxy.admin_addr, &path).await
+    }
+
+    /// Returns the certificate files that it uses.
+    pub async fn certificates(&self, addr: &str) -> Result<Vec<Certificate>, ClientError> {
+        self.client.get(addr, "/certificates").await
     }
 
     /// Returns its slow log.

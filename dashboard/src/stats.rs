@@ -86,7 +86,7 @@ pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -
         acknowledged: Some(&cluster.maintenance().acknowledged),
         doubted_slots: doubted.len(),
         losses: &context.polls.losses(),
-        certificates: &[],
+        certificates: &context.polls.certificates(),
     };
     let verdict = judge.judge(&stats, &facts);
     (stats.findings, stats.problems) = (Some(verdict.findings), verdict.problems);

@@ -20,7 +20,7 @@ mod validity;
 
 pub use certificates::Tls;
 pub use dial::{Dialer, Mode};
-pub use explain::{explain, explained, is_failure};
+pub use explain::{explain, explained, is_about_certificate, is_failure};
 pub use files::Error;
 pub use flags::Flags;
 pub use options::{Options, Role};

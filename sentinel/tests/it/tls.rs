@@ -126,7 +126,7 @@ fn clients_without_a_certificate_are_refused_unless_they_may() {
     }
 }
 
-/// SIGHUP reads renewed certificates, and what is unusable does not replace what works.
+/// Renewed certificates are read without a signal, and what is unusable does not replace what works.
 #[test]
 fn certificates_are_renewed_without_a_restart() {
     let certs = Certs::new();
@@ -138,8 +138,6 @@ fn certificates_are_renewed_without_a_restart() {
     let ping = || certs.cli(&sentinel.host, TLS_PORT, "PING");
     assert_eq!(ping(), "PONG");
     certs.renew();
-    assert_ne!(ping(), "PONG", "the sentinel holds the old ones");
-    sentinel.process.signal(Signal::HUP);
     wait_for("the new ones are in use", || ping() == "PONG");
     std::fs::write(certs.path("it.crt"), "nonsense").unwrap();
     sentinel.process.signal(Signal::HUP);
@@ -149,6 +147,43 @@ fn certificates_are_renewed_without_a_restart() {
             .contains("Cannot reload the TLS certificates, using the old ones: cannot use")
     });
     assert!(certs.cli_anonymous(&sentinel.host, TLS_PORT, "PING") != "PONG");
+}
+
+/// During a conversion one port takes both kinds of clients, and links follow each server.
+#[test]
+fn a_sentinel_in_the_mode_mixed_works_with_and_without_tls() {
+    let certs = Certs::new();
+    let (secure, plain) = (Server::start(&certs, ""), support::Server::start());
+    let mut sentinel = Sentinel::ours(&format!(
+        "{}tls-replication mixed\nsentinel monitor m {} 1\nsentinel monitor p {} 1\n",
+        certs.lines(),
+        secure.words(),
+        plain.words()
+    ));
+    assert!(sentinel.process.stop().success());
+    let config = format!("{}tls-port {}\n", sentinel.config(), sentinel.port);
+    std::fs::write(sentinel.dir.path().join("sentinel.conf"), config).unwrap();
+    sentinel.restart();
+    assert_eq!(certs.cli(&sentinel.host, sentinel.port, "PING"), "PONG");
+    for name in ["m", "p"] {
+        wait_for("the master has answered", || {
+            let master = sentinel.call(&format!("SENTINEL MASTER {name}"));
+            field(&master, "runid").is_some_and(|id| id.len() == 40)
+        });
+    }
+}
+
+#[test]
+fn a_wrong_name_is_logged_if_names_are_verified() {
+    let certs = Certs::new();
+    let master = Server::start(&certs, "");
+    let sentinel = Sentinel::ours(&format!(
+        "{}tls-verify-name yes\nsentinel monitor m {} 2\n",
+        certs.lines(),
+        master.words()
+    ));
+    sentinel.wait_for_log("certificate has the wrong name");
+    assert_eq!(sentinel.master_field("runid"), "");
 }
 
 /// A sentinel whose only port is encrypted.

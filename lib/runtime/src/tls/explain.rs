@@ -7,6 +7,8 @@ use rustls_pki_types::UnixTime;
 
 use super::validity;
 
+const PEER_CERTIFICATE: &str = "the peer's certificate";
+
 /// A peer is running, but TLS with it has failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
@@ -34,6 +36,11 @@ pub fn is_failure(error: &io::Error) -> bool {
     failure(error).is_some()
 }
 
+/// Returns true if the text of an error says that the peer's certificate was rejected.
+pub fn is_about_certificate(error: &str) -> bool {
+    error.contains(PEER_CERTIFICATE)
+}
+
 /// Replaces an error of rustls by its [explanation](explain). Other errors are returned unchanged.
 pub fn explained(error: io::Error) -> io::Error {
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
@@ -49,7 +56,7 @@ pub fn explained(error: io::Error) -> io::Error {
 pub fn explain(error: &rustls::Error) -> String {
     match error {
         rustls::Error::InvalidCertificate(error) => {
-            format!("the peer's certificate {}", certificate(error))
+            format!("{PEER_CERTIFICATE} {}", certificate(error))
         }
         rustls::Error::AlertReceived(alert) => rejection(*alert),
         rustls::Error::NoCertificatesPresented => {
@@ -75,7 +82,11 @@ fn certificate(error: &CertificateError) -> String {
         } => format!(
             "has the wrong name: it is for [{}], not for {}; issue one with that subject \
              alternative name",
-            presented.join(", "),
+            presented
+                .iter()
+                .map(|name| bare(name))
+                .collect::<Vec<_>>()
+                .join(", "),
             expected.to_str()
         ),
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
@@ -99,6 +110,12 @@ fn certificate(error: &CertificateError) -> String {
         },
         other => format!("is invalid: {other}"),
     }
+}
+
+/// Returns `a.example` for `DnsName("a.example")`.
+fn bare(name: &str) -> &str {
+    let inner = name.split_once('(').map_or(name, |(_, inner)| inner);
+    inner.trim_matches(['"', ')'])
 }
 
 fn rejection(alert: AlertDescription) -> String {

@@ -132,6 +132,7 @@ impl Options {
             auth_clients: self.http_auth_clients,
             replication: self.is_used(),
             verify_name: self.verify_name,
+            verify_dates: true,
             ..Settings::default()
         }
     }

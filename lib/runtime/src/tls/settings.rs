@@ -56,6 +56,8 @@ pub struct Settings {
     pub mixed: bool,
     /// `tls-verify-name`: a server's certificate must name the host. Redis never checks this.
     pub verify_name: bool,
+    /// The dates of a certificate that is its own authority count even without `verify_name`.
+    pub verify_dates: bool,
     /// `tls-protocols`; all that there are when absent.
     pub protocols: Option<Protocols>,
 }

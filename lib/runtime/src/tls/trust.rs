@@ -1,7 +1,7 @@
 //! Verifies that a certificate leads to a configured authority.
 //!
 //! A certificate that is itself a configured authority needs no chain: many small installations
-//! use one self-signed certificate everywhere. Its dates and names are still checked.
+//! use one self-signed certificate everywhere.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +26,7 @@ pub(super) struct Trust {
     provider: Arc<CryptoProvider>,
     clients: Arc<dyn ClientCertVerifier>,
     verify_name: bool,
+    verify_dates: bool,
 }
 
 impl Trust {
@@ -53,6 +54,7 @@ impl Trust {
             configured,
             roots,
             verify_name: settings.verify_name,
+            verify_dates: settings.verify_dates || settings.verify_name,
             provider: Arc::clone(provider),
             clients: clients.map_err(|error| Error::Authorities(error.to_string()))?,
         })
@@ -61,19 +63,26 @@ impl Trust {
     fn is_configured(&self, certificate: &CertificateDer<'_>) -> bool {
         self.configured.iter().any(|known| known == certificate)
     }
-}
 
-fn check_dates(certificate: &CertificateDer<'_>, time: UnixTime) -> Result<(), CertificateError> {
-    let validity = validity::of(certificate).ok_or(CertificateError::BadEncoding)?;
-    let [not_before, not_after] = [validity.not_before, validity.not_after]
-        .map(|seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds.unsigned_abs())));
-    if time > not_after {
-        return Err(CertificateError::ExpiredContext { time, not_after });
+    fn check_dates(
+        &self,
+        certificate: &CertificateDer<'_>,
+        time: UnixTime,
+    ) -> Result<(), CertificateError> {
+        if !self.verify_dates {
+            return Ok(());
+        }
+        let validity = validity::of(certificate).ok_or(CertificateError::BadEncoding)?;
+        let [not_before, not_after] = [validity.not_before, validity.not_after]
+            .map(|seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds.unsigned_abs())));
+        if time > not_after {
+            return Err(CertificateError::ExpiredContext { time, not_after });
+        }
+        if time < not_before {
+            return Err(CertificateError::NotValidYetContext { time, not_before });
+        }
+        Ok(())
     }
-    if time < not_before {
-        return Err(CertificateError::NotValidYetContext { time, not_before });
-    }
-    Ok(())
 }
 
 impl ServerCertVerifier for Trust {
@@ -86,7 +95,7 @@ impl ServerCertVerifier for Trust {
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         if self.is_configured(end_entity) {
-            check_dates(end_entity, now)?;
+            self.check_dates(end_entity, now)?;
         } else {
             verify_server_cert_signed_by_trust_anchor(
                 &ParsedCertificate::try_from(end_entity)?,
@@ -144,7 +153,7 @@ impl ClientCertVerifier for Trust {
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
         if self.is_configured(end_entity) {
-            check_dates(end_entity, now)?;
+            self.check_dates(end_entity, now)?;
             return Ok(ClientCertVerified::assertion());
         }
         self.clients

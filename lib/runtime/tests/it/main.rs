@@ -14,3 +14,4 @@ mod http_server;
 mod peer_meet;
 mod processes;
 mod support;
+mod tls;

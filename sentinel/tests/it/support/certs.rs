@@ -3,16 +3,16 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use codis_bed::certs::Authority;
 use tempfile::TempDir;
 
-/// An authority with one certificate for everybody.
+/// An authority with one certificate for all processes. It names no host.
 pub struct Certs {
     dir: TempDir,
 }
 
 impl Certs {
-    /// Makes them.
+    /// Creates the files.
     pub fn new() -> Self {
         let certs = Self {
             dir: tempfile::tempdir().unwrap(),
@@ -21,24 +21,13 @@ impl Certs {
         certs
     }
 
-    /// Replaces all of them: nobody who keeps the old ones is trusted.
+    /// Replaces all files with those of another authority.
     pub fn renew(&self) {
-        let mut params = CertificateParams::new(Vec::new()).unwrap();
-        params
-            .distinguished_name
-            .push(DnType::CommonName, "authority");
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().unwrap();
-        let authority = params.self_signed(&key).unwrap();
-        let issuer = Issuer::new(params, key);
-        let key = KeyPair::generate().unwrap();
-        let mut params = CertificateParams::new(Vec::new()).unwrap();
-        params.distinguished_name.push(DnType::CommonName, "it");
-        let certificate = params.signed_by(&key, &issuer).unwrap();
-        let write = |name, text: String| std::fs::write(self.path(name), text).unwrap();
-        write("ca.crt", authority.pem());
-        write("it.crt", certificate.pem());
-        write("it.key", key.serialize_pem());
+        let authority = Authority::new();
+        let issued = authority.issue("it", &[]);
+        for file in [authority.ca_file(), issued.cert, issued.key] {
+            std::fs::copy(&file, self.dir.path().join(file.file_name().unwrap())).unwrap();
+        }
     }
 
     /// Where a file is.
