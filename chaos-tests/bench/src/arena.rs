@@ -3,6 +3,7 @@
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
@@ -10,9 +11,10 @@ use codis_cluster::process::Process;
 use codis_cluster::spec::Spec;
 use codis_core::addr::Addr;
 use codis_harness::query;
+use rustls::{ClientConfig, RootCertStore};
 
-use super::contender::{Contender, Programs};
-use super::load::{self, Command, Script, Stop, Work};
+use super::contender::{CERTIFICATE_FILE, Contender, Programs, tls_addr};
+use super::load::{self, Command, Endpoint, Script, Stop, Work};
 
 /// How long a program may take until it answers.
 const START_MAX: Duration = Duration::from_secs(30);
@@ -32,6 +34,8 @@ pub struct Arena {
     host: String,
     servers: Vec<Process>,
     addrs: Vec<Addr>,
+    /// The certificate and key of all contenders with TLS, and the clients that trust them.
+    certificate: (String, Arc<ClientConfig>),
     stop: Stop,
 }
 
@@ -41,7 +45,7 @@ pub struct Entrant {
     /// Who.
     pub contender: Contender,
     /// Where.
-    pub addr: SocketAddr,
+    pub endpoint: Endpoint,
     process: Option<Process>,
 }
 
@@ -76,6 +80,7 @@ impl Arena {
             host: own_host(),
             servers: Vec::new(),
             addrs: Vec::new(),
+            certificate: certificate(own_host())?,
             stop: Stop::default(),
         };
         for port in SERVER_PORTS {
@@ -120,22 +125,43 @@ impl Arena {
         let addr = Addr::new(self.host.as_str(), port);
         let dir = self.dir.join(contender.name());
         std::fs::create_dir_all(&dir)?;
+        let (pem, client) = &self.certificate;
+        if contender.has_tls() {
+            std::fs::write(dir.join(CERTIFICATE_FILE), pem)?;
+        }
         let Some(plan) = contender.plan(&self.programs, &addr, &self.addrs, &dir)? else {
             return Ok(Entrant {
                 contender,
-                addr: socket_addr(&self.addrs[0])?,
+                endpoint: socket_addr(&self.addrs[0])?.into(),
                 process: None,
             });
         };
         let mut process = plan.start().with_context(|| contender.name())?;
         let up = answers(&mut process, &addr, &["GET", &work.key(0)]).await;
         up.with_context(|| contender.name())?;
+        let endpoint = match contender.has_tls() {
+            true => Endpoint {
+                addr: socket_addr(&tls_addr(&addr))?,
+                tls: Some(client.clone()),
+            },
+            false => socket_addr(&addr)?.into(),
+        };
         Ok(Entrant {
             contender,
-            addr: socket_addr(&addr)?,
+            endpoint,
             process: Some(process),
         })
     }
+}
+
+/// Returns a self-signed certificate with its ECDSA P-256 key, and a client that trusts it.
+fn certificate(host: String) -> anyhow::Result<(String, Arc<ClientConfig>)> {
+    let made = rcgen::generate_simple_self_signed([host])?;
+    let mut roots = RootCertStore::empty();
+    roots.add(made.cert.der().clone())?;
+    let client = ClientConfig::builder().with_root_certificates(roots);
+    let pem = made.cert.pem() + &made.signing_key.serialize_pem();
+    Ok((pem, Arc::new(client.with_no_client_auth())))
 }
 
 /// An address that no other run uses at the same time.

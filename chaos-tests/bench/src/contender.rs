@@ -11,6 +11,9 @@ use codis_core::api::Slot;
 use codis_core::slot::SLOTS;
 use codis_harness::programs::on_path;
 
+/// The file with certificate and key, in the folder of a contender with TLS.
+pub(crate) const CERTIFICATE_FILE: &str = "tls.pem";
+
 /// A program that serves the load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Contender {
@@ -24,6 +27,10 @@ pub enum Contender {
     Haproxy,
     /// No proxy: one server.
     Direct,
+    /// Our proxy with one worker thread, whose clients use TLS.
+    OursTls,
+    /// haproxy, whose clients use TLS.
+    HaproxyTls,
 }
 
 /// The programs.
@@ -70,7 +77,7 @@ impl Programs {
 
 impl Contender {
     /// All of them, in the order in which they are shown.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 9] = [
         Self::Ours(1),
         Self::Ours(2),
         Self::Baseline(1),
@@ -78,6 +85,8 @@ impl Contender {
         Self::Twemproxy,
         Self::Haproxy,
         Self::Direct,
+        Self::OursTls,
+        Self::HaproxyTls,
     ];
 
     /// Its name on the command line and in results.
@@ -90,6 +99,8 @@ impl Contender {
             Self::Twemproxy => "twemproxy".to_owned(),
             Self::Haproxy => "haproxy".to_owned(),
             Self::Direct => "direct".to_owned(),
+            Self::OursTls => "ours-tls".to_owned(),
+            Self::HaproxyTls => "haproxy-tls".to_owned(),
         }
     }
 
@@ -108,6 +119,11 @@ impl Contender {
         matches!(self, Self::Ours(2..) | Self::Baseline(2..))
     }
 
+    /// Returns true if its clients use TLS. Its connections to servers never do.
+    pub const fn has_tls(self) -> bool {
+        matches!(self, Self::OursTls | Self::HaproxyTls)
+    }
+
     /// How to start it: at `addr`, in front of `servers`, with its files below `dir`. A direct
     /// server is there already.
     ///
@@ -120,10 +136,13 @@ impl Contender {
         servers: &[Addr],
         dir: &Path,
     ) -> anyhow::Result<Option<Plan>> {
-        let ours =
-            |program: &PathBuf, workers| ours(program, addr, servers, workers, dir).map(Some);
+        let tls = self.has_tls().then(|| tls_addr(addr));
+        let ours = |program: &PathBuf, workers| {
+            ours(program, (addr, tls.as_ref()), servers, workers, dir).map(Some)
+        };
         let (program, args) = match self {
             Self::Ours(workers) => return ours(&programs.proxy, workers),
+            Self::OursTls => return ours(&programs.proxy, 1),
             Self::Baseline(workers) => {
                 let program = programs.baseline.as_ref();
                 let program =
@@ -131,7 +150,10 @@ impl Contender {
                 return ours(program, workers);
             }
             Self::Twemproxy => (&programs.nutcracker, twemproxy(addr, servers, dir)?),
-            Self::Haproxy => (&programs.haproxy, haproxy(addr, &servers[0], dir)?),
+            Self::Haproxy | Self::HaproxyTls => {
+                let args = haproxy((addr, tls.as_ref()), &servers[0], dir)?;
+                (&programs.haproxy, args)
+            }
             Self::Direct => return Ok(None),
         };
         Ok(Some(Plan {
@@ -144,9 +166,14 @@ impl Contender {
     }
 }
 
+/// Returns the TLS port of the contender at `addr`.
+pub(crate) fn tls_addr(addr: &Addr) -> Addr {
+    Addr::new(addr.host(), addr.port() + 2)
+}
+
 fn ours(
     program: &Path,
-    addr: &Addr,
+    (addr, tls): (&Addr, Option<&Addr>),
     servers: &[Addr],
     workers: u16,
     dir: &Path,
@@ -163,11 +190,18 @@ fn ours(
     let slots: Vec<_> = slots.collect();
     let slots = write(&dir.join("slots.json"), &serde_json::to_string(&slots)?)?;
     let admin = Addr::new(addr.host(), addr.port() + 1);
-    let proxy = Spec::proxy(program, dir, "bench", addr, admin)
+    let mut proxy = Spec::proxy(program, dir, "bench", addr, admin)
         .set_number("proxy_max_clients", 15_000)
         .arg(format!("--fillslots={slots}"))
         .arg(format!("--ncpu={workers}"))
         .arg("--log-level=WARN");
+    if let Some(tls) = tls {
+        let file = dir.join(CERTIFICATE_FILE);
+        proxy = proxy
+            .set("proxy_tls_addr", tls)
+            .set("tls_cert_file", file.display())
+            .set("tls_key_file", file.display());
+    }
     Ok(proxy.plan()?)
 }
 
@@ -194,12 +228,20 @@ fn twemproxy(addr: &Addr, servers: &[Addr], dir: &Path) -> anyhow::Result<Vec<St
         .collect())
 }
 
-fn haproxy(addr: &Addr, server: &Addr, dir: &Path) -> anyhow::Result<Vec<String>> {
-    let config = format!(
+fn haproxy(
+    (addr, tls): (&Addr, Option<&Addr>),
+    server: &Addr,
+    dir: &Path,
+) -> anyhow::Result<Vec<String>> {
+    let mut config = format!(
         "global\n  nbthread 1\n  maxconn 4000\ndefaults\n  mode tcp\n  timeout connect 5s\n  \
          timeout client 300s\n  timeout server 300s\nlisten bench\n  bind {addr}\n  \
          server redis {server}\n"
     );
+    if let Some(tls) = tls {
+        let file = dir.join(CERTIFICATE_FILE);
+        config += &format!("  bind {tls} ssl crt '{}'\n", file.display());
+    }
     let config = write(&dir.join("haproxy.cfg"), &config)?;
     Ok(vec!["-f".to_owned(), config, "-db".to_owned()])
 }

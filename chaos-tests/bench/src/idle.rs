@@ -3,7 +3,6 @@
 mod waiters;
 
 use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -13,7 +12,7 @@ use serde::Serialize;
 
 use super::arena::{Arena, Entrant};
 use super::contender::Contender;
-use super::load::{self, Reply, Script, Stop, Work};
+use super::load::{self, Endpoint, Reply, Script, Stop, Stream, Work};
 use super::shape::{Shape, Waiting};
 
 /// Requests that each connection sends, in one write, before it is idle.
@@ -104,6 +103,7 @@ pub fn is_asked(contender: Contender, waiting: Waiting) -> bool {
         Contender::Ours(1) => true,
         // Neither twemproxy nor an earlier release lets clients block or subscribe.
         Contender::Baseline(1) | Contender::Twemproxy => waiting == Waiting::Nothing,
+        Contender::OursTls => waiting == Waiting::Nothing,
         _ => false,
     }
 }
@@ -121,21 +121,21 @@ pub async fn measure(
     wanted: usize,
     watch: Duration,
 ) -> anyhow::Result<Idle> {
-    let (addr, work) = (entrant.addr, shape.work);
+    let (endpoint, work) = (&entrant.endpoint, shape.work);
     let pid = entrant.pid().context("a direct server has no proxy")?;
     let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     let wanted = wanted.min(files.saturating_sub(FILES_SPARE) as usize);
-    drop(open(arena, addr, work, WARM_UP).await?);
+    drop(open(arena, endpoint, work, WARM_UP).await?);
     tokio::time::sleep(SETTLE.min(watch)).await;
     let memory_before = usage::memory_kib(pid, "VmRSS")?;
     let cpu_before = cpu_each_second(pid, watch).await?;
-    let connections = open(arena, addr, work, wanted).await?;
-    let connections = waiters::begin(addr, connections, waiting).await?;
+    let connections = open(arena, endpoint, work, wanted).await?;
+    let connections = waiters::begin(endpoint.addr, connections, waiting).await?;
     tokio::time::sleep(SETTLE.min(watch)).await;
     let cpu_with = cpu_each_second(pid, watch).await?;
     let memory_with = usage::memory_kib(pid, "VmRSS")?;
     let count = connections.len();
-    waiters::serve(addr, connections, waiting).await?;
+    waiters::serve(endpoint.addr, connections, waiting).await?;
     let growth = memory_with as f64 - memory_before as f64;
     Ok(Idle {
         shape: shape.name,
@@ -160,26 +160,27 @@ async fn cpu_each_second(pid: u32, watch: Duration) -> anyhow::Result<f64> {
 /// Opens connections and uses all of them, a crowd at a time.
 async fn open(
     arena: &Arena,
-    addr: SocketAddr,
+    endpoint: &Endpoint,
     work: Work,
     count: usize,
-) -> anyhow::Result<Vec<TcpStream>> {
-    let stop = arena.stop().clone();
-    let opened = tokio::task::spawn_blocking(move || use_each(addr, work, count, &stop)).await?;
+) -> anyhow::Result<Vec<Stream>> {
+    let (stop, endpoint) = (arena.stop().clone(), endpoint.clone());
+    let opened =
+        tokio::task::spawn_blocking(move || use_each(&endpoint, work, count, &stop)).await?;
     opened.context("open idle connections")
 }
 
 fn use_each(
-    addr: SocketAddr,
+    endpoint: &Endpoint,
     work: Work,
     count: usize,
     stop: &Stop,
-) -> anyhow::Result<Vec<TcpStream>> {
+) -> anyhow::Result<Vec<Stream>> {
     let script = Script::new(work);
     let mut open = Vec::with_capacity(count);
     for client in 0..count as u64 {
-        let stream = load::connect(addr, load::source(client))?;
-        stream.set_read_timeout(Some(REPLY_MAX))?;
+        let stream = endpoint.connect(load::source(client))?;
+        stream.socket().set_read_timeout(Some(REPLY_MAX))?;
         open.push(stream);
     }
     for crowd in open.chunks_mut(CROWD) {
@@ -198,7 +199,7 @@ fn use_each(
     Ok(open)
 }
 
-fn take_replies(stream: &mut TcpStream, script: &Script) -> anyhow::Result<()> {
+fn take_replies(stream: &mut Stream, script: &Script) -> anyhow::Result<()> {
     let mut replies = vec![0; script.reply_len() * REQUESTS as usize];
     stream.read_exact(&mut replies)?;
     for (number, reply) in (0..REQUESTS).zip(replies.chunks(script.reply_len())) {

@@ -72,6 +72,7 @@ impl Plan {
         let all = self.contenders.iter().copied();
         all.filter(|one| match shape.pace {
             Pace::Idle(waiting) => idle::is_asked(*one, waiting),
+            _ if one.has_tls() => shape.has_tls(),
             // It dials a server for each client, and the kernel has no ports for so many.
             Pace::Churn if *one == Contender::Haproxy => false,
             _ => shape.two_workers || !one.has_many_workers(),

@@ -8,6 +8,7 @@
 mod churn;
 mod connection;
 mod poll;
+mod stream;
 mod work;
 
 use std::io;
@@ -23,6 +24,7 @@ use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 pub use churn::source;
 pub use connection::{Connection, Failure};
 use poll::Poll;
+pub use stream::{Endpoint, Stream};
 pub use work::{Command, Reply, Script, Work};
 
 /// Bytes that one read may bring; no reply is longer.
@@ -67,7 +69,7 @@ pub struct Seen {
 
 /// Connections to one server, and what is asked over them.
 pub struct Load {
-    server: SocketAddr,
+    server: Endpoint,
     connections: Vec<Connection>,
     poll: Poll,
     script: Script,
@@ -121,9 +123,9 @@ impl Load {
     ///
     /// # Errors
     /// The operating system refuses.
-    pub fn new(server: SocketAddr, work: Work, stop: &Stop) -> io::Result<Self> {
+    pub fn new(server: impl Into<Endpoint>, work: Work, stop: &Stop) -> io::Result<Self> {
         Ok(Self {
-            server,
+            server: server.into(),
             connections: Vec::new(),
             poll: Poll::new()?,
             script: Script::new(work),
@@ -139,7 +141,7 @@ impl Load {
     /// One cannot be opened.
     pub fn connect(&mut self, connections: usize) -> io::Result<()> {
         for _ in 0..connections {
-            let stream = connect(self.server, Ipv4Addr::UNSPECIFIED)?;
+            let stream = self.server.connect(Ipv4Addr::UNSPECIFIED)?;
             let connection = Connection::new(stream, READ_BYTES)?;
             self.poll.add(&connection, self.connections.len())?;
             self.connections.push(connection);

@@ -1,6 +1,5 @@
 //! One measurement: a load on one contender, and what it cost.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use codis_harness::usage;
 use serde::Serialize;
 
 use super::arena::{Arena, Entrant};
-use super::load::{Failure, Load, Seen, Stop};
+use super::load::{Endpoint, Failure, Load, Seen, Stop};
 use super::shape::{Pace, Shape};
 
 /// The part of the requests that is sent beforehand and not counted.
@@ -40,7 +39,7 @@ pub struct Sample {
 
 /// A part of the work that is done on a thread of its own.
 struct Task {
-    addr: SocketAddr,
+    endpoint: Endpoint,
     pids: (Option<u32>, Vec<u32>),
     shape: Shape,
     requests: u64,
@@ -58,7 +57,7 @@ pub async fn measure(
     requests: u64,
 ) -> anyhow::Result<Sample> {
     let task = Task {
-        addr: entrant.addr,
+        endpoint: entrant.endpoint.clone(),
         pids: (entrant.pid(), arena.server_pids()),
         shape: *shape,
         requests,
@@ -87,7 +86,7 @@ fn occupy_processors() -> std::io::Result<Arc<()>> {
 impl Task {
     fn run(&self) -> anyhow::Result<Sample> {
         let shape = &self.shape;
-        let mut load = Load::new(self.addr, shape.work, &self.stop)?;
+        let mut load = Load::new(self.endpoint.clone(), shape.work, &self.stop)?;
         match shape.pace {
             Pace::Closed { .. } | Pace::Open { .. } => load.connect(shape.connections)?,
             Pace::Churn => {}

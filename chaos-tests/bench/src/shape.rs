@@ -70,7 +70,14 @@ pub struct Shape {
     pub targets: &'static [Target],
 }
 
-const SINGLE: &[Target] = &[Target::cpu(TWEMPROXY, 0.80), Target::TWO_WORKERS];
+const SINGLE: &[Target] = &[
+    Target::cpu(TWEMPROXY, 0.80),
+    Target::TWO_WORKERS,
+    Target {
+        contender: Contender::OursTls,
+        ..Target::cpu(Contender::HaproxyTls, 1.00)
+    },
+];
 const MANY_OR_LARGE: &[Target] = &[Target::cpu(TWEMPROXY, 0.85)];
 const DEEP: &[Target] = &[
     Target::cpu(TWEMPROXY, 0.40),
@@ -221,6 +228,12 @@ pub const SHAPES: [Shape; 17] = [
 ];
 
 impl Shape {
+    /// Returns true if the contenders with TLS take part: in GET and SET at pipeline 1 and 16.
+    pub(crate) fn has_tls(&self) -> bool {
+        let is_usual = self.connections == CONNECTIONS && self.work.keys == 1 && !self.busy_host;
+        is_usual && matches!(self.pace, Pace::Closed { pipeline: 1 | 16 })
+    }
+
     /// The shape of that name.
     ///
     /// # Errors

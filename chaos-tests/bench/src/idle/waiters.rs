@@ -1,7 +1,7 @@
 //! Puts connections into `BLPOP` or `SUBSCRIBE`, and checks afterwards that each one is served.
 
 use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
@@ -10,7 +10,7 @@ use codis_harness::query;
 use tokio::task::spawn_blocking;
 
 use super::{CROWD, REPLY_MAX};
-use crate::load;
+use crate::load::{self, Stream};
 use crate::shape::Waiting;
 
 const BLOCKED_POLL: Duration = Duration::from_millis(50);
@@ -18,9 +18,9 @@ const BLOCKED_POLL: Duration = Duration::from_millis(50);
 /// Returns the connections once all of them wait at the proxy.
 pub async fn begin(
     proxy: SocketAddr,
-    mut connections: Vec<TcpStream>,
+    mut connections: Vec<Stream>,
     waiting: Waiting,
-) -> anyhow::Result<Vec<TcpStream>> {
+) -> anyhow::Result<Vec<Stream>> {
     let count = connections.len();
     let sending = spawn_blocking(move || {
         for (index, stream) in connections.iter_mut().enumerate() {
@@ -47,7 +47,7 @@ pub async fn begin(
 /// Sends an element or a message to each connection, checks that it arrives, and closes them.
 pub async fn serve(
     proxy: SocketAddr,
-    mut connections: Vec<TcpStream>,
+    mut connections: Vec<Stream>,
     waiting: Waiting,
 ) -> anyhow::Result<()> {
     let (command, kind): (_, &[&str]) = match waiting {
@@ -56,8 +56,8 @@ pub async fn serve(
         Waiting::Message => ("PUBLISH", &["message"]),
     };
     let serving = spawn_blocking(move || {
-        let mut sender = load::connect(proxy, Ipv4Addr::UNSPECIFIED)?;
-        sender.set_read_timeout(Some(REPLY_MAX))?;
+        let mut sender = Stream::Plain(load::connect(proxy, Ipv4Addr::UNSPECIFIED)?);
+        sender.socket().set_read_timeout(Some(REPLY_MAX))?;
         let names: Vec<_> = (0..connections.len()).map(name).collect();
         for (crowd, names) in connections.chunks_mut(CROWD).zip(names.chunks(CROWD)) {
             let requests: String = names.iter().map(|it| array(&[command, it, "x"])).collect();
@@ -91,7 +91,7 @@ async fn wait_until_blocked(proxy: SocketAddr, count: usize) -> anyhow::Result<(
     }
 }
 
-fn expect(stream: &mut TcpStream, expected: &str) -> anyhow::Result<()> {
+fn expect(stream: &mut Stream, expected: &str) -> anyhow::Result<()> {
     let mut reply = vec![0; expected.len()];
     stream.read_exact(&mut reply)?;
     ensure!(

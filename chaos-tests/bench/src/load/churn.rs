@@ -3,7 +3,7 @@
 use std::io;
 use std::net::Ipv4Addr;
 
-use super::{Connection, Failure, Load, Seen, TICK, Watch, connect};
+use super::{Connection, Failure, Load, Seen, TICK, Watch};
 
 /// Bytes that a connection with few replies reads at once.
 const READ_BYTES: usize = 4096;
@@ -50,7 +50,7 @@ impl Load {
     /// A connection of its own for one request, which is on its way.
     fn visit(&mut self, index: usize, client: u64) -> io::Result<Connection> {
         let due = self.now();
-        let stream = connect(self.server, source(client))?;
+        let stream = self.server.connect(source(client))?;
         let mut connection = Connection::new(stream, READ_BYTES)?;
         connection.push(&self.script, self.numbers.next(), due);
         connection.flush()?;

@@ -2,9 +2,9 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Read as _, Write as _};
-use std::net::TcpStream;
 use std::os::fd::{AsFd, BorrowedFd};
 
+use super::stream::Stream;
 use super::work::{Reply, Script};
 
 /// Bytes of a wrong reply that are shown.
@@ -51,7 +51,7 @@ struct Sent {
 /// A connection that does not block.
 #[derive(Debug)]
 pub struct Connection {
-    stream: TcpStream,
+    stream: Stream,
     out: Vec<u8>,
     /// Bytes of `out` that are sent.
     out_sent: usize,
@@ -66,9 +66,9 @@ impl Connection {
     ///
     /// # Errors
     /// The stream cannot be set up.
-    pub fn new(stream: TcpStream, read_bytes: usize) -> io::Result<Self> {
-        stream.set_nodelay(true)?;
-        stream.set_nonblocking(true)?;
+    pub fn new(stream: Stream, read_bytes: usize) -> io::Result<Self> {
+        stream.socket().set_nodelay(true)?;
+        stream.socket().set_nonblocking(true)?;
         Ok(Self {
             stream,
             out: Vec::new(),
@@ -106,7 +106,10 @@ impl Connection {
         }
         self.out.clear();
         self.out_sent = 0;
-        Ok(())
+        match self.stream.flush() {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),
+            flushed => flushed,
+        }
     }
 
     /// Takes what has come. `answered` gets the time at which each answered request was due.
@@ -129,8 +132,8 @@ impl Connection {
             };
             self.filled += came;
             self.take_replies(script, &mut answered)?;
-            // A read that leaves space has emptied the socket; more makes a new event.
-            if came < space {
+            // Without TLS, a read that leaves space has emptied the socket.
+            if came < space && matches!(self.stream, Stream::Plain(_)) {
                 return Ok(());
             }
         }
@@ -167,7 +170,7 @@ impl Connection {
 
 impl AsFd for Connection {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        self.stream.as_fd()
+        self.stream.socket().as_fd()
     }
 }
 

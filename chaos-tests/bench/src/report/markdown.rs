@@ -15,6 +15,7 @@ impl Results {
     pub fn markdown(&self) -> String {
         let mut out = format!("{}\n", self.machine);
         self.write_cpu(&mut out);
+        self.write_tls(&mut out);
         self.write_speed(&mut out);
         self.write_idle(&mut out);
         out
@@ -49,6 +50,28 @@ impl Results {
                 median(ratio(OURS, Contender::Haproxy), 2),
                 median(ratio(Contender::Ours(2), OURS), 2),
                 targets.collect::<Vec<_>>().join("; "),
+            ];
+            write_row(out, &cells);
+        }
+    }
+
+    fn write_tls(&self, out: &mut String) {
+        let (ours, haproxy) = (Contender::OursTls, Contender::HaproxyTls);
+        let shapes = self.shapes.iter().filter(|it| it.line(ours).is_some());
+        for (index, shape) in shapes.enumerate() {
+            if index == 0 {
+                let title = "with TLS: CPU seconds for a million requests";
+                let ratios = ["ours / haproxy (95 %)", "ours with / without TLS"];
+                write_header(out, &[title, "ours", "haproxy", ratios[0], ratios[1]]);
+            }
+            let cpu = |one| median(shape.line(one).and_then(|line| line.cpu), 2);
+            let ratio = |other| figure(shape, ours, other, |ratios| ratios.cpu);
+            let cells = [
+                shape.about.to_owned(),
+                cpu(ours),
+                cpu(haproxy),
+                ratio(haproxy).map_or_else(String::new, |figure| figure.to_string()),
+                median(ratio(OURS), 2),
             ];
             write_row(out, &cells);
         }

@@ -110,13 +110,17 @@ fn row(name: &str, line: &ContenderResults) -> Vec<String> {
     let twemproxy = line.ratio(Contender::Twemproxy);
     let cpu = |other| line.ratio(other).and_then(|ratios: &Ratios| ratios.cpu);
     let rate = |other| line.ratio(other).and_then(|ratios: &Ratios| ratios.rate);
+    let haproxy = match line.contender == Contender::OursTls.name() {
+        true => Contender::HaproxyTls,
+        false => Contender::Haproxy,
+    };
     let whole = |figure: Option<Figure>| figure.map_or_else(String::new, |f| f.to_string());
     vec![
         name.to_owned(),
         line.contender.clone(),
         median(line.cpu, 2),
         whole(twemproxy.and_then(|ratios| ratios.cpu)),
-        median(cpu(Contender::Haproxy), 2),
+        median(cpu(haproxy), 2),
         whole(cpu(Contender::Baseline(1))),
         median(line.rate, 0),
         median(twemproxy.and_then(|ratios| ratios.rate), 2),

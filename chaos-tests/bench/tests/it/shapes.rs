@@ -33,7 +33,9 @@ async fn every_shape_gives_its_figures() {
         let two_workers = shape.lines.iter().any(|line| line.contender == "ours-2");
         // haproxy dials a server for each client, too many of them for the ports of a host.
         let absent = usize::from(shape.name == "churn");
-        let lines = if two_workers { 7 } else { 5 } - absent;
+        let with_tls = ["get-1", "set-1", "get-16", "set-16", "get-4k", "set-4k"];
+        let tls = 2 * usize::from(with_tls.contains(&shape.name));
+        let lines = if two_workers { 7 } else { 5 } + tls - absent;
         assert_eq!(shape.lines.len(), lines, "{shape:?}");
         for line in &shape.lines {
             let direct = line.contender == "direct";
@@ -49,11 +51,15 @@ async fn every_shape_gives_its_figures() {
         .map(|it| format!("{} {}", it.shape, it.contender));
     assert_eq!(
         names.collect::<Vec<_>>().join(", "),
-        "idle ours, idle baseline, idle twemproxy, blocked ours, subscribed ours"
+        "idle ours, idle baseline, idle twemproxy, idle ours-tls, blocked ours, subscribed ours"
     );
     assert!(results.idle.iter().all(|idle| idle.connections == 300));
     for text in [results.markdown(), results.to_string()] {
         assert!(text.contains("twemproxy"), "{text}");
+        assert!(
+            text.contains("of ours-tls <= 1.00 of haproxy-tls"),
+            "{text}"
+        );
         assert!(!text.contains("NaN"), "{text}");
     }
     assert!(!state.path().join("bench").exists(), "the files are gone");
