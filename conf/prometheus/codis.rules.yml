@@ -260,6 +260,16 @@ groups:
             After a failover it gets the new master only from the dashboard, and later. The reason is in
             its log, and under `sentinels.unfollowed` in `curl {{ $labels.node }}:11080/proxy/stats`.
 
+      - alert: CodisProxyUsersStale
+        expr: codis_proxy_acl_file_stale == 1
+        for: 2m
+        labels: {severity: warn}
+        annotations:
+          summary: 'The proxy on {{ $labels.node }} cannot load the users of {{ $labels.product }}.'
+          description: >-
+            It keeps the earlier rules, and would not start again. Its log says what is wrong with
+            proxy_acl_file. Fix the file, which is then reloaded.
+
       - alert: CodisOneCopy
         # Also when the link only drops packets, which the replica does not notice for a minute.
         # With an in-sync set the value is the time with one copy.

@@ -17,6 +17,7 @@ use sd_notify::NotifyState;
 use crate::control::cache;
 use crate::control::online::{Dashboard, bring_online, refresh_when_stale};
 use crate::control::snapshot::Snapshot;
+use crate::data::shared::users;
 use crate::run::{self, Inherited, Proxy, handover};
 use crate::settings::Settings;
 
@@ -133,7 +134,9 @@ pub fn settings(flags: &Flags) -> anyhow::Result<Settings> {
             document.set(flag, key, value);
         }
     }
-    Ok(Settings::read(document)?)
+    let settings = Settings::read(document)?;
+    users::file::check(&settings).context("proxy_acl_file")?;
+    Ok(settings)
 }
 
 fn start(flags: &Flags) -> anyhow::Result<()> {

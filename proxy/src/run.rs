@@ -23,8 +23,8 @@ use crate::control::jodis::{self, Registration};
 use crate::control::metrics::SAMPLE_PERIOD;
 use crate::control::{Control, admin, report};
 use crate::data::net::socket::{self, Bound, Listener, Purpose, Wanted};
-use crate::data::shared::Shared;
 use crate::data::shared::tls_port::TlsPort;
+use crate::data::shared::{Shared, users};
 use crate::settings::Settings;
 pub use inherit::Inherited;
 use workers::WorkerPool;
@@ -161,6 +161,7 @@ impl Proxy {
             shared.tls_port = Some(Arc::new(port.context("start the threads for handshakes")?));
         }
         let shared = Arc::new(shared);
+        load_users(&shared).await?;
         if had_clients {
             wait_with_accepting(shared.clone());
         }
@@ -287,6 +288,16 @@ fn listen_for_clients(
     opened.iter_mut().for_each(|it| it.purpose = purpose);
     listeners.append(&mut opened);
     bound.context("address of the client listener")
+}
+
+/// Loads `proxy_acl_file` if it is set, and follows its changes.
+async fn load_users(shared: &Arc<Shared>) -> anyhow::Result<()> {
+    if shared.settings.has_users() {
+        let loaded = users::file::load(shared.clone()).await;
+        loaded.context("proxy_acl_file")?;
+        tokio::spawn(users::file::watch(Arc::downgrade(shared)));
+    }
+    Ok(())
 }
 
 /// Leaves clients in the queue until the proxy is online; but not for ever.

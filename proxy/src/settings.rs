@@ -36,6 +36,12 @@ pub struct Settings {
     /// A second password of clients, accepted while `session_auth` is rotated; empty for none.
     #[serde(skip)]
     pub session_auth_previous: String,
+    /// A client that has to log in is closed if it has not done so after this long; 0 for never.
+    pub session_auth_timeout: TimeSpan,
+    /// The users of clients, in the format of Redis's `aclfile`; empty for none.
+    pub proxy_acl_file: String,
+    /// Limited users that may run scripts, comma-separated. A script can exceed their rights.
+    pub proxy_acl_script_users: String,
     /// The ACL user for the sentinels; empty for `default`.
     pub sentinel_auth_user: String,
     /// The password of the sentinels themselves; empty for none.
@@ -240,6 +246,9 @@ static DEFAULTS: LazyLock<Settings> = LazyLock::new(|| Settings {
     product_auth_pass: String::new(),
     session_auth: String::new(),
     session_auth_previous: String::new(),
+    session_auth_timeout: seconds(60),
+    proxy_acl_file: String::new(),
+    proxy_acl_script_users: String::new(),
     sentinel_auth_user: String::new(),
     sentinel_auth_pass: String::new(),
     admin_addr: "0.0.0.0:11080".to_owned(),
@@ -330,6 +339,22 @@ impl Settings {
     pub fn server_login(&self) -> Login {
         let (user, password) = (&self.product_auth_user, &self.product_auth_pass);
         Login::of_product(user, password, &self.product_auth)
+    }
+
+    /// Returns true if clients are users of `proxy_acl_file`.
+    pub const fn has_users(&self) -> bool {
+        !self.proxy_acl_file.is_empty()
+    }
+
+    /// Returns true if there are neither users nor a password of clients.
+    pub const fn is_open(&self) -> bool {
+        self.session_auth.is_empty() && !self.has_users()
+    }
+
+    /// Iterates over the names in `proxy_acl_script_users`.
+    pub fn script_users(&self) -> impl Iterator<Item = &str> {
+        let names = self.proxy_acl_script_users.split([',', ' ']);
+        names.filter(|name| !name.is_empty())
     }
 
     /// Returns the permissions of the client socket, if they are set.

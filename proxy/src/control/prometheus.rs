@@ -6,6 +6,7 @@ mod slots;
 mod stalls;
 mod tls;
 mod tracking;
+mod users;
 mod write_acks;
 
 use std::collections::BTreeMap;
@@ -47,6 +48,7 @@ impl Collector for ProxyCollector {
         pubsub::encode(&self.0, out)?;
         tls::encode(&self.0, out)?;
         tracking::encode(&self.0, out)?;
+        users::encode(&self.0, out)?;
         backends(out, metrics)?;
         epochs(out, &self.0)?;
         leases(out, &self.0)

@@ -3,6 +3,7 @@
 //! `interpret` reads the arguments, updates the `ClientState` and returns an `Action`. It
 //! performs no I/O and touches no buffer; the client layer carries the action out.
 
+mod acl;
 mod across;
 mod blocking;
 mod call;
@@ -14,6 +15,7 @@ mod keyspace;
 mod local;
 mod lua;
 pub mod mapping;
+mod permit;
 mod pubsub;
 mod slowlog;
 mod special;
@@ -41,14 +43,8 @@ pub(crate) fn interpret(mut call: Call<'_>) -> (u16, Action) {
     };
     let counters = command.index().unwrap_or(COMMAND_UNKNOWN) as u16;
     let action = match command.resolve(&call) {
-        Ok(command) => {
-            call.note(command);
-            if call.client.tracking.is_some() {
-                call.tracked(command)
-            } else {
-                call.run(command)
-            }
-        }
+        Ok(command) if call.client.has_users => call.permitted(command),
+        Ok(command) => call.proceed(command),
         Err(_) if command.is_http() => Action::RejectHttp,
         Err(refusal) => call.abort(reply::error(&refusal.to_string()), Outcome::Refused),
     };
@@ -56,6 +52,17 @@ pub(crate) fn interpret(mut call: Call<'_>) -> (u16, Action) {
 }
 
 impl Call<'_> {
+    /// Handles a command that the rules of the client's user allow.
+    #[inline(always)]
+    fn proceed(&mut self, command: Command) -> Action {
+        self.note(command);
+        if self.client.tracking.is_some() {
+            self.tracked(command)
+        } else {
+            self.run(command)
+        }
+    }
+
     /// Records what later commands depend on, whether this one is sent now or queued.
     #[inline]
     fn note(&mut self, command: Command) {

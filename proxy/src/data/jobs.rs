@@ -52,6 +52,18 @@ impl Job {
         Self(Box::new(|task| Box::pin(steps(task))))
     }
 
+    /// Returns the same job, which keeps `value` until it ends.
+    pub fn holding<T: 'static>(self, value: T) -> Self {
+        Self::new(move |task| {
+            let steps = (self.0)(task);
+            async move {
+                let answer = steps.await;
+                drop(value);
+                answer
+            }
+        })
+    }
+
     /// Runs the job to its end, even if the client disconnects. `raw` is for the slow log.
     pub fn start(
         self,

@@ -9,6 +9,7 @@ pub mod buffer_pool;
 mod limits;
 mod listening;
 pub mod local;
+pub(crate) mod login;
 pub(crate) mod memory;
 pub mod ring;
 mod subscriptions;
@@ -31,6 +32,7 @@ use crate::data::session::local::Local;
 use crate::data::session::ring::{Done, Meta};
 use crate::data::stats::slow::SlowRequest;
 pub(crate) use listening::Listening;
+use login::Login;
 use unread::Reader;
 
 /// Bytes of requests of one session that may wait for replies; one request may exceed it.
@@ -56,6 +58,7 @@ pub struct Session {
     /// The name of the client, for the slow log.
     name: RefCell<Option<Rc<[u8]>>>,
     is_resp3: Cell<bool>,
+    login: RefCell<Login>,
     pub(crate) local: Rc<Local>,
     state: RefCell<State>,
     peer_id: Cell<Option<PeerId>>,
@@ -99,6 +102,7 @@ impl Session {
             peer,
             name: RefCell::default(),
             is_resp3: Cell::new(false),
+            login: RefCell::new(Login::Awaited(now)),
             local,
             state: RefCell::new(State {
                 busy: None,

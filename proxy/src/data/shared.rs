@@ -9,6 +9,7 @@ pub mod held;
 pub mod pubsub;
 pub mod scripts;
 pub mod tls_port;
+pub(crate) mod users;
 
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
@@ -24,6 +25,7 @@ use crate::data::shared::fence::Fence;
 use crate::data::shared::pubsub::PubSub;
 use crate::data::shared::scripts::Scripts;
 use crate::data::shared::tls_port::TlsPort;
+use crate::data::shared::users::Users;
 use crate::data::stats::counters::Counters;
 use crate::data::stats::metrics::{Info, LinkMetrics, Refusals};
 use crate::data::stats::seldom::Seldom;
@@ -88,6 +90,8 @@ pub struct Shared {
     pub scripts: Scripts,
     /// The pub/sub hub and its figures.
     pub pubsub: PubSub,
+    /// The users of `proxy_acl_file`, and the counters of logins.
+    pub(crate) users: Users,
     /// Lets through what is logged of browsers.
     pub(super) browsers: Seldom,
     /// Lets through what is logged of keys in several slots.
@@ -174,6 +178,7 @@ impl Shared {
             noted: watch::Sender::default(),
             scripts: Scripts::default(),
             pubsub: PubSub::default(),
+            users: Users::new(),
             browsers: Seldom::default(),
             crossing: Seldom::default(),
         }

@@ -104,6 +104,7 @@ impl Worker {
             if next.version > backends.table.borrow().version {
                 self.router.apply(next);
             }
+            self.clients.apply_rules();
             backends.check_fence();
             backends.check_leases();
             backends.check_write_ack();

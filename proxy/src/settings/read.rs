@@ -59,6 +59,7 @@ impl Settings {
         s.read_numbers(d);
         s.read_pinned_listener(d);
         s.read_tls(d);
+        s.read_users(d);
         match (s.jodis_name.as_str(), s.jodis_addr.is_empty()) {
             ("", true) => {}
             (_, true) => d.problem("jodis_addr", "required when jodis_name is set"),
@@ -125,6 +126,18 @@ impl Settings {
         if self.proxy_pinned_database >= databases {
             let text = format!("expected less than backend_number_databases, which is {databases}");
             d.problem("proxy_pinned_database", text);
+        }
+    }
+
+    fn read_users(&mut self, d: &mut Document) {
+        let timeout = &mut self.session_auth_timeout;
+        d.span("session_auth_timeout", timeout, ZERO..);
+        d.text("proxy_acl_file", &mut self.proxy_acl_file, |_| Ok(()));
+        let names = &mut self.proxy_acl_script_users;
+        d.text("proxy_acl_script_users", names, |_| Ok(()));
+        if !self.proxy_acl_script_users.is_empty() && !self.has_users() {
+            let text = "there are no users: set proxy_acl_file too";
+            d.problem("proxy_acl_script_users", text);
         }
     }
 

@@ -71,6 +71,7 @@ mod tracking;
 mod transactions;
 mod unread;
 mod unwell;
+mod users;
 mod waits;
 mod write_ack_of_product;
 mod write_acks;

@@ -153,6 +153,17 @@ tests:
           - {labels: 'ALERTS{alertname="CodisWritesStopped", alertstate="firing", severity="page", product="p", node="n4", group="1"}', value: 1}
           - {labels: 'ALERTS{alertname="CodisProxyWithoutSentinels", alertstate="firing", severity="warn", product="p", node="n4"}', value: 1}
 
+  - name: a proxy cannot load its users
+    interval: 15s
+    input_series:
+      - {series: 'codis_proxy_acl_file_stale{product="p", node="n4"}', values: '1x80'}
+      - {series: 'codis_proxy_acl_file_stale{product="p", node="n5"}', values: '0x80'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 10m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="CodisProxyUsersStale", alertstate="firing", severity="warn", product="p", node="n4"}', value: 1}
+
   - name: writes that replicas do not confirm, where that is asked for
     interval: 15s
     input_series:

@@ -9,6 +9,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use codis_core::resp::{Limits, RequestScanner};
+
 use super::io::{Input, Io, MOVE_BYTES_MAX, REQUEST_BYTES_MAX, linger};
 use super::registry::Clients;
 use crate::data::commands::ClientState;
@@ -23,6 +25,11 @@ use crate::data::stats::counters::COMMAND_BAD;
 
 /// The largest request of a client that has not authenticated.
 const UNAUTHENTICATED_BYTES_MAX: usize = 64 * 1024;
+/// With `proxy_acl_file`, the most arguments of such a request and the largest one, as in Redis.
+const UNAUTHENTICATED_ARGS_MAX: usize = 10;
+const UNAUTHENTICATED_ARG_BYTES_MAX: usize = 16 * 1024;
+/// With `proxy_acl_file`, the bytes of replies that such a client may leave unread.
+const UNAUTHENTICATED_UNREAD_MAX: usize = 256 * 1024;
 /// Reads in one turn, so that one busy client does not starve the others.
 const READS_PER_TURN: usize = 4;
 
@@ -186,6 +193,7 @@ impl Client {
                 break;
             }
             match self.io.scanner.scan(&self.io.buf) {
+                Ok(_) if !self.state.authenticated && self.refuse_before_login() => {}
                 Ok(Some(len)) => {
                     if !self.io.execute(&mut self.state, len) {
                         self.is_blocked = true;
@@ -219,8 +227,36 @@ impl Client {
         session.has_room() && !(session.keeps_much() && session.local.shared.is_memory_full())
     }
 
-    const fn request_bytes_max(&self) -> usize {
-        if self.state.authenticated {
+    /// Applies the limits of a proxy with users. Returns true if the client has exceeded one.
+    #[cold]
+    fn refuse_before_login(&mut self) -> bool {
+        let session = &self.io.session;
+        if !self.state.has_users || !session.local.shared.needs_login() {
+            return false;
+        }
+        let exceeds = |array_len_max, bulk_bytes_max| {
+            let mut scanner = RequestScanner::new(Limits {
+                array_len_max,
+                bulk_bytes_max,
+                ..Limits::default()
+            });
+            scanner.scan(&self.io.buf).is_err()
+        };
+        let reason = if exceeds(UNAUTHENTICATED_ARGS_MAX, REQUEST_BYTES_MAX) {
+            "unauthenticated multibulk length"
+        } else if exceeds(UNAUTHENTICATED_ARGS_MAX, UNAUTHENTICATED_ARG_BYTES_MAX) {
+            "unauthenticated bulk length"
+        } else if session.unread() > UNAUTHENTICATED_UNREAD_MAX {
+            "too many unread replies before login"
+        } else {
+            return false;
+        };
+        self.refuse(reason);
+        true
+    }
+
+    fn request_bytes_max(&self) -> usize {
+        if self.state.authenticated || !self.io.session.local.shared.needs_login() {
             REQUEST_BYTES_MAX
         } else {
             UNAUTHENTICATED_BYTES_MAX

@@ -27,7 +27,9 @@ use crate::data::routing::dispatch::{Head, Rejection};
 use crate::data::routing::split::command::SplitCommand;
 use crate::data::routing::split::{Kind, Split};
 use crate::data::routing::together::Together;
+use crate::data::session::login::Identity;
 use crate::data::shared::Shared;
+use crate::data::shared::users::Account;
 use crate::route::Table;
 
 impl Io {
@@ -71,8 +73,8 @@ impl Io {
                 Ok(())
             }
             Action::Wait => return false,
-            Action::Quit => {
-                self.quit(command);
+            Action::Close(reply) => {
+                self.close(command, reply);
                 Ok(())
             }
             Action::RejectHttp => {
@@ -146,10 +148,10 @@ impl Io {
         }
     }
 
-    fn quit(&mut self, command: u16) {
+    fn close(&mut self, command: u16, reply: Bytes) {
         let place = self.session.open(command, 0);
         self.input = Input::Refused;
-        self.session.complete_last(place, Reply::Shared(reply::OK));
+        self.session.complete_last(place, Reply::Shared(reply));
     }
 
     #[cold]
@@ -318,6 +320,18 @@ impl Environment for Io {
             query_capacity: self.buf.capacity(),
             memory: self.buf.capacity() + size_of::<Self>(),
         }
+    }
+
+    fn identity(&self) -> Option<Rc<Identity>> {
+        self.session.identity()
+    }
+
+    fn log_in(&self, account: Option<Arc<Account>>) {
+        self.session.log_in(account);
+    }
+
+    fn log_out(&self) {
+        self.session.log_out();
     }
 
     fn is_answered(&self) -> bool {

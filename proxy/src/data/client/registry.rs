@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -27,6 +28,8 @@ pub(crate) struct Clients {
     sessions: RefCell<HashMap<u64, Rc<Session>>>,
     last_id: Cell<u64>,
     has_closed_resp3: Cell<bool>,
+    /// The version of the users' rules that all sessions follow.
+    rules: Cell<u64>,
 }
 
 impl Clients {
@@ -40,6 +43,7 @@ impl Clients {
             sessions: RefCell::default(),
             last_id: Cell::new((index as u64) << 48),
             has_closed_resp3: Cell::new(false),
+            rules: Cell::new(0),
         }
     }
 
@@ -77,6 +81,16 @@ impl Clients {
         }
     }
 
+    /// Applies new rules of users to all sessions, including those that send nothing.
+    pub fn apply_rules(&self) {
+        let version = self.local.shared.users.version();
+        if self.rules.replace(version) != version {
+            for session in self.sessions.borrow().values() {
+                session.identity();
+            }
+        }
+    }
+
     /// Closes the sessions that lose nothing by it. New and busy ones are still served.
     pub fn close_quiet(&self) {
         for session in self.sessions.borrow().values() {
@@ -93,11 +107,18 @@ impl Clients {
         let recv = settings.session_recv_timeout.duration().as_micros() as u64;
         let send = settings.session_send_timeout.duration().as_micros() as u64;
         let is_full = shared.is_memory_full();
+        let login = settings.session_auth_timeout.duration().as_micros() as u64;
+        let limits_login = login > 0 && shared.needs_login();
         for session in self.sessions.borrow().values() {
+            let is_late = limits_login && session.anonymous_for().is_some_and(|it| it > login);
+            if is_late && !session.is_killed() {
+                let closed = &shared.users.closed_anonymous;
+                closed.fetch_add(1, Ordering::Relaxed);
+            }
             let (read, unread) = session.idle();
             let is_silent = recv > 0 && read > recv && !session.is_listening();
             let timed_out = is_silent || (send > 0 && unread.unwrap_or(0) > send);
-            if timed_out || (is_full && session.overstays(shared)) {
+            if timed_out || is_late || (is_full && session.overstays(shared)) {
                 tracing::debug!(session = session.id, "session timed out");
                 session.kill();
             }

@@ -18,8 +18,10 @@ use crate::data::jobs::transaction::Watch;
 use crate::data::jobs::{self, Job};
 use crate::data::reply::{self, Outcome};
 use crate::data::routing::split::Kind;
+use crate::data::session::login::Identity;
 use crate::data::shared::Shared;
 use crate::data::shared::pubsub::Tally;
+use crate::data::shared::users::Account;
 use crate::route::{BackendId, Table};
 use crate::settings::Settings;
 
@@ -37,8 +39,8 @@ pub(crate) enum Action {
     Run(Job),
     /// It stays in the buffer, and is interpreted again when the session is woken.
     Wait,
-    /// The session replies `+OK` and closes.
-    Quit,
+    /// The session sends this reply and closes.
+    Close(Bytes),
     /// A browser sent it. The session closes without a reply, because commands may follow.
     RejectHttp,
 }
@@ -78,6 +80,9 @@ pub(crate) struct ClientState {
     pub first_db: u16,
     pub protocol: Protocol,
     pub authenticated: bool,
+    /// The proxy has a `proxy_acl_file`.
+    pub has_users: bool,
+    pub failed_logins: u8,
     pub name: Option<Rc<[u8]>>,
     pub library: Option<Box<Library>>,
     /// `None` unless the client has subscribed recently.
@@ -93,7 +98,8 @@ impl ClientState {
     /// Returns the state of a new connection.
     pub fn new(settings: &Settings) -> Self {
         Self {
-            authenticated: settings.session_auth.is_empty(),
+            authenticated: settings.is_open(),
+            has_users: settings.has_users(),
             ..Self::default()
         }
     }
@@ -147,6 +153,13 @@ pub(crate) trait Environment {
     fn client_id(&self) -> u64;
 
     fn connection(&self) -> Connection;
+
+    /// Returns the client's user. There is none before the login, or without `proxy_acl_file`.
+    fn identity(&self) -> Option<Rc<Identity>>;
+
+    fn log_in(&self, account: Option<Arc<Account>>);
+
+    fn log_out(&self);
 
     /// Returns true if all earlier requests of the client have their replies.
     fn is_answered(&self) -> bool;
@@ -253,6 +266,12 @@ impl<'a> Call<'a> {
             name = format!("{name}|{}", command.name());
         }
         Err(reply::wrong_arguments(&name.to_ascii_lowercase()))
+    }
+
+    /// Returns true if the client's user may not see all keys of a database.
+    pub(super) fn hides_keys(&self, db: u16) -> bool {
+        let sees_all = |it: Rc<Identity>| it.account.user.sees_all_keys(db.into());
+        self.client.has_users && !self.env.identity().is_some_and(sees_all)
     }
 
     /// Refuses the command.

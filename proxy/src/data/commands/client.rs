@@ -4,7 +4,7 @@
 //! that leave no trace) is refused, and so is everything about other connections.
 
 use bytes::Bytes;
-use codis_core::command::{Args, Channels, Client};
+use codis_core::command::{self, Args, Channels, Client, Name};
 use codis_core::resp::Value;
 
 use super::call::Call;
@@ -28,7 +28,7 @@ impl Call<'_> {
             },
             Client::SetName => self.set_name(),
             Client::SetInfo => self.set_info(),
-            Client::Info => self.verbatim(&self.line()),
+            Client::Info => self.verbatim(&(self.line() + "\n")),
             Client::List => self.list(),
             // No client is ever evicted.
             Client::NoEvict => self.only(&["ON", "OFF"]),
@@ -120,12 +120,25 @@ impl Call<'_> {
         } else {
             return reply::error("ERR syntax error");
         };
-        let line = if shown { self.line() } else { String::new() };
+        let line = if shown {
+            self.line() + "\n"
+        } else {
+            String::new()
+        };
         self.verbatim(&line)
     }
 
+    /// Returns the name of the command and its sub-command in lower case.
+    fn full_name(&self) -> String {
+        let mut name = Name::shown(self.get(0));
+        if command::lookup(self.get(0)).is_ok_and(|it| it.parts().next().is_some()) {
+            name = format!("{name}|{}", Name::shown(self.get(1)));
+        }
+        name.to_ascii_lowercase()
+    }
+
     /// The members that Redis has, as far as they mean something here.
-    fn line(&self) -> String {
+    pub(super) fn line(&self) -> String {
         let shown = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let library = self.client.library.as_deref();
         let connection = self.env.connection();
@@ -166,11 +179,8 @@ impl Call<'_> {
             ("omem", "0".to_owned()),
             ("tot-mem", connection.memory.to_string()),
             ("events", "r".to_owned()),
-            (
-                "cmd",
-                format!("client|{}", self.arg_text(1).to_ascii_lowercase()),
-            ),
-            ("user", "default".to_owned()),
+            ("cmd", self.full_name()),
+            ("user", self.user_name()),
             ("redir", "-1".to_owned()),
             ("resp", self.client.protocol.number().to_string()),
             (
@@ -183,7 +193,7 @@ impl Call<'_> {
             ),
         ];
         let words = pairs.map(|(key, value)| format!("{key}={value}"));
-        words.join(" ") + "\n"
+        words.join(" ")
     }
 }
 

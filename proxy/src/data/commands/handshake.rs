@@ -1,58 +1,105 @@
 //! The handshake of a client: `AUTH`, `HELLO`, `RESET`.
 //!
-//! `AUTH password` answers in the words of Codis, everything newer in those of Redis. There is one
-//! user, `default`. Whatever form is used, a wrong password ends an earlier authentication.
+//! With `proxy_acl_file` logins behave as in Redis. Without it they behave as in Codis: there is
+//! one user, `AUTH password` has the errors of Codis, and a wrong password ends an earlier login.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use codis_acl::{DEFAULT, Digest};
 use codis_core::resp::{Protocol, Value};
 
-use super::call::Call;
+use super::call::{Action, Call};
 use super::client;
 use crate::data::reply;
+use crate::data::shared::users::{Account, default_passwords};
+
+/// A connection is closed after this many failed logins.
+const FAILED_LOGINS_MAX: u8 = 16;
 
 const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
+const NEEDS_NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for \
+                                 the default user. Are you sure your configuration is correct?";
 
 impl Call<'_> {
+    /// Answers a command that may carry a password.
+    pub(super) fn handshake(&mut self, answer: fn(&mut Self) -> Bytes) -> Action {
+        let reply = answer(self);
+        if self.client.failed_logins < FAILED_LOGINS_MAX {
+            return Action::answer(reply);
+        }
+        let closed = &self.env.shared().users.closed_anonymous;
+        closed.fetch_add(1, Ordering::Relaxed);
+        Action::Close(reply)
+    }
+
     /// `AUTH password` and `AUTH user password`.
     pub(super) fn auth(&mut self) -> Bytes {
-        match (self.arg(1), self.arg(2), self.arg(3)) {
-            (Some(password), None, _) => {
-                if self.settings().session_auth.is_empty() {
-                    return reply::error("ERR Client sent AUTH, but no password is set");
-                }
-                self.client.authenticated = self.accepts(password);
-                if self.client.authenticated {
-                    reply::OK
-                } else {
-                    reply::error("ERR invalid password")
-                }
+        let has_users = self.client.has_users;
+        let result = match (self.arg(1), self.arg(2), self.arg(3)) {
+            (Some(_), None, _) if self.settings().is_open() => {
+                return reply::error("ERR Client sent AUTH, but no password is set");
             }
-            (Some(_), Some(_), None) => self.authenticate(1).err().unwrap_or(reply::OK),
-            _ => reply::wrong_arguments("AUTH"),
-        }
+            (Some(_), None, _) if !self.env.shared().needs_login() => {
+                return reply::error(NEEDS_NO_PASSWORD);
+            }
+            (Some(password), None, _) => match self.authenticate(DEFAULT.as_bytes(), password) {
+                Err(_) if !has_users => Err(reply::error("ERR invalid password")),
+                result => result,
+            },
+            (Some(user), Some(password), None) => self.authenticate(user, password),
+            (Some(_), ..) if has_users => Err(reply::error("ERR syntax error")),
+            (None, ..) if has_users => Err(reply::wrong_arguments("auth")),
+            _ => Err(reply::wrong_arguments("AUTH")),
+        };
+        result.err().unwrap_or(reply::OK)
     }
 
-    /// Returns true for the password of clients, and for the previous one if that is set.
-    fn accepts(&self, password: &[u8]) -> bool {
+    fn authenticate(&mut self, user: &[u8], password: &[u8]) -> Result<(), Bytes> {
         let settings = self.settings();
-        let previous = settings.session_auth_previous.as_bytes();
-        is_same(password, settings.session_auth.as_bytes())
-            | (!previous.is_empty() && is_same(password, previous))
+        if self.client.has_users {
+            if let Some(account) = self.env.shared().users.rules().authenticate(user, password) {
+                self.log_in(Some(account));
+                return Ok(());
+            }
+        } else {
+            let given = Digest::of(password);
+            let matches = default_passwords(settings).filter(|known| *known == given);
+            if (matches.count() > 0 || settings.is_open()) && user == DEFAULT.as_bytes() {
+                self.log_in(None);
+                return Ok(());
+            }
+            self.log_out();
+        }
+        self.note_failed_login(user);
+        Err(reply::error(WRONG_PASSWORD))
     }
 
-    /// Takes the user from argument `index` and the password from the one behind it. Without a
-    /// password of the proxy, any is right, as for a user of Redis that needs none.
-    fn authenticate(&mut self, index: usize) -> Result<(), Bytes> {
-        let user = self.arg(index).unwrap_or_default();
-        let password = self.arg(index + 1).unwrap_or_default();
-        let is_open = self.settings().session_auth.is_empty();
-        let right = is_open || self.accepts(password);
-        if user == b"default" && right {
-            self.client.authenticated = true;
-            return Ok(());
+    pub(super) fn log_in(&mut self, account: Option<Arc<Account>>) {
+        self.client.authenticated = true;
+        self.env.log_in(account);
+    }
+
+    fn log_out(&mut self) {
+        self.client.authenticated = self.settings().is_open();
+        self.env.log_out();
+    }
+
+    fn note_failed_login(&mut self, user: &[u8]) {
+        let shared = self.env.shared();
+        self.client.failed_logins += 1;
+        shared.users.failed_logins.fetch_add(1, Ordering::Relaxed);
+        if shared.users.warnings.is_due() {
+            // The name is left out, because a client may have sent its password in that place.
+            let client = self.env.connection().peer;
+            tracing::warn!(client, "failed login (logged at most once a minute)");
         }
-        self.client.authenticated = is_open;
-        Err(reply::error(WRONG_PASSWORD))
+        if self.client.has_users {
+            let (command, user) = (self.arg_text(0), String::from_utf8_lossy(user));
+            let (now, line) = (shared.moment(), self.line());
+            shared.users.log().add(now, "auth", &command, &user, line);
+        }
     }
 
     /// `HELLO [2|3 [AUTH user password] [SETNAME name]]`.
@@ -72,11 +119,11 @@ impl Call<'_> {
                 }
             }
         }
-        let (mut user, mut name) = (None, None);
+        let (mut login, mut name) = (None, None);
         let mut next = 2;
         while let Some(option) = self.arg(next) {
             if option.eq_ignore_ascii_case(b"AUTH") && self.arg(next + 2).is_some() {
-                user = Some(next + 1);
+                login = self.arg(next + 1).zip(self.arg(next + 2));
                 next += 3;
             } else if option.eq_ignore_ascii_case(b"SETNAME")
                 && let Some(given) = self.arg(next + 1)
@@ -91,8 +138,8 @@ impl Call<'_> {
                 return reply::error(&format!("ERR Syntax error in HELLO option '{option}'"));
             }
         }
-        if let Some(user) = user
-            && let Err(refusal) = self.authenticate(user)
+        if let Some((user, password)) = login
+            && let Err(refusal) = self.authenticate(user, password)
         {
             return refusal;
         }
@@ -136,28 +183,9 @@ impl Call<'_> {
     pub(super) fn reset(&mut self) -> Bytes {
         self.client.db = self.client.first_db;
         self.client.end_transaction();
-        self.client.authenticated = self.settings().session_auth.is_empty();
+        self.log_out();
         self.client.set_name(b"");
         self.client.protocol = Protocol::default();
         Bytes::from_static(b"+RESET\r\n")
-    }
-}
-
-/// Compares in a time that does not depend on the content.
-fn is_same(given: &[u8], wanted: &[u8]) -> bool {
-    let differences = given.iter().zip(wanted).map(|(a, b)| a ^ b);
-    given.len() == wanted.len() && differences.fold(0, |all, bits| all | bits) == 0
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn passwords_are_the_same_or_not() {
-        assert!(is_same(b"secret", b"secret"));
-        for other in [&b""[..], b"secre", b"secrets", b"Secret", b"secreT"] {
-            assert!(!is_same(other, b"secret"));
-        }
     }
 }

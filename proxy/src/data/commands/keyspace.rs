@@ -4,6 +4,7 @@ use bytes::Bytes;
 use codis_core::command::{Command, Keyspace};
 
 use super::call::{Action, Call};
+use crate::data::jobs::keyspace::visible::Listing;
 use crate::data::jobs::keyspace::wait::{self, Wait};
 use crate::data::jobs::keyspace::{keys, scan, writes};
 use crate::data::jobs::{Answer, Job, Task};
@@ -37,6 +38,12 @@ impl Call<'_> {
             (Keyspace::FlushAll, _) | (Keyspace::FlushDb, None) => {
                 self.note_write_everywhere();
                 self.run_job(writes::flush)
+            }
+            (Keyspace::Keys, Some(slot)) if self.hides_keys(self.client.db) => {
+                self.run_job(move |task, raw| Listing::Keys.forward(task, slot, raw))
+            }
+            (Keyspace::RandomKey, Some(_)) if self.hides_keys(self.client.db) => {
+                self.run_job(|task, _| keys::scan_for_key(task))
             }
             (_, Some(slot)) => Action::Forward(command.access(), slot),
             (Keyspace::Keys, None) => self.run_job(keys::keys),

@@ -6,7 +6,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use codis_core::command::{self, Acl, Args, Client, Command, Local};
+use codis_core::command::{self, Args, Client, Command, Local};
 use codis_core::resp::{write_array, write_bulk};
 
 use super::call::{Action, Call};
@@ -23,8 +23,11 @@ impl Call<'_> {
             Local::Hello if self.arg(1) == Some(b"3") && self.env.is_probing_resp3() => {
                 Action::Wait
             }
-            Local::Quit => Action::Quit,
-            Local::Acl(part) if part != Acl::WhoAmI => self.not_allowed(),
+            Local::Quit => Action::Close(reply::OK),
+            Local::Auth => self.handshake(Self::auth),
+            Local::Hello => self.handshake(Self::hello),
+            Local::Acl(part) if self.lacks_users(part) => self.not_allowed(),
+            Local::Acl(part) if self.client.authenticated => self.acl(part, command),
             Local::Client(
                 part @ (Client::Tracking
                 | Client::Caching
@@ -38,13 +41,9 @@ impl Call<'_> {
     fn local_reply(&mut self, local: Local, command: Command) -> Bytes {
         let known = command.takes(self.count());
         match local {
-            Local::Auth => self.auth(),
-            Local::Hello => self.hello(),
             Local::Reset if known => self.reset(),
             Local::Reset => reply::wrong_arguments("reset"),
             _ if !self.client.authenticated => reply::NO_AUTH,
-            Local::Acl(_) if known => reply::bulk(b"default"),
-            Local::Acl(_) => reply::wrong_arguments("acl|whoami"),
             Local::Select => self.select(),
             Local::SlotsMapping => self.slots_mapping(),
             Local::SlowLog => self.slowlog(),
@@ -55,7 +54,8 @@ impl Call<'_> {
             Local::Echo => reply::wrong_arguments("echo"),
             Local::Time if known => time(),
             Local::Time => reply::wrong_arguments("time"),
-            Local::Quit => reply::OK,
+            // `Call::local` handles these.
+            Local::Acl(_) | Local::Auth | Local::Hello | Local::Quit => reply::NO_AUTH,
         }
     }
 

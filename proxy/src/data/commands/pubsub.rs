@@ -102,8 +102,10 @@ impl Call<'_> {
     fn pubsub_query(&self) -> Action {
         let (home, request) = (self.home_slot(), self.request());
         match &self.get(1).to_ascii_lowercase()[..] {
-            b"channels" => {
-                Action::Run(Job::new(move |task| queries::channels(task, home, request)))
+            part @ (b"channels" | b"shardchannels") => {
+                let is_shard = part == b"shardchannels";
+                let list = move |task| queries::channels(task, home, request, is_shard);
+                Action::Run(Job::new(list))
             }
             part @ (b"numsub" | b"shardnumsub") => {
                 let is_shard = part == b"shardnumsub";

@@ -66,22 +66,26 @@ impl Call<'_> {
         let entries = slow::latest(self.env.shared().slow(), count);
         let mut out = Vec::new();
         write_array(&mut out, entries.len());
+        // Arguments are the keys and values of other users.
+        let hides_args =
+            (0..self.settings().backend_number_databases).any(|db| self.hides_keys(db));
         for entry in entries {
-            write_entry(&mut out, &entry);
+            write_entry(&mut out, &entry, hides_args);
         }
         Bytes::from(out)
     }
 }
 
 /// Exactly the members of Redis: client libraries fail on more.
-fn write_entry(out: &mut Vec<u8>, entry: &Entry) {
+fn write_entry(out: &mut Vec<u8>, entry: &Entry, hides_args: bool) {
     write_array(out, 6);
     for number in [entry.id, entry.time, entry.micros] {
         write_integer(out, i64::try_from(number).unwrap_or(i64::MAX));
     }
     write_array(out, entry.args.len());
-    for arg in &entry.args {
-        write_bulk(out, arg);
+    for (index, arg) in entry.args.iter().enumerate() {
+        let is_hidden = hides_args && index > 0;
+        write_bulk(out, if is_hidden { slow::REDACTED } else { arg });
     }
     write_bulk(out, entry.client.as_bytes());
     write_bulk(out, &entry.name);

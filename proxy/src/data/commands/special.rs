@@ -11,6 +11,7 @@ use codis_core::slot::SlotId;
 
 use super::call::{Action, Call, Destination};
 use crate::data::jobs::keyspace::info::{self, Query};
+use crate::data::jobs::keyspace::visible::Listing;
 use crate::data::jobs::keyspace::{config, survey};
 use crate::data::reply;
 
@@ -30,6 +31,9 @@ impl Call<'_> {
             Special::Ping | Special::Info | Special::SlotsInfo => self.send_to_address(command),
             Special::SlotsScan if words < 2 => Action::answer(reply::wrong_arguments("SLOTSSCAN")),
             Special::SlotsScan => match self.slot_arg(1) {
+                Ok(slot) if self.hides_keys(self.client.db) => {
+                    self.run_job(move |task, raw| Listing::Page.forward(task, slot, raw))
+                }
                 Ok(slot) => Action::Forward(command.access(), slot),
                 Err(error) => Action::answer(error),
             },

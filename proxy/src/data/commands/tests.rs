@@ -1,5 +1,6 @@
 //! Commands run without a socket, a buffer or a worker.
 
+use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -7,7 +8,9 @@ use codis_core::resp::Protocol;
 use codis_core::slot::SlotId;
 
 use super::*;
+use crate::data::session::login::Identity;
 use crate::data::shared::Shared;
+use crate::data::shared::users::Account;
 use crate::route::Table;
 use crate::settings::Settings;
 
@@ -32,6 +35,14 @@ impl Environment for Offline {
     fn connection(&self) -> Connection {
         Connection::default()
     }
+
+    fn identity(&self) -> Option<Rc<Identity>> {
+        None
+    }
+
+    fn log_in(&self, _: Option<Arc<Account>>) {}
+
+    fn log_out(&self) {}
 
     fn is_answered(&self) -> bool {
         self.is_answered

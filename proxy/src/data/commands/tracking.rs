@@ -18,6 +18,8 @@ use crate::data::reply::{self, Failure};
 const NEEDS_RESP3: &str = "ERR the proxy supports CLIENT TRACKING only with RESP3: send HELLO 3";
 const TOO_MANY_FEEDS: &str = "ERR clients track too many different sets of prefixes: use the \
                               same prefixes in all clients";
+const BCAST_NEEDS_DATABASES: &str = "NOPERM BCAST reports the keys of all databases, and the user \
+                                     is limited to some: track without BCAST";
 
 type Active = Rc<RefCell<Option<(Options, Rc<Cache>)>>>;
 
@@ -204,6 +206,9 @@ impl Call<'_> {
 }
 
 async fn activate(task: Task, options: Options, active: Active) -> Answer {
+    if options.mode == Mode::Broadcast && !task.session.allows(|it| it.user.has_all_databases()) {
+        return Ok(reply::error(BCAST_NEEDS_DATABASES));
+    }
     let cache = active.borrow().as_ref().map(|(_, cache)| cache.clone());
     let cache = cache.unwrap_or_else(|| Cache::new(&task));
     if options.mode == Mode::Broadcast && !cache.broadcast(options.prefixes[..].into()).await {

@@ -6,12 +6,14 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use codis_core::command::{
-    self, Access, Args, Client, Command, Handling, Keyspace, Local, Name, PubSub, Script, Special,
+    self, Access, Acl, Args, Client, Command, Handling, Keyspace, Local, Name, PubSub, Script,
+    Special,
 };
 use codis_core::slot::SlotId;
 
 use super::call::{Action, Call};
 use crate::data::jobs::Job;
+use crate::data::jobs::keyspace::visible::Listing;
 use crate::data::jobs::transaction::{Remote, Step, Transaction, Watch};
 use crate::data::reply::{self, Outcome};
 use crate::data::routing::split::Kind;
@@ -40,6 +42,8 @@ pub(crate) struct Queue {
     pins: Vec<(u16, Option<SlotId>)>,
     /// The slot of the first key.
     first_slot: Option<SlotId>,
+    /// The version of the users' rules at `MULTI`.
+    rules: u64,
 }
 
 impl Queue {
@@ -68,6 +72,7 @@ impl Call<'_> {
                 let db = self.client.db;
                 self.client.queue = Some(Box::new(Queue {
                     db,
+                    rules: self.env.shared().users.version(),
                     ..Queue::default()
                 }));
                 reply::OK
@@ -171,6 +176,9 @@ impl Call<'_> {
                 let selected = self.selected_db().map(|db| queue.db = db);
                 return local(selected.err().unwrap_or(reply::OK));
             }
+            Handling::Local(Local::Acl(part)) if self.lacks_users(part) => {
+                return Err(reply::not_allowed("ACL"));
+            }
             Handling::Local(kind) if is_deferred(kind) => return Ok(self.deferred()),
             _ if self.lacks_pin(queue.db) => return Err(self.not_pinned()),
             Handling::Databases(kind) => {
@@ -196,6 +204,7 @@ impl Call<'_> {
             access: command.access(),
             slots,
             split,
+            listing: Listing::of(command),
         })))
     }
 
@@ -284,6 +293,13 @@ impl Call<'_> {
         let Some(queue) = queue.filter(|queue| !queue.is_aborted) else {
             return Action::answer(PREVIOUS_ERRORS);
         };
+        let remote = queue.commands.iter().filter_map(|queued| match queued {
+            Queued::Step(Step::Remote(command)) => Some(command),
+            Queued::Step(Step::Local(_)) | Queued::Deferred(..) => None,
+        });
+        if let Err(error) = self.recheck(queue.rules, remote) {
+            return Action::answer(reply::aborted(&error));
+        }
         if queue.pins.iter().any(|(db, _)| *db != self.client.db) {
             self.note_write_everywhere();
         }
@@ -320,10 +336,12 @@ impl Call<'_> {
 
 /// Returns true for a command that the proxy answers at `EXEC`.
 const fn is_deferred(local: Local) -> bool {
+    if let Local::Acl(part) = local {
+        return !matches!(part, Acl::Load | Acl::Change);
+    }
     matches!(
         local,
-        Local::Acl(_)
-            | Local::Command
+        Local::Command
             | Local::Lolwut
             | Local::SlotsMapping
             | Local::SlowLog

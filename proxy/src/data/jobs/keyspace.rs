@@ -7,6 +7,7 @@ pub(crate) mod keys;
 mod owners;
 pub(crate) mod scan;
 pub(crate) mod survey;
+pub(crate) mod visible;
 pub(crate) mod wait;
 pub(crate) mod writes;
 

@@ -208,6 +208,16 @@ impl Cache {
         self.invalidate(removed.map(|(_, key)| key).collect());
     }
 
+    /// Invalidates those keys of a broadcast that the user may see. A notice does not name its
+    /// database, so a user that is limited to some of them gets no names.
+    fn invalidate_visible(&self, keys: &[Bytes]) {
+        if !self.session.allows(|it| it.user.has_all_databases()) {
+            return self.flush();
+        }
+        let visible = keys.iter().filter(|key| self.session.sees_key(0, key));
+        self.invalidate(visible.cloned().collect());
+    }
+
     fn invalidate(&self, mut keys: Vec<Bytes>) {
         let head = self.session.places().start;
         keys.retain(|key| !self.backlog.borrow_mut().holds_back(key, head));

@@ -7,8 +7,6 @@
 mod block;
 mod watch;
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use codis_core::command::Access;
 use codis_core::resp::write_array;
@@ -16,10 +14,10 @@ use codis_core::slot::SlotId;
 
 use self::block::{Block, Piece};
 pub(crate) use self::watch::Watch;
+use super::keyspace::visible::Listing;
 use super::{Answer, Task, encode};
 use crate::data::reply::{self, Failure};
 use crate::data::routing::split::{Kind, Split};
-use crate::data::shared::Shared;
 
 /// How often the part of a split transaction is regrouped because its slots have changed owners.
 const REGROUPINGS_MAX: usize = 16;
@@ -43,6 +41,8 @@ pub(crate) struct Remote {
     pub slots: Vec<SlotId>,
     /// How to divide it by slots, in a split transaction.
     pub split: Option<Kind>,
+    /// The shape of its reply, if that lists keys.
+    pub listing: Option<Listing>,
 }
 
 /// A transaction that is about to run.
@@ -60,19 +60,21 @@ pub(crate) struct Transaction {
 }
 
 /// The replies of a transaction, by step.
-struct Replies {
+struct Replies<'a> {
     all: Vec<Option<Bytes>>,
     splits: Vec<Option<Split>>,
-    shared: Arc<Shared>,
+    task: &'a Task,
 }
 
-impl Replies {
+impl Replies<'_> {
     fn record(&mut self, piece: &Piece, reply: Bytes) {
-        let counted = self
-            .shared
-            .pubsub
-            .count_receivers(&piece.command.raw, &reply);
-        let reply = counted.unwrap_or(reply);
+        let (command, pubsub) = (&piece.command, &self.task.router.local.shared.pubsub);
+        let counted = pubsub.count_receivers(&command.raw, &reply);
+        let mut reply = counted.unwrap_or(reply);
+        if let Some(listing) = command.listing {
+            let filtered = listing.filter(self.task, command.db, reply);
+            reply = filtered.unwrap_or_else(|Failure(error, _)| error);
+        }
         self.all[piece.step] = match &mut self.splits[piece.step] {
             Some(split) => split.answer(piece.part, reply),
             None => Some(reply),
@@ -118,7 +120,7 @@ impl Transaction {
         Ok(replies.encode())
     }
 
-    fn take_pieces(&mut self, task: &Task, is_split: bool) -> (Vec<Piece>, Replies) {
+    fn take_pieces<'a>(&mut self, task: &'a Task, is_split: bool) -> (Vec<Piece>, Replies<'a>) {
         let mut pieces = Vec::new();
         let (mut all, mut splits) = (Vec::new(), Vec::new());
         for (step, command) in std::mem::take(&mut self.steps).into_iter().enumerate() {
@@ -129,15 +131,7 @@ impl Transaction {
             all.push(reply);
             splits.push(split);
         }
-        let shared = task.router.local.shared.clone();
-        (
-            pieces,
-            Replies {
-                all,
-                splits,
-                shared,
-            },
-        )
+        (pieces, Replies { all, splits, task })
     }
 }
 
@@ -195,7 +189,7 @@ async fn run_split(
     task: &Task,
     mut pieces: Vec<Piece>,
     home: SlotId,
-    replies: &mut Replies,
+    replies: &mut Replies<'_>,
 ) -> Result<(), Failure> {
     let (mut has_run, mut failure) = (pieces.is_empty(), None);
     for round in 0..=REGROUPINGS_MAX {

@@ -19,13 +19,18 @@ async fn list(task: &Task, home: SlotId, request: Bytes) -> Result<(Bytes, Vec<V
     }
 }
 
-/// Runs `PUBSUB CHANNELS`.
-pub(crate) async fn channels(task: Task, home: SlotId, request: Bytes) -> Answer {
+/// Returns true if the client may learn about a channel.
+fn is_visible(task: &Task, channel: &[u8], is_shard: bool) -> bool {
+    (is_shard || !names::is_hidden(channel)) && task.session.sees_channel(channel)
+}
+
+/// Runs `PUBSUB CHANNELS` or `SHARDCHANNELS`.
+pub(crate) async fn channels(task: Task, home: SlotId, request: Bytes, is_shard: bool) -> Answer {
     let (reply, mut channels) = list(&task, home, request).await?;
     if channels.is_empty() {
         return Ok(reply);
     }
-    channels.retain(|channel| !channel.as_bytes().is_some_and(names::is_hidden));
+    channels.retain(|channel| is_visible(&task, channel.as_bytes().unwrap_or_default(), is_shard));
     Ok(Value::array(channels).to_bytes())
 }
 
@@ -49,7 +54,7 @@ pub(crate) async fn subscribers(
     let (mut channels, mut own, mut others) = (Vec::new(), Vec::new(), Vec::new());
     for [channel, count] in pairs.as_chunks().0 {
         let channel = Bytes::copy_from_slice(channel.as_bytes().unwrap_or_default());
-        let is_visible = is_shard || !names::is_hidden(&channel);
+        let is_visible = is_visible(&task, &channel, is_shard);
         let count = count.as_int().filter(|_| is_visible).unwrap_or(0) as usize;
         let clients = pubsub.counts().of(kind, &channel);
         own.push(clients.unwrap_or(0));
@@ -67,6 +72,7 @@ pub(crate) async fn subscribers(
         .enumerate()
         .flat_map(|(index, channel)| {
             let count = own[index] + elsewhere(&answers, index, others[index]);
+            let count = count * usize::from(is_visible(&task, &channel, is_shard));
             [Value::bulk(channel), Value::Integer(count as i64)]
         });
     Ok(Value::array(pairs).to_bytes())

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use codis_acl::Lost;
 use codis_core::command::Channels;
 use tokio::sync::{mpsc, oneshot};
 
@@ -13,7 +14,7 @@ use super::local::Local;
 use super::{Listening, Session};
 use crate::data::reply::{self, Failure};
 use crate::data::shared::pubsub::message::Message;
-use crate::data::shared::pubsub::names::Topic;
+use crate::data::shared::pubsub::names::{Notification, Topic};
 use crate::data::shared::pubsub::{Confirmation, Delivery, Order, Receipt, Tally};
 
 /// Batches of messages that may wait for a worker.
@@ -69,14 +70,20 @@ impl Subscriptions {
             return 0;
         };
         let push = OnceCell::new();
+        let event = Notification::parse(&message.channel, &message.payload);
+        let mut count = 0;
         for session in sessions.values() {
+            if event.is_some_and(|event| !session.sees_key(event.db, event.key)) {
+                continue;
+            }
+            count += 1;
             session.push(if session.is_resp3() {
                 push.get_or_init(|| [b">", &message.frame[1..]].concat().into())
             } else {
                 &message.frame
             });
         }
-        sessions.len()
+        count
     }
 
     /// Closes the subscribers once they have read what was delivered. `all` includes those that
@@ -209,6 +216,18 @@ impl Session {
     /// Returns the place that the next request gets.
     pub(crate) fn next_place(&self) -> u64 {
         self.state.borrow().next
+    }
+
+    /// Returns true if the client has a subscription that new rules do not allow.
+    pub(super) fn is_subscribed_to(&self, lost: &Lost) -> bool {
+        let subscribers = self.local.subscriptions.subscribers.borrow();
+        subscribers.get(&self.id).is_some_and(|subscriber| {
+            let names = |are_patterns: bool| {
+                let is_wanted = move |it: &&Topic| (it.0 == Channels::Pattern) == are_patterns;
+                subscriber.topics.iter().filter(is_wanted).map(|it| &it.1)
+            };
+            lost.concerns(names(false), names(true))
+        })
     }
 
     fn is_subscriber(&self) -> bool {

@@ -13,8 +13,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 const ARGS_MAX: usize = 32;
 /// Bytes of an argument that an entry shows, before it says how many more there were.
 const ARG_BYTES_MAX: usize = 128;
-/// Stands for a password.
-const REDACTED: &[u8] = b"(redacted)";
+/// Stands for an argument that is not shown.
+pub(crate) const REDACTED: &[u8] = b"(redacted)";
 
 /// A slow request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -174,7 +174,7 @@ fn redact(args: &mut [Vec<u8>]) {
     };
     let open = if name.eq_ignore_ascii_case(b"AUTH") {
         0
-    } else if name.eq_ignore_ascii_case(b"HELLO") {
+    } else if name.eq_ignore_ascii_case(b"HELLO") || name.eq_ignore_ascii_case(b"ACL") {
         1
     } else {
         return;

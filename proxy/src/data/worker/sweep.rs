@@ -139,6 +139,7 @@ impl Sweeper {
 /// Returns the microseconds between two checks of all sessions.
 fn sessions_period(settings: &Settings) -> u64 {
     let timeouts = [
+        &settings.session_auth_timeout,
         &settings.session_recv_timeout,
         &settings.session_send_timeout,
     ];

@@ -20,6 +20,7 @@ pub(crate) async fn keys(task: Task, raw: Bytes) -> Answer {
     for (owner, answer) in owners::run_on_all(&task, Access::ReadMaster, &raw).await? {
         keys.extend(owner.shown(&parse(answer)?, false)?);
     }
+    keys.retain(|key| task.session.sees_key(task.db, key));
     Ok(bulk_array(keys).to_bytes())
 }
 
@@ -44,7 +45,6 @@ fn total(sizes: &[(Owner, u64)]) -> u64 {
 
 /// Returns a key of a group that is chosen in proportion to its size.
 pub(crate) async fn random_key(task: Task) -> Answer {
-    let null = || Value::Null.to_bytes_as(task.lane.protocol);
     let (sizes, random) = (sizes(&task).await?, RandomState::new());
     for draw in 0..DRAWS_MAX {
         let Some(mut position) = random.hash_one(draw).checked_rem(total(&sizes)) else {
@@ -65,12 +65,17 @@ pub(crate) async fn random_key(task: Task) -> Answer {
         }
         if let Some(key) = parse(answer)?
             .as_bytes()
-            .filter(|it| owner.shows(it, false))
+            .filter(|it| owner.shows(it, false) && task.session.sees_key(task.db, it))
         {
             return Ok(reply::bulk(key));
         }
     }
-    // Only a whole scan shows that there is no key.
+    scan_for_key(task).await
+}
+
+/// Returns a key of the first page that has one. Only a whole scan shows that there is no key.
+pub(crate) async fn scan_for_key(task: Task) -> Answer {
+    let random = RandomState::new();
     let (mut cursor, options) = (0, ["COUNT", "1000"].map(Bytes::from));
     while !task.session.is_closed() {
         let (next, keys) = scan::page(&task, cursor, &options).await?;
@@ -82,5 +87,5 @@ pub(crate) async fn random_key(task: Task) -> Answer {
         }
         cursor = next;
     }
-    Ok(null())
+    Ok(Value::Null.to_bytes_as(task.lane.protocol))
 }

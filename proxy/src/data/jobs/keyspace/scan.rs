@@ -46,7 +46,8 @@ pub(super) async fn page(
             continue;
         };
         for found in found {
-            keys.extend(owner.shown(&found, pin.is_some())?);
+            let shown = owner.shown(&found, pin.is_some())?.into_iter();
+            keys.extend(shown.filter(|key| task.session.sees_key(task.db, key)));
         }
         cursor = cursor::encode(at.rank, next, &owners);
         if cursor == 0 || next != 0 || keys.len() >= count.unwrap_or(COUNT_DEFAULT) {

@@ -105,7 +105,7 @@ impl Feed {
         };
         keys.retain(|key| !key.starts_with(TEMPORARY.as_bytes()));
         for cache in self.members.all() {
-            cache.invalidate(keys.clone());
+            cache.invalidate_visible(&keys);
         }
     }
 }

@@ -57,8 +57,8 @@ pub(crate) fn refusal(channel: &[u8]) -> Bytes {
 /// The key that a keyspace notification is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Notification<'a> {
-    db: u16,
-    key: &'a [u8],
+    pub db: u16,
+    pub key: &'a [u8],
 }
 
 impl<'a> Notification<'a> {
