@@ -44,6 +44,12 @@ pub const LOSS_SHOWN_FOR: Duration = Duration::from_secs(15 * 60);
 /// Seconds that servers, sentinels and proxies get to apply a change of the records.
 const SETTLE_SECONDS: i64 = 6;
 
+/// Returns true if the text of a connection error says that the peer answered, and that a
+/// certificate was rejected or only one side uses TLS.
+pub fn is_tls_failure(error: &str) -> bool {
+    error.contains("TLS: ")
+}
+
 /// A recent failover that lost writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LostWrites {
@@ -145,6 +151,7 @@ impl Judge {
         certificates::check(facts.certificates, facts.now, &mut symptoms);
         symptoms.extend(self.requests.check(&seen));
         symptoms.extend(causes::dead_hosts(&seen));
+        symptoms.extend(causes::tls_failures(&seen));
 
         // A failed poll is never outdated, and it confirms the symptoms that it explains.
         let certain = symptoms.iter().filter(|it| !it.needs_new_poll);
@@ -248,10 +255,14 @@ pub fn no_leader(since: i64) -> Finding {
 
 /// Returns the finding for a client that reaches no dashboard.
 pub fn no_dashboard(since: i64, error: &str) -> Finding {
+    let advice = match is_tls_failure(error) {
+        true => causes::TLS_ADVICE,
+        false => "Start codis-dashboard, or check its address and password.",
+    };
     let symptom = Symptom::new(Severity::Critical, Code::NoDashboard, "")
         .summary("No dashboard answers.")
         .effect("The state of the product is unknown, and it cannot be changed.")
-        .advice("Start codis-dashboard, or check its address and password.")
+        .advice(advice)
         .detail(error);
     Finding {
         since,

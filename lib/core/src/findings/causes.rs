@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::observed::{Observed, host};
+use super::observed::{Observed, Poll, host};
 use super::{Code, Symptom};
 use crate::api::{Finding, Severity};
 
@@ -12,12 +12,14 @@ const INCLUDES_MAX: usize = 32;
 /// Errors that begin so close to the death of a server are attributed to it.
 const RELATED_SECONDS: u64 = 20;
 
+pub(super) const TLS_ADVICE: &str = "Correct the certificate or the TLS setting of this error.";
+
 /// Reports each host with several processes of which none answers. A product on a single host has
 /// no such finding: the dashboard probably runs there too.
 pub(super) fn dead_hosts(seen: &Observed<'_>) -> Vec<Symptom> {
     let mut hosts: BTreeMap<&str, Vec<Option<i64>>> = BTreeMap::new();
     for (addr, poll) in seen.processes() {
-        let since = poll.down().map(|down| down.since);
+        let since = poll.down().filter(|it| !it.is_tls()).map(|it| it.since);
         hosts.entry(host(addr)).or_default().push(since);
     }
     let dead = |(host, processes): (&&str, &Vec<Option<i64>>)| {
@@ -34,6 +36,20 @@ pub(super) fn dead_hosts(seen: &Observed<'_>) -> Vec<Symptom> {
     };
     let several = hosts.iter().filter(|_| hosts.len() > 1);
     several.filter_map(dead).collect()
+}
+
+/// Reports each process that the dashboard cannot poll because of TLS. They share one id, because
+/// one bad certificate of the dashboard affects them all.
+pub(super) fn tls_failures(seen: &Observed<'_>) -> Vec<Symptom> {
+    let failure = |(addr, poll): (&str, Poll<'_, ()>)| {
+        let down = poll.down().filter(|it| it.is_tls())?;
+        let symptom = Symptom::new(Severity::Warning, Code::TlsFails, "")
+            .summary(format!("TLS between the dashboard and {addr} fails."))
+            .effect("That process runs, but the dashboard cannot monitor or configure it.")
+            .advice(TLS_ADVICE);
+        Some(symptom.began(down.since).detail(down.error))
+    };
+    seen.processes().filter_map(failure).collect()
 }
 
 /// Returns the findings, worst first and then oldest first.

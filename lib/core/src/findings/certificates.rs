@@ -42,7 +42,8 @@ pub(super) fn check(all: &[CheckedCertificate], now: i64, out: &mut Vec<Symptom>
         let symptom = Symptom::new(Critical, Code::CertificateInvalid, "")
             .summary(format!("The TLS certificate of {holder} is not usable."))
             .effect("Open connections continue, but new ones fail.")
-            .advice("Replace the certificates that the detail lists.");
+            .advice("Replace the certificates that the detail lists.")
+            .caused_by(Code::TlsFails, "");
         out.push(symptom.detail(listed(invalid.iter().map(|(_, line)| line.clone()))));
     }
     expiring.sort_unstable();

@@ -28,6 +28,7 @@ codes! {
     NoLeader "no-leader",
     Settling "settling",
     HostDown "host-down",
+    TlsFails "tls-fails",
     GroupLost "group-lost",
     GroupEmpty "group-empty",
     GroupOutOfSync "group-out-of-sync",

@@ -1,5 +1,6 @@
 //! The master of a group: whether it answers, and whether it accepts writes.
 
+use super::causes::TLS_ADVICE;
 use super::observed::{Down, Info, Observed, Poll, host};
 use super::symptom::quoted;
 use super::{Code, Symptom, sentinels};
@@ -45,6 +46,13 @@ fn is_down(seen: &Observed<'_>, group: &Group, addr: &str, down: Down<'_>) -> Sy
         return silent_master(Warning)
             .effect("The sentinels reach it, so clients may be served.")
             .advice("Check the network from the dashboard to the server, and product_auth.")
+            .problem(Problem::WRITES_FAIL, "master-down");
+    }
+    if down.is_tls() {
+        // A running master must not be replaced.
+        return silent_master(Critical)
+            .effect("Clients get errors if the proxies cannot connect to it either.")
+            .advice(TLS_ADVICE)
             .problem(Problem::WRITES_FAIL, "master-down");
     }
     let symptom = if is_lost {

@@ -24,6 +24,13 @@ pub(crate) struct Down<'a> {
     pub since: i64,
 }
 
+impl Down<'_> {
+    /// Returns true if the process runs, and a certificate or a TLS setting is the obstacle.
+    pub fn is_tls(self) -> bool {
+        super::is_tls_failure(self.error)
+    }
+}
+
 /// The fields of `INFO`, or of `SENTINEL MASTER`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Info<'a>(pub &'a BTreeMap<String, String>);

@@ -1,6 +1,7 @@
 //! The sentinels: whether enough of them answer, and whether they monitor the masters on record.
 
-use super::observed::{Info, Observed};
+use super::causes::TLS_ADVICE;
+use super::observed::{Down, Info, Observed};
 use super::symptom::{group_name, quoted};
 use super::{Code, Symptom};
 use crate::addr::Addr;
@@ -137,7 +138,11 @@ fn number(seen: &Observed<'_>, quorum: &Quorum<'_>) -> Option<Symptom> {
                 false => NOT_REPLACED,
             },
         );
+    let poll = |addr| seen.stats.sentinel_poll(addr).down();
     Some(match quorum.first_silent {
+        Some(addr) if poll(addr).is_some_and(Down::is_tls) => {
+            symptom.advice(TLS_ADVICE).caused_by(Code::TlsFails, "")
+        }
         Some(addr) => symptom
             .advice("Start the others. Remove one only if it is permanently gone.")
             .redis_cli(addr, "PING")

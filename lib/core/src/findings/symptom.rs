@@ -92,11 +92,13 @@ impl Symptom {
         self
     }
 
-    /// Notes that the process at `addr` does not answer, which a dead host would explain.
+    /// Notes that the process at `addr` does not answer, which TLS or a dead host explains.
     pub fn down(self, addr: &str, down: Down<'_>) -> Self {
-        self.began(down.since)
-            .detail(down.error)
-            .caused_by(Code::HostDown, host(addr))
+        let symptom = self.began(down.since).detail(down.error);
+        match down.is_tls() {
+            true => symptom.caused_by(Code::TlsFails, ""),
+            false => symptom.caused_by(Code::HostDown, host(addr)),
+        }
     }
 
     pub fn caused_by(mut self, code: Code, object: &str) -> Self {

@@ -232,6 +232,33 @@ fn each_state_of_a_master_has_its_finding_and_its_problem() {
 }
 
 #[test]
+fn a_bad_certificate_is_neither_a_dead_host_nor_a_reason_to_promote() {
+    let mut product = Product::healthy();
+    product.kill("");
+    let (stats, error) = (
+        &mut product.stats,
+        "TLS: the peer's certificate has expired",
+    );
+    let servers = stats.group.stats.values_mut().map(|it| &mut it.error);
+    let sentinels = stats.sentinels.stats.values_mut().map(|it| &mut it.error);
+    let proxies = stats.proxy.stats.values_mut().map(|it| &mut it.error);
+    for held in servers.chain(sentinels).chain(proxies) {
+        *held = Some(RemoteError::new(error));
+    }
+    let verdict = product.verdict();
+    let [finding] = &verdict.findings[..] else {
+        panic!("{}", product.codes());
+    };
+    assert_eq!((&*finding.code, &*finding.detail), ("tls-fails", error));
+    assert_eq!(finding.severity, Severity::Critical);
+    let text = format!("{verdict:?}");
+    assert!(
+        !text.contains("--force") && !text.contains("host-down"),
+        "{text}"
+    );
+}
+
+#[test]
 fn a_dead_host_is_one_finding() {
     let mut product = Product::healthy();
     product.kill("b:");
