@@ -34,6 +34,19 @@ pub use serve::{CONNECTIONS_MAX, DRAIN_MAX, bind, serve};
 pub use standard::Standard;
 pub use wrap::{REQUEST_BYTES_MAX, app};
 
+/// Returns `HOST:PORT` of an address that may be written as a URL without a path.
+pub fn without_scheme(url: &str) -> String {
+    let (addr, port) = match url.trim().split_once("://") {
+        Some(("https", rest)) => (rest.trim_end_matches('/'), 443),
+        Some(("http", rest)) => (rest.trim_end_matches('/'), 80),
+        _ => return url.trim().to_owned(),
+    };
+    match addr.contains(':') && !addr.ends_with(']') {
+        true => addr.to_owned(),
+        false => format!("{addr}:{port}"),
+    }
+}
+
 /// Returns `https` if all HTTP calls of this process use TLS, otherwise `http`.
 pub fn scheme() -> &'static str {
     match crate::tls::http_dialer().mode() {

@@ -1,6 +1,7 @@
 //! Talking with Redis servers and sentinels.
 
 mod connection;
+mod diagnose;
 mod history;
 mod info;
 mod lease;
@@ -24,6 +25,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::tls;
 
 pub use connection::Connection;
+pub use diagnose::diagnose;
 pub use info::{Info, master_of};
 pub use meet::meet;
 pub use rights::{explain_denial, is_denial};

@@ -7,6 +7,7 @@
 //! The sentinel and the client port of the proxy have certificates of their own, each a [`Tls`].
 
 mod certificates;
+mod detect;
 mod dial;
 mod explain;
 mod files;
@@ -19,10 +20,11 @@ mod trust;
 mod validity;
 
 pub use certificates::Tls;
+pub use detect::is_tls_port;
 pub use dial::{Dialer, Mode};
 pub use explain::{explain, explained, is_about_certificate, is_failure};
 pub use files::Error;
-pub use flags::Flags;
+pub use flags::{Flags, unused_flag};
 pub use options::{Options, Role};
 pub use policy::{certificates, connect, http_dialer, redis_dialer, set_dialer};
 pub use settings::{AuthClients, Settings};

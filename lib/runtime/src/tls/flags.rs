@@ -103,6 +103,12 @@ impl Flags {
     }
 }
 
+/// Hides and refuses one of the [`Flags`] that a program has no use for.
+pub fn unused_flag(arg: clap::Arg) -> clap::Arg {
+    let refuse = |_: &str| Err::<String, _>("this program has no such connections");
+    arg.hide(true).value_parser(refuse)
+}
+
 /// Returns the flag, or else the choice that the variable `name` has as its `value`.
 fn choice<T: Copy>(
     flag: Option<T>,

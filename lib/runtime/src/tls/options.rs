@@ -114,6 +114,27 @@ impl Options {
         self.key_file_pass = text("tls_key_file_pass");
     }
 
+    /// Applies the schemes of HTTP addresses that a user has typed: `https://` sets the mode `on`.
+    ///
+    /// # Errors
+    /// An address has `http://` although the mode is `on`.
+    pub fn for_urls(mut self, urls: &[impl AsRef<str>]) -> Result<Self, Error> {
+        let has = |scheme| {
+            urls.iter()
+                .any(|url| url.as_ref().trim().starts_with(scheme))
+        };
+        if has("https://") {
+            self.http = Mode::On;
+        }
+        if has("http://") && self.http == Mode::On {
+            let text = "http:// contradicts https:// or the mode `on` (--tls-http, \
+                        CODIS_TLS_HTTP): write HOST:PORT, and use --tls-http=mixed if only some \
+                        have TLS";
+            return Err(Error::Setting(text.to_owned()));
+        }
+        Ok(self)
+    }
+
     /// Returns true if a mode is not `off`.
     pub fn is_used(&self) -> bool {
         self.redis != Mode::Off || self.http != Mode::Off
