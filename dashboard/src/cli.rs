@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use clap::{ArgGroup, Parser};
 use codis_runtime::daemon::{self, Common, Flags, Threads};
 use codis_runtime::secret::Secret;
+use codis_runtime::tls::Role;
 
 use crate::config::Settings;
 use crate::run;
@@ -52,7 +53,7 @@ impl Flags for Options {
     }
 
     fn check(&self) -> anyhow::Result<()> {
-        settings(self).map(drop)
+        Ok(settings(self)?.tls.check(Role::Server)?)
     }
 }
 
@@ -97,6 +98,7 @@ fn start(options: &Options) -> anyhow::Result<()> {
     let settings = settings(options)?;
     let base = &options.common.base;
     let log = base.start_log()?;
+    settings.tls.install(Role::Server)?;
     let run = run::run(settings, options.clone(), log.clone());
     base.run(Threads::Many(options.ncpu), &log, run)
 }

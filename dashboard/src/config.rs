@@ -6,6 +6,7 @@ use codis_core::paths::check_product_name;
 use codis_core::units::{ByteSize, TimeSpan};
 use codis_runtime::config::{Document, Problems};
 use codis_runtime::peer::Login;
+use codis_runtime::tls;
 use serde::Serialize;
 
 mod ha_lease;
@@ -154,6 +155,9 @@ pub struct Settings {
     pub audit_log: String,
     /// The size at which the file of the audit log is rotated.
     pub audit_log_max_bytes: ByteSize,
+    /// The `tls_*` settings.
+    #[serde(flatten)]
+    pub tls: tls::Options,
 }
 
 impl Default for Settings {
@@ -203,6 +207,7 @@ impl Default for Settings {
             migration_allow_eviction: false,
             audit_log: String::new(),
             audit_log_max_bytes: ByteSize::from_mib(16),
+            tls: tls::Options::default(),
         }
     }
 }
@@ -334,6 +339,7 @@ impl Settings {
     /// Reads the settings that Codis 3.2 does not have, except those of the sentinels.
     fn read_extensions(&mut self, d: &mut Document) {
         self.read_write_ack(d);
+        self.tls.read(d);
         let (lease, silent) = (&mut self.leader_lease, &mut self.proxy_silent_max);
         d.span("leader_lease", lease, LEASE_MIN..=LEASE_MAX);
         d.span("proxy_silent_max", silent, SILENT_MIN..=SILENT_MAX);

@@ -154,7 +154,8 @@ async fn connect(kept: &Kept, proxy: &Proxy, is_kept: bool) -> Result<ProxyAnswe
 }
 
 /// Asks on the connection that was kept, and waits for the first byte. The call stays out for as
-/// long as the proxy is stopped: one place in its queue, which fills up.
+/// long as the proxy is stopped: one place in its queue, which fills up. The request has no secret
+/// and is never encrypted: a port that requires TLS refuses it, which is an answer too.
 async fn probe(kept: &Kept, proxy: &Proxy) -> Result<ProxyAnswer, ProxyFailure> {
     let stream = held(&kept.probes).remove(&proxy.token);
     let mut stream = stream.ok_or_else(|| ProxyFailure {

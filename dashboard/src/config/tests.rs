@@ -23,6 +23,7 @@ fn all(settings: &Settings) -> BTreeMap<String, String> {
         .map(|(key, value)| (key.clone(), value.to_string()))
         .collect();
     all.insert("product_auth".to_owned(), "\"\"".to_owned());
+    all.insert("tls_key_file_pass".to_owned(), "\"\"".to_owned());
     all
 }
 
@@ -62,7 +63,8 @@ fn the_page_tells_every_key_and_its_default() {
 fn passwords_are_not_shown() {
     let secret = "product_auth = \"s3cret\"\ncoordinator_auth = \"u:s3cret\"\n\
                   sentinel_auth_pass = \"s3cret\"\nproduct_auth_pass = \"s3cret\"\n\
-                  sentinel_server_user = \"s\"\nsentinel_server_pass = \"s3cret\"";
+                  sentinel_server_user = \"s\"\nsentinel_server_pass = \"s3cret\"\n\
+                  tls_key_file_pass = \"s3cret\"";
     let read = read(secret).unwrap();
     let shown = read.shown().to_string();
     assert!(!shown.contains("s3cret"), "{shown}");

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use codis_core::addr::Addr;
+use codis_core::findings::is_tls_failure;
 use codis_core::model::Group;
 use codis_runtime::peer::{self, Error, Fields, Login, Peer, master_of};
 use codis_topom::Cluster;
@@ -265,12 +266,14 @@ async fn ask(context: &Context, addr: &str) -> Result<Asked, Failure> {
         .map_err(|error| Failure::new(format!("{error}")))?;
     let connected = TcpStream::connect((parsed.host(), parsed.port())).await;
     drop(connected.map_err(|error| Failure::new(format!("{addr}: {error}")))?);
-    let (mut peer, info) = match greet(addr, &context.settings.server_login()).await {
+    let greeted = greet(addr, &context.settings.server_login()).await;
+    let (mut peer, info) = match peer::diagnose(greeted).await {
         Ok(greeted) => greeted,
         Err(Error::WrongPassword { reason, .. }) => {
             return Ok(Asked::Wrong(without_password(addr, reason).await));
         }
         Err(Error::TimedOut { addr }) => return Err(Error::TimedOut { addr }.into()),
+        Err(error) if is_tls_failure(&error.to_string()) => return Err(error.into()),
         Err(error) => {
             return Ok(Asked::Wrong(Finding::NotRedis {
                 why: error.to_string(),

@@ -9,7 +9,7 @@ use codis_core::paths;
 use super::ANSWER_MAX;
 use crate::context::Context;
 use crate::polls::aged::Failure;
-use codis_runtime::peer::{Error, Peer};
+use codis_runtime::peer::{Error, Peer, diagnose};
 use codis_runtime::sentinels;
 
 /// Asks the sentinel for ever.
@@ -19,7 +19,7 @@ pub async fn poll(context: Arc<Context>, addr: String) {
     loop {
         let asked = tokio::time::timeout(ANSWER_MAX, ask(&context, &addr, &mut connection)).await;
         let asked = asked.unwrap_or(Err(Error::TimedOut { addr: addr.clone() }));
-        let outcome = asked.map_err(Failure::from);
+        let outcome = diagnose(asked).await.map_err(Failure::from);
         context.polls.handle_sentinel(&addr, outcome);
         context.polls.pace().next(turn).await;
     }

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::{ANSWER_MAX, Followed, commands};
 use crate::context::Context;
 use crate::polls::aged::Failure;
-use codis_runtime::peer::{Connection, Error, Info};
+use codis_runtime::peer::{Connection, Error, Info, diagnose};
 
 /// How often a group is asked that has a new master.
 const SETTLE_EVERY: Duration = Duration::from_millis(30);
@@ -27,7 +27,7 @@ pub async fn poll(context: Arc<Context>, addr: String) {
         let master = asked.as_ref().ok().and_then(master_in);
         let run_id = asked.as_ref().ok().and_then(|info| info.field("run_id"));
         let run_id = run_id.map(str::to_owned);
-        let outcome = asked.map_err(Failure::from);
+        let outcome = diagnose(asked).await.map_err(Failure::from);
         context.polls.handle_server(&addr, outcome, begun);
         if let Some(run_id) = run_id {
             commands::ask(&context, &addr, &run_id).await;
