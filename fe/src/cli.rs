@@ -9,6 +9,7 @@ use clap::{ArgGroup, Parser};
 use codis_runtime::daemon::{self, Base, Threads};
 use codis_runtime::http::Guard;
 use codis_runtime::secret::Secret;
+use codis_runtime::tls::{self, Role};
 
 use crate::login::{Login, TrustedProxy};
 use crate::{run, users};
@@ -19,6 +20,7 @@ use crate::{run, users};
     name = "codis-fe",
     infer_long_args = true,
     disable_version_flag = true,
+    mut_arg("tls_redis", tls::unused_flag),
     group(
         ArgGroup::new("products")
             .required(true)
@@ -59,6 +61,7 @@ pub struct Options {
         long,
         value_name = "IPS",
         value_delimiter = ',',
+        alias = "t",
         requires = "user_header"
     )]
     pub trusted_proxies: Vec<IpAddr>,
@@ -68,6 +71,9 @@ pub struct Options {
     /// Worker threads, at most 1024 [default: 0, one for each CPU]
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub ncpu: Option<i64>,
+    /// TLS
+    #[command(flatten)]
+    pub tls: tls::Flags,
     /// What every daemon has
     #[command(flatten)]
     pub base: Base,
@@ -119,6 +125,7 @@ fn start(options: &Options) -> anyhow::Result<()> {
     // Checks what clap does not: it waives a required option that conflicts with a given one.
     options.store.named()?;
     let log = options.base.start_log()?;
+    options.tls.options()?.install(Role::Server)?;
     let run = run::run(options.clone(), log.clone());
     options.base.run(Threads::Many(options.ncpu), &log, run)
 }

@@ -18,7 +18,7 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use codis_core::audit::USER_HEADER;
-use codis_runtime::http::{json, percent_encoded};
+use codis_runtime::http::{Encrypted, json, percent_encoded};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::Semaphore;
@@ -148,7 +148,7 @@ impl Login {
         }
         tracing::info!(user = name, peer = ?peer(parts), "logged in");
         let token = URL_SAFE_NO_PAD.encode(random);
-        let response = with_cookie(&parts.headers, &token, SESSION_TTL);
+        let response = with_cookie(parts, &token, SESSION_TTL);
         let mut sessions = self.sessions();
         let oldest = sessions.iter().min_by_key(|(_, session)| session.ends);
         if let Some(oldest) = oldest
@@ -163,11 +163,11 @@ impl Login {
         response
     }
 
-    fn log_out(&self, headers: &HeaderMap) -> Response {
-        if let Some(token) = token(headers) {
+    fn log_out(&self, parts: &Parts) -> Response {
+        if let Some(token) = token(&parts.headers) {
             self.sessions().remove(token);
         }
-        with_cookie(headers, "", Duration::ZERO)
+        with_cookie(parts, "", Duration::ZERO)
     }
 }
 
@@ -204,7 +204,7 @@ pub(crate) async fn authorize(
     };
     match parts.method {
         Method::POST if is_session => return login.log_in(&users, &parts, body).await,
-        Method::DELETE if is_session => return login.log_out(&parts.headers),
+        Method::DELETE if is_session => return login.log_out(&parts),
         _ => {}
     }
     let Some((name, has_session)) = login.identify(&users, &parts).await else {
@@ -267,10 +267,10 @@ fn basic(headers: &HeaderMap) -> Option<Credentials> {
     })
 }
 
-fn with_cookie(request: &HeaderMap, token: &str, ttl: Duration) -> Response {
-    let is_tls = request
-        .get("x-forwarded-proto")
-        .is_some_and(|it| it == "https");
+fn with_cookie(request: &Parts, token: &str, ttl: Duration) -> Response {
+    let forwarded = request.headers.get("x-forwarded-proto");
+    let is_tls = request.extensions.get::<Encrypted>().is_some()
+        || forwarded.is_some_and(|it| it == "https");
     let (secure, seconds) = (if is_tls { "; Secure" } else { "" }, ttl.as_secs());
     let cookie =
         format!("{COOKIE}={token}; Max-Age={seconds}; Path=/; HttpOnly; SameSite=Strict{secure}");

@@ -5,12 +5,20 @@ use std::time::Duration;
 
 use clap::Parser;
 use codis_runtime::daemon::{self, Base, Threads};
+use codis_runtime::http::without_scheme;
+use codis_runtime::tls::{self, Role};
 
 use crate::{watch, watchdog};
 
 /// Promotes a replica in place of a dead master, for a product without sentinels.
 #[derive(Parser, Clone, Debug, Default)]
-#[command(name = "codis-ha", infer_long_args = true, disable_version_flag = true)]
+#[command(
+    name = "codis-ha",
+    infer_long_args = true,
+    disable_version_flag = true,
+    mut_arg("tls_redis", |arg| arg.requires("server")),
+    mut_arg("tls_http_auth_clients", |arg| arg.requires("listen"))
+)]
 pub struct Options {
     /// Admin address of the dashboard; separate several with commas to try them in order
     #[arg(
@@ -33,6 +41,9 @@ pub struct Options {
     /// Flags common to all daemons
     #[command(flatten)]
     pub base: Base,
+    /// TLS
+    #[command(flatten)]
+    pub tls: tls::Flags,
     /// Flags of the watchdog mode, which supervises one server
     #[command(flatten)]
     pub watchdog: watchdog::Flags,
@@ -50,12 +61,25 @@ pub fn main() -> ExitCode {
     daemon::main_of(|options: &Options| options.base.version, start)
 }
 
+/// Returns the TLS role of a process with this `--listen`.
+pub(crate) fn role(listen: Option<&str>) -> Role {
+    listen.map_or(Role::Client, |_| Role::Server)
+}
+
 fn start(options: &Options) -> anyhow::Result<()> {
     let flags = &options.watchdog;
+    let tls = options.tls.options()?.for_urls(&options.dashboard)?;
+    let listen = options.listen.as_deref();
     if let Some(server) = &flags.server {
-        return watchdog::start(flags, server, &options.base, options.listen.as_deref());
+        return watchdog::start_with(flags, server, &options.base, listen, &tls);
     }
     let log = options.base.start_log()?;
-    let run = watch::run(options.clone(), log.clone());
+    tls.install(role(listen))?;
+    let addrs = options.dashboard.iter().map(|url| without_scheme(url));
+    let with_addrs = Options {
+        dashboard: addrs.collect(),
+        ..options.clone()
+    };
+    let run = watch::run(with_addrs, log.clone());
     options.base.run(Threads::One, &log, run)
 }

@@ -1,8 +1,11 @@
 //! Direct probes of servers that the dashboard cannot reach.
+//!
+//! They involve no certificate, so that a bad one cannot make a running server look dead.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use codis_runtime::tls;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -29,7 +32,8 @@ pub async fn ask(servers: impl IntoIterator<Item = String>) -> ProbeResults {
 
 async fn answers(addr: &str) -> bool {
     for _ in 0..TRIES {
-        if let Ok(Ok(true)) = tokio::time::timeout(ANSWER_MAX, ping(addr)).await {
+        let asked = async { matches!(ping(addr).await, Ok(true)) || tls::is_tls_port(addr).await };
+        if tokio::time::timeout(ANSWER_MAX, asked).await == Ok(true) {
             return true;
         }
     }

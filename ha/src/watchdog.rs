@@ -16,6 +16,7 @@ use codis_core::addr::Addr;
 use codis_runtime::daemon::{Base, Threads};
 use codis_runtime::peer::Login;
 use codis_runtime::secret::Secret;
+use codis_runtime::tls;
 
 use file::Settings;
 use queue::Place;
@@ -57,6 +58,17 @@ pub fn start(
     base: &Base,
     listen: Option<&str>,
 ) -> anyhow::Result<()> {
+    start_with(flags, server, base, listen, &tls::Options::default())
+}
+
+/// Like [`start`], with TLS.
+pub(crate) fn start_with(
+    flags: &Flags,
+    server: &Addr,
+    base: &Base,
+    listen: Option<&str>,
+    tls: &tls::Options,
+) -> anyhow::Result<()> {
     let path = node_path(flags.node.as_deref().unwrap_or_default())?;
     let port = server.port();
     ensure!(
@@ -72,6 +84,7 @@ pub fn start(
     let mut base = base.clone();
     (base.log, base.log_level) = (settings.log_file, settings.log_level);
     let log = base.start_log().context("logFile")?;
+    tls.install(crate::cli::role(listen))?;
     for warning in settings.warnings {
         tracing::warn!(file = %flags.file.display(), "{warning}");
     }

@@ -149,7 +149,7 @@ impl Duty {
             local.keys > 0
                 && local.is_replica_of(&record.master)
                 && match servers.get(&record.master) {
-                    None => false,
+                    None | Some(Seen::Unverified) => false,
                     Some(Seen::Gone | Seen::Loading) => true,
                     Some(Seen::Silent) => self.is_over(self.silent, self.down_after, now),
                     Some(Seen::Serving(master)) => {
@@ -162,7 +162,7 @@ impl Duty {
 
     fn notice(&mut self, now: Time, servers: &Servers) {
         let local = servers.get(&self.me);
-        if let Some(Seen::Serving(_)) = local {
+        if let Some(Seen::Serving(_) | Seen::Unverified) = local {
             self.served = now;
         }
         let since = |condition: bool, held: Option<Time>| condition.then(|| held.unwrap_or(now));
@@ -369,6 +369,7 @@ impl Duty {
             }
             // The master's own watchdog reports when it is dead.
             (Some(_), None) => None,
+            (None, _) if seen == Some(&Seen::Unverified) => None,
             (None, _) if seen != Some(&Seen::Gone) && !self.is_over(absent, ABSENT_MAX, now) => {
                 None
             }

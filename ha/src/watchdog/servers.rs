@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use codis_core::addr::Addr;
+use codis_core::findings::is_tls_failure;
 use codis_runtime::peer::{self, Fields, Login, Peer};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
@@ -189,7 +190,7 @@ async fn poll(addr: String, login: Login, shared: Arc<Shared>) {
     let mut trouble = String::new();
     loop {
         let error = match timeout(ANSWER_MAX, TcpStream::connect(&addr)).await {
-            Ok(Ok(wire)) => match Peer::connect_as(&addr, &login, ANSWER_MAX).await {
+            Ok(Ok(wire)) => match connect(&addr, &login).await {
                 Ok(server) => match poll_while_connected(&addr, server, wire, &shared).await {
                     // The next attempt shows whether the process has exited.
                     None => {
@@ -208,13 +209,26 @@ async fn poll(addr: String, login: Login, shared: Arc<Shared>) {
             Ok(Err(error)) => format!("{addr}: {error}"),
             Err(_) => format!("{addr}: no answer in time"),
         };
-        shared.publish(&addr, Seen::Silent);
+        let seen = match is_tls_failure(&error) {
+            true => Seen::Unverified,
+            false => Seen::Silent,
+        };
+        shared.publish(&addr, seen);
         if error != trouble {
             tracing::warn!("cannot read the state of a server: {error}");
             trouble = error;
         }
         sleep(RETRY).await;
     }
+}
+
+/// Connects and sends a first command, because only that shows some failures of TLS.
+async fn connect(addr: &str, login: &Login) -> Result<Peer, peer::Error> {
+    let greet = async {
+        let mut server = Peer::connect_as(addr, login, ANSWER_MAX).await?;
+        server.info_text().await.map(|_| server)
+    };
+    peer::diagnose(greet.await).await
 }
 
 /// Polls a server until a connection closes or another error occurs.

@@ -54,6 +54,18 @@ fn replica() -> Seen {
 }
 
 #[test]
+fn a_master_with_a_bad_certificate_is_neither_withdrawn_nor_replaced() {
+    let seen = servers(&[("a:1", Seen::Unverified), ("b:1", replica())]);
+    for (me, order) in [("a:1", &["a:1", "b:1"][..]), ("b:1", &["b:1"])] {
+        let (mut duty, queue) = (duty(me), queue(order, me));
+        for now in [0, 60_000, 120_000].map(at) {
+            assert_eq!(duty.decide(now, &seen, Some(&queue)).act, None, "{me}");
+            assert_eq!(duty.guard(now, &seen), None, "{me}");
+        }
+    }
+}
+
+#[test]
 fn a_master_that_restarts_is_not_followed_but_replaced() {
     let mut duty = duty("b:1");
     let queue = queue(&["a:1", "b:1"], "b:1");

@@ -129,6 +129,8 @@ pub enum Seen {
     Gone,
     /// No answer.
     Silent,
+    /// It runs, but a certificate or a TLS setting prevents queries.
+    Unverified,
 }
 
 /// The servers of a set by address.
@@ -138,6 +140,6 @@ pub type Servers = BTreeMap<String, Seen>;
 pub fn serving<'a>(servers: &'a Servers, addr: &str) -> Option<&'a Facts> {
     match servers.get(addr)? {
         Seen::Serving(facts) => Some(facts),
-        Seen::Loading | Seen::Gone | Seen::Silent => None,
+        Seen::Loading | Seen::Gone | Seen::Silent | Seen::Unverified => None,
     }
 }
