@@ -50,6 +50,12 @@ Environment:
   CODIS_SENTINEL_AUTH_USER  ACL user at the sentinels (default: the default user)
   CODIS_SENTINEL_WAIT       seconds to wait for a majority, 0 to 3600 (default: 30)
   CODIS_SERVER_PROGRAM      the server (default: redis-server or valkey-server in PATH)
+  CODIS_TLS_REDIS           TLS to sentinels and other servers: off, mixed or on
+                            (default: mixed with `tls-replication yes`, else off)
+  CODIS_TLS_CA_FILE         trusted CAs (default: tls-ca-cert-file of the server)
+  CODIS_TLS_CERT_FILE       client certificate (default: that of the server)
+  CODIS_TLS_KEY_FILE        its key; CODIS_TLS_KEY_FILE_PASS has the password of an encrypted one
+  CODIS_TLS_VERIFY_NAME     false: certificates need not name their host
 ";
 
 /// Reads the words after the program's name; an error is a sentence for the user.

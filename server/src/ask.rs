@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
-use codis_runtime::peer::{Error, Fields, Login, Peer};
+use codis_core::findings::is_tls_failure;
+use codis_runtime::peer::{Error, Fields, Login, Peer, diagnose};
 use codis_runtime::sentinels::connect;
+use codis_runtime::tls;
 use sd_notify::NotifyState;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -54,6 +56,8 @@ pub struct Starting<'a> {
     pub permit: &'a Path,
     /// Its login at the other servers.
     pub login: &'a Login,
+    /// The certificate of its port.
+    pub tls: &'a tls::Settings,
 }
 
 /// Asks until the role is decided, or the time is over.
@@ -129,7 +133,7 @@ pub async fn settle(question: &Question, server: &Starting<'_>) -> Settled {
 
 /// Refuses the start if a server with data tries to follow this one, or if that is unknown.
 async fn check_followers(server: &Starting<'_>) -> Option<Decision> {
-    let replicas = match followers::find(server.endpoint.local()).await {
+    let replicas = match followers::find(server.endpoint.local(), server.tls).await {
         Ok(replicas) => replicas,
         Err(why) => return Some(Decision::AskAgain(why)),
     };
@@ -149,8 +153,16 @@ async fn probe_all(addrs: BTreeSet<&Addr>, login: &Login) -> BTreeMap<Addr, Prob
 
 /// What another server reports, if it answers in time.
 pub async fn probe(addr: &Addr, login: &Login) -> Option<Probed> {
-    let peer = Peer::connect_as(&addr.to_string(), login, ANSWER_MAX).await;
-    let text = peer.ok()?.info_text().await.ok()?;
+    let ask = async {
+        let mut peer = Peer::connect_as(&addr.to_string(), login, ANSWER_MAX).await?;
+        peer.info_text().await
+    };
+    let text = diagnose(ask.await).await.inspect_err(|error| {
+        if is_tls_failure(&error.to_string()) {
+            tracing::warn!("cannot ask another server for its data: {error}");
+        }
+    });
+    let text = text.ok()?;
     let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
     field("# Keyspace")?;
     let databases = text.lines().filter(|line| line.starts_with("db"));
@@ -182,7 +194,7 @@ async fn ask_all(question: &Question) -> (Vec<Vec<Group>>, Vec<String>) {
     let mut silent: BTreeMap<_, _> = BTreeMap::new();
     for sentinel in &question.sentinels {
         let (addr, login) = (sentinel.clone(), question.login.clone());
-        let task = asked.spawn(async move { list(&addr, &login).await });
+        let task = asked.spawn(async move { diagnose(list(&addr, &login).await).await });
         silent.insert(task.id(), sentinel);
     }
     let (mut answers, mut failures) = (Vec::new(), Vec::new());

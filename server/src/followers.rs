@@ -1,11 +1,14 @@
 //! Finds replicas of a server that is not running yet, by listening on its port.
 //!
-//! A replica reconnects to its master once a second, and names its own port in the handshake.
+//! A replica reconnects to its master once a second, and names its own port in the handshake. It
+//! may use TLS or not, whatever the settings of this server are.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
+use codis_runtime::tls::{self, Settings, Stream, Tls};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -21,13 +24,15 @@ const NOT_OPEN: &[u8] = b"-NOAUTH this server is not open yet\r\n";
 /// Returns the replicas that try to follow any of these local addresses.
 ///
 /// # Errors
-/// None of the addresses can be bound, so no replica could have been seen.
-pub(crate) async fn find(local: &[Addr]) -> Result<BTreeSet<Addr>, String> {
-    let deadline = Instant::now() + LISTEN;
+/// None of the addresses can be bound, or TLS with a peer has failed, so a replica may have been
+/// missed.
+pub(crate) async fn find(local: &[Addr], tls: &Settings) -> Result<BTreeSet<Addr>, String> {
+    let tls = Tls::load(tls.clone(), true).map_err(|error| error.to_string());
+    let (tls, deadline) = (Arc::new(tls), Instant::now() + LISTEN);
     let (mut listening, mut failures) = (JoinSet::new(), Vec::new());
     for addr in local {
         match TcpListener::bind((addr.host(), addr.port())).await {
-            Ok(listener) => drop(listening.spawn(listen(listener, deadline))),
+            Ok(listener) => drop(listening.spawn(listen(listener, tls.clone(), deadline))),
             Err(error) => failures.push(format!("{addr}: {error}")),
         }
     }
@@ -35,30 +40,59 @@ pub(crate) async fn find(local: &[Addr]) -> Result<BTreeSet<Addr>, String> {
         let failures = failures.join("; ");
         return Err(format!("cannot listen for replicas ({failures})"));
     }
-    Ok(listening.join_all().await.into_iter().flatten().collect())
+    listening.join_all().await.into_iter().flatten().collect()
 }
 
-async fn listen(listener: TcpListener, deadline: Instant) -> Vec<Addr> {
+/// The certificate of the server, or why it has none.
+type Certificate = Arc<Result<Tls, String>>;
+
+async fn listen(
+    listener: TcpListener,
+    tls: Certificate,
+    deadline: Instant,
+) -> Vec<Result<Addr, String>> {
     let mut greeted = JoinSet::new();
-    while let Ok(Ok((stream, _))) = timeout_at(deadline, listener.accept()).await {
-        greeted.spawn(timeout_at(deadline, greet(stream)));
+    while let Ok(Ok((tcp, peer))) = timeout_at(deadline, listener.accept()).await {
+        let (tls, ip) = (tls.clone(), peer.ip().to_canonical());
+        greeted.spawn(timeout_at(deadline, async move {
+            match accept(tcp, &tls).await? {
+                Ok(stream) => Some(Ok(Addr::new(ip.to_string().as_str(), greet(stream).await?))),
+                Err(why) => Some(Err(format!("{ip} connects, and may be a replica: {why}"))),
+            }
+        }));
     }
     let replicas = greeted.join_all().await.into_iter();
     replicas.filter_map(|replica| replica.ok()?).collect()
 }
 
-/// Returns the address of the peer if it is a replica.
-async fn greet(mut stream: TcpStream) -> Option<Addr> {
+/// Performs the TLS handshake if the peer starts one. Returns `None` if the peer has left.
+async fn accept(tcp: TcpStream, tls: &Certificate) -> Option<Result<Stream, String>> {
+    if !tls::starts_handshake(&tcp).await.ok()? {
+        return Some(Ok(Stream::Plain(tcp)));
+    }
+    let acceptor = match &**tls {
+        Ok(tls) => tls.acceptor()?,
+        Err(why) => return Some(Err(why.clone())),
+    };
+    Some(
+        Stream::accept(&acceptor, tcp)
+            .await
+            .map_err(|error| error.to_string()),
+    )
+}
+
+/// Returns the port of the peer if it is a replica.
+async fn greet(mut stream: Stream) -> Option<u16> {
     let mut heard = Vec::new();
     while heard.len() < HANDSHAKE_MAX {
         if stream.read_buf(&mut heard).await.ok()? == 0 {
             break;
         }
         if let Some(port) = listening_port(&String::from_utf8_lossy(&heard)) {
-            let ip = stream.peer_addr().ok()?.ip().to_canonical();
-            return Some(Addr::new(ip.to_string().as_str(), port));
+            return Some(port);
         }
         stream.write_all(NOT_OPEN).await.ok()?;
+        stream.flush().await.ok()?;
     }
     None
 }

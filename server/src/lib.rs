@@ -20,3 +20,4 @@ pub mod operator;
 mod preserver;
 pub mod start;
 pub mod state;
+mod tls;

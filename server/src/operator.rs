@@ -172,18 +172,24 @@ impl Operator {
         Ok((port > 0).then_some(port))
     }
 
+    /// Returns true with `tls-replication yes`.
+    pub(crate) fn replicates_over_tls(&self) -> bool {
+        let value = self.value(&["tls-replication"]);
+        value.is_some_and(|it| it.eq_ignore_ascii_case("yes"))
+    }
+
     /// Where sentinels and replicas know the server.
     ///
     /// # Errors
     /// A port is none.
     pub fn endpoint(&self) -> anyhow::Result<Endpoint> {
         let announced = self.port(&["replica-announce-port", "slave-announce-port"])?;
-        let by_tls = self.value(&["tls-replication"]) == Some("yes");
-        let tls = self.port(&["tls-port"])?.filter(|_| by_tls);
         let plain = match self.line(&["port"]) {
             Some(_) => self.port(&["port"])?,
             None => Some(6379),
         };
+        let by_tls = self.replicates_over_tls() || plain.is_none();
+        let tls = self.port(&["tls-port"])?.filter(|_| by_tls);
         let host = self.value(&["replica-announce-ip", "slave-announce-ip"]);
         let hosts = self.line(&["bind"]).map(Line::values).unwrap_or_default();
         let hosts: Vec<&str> = hosts.iter().map(String::as_str).collect();

@@ -13,9 +13,10 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use codis_core::addr::Addr;
 use codis_runtime::peer::Login;
 use codis_runtime::secret::Secret;
-use codis_runtime::{build, telemetry};
+use codis_runtime::{build, telemetry, tls};
 use rustix::fs::Mode;
 use rustix::process::umask;
+use tokio::runtime::Builder;
 
 use crate::admit::sets_aside;
 use crate::args::{Arguments, HELP, Invocation, parse};
@@ -25,11 +26,14 @@ use crate::decide::Role;
 use crate::operator::{Operator, WILDCARDS};
 use crate::preserver;
 use crate::state::State;
+use crate::tls::Directives;
 
 const SENTINELS: &str = "CODIS_SENTINELS";
 const SENTINEL_AUTH: &str = "CODIS_SENTINEL_AUTH";
 const SENTINEL_AUTH_USER: &str = "CODIS_SENTINEL_AUTH_USER";
 const SENTINEL_WAIT: &str = "CODIS_SENTINEL_WAIT";
+const TLS_REDIS: &str = "CODIS_TLS_REDIS";
+const TLS_KEY_PASS: &str = "CODIS_TLS_KEY_FILE_PASS";
 const PROGRAM: &str = "CODIS_SERVER_PROGRAM";
 /// Set by systemd for a unit with a `StateDirectory`, and for one that notifies.
 const STATE_DIRECTORY: &str = "STATE_DIRECTORY";
@@ -78,6 +82,10 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let question = question()?;
     let dir = state_dir(arguments.state_dir.as_deref(), &operator)?;
     let state = open_state(&dir, &operator)?;
+    if state.drops_tls_port(&operator) {
+        let file = operator.file.display();
+        tracing::warn!("the server last ran with TLS, and starts without: {file} has no tls-port");
+    }
     let permit = dir.join(START_EMPTY);
     let mut files = DataFiles::of_form(&operator, &dir, state.is_appending(&operator))?;
     if state.is_appending(&operator) {
@@ -87,17 +95,15 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let before = state.before(&operator)?;
     let (role, group) = match question {
         Some(question) => {
-            let mut runtime = tokio::runtime::Builder::new_current_thread();
-            let runtime = runtime
-                .enable_all()
-                .build()
-                .context("start the async runtime")?;
+            let runtime = Builder::new_current_thread().enable_all().build();
+            let runtime = runtime.context("start the async runtime")?;
             let starting = Starting {
                 endpoint: &server,
                 before: &before,
                 has_data: files.has_data(),
                 permit: &permit,
                 login: &state.login(&operator),
+                tls: &install_tls(&Directives::new(&operator, &dir))?,
             };
             let settled = runtime.block_on(settle(&question, &starting));
             // Only now: a snapshot may be old, so a replica with data must be preferred to it.
@@ -132,8 +138,19 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     umask(umask(Mode::empty()) | Mode::RWXO);
     preserver::spawn(&dir)?;
     let mut command = Command::new(&program);
-    let error = command.arg(state.file()).env_remove(SENTINEL_AUTH).exec();
+    command.env_remove(SENTINEL_AUTH).env_remove(TLS_KEY_PASS);
+    let error = command.arg(state.file()).exec();
     Err(anyhow!("run {}: {error}", program.display()))
+}
+
+/// Sets the TLS policy of this process, and returns the TLS settings of the server's port.
+fn install_tls(directives: &Directives<'_>) -> anyhow::Result<tls::Settings> {
+    let has_mode = variable(TLS_REDIS)?.is_some();
+    let options = directives.complete(tls::Flags::default().options()?, has_mode);
+    options.install(tls::Role::Client).context(
+        "set up TLS to the sentinels by the CODIS_TLS_* variables and the server's tls-* settings",
+    )?;
+    Ok(directives.port(&options))
 }
 
 /// Opens the state directory, if the server can safely read its settings from there.

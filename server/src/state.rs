@@ -179,6 +179,12 @@ impl State {
         }
     }
 
+    /// Returns true if the server had a TLS port in its last run, and the operator's file has none.
+    pub(crate) fn drops_tls_port(&self, operator: &Operator) -> bool {
+        let last = self.last_values(&["tls-port"]).and_then(<[String]>::first);
+        last.is_some_and(|port| port != "0") && operator.value(&["tls-port"]).is_none()
+    }
+
     /// Returns true if the server will load and write append-only files.
     pub fn is_appending(&self, operator: &Operator) -> bool {
         let [_, _, appendonly] = &KEPT;
