@@ -15,16 +15,28 @@ class Refused(Exception):
     """The sentinel answers, but with an error: a password or a permission is missing."""
 
 
+def answers_plaintext(address: "tuple[str, int]") -> bool:
+    """Whether a port replies to a plaintext PING. A TLS port closes the connection instead."""
+    with socket.create_connection(address, TIMEOUT) as sock:
+        try:
+            sock.sendall(b"PING\r\n")
+            return sock.recv(1) in (b"+", b"-")
+        except ConnectionError:
+            return False
+
+
 class Connection:
     """One connection, in RESP2."""
 
     def __init__(self, address, settings):
+        mode = settings["sentinel_tls"]
+        is_tls = not answers_plaintext(address) if mode == "mixed" else mode
         sock = socket.create_connection(address, TIMEOUT)
-        if settings["sentinel_tls"]:
+        if is_tls:
             import ssl
 
             # Sentinels are named by address, which their certificates seldom have.
-            context = ssl.create_default_context(cafile=settings["ca_file"] or None)
+            context = ssl.create_default_context(cafile=settings["sentinel_ca_file"] or None)
             context.check_hostname = False
             if settings["sentinel_cert_file"]:
                 context.load_cert_chain(

@@ -42,7 +42,8 @@ KEYS = [
      "# the script."),
     ("sentinel_user", "", "The login at the sentinels, needed if they have a password."),
     ("sentinel_password", "", ""),
-    ("sentinel_tls", "no", "yes if the sentinels accept only TLS."),
+    ("sentinel_tls", "", "yes if the sentinels accept only TLS, mixed while they are converted, or\n"
+     "# no; empty: as in the CODIS_TLS_* variables of the sentinel, which also name the files."),
     ("sentinel_cert_file", "", "Certificate and key, if the sentinels ask for one."),
     ("sentinel_key_file", "", ""),
 ]
@@ -168,10 +169,14 @@ def check(settings):
             problems.append(f"{key} must be a number from {low} to {high}; {default} is used")
             text = default
         settings[key] = int(text)
+    settings["sentinel_ca_file"] = settings["ca_file"]
+    if not settings["sentinel_tls"]:
+        inherit_tls(settings)
     switch = settings["sentinel_tls"].lower()
-    if switch not in ("yes", "true", "on", "1", "no", "false", "off", "0", ""):
-        problems.append("sentinel_tls must be yes or no; no is used")
-    settings["sentinel_tls"] = switch in ("yes", "true", "on", "1")
+    if switch not in ("yes", "true", "on", "1", "no", "false", "off", "0", "", "mixed"):
+        problems.append("sentinel_tls must be yes, no or mixed; no is used")
+    is_on = switch in ("yes", "true", "on", "1")
+    settings["sentinel_tls"] = "mixed" if switch == "mixed" else is_on
     security = settings["mail_smtp_security"] = settings["mail_smtp_security"].lower()
     if security not in ("", "none", "starttls", "tls"):
         problems.append("mail_smtp_security must be none, starttls or tls; the default is used")
@@ -183,6 +188,16 @@ def check(settings):
             problems.append(f"{key} must be a URL such as http://HOST:PORT/PATH or https://HOST")
         settings[key] = good if key == "alertmanager_url" else "".join(good[:1])
     return problems
+
+
+def inherit_tls(settings: "dict[str, str]") -> None:
+    """Takes the TLS settings for the sentinels from the environment."""
+    settings["sentinel_tls"] = os.environ.get("CODIS_TLS_REDIS", "")
+    settings["sentinel_ca_file"] = os.environ.get("CODIS_TLS_CA_FILE") or settings["ca_file"]
+    for prefix in ("CODIS_TLS_CLIENT", "CODIS_TLS"):
+        if not settings["sentinel_cert_file"]:
+            settings["sentinel_cert_file"] = os.environ.get(f"{prefix}_CERT_FILE", "")
+            settings["sentinel_key_file"] = os.environ.get(f"{prefix}_KEY_FILE", "")
 
 
 def is_url(text):
