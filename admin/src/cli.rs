@@ -75,6 +75,8 @@ pub fn parse(
         .ids()
         .map(clap::Id::as_str)
         .filter(|id| matches.value_source(id) == Some(ValueSource::CommandLine))
+        // The TLS flags go with every action.
+        .filter(|id| !id.starts_with("tls"))
         .collect();
     let dashboard = dashboard.filter(|text| !text.is_empty());
     let action = actions::resolve(&given, dashboard.is_some()).map_err(Refusal::Pattern)?;

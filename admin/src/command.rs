@@ -4,8 +4,9 @@
 mod objects;
 mod values;
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Arg, Args, Subcommand, ValueEnum};
 use codis_coordinator::Named;
+use codis_runtime::tls;
 
 pub use objects::{
     DbCommand, GroupCommand, ImportCommand, ProxyCommand, SentinelCommand, SlotsCommand, Source,
@@ -19,7 +20,8 @@ pub use values::{Databases, ProxyName, Slots};
     about = "The command line of a Codis cluster",
     long_about = None,
     disable_version_flag = true,
-    max_term_width = 100
+    max_term_width = 100,
+    mut_args(tls_flag)
 )]
 pub struct Request {
     /// The command to run.
@@ -63,6 +65,18 @@ pub struct Common {
     /// Log every HTTP call to stderr
     #[arg(short, global = true)]
     pub verbose: bool,
+    /// TLS.
+    #[command(flatten, next_help_heading = "TLS options")]
+    pub tls: tls::Flags,
+}
+
+/// Allows the TLS flags after a sub-command, except the one for a program with a port.
+pub(crate) fn tls_flag(arg: Arg) -> Arg {
+    match arg.get_id().as_str() {
+        "tls_http_auth_clients" => tls::unused_flag(arg),
+        id if id.starts_with("tls_") => arg.global(true),
+        _ => arg,
+    }
 }
 
 /// The output format.

@@ -23,6 +23,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow};
 use codis_core::api::Stats;
+use codis_core::findings::is_tls_failure;
 use codis_core::model::Topom;
 use codis_core::xauth;
 use codis_runtime::http::{ClientError, percent_encoded};
@@ -147,10 +148,12 @@ impl Dashboard {
                 Err(error) => failures.push(format!("{addr}: {error}")),
             }
         }
-        Err(anyhow!("{}", failures.join("; "))).with_context(|| {
-            let addrs = addrs.join(", ");
-            format!("no dashboard answers at {addrs}: is codis-dashboard running there?")
-        })
+        let (failures, addrs) = (failures.join("; "), addrs.join(", "));
+        let context = match is_tls_failure(&failures) {
+            true => format!("cannot connect to a dashboard at {addrs}"),
+            false => format!("no dashboard answers at {addrs}: is codis-dashboard running there?"),
+        };
+        Err(anyhow!(failures).context(context))
     }
 
     /// Calls the current dashboard, then the others in turn while `should_retry` accepts the error.

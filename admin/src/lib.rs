@@ -22,6 +22,7 @@ use std::time::Duration;
 use codis_core::audit::USER_HEADER;
 use codis_runtime::http::{Client, percent_encoded};
 use codis_runtime::secret::Secret;
+use codis_runtime::tls::Role;
 
 use crate::cli::Invocation;
 use crate::command::{Command, Format, Request};
@@ -49,6 +50,7 @@ pub async fn run(invocation: &Invocation) -> anyhow::Result<()> {
 pub async fn execute(request: &Request) -> anyhow::Result<ExitCode> {
     let common = &request.common;
     let as_json = common.output == Format::Json;
+    install_tls(request)?;
     let password = Secret::of("CODIS_ADMIN_AUTH").read(common.admin_auth.as_deref())?;
     let mut users = ["SUDO_USER", "USER"].into_iter();
     let user = users.find_map(|name| std::env::var(name).ok());
@@ -67,6 +69,19 @@ pub async fn execute(request: &Request) -> anyhow::Result<ExitCode> {
         tokio::time::sleep(Duration::from_secs(seconds.into())).await;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Sets the TLS policy, unless the command opens no connection.
+fn install_tls(request: &Request) -> anyhow::Result<()> {
+    let urls = match &request.command {
+        Command::Dashboard(_) => request.common.dashboard.as_deref(),
+        Command::Proxy(call) => Some(call.addr.as_str()),
+        Command::Store(..) => None,
+        Command::Convert(_) | Command::Completions { .. } | Command::Flags => return Ok(()),
+    };
+    let urls: Vec<&str> = urls.unwrap_or_default().split(',').collect();
+    let options = request.common.tls.options()?.for_urls(&urls)?;
+    Ok(options.install(Role::Client)?)
 }
 
 async fn answer(request: &Request, client: VerboseClient) -> anyhow::Result<Answer> {

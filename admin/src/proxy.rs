@@ -17,7 +17,7 @@ use crate::verbose_client::{VerboseClient, is_locked};
 /// # Errors
 /// What the proxy refused, or why it cannot be reached.
 pub async fn run(client: VerboseClient, call: &ProxyCall) -> anyhow::Result<Answer> {
-    let addr = call.addr.as_str();
+    let addr = &without_scheme(&call.addr);
     let (verb, route, value) = match &call.action {
         ProxyAction::Overview(part) => return overview(&client, addr, part.as_deref()).await,
         ProxyAction::FillSlots { file, locked } => {
@@ -40,7 +40,7 @@ pub async fn run(client: VerboseClient, call: &ProxyCall) -> anyhow::Result<Answ
 
 /// Returns the secret of the proxy's API, once the proxy has accepted it.
 async fn log_in(client: &VerboseClient, call: &ProxyCall) -> anyhow::Result<String> {
-    let addr = call.addr.as_str();
+    let addr = &without_scheme(&call.addr);
     let model = client.get::<Proxy>(addr, "/api/proxy/model").await;
     let model = model.map_err(|error| unanswered(addr, error))?;
     let auth = Secret::PRODUCT.read(call.auth.as_deref())?;

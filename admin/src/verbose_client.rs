@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use codis_runtime::http::{Client, ClientError, masked};
+use codis_runtime::http::{Client, ClientError, masked, scheme};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -87,7 +87,7 @@ impl VerboseClient {
             let ending = outcome
                 .as_ref()
                 .map_or_else(ToString::to_string, |_| "ok".to_owned());
-            eprintln!("{method} http://{addr}{}: {ending}", masked(path));
+            eprintln!("{method} {}://{addr}{}: {ending}", scheme(), masked(path));
         }
         outcome
     }

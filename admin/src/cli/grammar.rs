@@ -1,6 +1,9 @@
 //! The flags in the style of Codis 3.2, with their help texts.
 
-use clap::{Arg, ArgAction, Command, value_parser};
+use clap::{Arg, ArgAction, Args as _, Command, value_parser};
+use codis_runtime::tls;
+
+use crate::command::tls_flag;
 
 /// Options that take a value: name, short form, value name, help.
 const VALUES: &[(&str, Option<char>, &str, &str)] = &[
@@ -38,8 +41,9 @@ const VALUES: &[(&str, Option<char>, &str, &str)] = &[
         "from",
         None,
         "SOURCE",
-        "with --import and --verify: servers (HOST:PORT or redis://USER:PASSWORD@HOST:PORT), a \
-         node of a Redis Cluster, or RDB and append-only files, separated by commas",
+        "with --import and --verify: servers (HOST:PORT, redis://USER:PASSWORD@HOST:PORT, or \
+         rediss:// for TLS), a node of a Redis Cluster, or RDB and append-only files, separated by \
+         commas",
     ),
     (
         "from-auth",
@@ -259,7 +263,8 @@ pub fn command() -> Command {
             .help(help)
             .action(ArgAction::SetTrue)
     };
-    Command::new("codis-admin")
+    tls::Flags::augment_args(Command::new("codis-admin"))
+        .mut_args(|arg| tls_flag(arg).help_heading("TLS options"))
         .about("The flags of codis-admin; `codis-admin --help` lists its sub-commands")
         .after_help(AFTER_HELP)
         .infer_long_args(true)
@@ -317,13 +322,13 @@ pub fn command() -> Command {
         .mut_args(abbreviated)
 }
 
-/// Keeps the abbreviations of Codis 3.2 that --admin-auth, --verify, --import and --write-ack would
-/// make ambiguous.
+/// Keeps the abbreviations of Codis 3.2 that newer flags would make ambiguous.
 fn abbreviated(arg: Arg) -> Arg {
     match arg.get_id().as_str() {
         "addr" => arg.alias("ad"),
         "version" => arg.aliases(["v", "ve", "ver"]),
         "interval" => arg.alias("i"),
+        "token" => arg.alias("t"),
         "wait" => arg.alias("w"),
         _ => arg,
     }

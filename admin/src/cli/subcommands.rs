@@ -25,9 +25,10 @@ pub fn is_meant(arguments: &[String]) -> bool {
     let mut rest = arguments.iter().map(String::as_str);
     while let Some(word) = rest.next() {
         let name = word.split('=').next().unwrap_or_default();
-        if WITH_VALUE.contains(&word) {
+        let has_value = WITH_VALUE.contains(&name) || name.starts_with("--tls-");
+        if has_value && word == name {
             rest.next();
-        } else if !WITH_VALUE.contains(&name) && !["-v", "--watch"].contains(&name) {
+        } else if !has_value && !["-v", "--watch"].contains(&name) {
             words.push(word);
         }
     }
@@ -225,6 +226,10 @@ mod tests {
             ("--import --from=a:1 --dry-run", "import run a:1 --dry-run"),
             ("--verify --from=a:1", "import verify a:1"),
             ("--write-ack=sync", "write-ack sync"),
+            (
+                "--create-group -g 3 --tls-http=on --tls-ca-file ca",
+                "--tls-ca-file ca group create 3 --tls-http=on",
+            ),
         ] {
             assert_eq!(read(flags), read(sub_command));
         }

@@ -1,6 +1,8 @@
 //! Translates the flags of Codis 3.2 into a [`Request`].
 
 use anyhow::{Context as _, bail};
+use clap::FromArgMatches as _;
+use codis_runtime::tls;
 
 use super::{Invocation, Options};
 use crate::actions::Target;
@@ -40,6 +42,7 @@ impl Invocation {
             },
             watch: None,
             verbose: options.has("verbose"),
+            tls: tls::Flags::from_arg_matches(&options.matches)?,
         };
         Ok(Request { command, common })
     }

@@ -322,8 +322,8 @@ pub enum ImportCommand {
 /// The source of an import.
 #[derive(Args, Debug)]
 pub struct Source {
-    /// Servers (HOST:PORT or redis://...), a node of a Redis Cluster, or RDB and append-only files,
-    /// separated by commas
+    /// Servers (HOST:PORT, redis://... or rediss://...?ca=FILE&cert=FILE&key=FILE), a node of a
+    /// Redis Cluster, or RDB and append-only files, separated by commas
     #[arg(value_name = "SOURCE")]
     pub from: String,
     /// PASSWORD or USER:PASSWORD of the source; prefer CODIS_FROM_AUTH or CODIS_FROM_AUTH_FILE

@@ -13,6 +13,7 @@ mod mock_dashboard;
 mod records;
 mod rights;
 mod terminal;
+mod tls;
 mod tool;
 mod usage;
 mod wait;

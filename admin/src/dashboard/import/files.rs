@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use codis_runtime::peer::Login;
+use codis_runtime::tls::{self, Dialer};
 use tempfile::TempDir;
 
 use super::sources;
@@ -130,8 +131,11 @@ fn start(program: &str, folder: Arc<TempDir>, format: Format) -> io::Result<Load
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .spawn()?;
+    let addr = format!("127.0.0.1:{port}");
+    // This server has no TLS, whatever the product uses.
+    tls::set_dialer(&addr, Dialer::default());
     Ok(Loaded {
-        addr: format!("127.0.0.1:{port}"),
+        addr,
         process,
         folder,
     })

@@ -1,16 +1,22 @@
 //! The sources of an import: servers, all masters of a Redis Cluster, or files.
 
+mod url;
+
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
-use codis_runtime::peer::{Error, Fields, Login, Peer};
+use anyhow::{Context as _, anyhow, bail, ensure};
+use codis_core::findings::is_tls_failure;
+use codis_runtime::peer::{Error, Fields, Login, Peer, diagnose};
+use codis_runtime::secret::Secret;
+use codis_runtime::tls::{self, Dialer};
 use codis_transfer::Obstacle;
 use redis::Value;
 
 use super::files::{self, Loaded};
 use crate::output::note;
+use url::{Location, locate};
 
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// The field of `INFO` that counts writes.
@@ -184,8 +190,13 @@ impl Source {
 
 /// The fields of `INFO`.
 pub async fn info(addr: &str, login: &Login) -> anyhow::Result<Fields> {
-    let mut peer = Peer::connect_as(addr, login, ANSWER_MAX).await?;
-    Ok(peer.info().await?)
+    let ask = async {
+        Peer::connect_as(addr, login, ANSWER_MAX)
+            .await?
+            .info()
+            .await
+    };
+    Ok(diagnose(ask.await).await?)
 }
 
 /// The run id and the role of a server, and its slots if it is a node of a cluster.
@@ -220,9 +231,12 @@ pub async fn open(from: &str, auth: &str) -> anyhow::Result<Vec<Source>> {
             sources.push(Source::of_file(item).await?);
             continue;
         }
-        let (addr, logins) = locate(item, auth)?;
+        let location = locate(item, auth)?;
+        let dialer = dialer(&location)?;
+        let Location { addr, logins, .. } = location;
+        tls::set_dialer(&addr, dialer.clone());
         let connected = connect(&addr, logins).await;
-        let (mut peer, info, login) = connected.with_context(|| format!("read from {addr}"))?;
+        let (mut peer, info, login) = connected.map_err(|error| unreadable(&addr, error))?;
         let is = |name: &str, value: &str| info.get(name).is_some_and(|it| it == value);
         ensure!(
             !is("redis_mode", "sentinel") && !is("server_mode", "sentinel"),
@@ -234,6 +248,7 @@ pub async fn open(from: &str, auth: &str) -> anyhow::Result<Vec<Source>> {
             vec![addr]
         };
         for addr in found {
+            tls::set_dialer(&addr, dialer.clone());
             let source = Source::new(addr, login.clone()).await?;
             // One server may be listed under two addresses.
             let is_same = |it: &Source| {
@@ -249,53 +264,24 @@ pub async fn open(from: &str, auth: &str) -> anyhow::Result<Vec<Source>> {
     Ok(sources)
 }
 
-/// Returns the address in an item of `--from`, and the logins to try there.
-fn locate(item: &str, auth: &str) -> anyhow::Result<(String, Vec<Login>)> {
-    let login = |user: &str, password: &str| Login {
-        user: user.to_owned(),
-        password: password.to_owned(),
+/// Returns the dialer that a URL asks for, or that of the product.
+fn dialer(location: &Location) -> anyhow::Result<Dialer> {
+    let Some(mut options) = location.tls.clone() else {
+        return Ok(tls::redis_dialer(&location.addr));
     };
-    // A password may have a colon too.
-    let mut logins = vec![Login::with_password(auth)];
-    logins.extend(auth.split_once(':').map(|(user, it)| login(user, it)));
-    let Some((scheme, rest)) = item.split_once("://") else {
-        ensure!(
-            item.contains(':') && !item.contains('/'),
-            "{item} is neither an existing file nor HOST:PORT"
-        );
-        return Ok((item.to_owned(), logins));
-    };
-    ensure!(
-        matches!(scheme, "redis" | "valkey"),
-        "{scheme}:// is not supported: use redis://, through a local tunnel if the source needs TLS"
-    );
-    let (credentials, place) = rest.rsplit_once('@').unwrap_or(("", rest));
-    let (host, db) = place.split_once('/').unwrap_or((place, ""));
-    if !matches!(db, "" | "0") {
-        bail!("an import copies all databases of {host}: remove /{db} from the URL");
-    }
-    match credentials.split_once(':') {
-        Some((user, password)) => logins = vec![login(&decode(user), &decode(password))],
-        None if credentials.is_empty() => {}
-        None if auth.is_empty() => logins = vec![Login::with_password(&decode(credentials))],
-        None => logins = vec![login(&decode(credentials), auth)],
-    }
-    let has_port = host.contains(':') && !host.ends_with(']');
-    let port = if has_port { "" } else { ":6379" };
-    Ok((format!("{host}{port}"), logins))
+    options.key_file_pass = Secret::of("CODIS_FROM_KEY_FILE_PASS").read(None)?;
+    Ok(options.dialer(options.redis)?)
 }
 
-/// Decodes the `%XX` escapes of a URL.
-fn decode(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        match part.get(..2).and_then(|it| u8::from_str_radix(it, 16).ok()) {
-            Some(byte) => bytes.extend([byte].into_iter().chain(part.bytes().skip(2))),
-            None => bytes.extend([b'%'].into_iter().chain(part.bytes())),
-        }
+/// Adds the context of a failed connection to a source, which for TLS is the syntax of a source.
+fn unreadable(addr: &str, error: anyhow::Error) -> anyhow::Error {
+    match is_tls_failure(&error.to_string()) {
+        false => error.context(format!("read from {addr}")),
+        true => anyhow!(
+            "read from {error}. A source has TLS settings of its own: write redis://{addr} for \
+             plaintext, or 'rediss://{addr}?ca=FILE&cert=FILE&key=FILE'"
+        ),
     }
-    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 /// Connects with the first login that the server accepts.
@@ -306,7 +292,7 @@ async fn connect(addr: &str, logins: Vec<Login>) -> anyhow::Result<(Peer, Fields
             let mut peer = Peer::connect_as(addr, &login, ANSWER_MAX).await?;
             peer.info().await.map(|info| (peer, info))
         };
-        match attempt.await {
+        match diagnose(attempt.await).await {
             Ok((peer, info)) => return Ok((peer, info, login)),
             Err(Error::WrongPassword { reason, .. }) => refusal = reason,
             Err(error) => return Err(error.into()),
@@ -319,6 +305,7 @@ async fn connect(addr: &str, logins: Vec<Login>) -> anyhow::Result<(Peer, Fields
 async fn cluster(peer: &mut Peer, addr: &str) -> anyhow::Result<Vec<String>> {
     let nodes: String = peer.call(redis::cmd("CLUSTER").arg("NODES")).await?;
     let host = addr.rsplit_once(':').map_or(addr, |(host, _)| host);
+    let is_tls = tls::redis_dialer(addr).mode() == tls::Mode::On;
     let master = |line: &str| {
         let mut words = line.split(' ');
         let (_, place, flags) = (words.next()?, words.next()?, words.next()?);
@@ -326,10 +313,15 @@ async fn cluster(peer: &mut Peer, addr: &str) -> anyhow::Result<Vec<String>> {
         if !flags.contains("master") || !has_slots {
             return None;
         }
+        // A certificate is more likely to have the announced name of a node than its address.
+        let name = place
+            .split(',')
+            .nth(1)
+            .filter(|it| is_tls && !it.is_empty());
         let place = place.split(['@', ',']).next()?;
         let (of, port) = place.rsplit_once(':')?;
         // A node may list itself without a host.
-        let of = if of.is_empty() { host } else { of };
+        let of = name.unwrap_or(if of.is_empty() { host } else { of });
         Some(format!("{of}:{port}"))
     };
     let masters: Vec<String> = nodes.lines().filter_map(master).collect();

@@ -1,0 +1,162 @@
+//! Each mistake with a certificate or a mode is named, and its advice works.
+
+use std::process::Command;
+
+use codis_bed::certs::Authority;
+use codis_bed::process::{Process, free_port, neighbour};
+use codis_bed::product::{Dashboard, PRODUCT, until};
+
+use super::{Daemon, HOST, Secure};
+use crate::tool::{admin, refusal};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_with_a_bad_certificate_is_not_added() {
+    let (secure, other) = (Secure::new(), Authority::new());
+    let board = secure.dashboard("on").await;
+    let admin = secure.operator(&[&board], "on");
+    let cases = [
+        (Some(secure.ca.issue_until("old", &[HOST], -1)), "expired"),
+        (Some(secure.ca.issue("far", &["far.test"])), "wrong name"),
+        (Some(other.issue("foreign", &[HOST])), "unknown CA"),
+        (None, "does not use TLS"),
+    ];
+    for (group, (issued, cause)) in (1..).zip(cases) {
+        let plain = secure.bed.redis_spec(free_port());
+        let bad = issued.map_or(plain.clone(), |it| secure.only_tls(plain.clone(), &it));
+        let mut server = Daemon::up(bad).await;
+        admin.done(&format!("group create {group}"));
+        let add = format!("group add-server {group} {}", server.addr);
+        admin.fails(&add, cause).await;
+        server.restart(secure.only_tls(plain, &secure.host)).await;
+        admin.succeeds(&add).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dashboard_names_the_setting_that_a_tls_server_needs() {
+    let (secure, port) = (Secure::new(), free_port());
+    let (server, [ca, cert, key]) = (secure.server().await, secure.files());
+    let off = secure.bed.dashboard_spec(HOST, port);
+    let anonymous = off.clone().set("tls_redis", "on").set("tls_ca_file", ca);
+    let complete = anonymous.clone().set("tls_cert_file", cert);
+    let complete = complete.set("tls_key_file", key);
+    let mut board = Daemon::up(complete.clone()).await;
+    let admin = secure.operator(&[&board], "off");
+    admin.succeeds("group create 1").await;
+    admin.group(2, std::slice::from_ref(&server)).await;
+    let spare = secure.server().await;
+    let add = format!("group add-server 1 {}", spare.addr);
+    for (spec, cause) in [
+        (off, "TLS on this port: set tls_redis"),
+        (anonymous, "requires a client certificate"),
+    ] {
+        board.restart(spec).await;
+        admin.fails(&add, cause).await;
+        until(cause, async || {
+            let status = String::from_utf8(admin.run("status").stdout).unwrap();
+            status.contains(cause) && status.contains("tls-fails")
+        })
+        .await;
+    }
+    board.restart(complete).await;
+    admin.succeeds(&add).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_port_of_a_dashboard_checks_its_callers_and_follows_its_files() {
+    let (secure, other) = (Secure::new(), Authority::new());
+    let served = secure.ca.issue("served", &["far.test"]);
+    let spec = secure.configured(secure.bed.dashboard_spec(HOST, free_port()), "on");
+    let spec = spec.set("tls_cert_file", served.cert.display());
+    let board = Daemon::up(spec.set("tls_key_file", served.key.display())).await;
+    let operator = || secure.operator(&[&board], "on");
+    operator().fails("group list", "wrong name").await;
+    let unverified = "group list --tls-verify-name=false";
+    operator().succeeds(unverified).await;
+    secure.ca.issue("served", &[HOST]);
+    operator().succeeds("group list").await;
+
+    let anonymous = operator().without(&["CODIS_TLS_CERT_FILE", "CODIS_TLS_KEY_FILE"]);
+    let cause = "requires a client certificate";
+    anonymous.fails("group list", cause).await;
+    let old = secure.ca.issue_until("old", &[HOST], -1);
+    for (issued, cause) in [(old, "expired"), (other.issue("x", &[HOST]), "unknown CA")] {
+        let (cert, key) = (issued.cert.display(), issued.key.display());
+        let line = format!("--list-group --tls-cert-file={cert} --tls-key-file={key}");
+        anonymous.fails(&line, cause).await;
+    }
+    let line = format!("--tls-ca-file {} group list", other.ca_file().display());
+    operator().fails(&line, "unknown CA").await;
+
+    let plaintext = operator().without(&["CODIS_TLS_HTTP"]);
+    plaintext.fails("group list", "use https").await;
+    let line = format!("group list --dashboard=https://{}/", board.addr);
+    plaintext.succeeds(&line).await;
+    let line = format!("group list --dashboard=http://{}", board.addr);
+    operator().fails(&line, "contradicts").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_master_whose_certificate_expires_is_not_replaced() {
+    let secure = Secure::new();
+    let spec = secure.configured(secure.bed.dashboard_spec(HOST, free_port()), "off");
+    let board = Dashboard::launch(&spec.set("tls_redis", "on"), PRODUCT);
+    board.online().await;
+    let mut servers = [secure.server().await, secure.server().await];
+    for line in ["group/create/X/1".to_owned()].into_iter().chain(
+        servers
+            .iter()
+            .map(|it| format!("group/add/X/1/{}", it.addr)),
+    ) {
+        board.put(&line).await;
+    }
+    let replicate = format!("REPLICAOF {HOST} {}", servers[0].port());
+    secure.cli(&servers[1].addr, &replicate);
+    secure.shows(&servers[1].addr, "ROLE", "connected").await;
+    let url = format!("--dashboard=https://{}", board.addr);
+    let ca = format!("--tls-ca-file={}", secure.files()[0]);
+    let message = refusal(&admin(&[&url, &ca, "group", "list"]));
+    assert!(message.contains("does not use TLS"), "{message}");
+
+    let (valid, old) = (
+        servers[0].spec.clone(),
+        secure.ca.issue_until("old", &[HOST], -1),
+    );
+    let expired = secure.only_tls(secure.bed.redis_spec(servers[0].port()), &old);
+    servers[0].restart(expired).await;
+    let finding = board.finding("tls-fails").await;
+    assert!(finding.detail.contains("expired"), "{finding:?}");
+    assert!(!format!("{finding:?}").contains("--force"), "{finding:?}");
+    let mut command = Command::new(neighbour("codis-ha"));
+    command.args([
+        &format!("--dashboard=http://{}", board.addr),
+        "--interval=1",
+    ]);
+    let ha = Process::start(command, &secure.bed.path("ha.log"));
+    until("codis-ha sees that the master runs", async || {
+        ha.log().contains("answers codis-ha but not the dashboard")
+    })
+    .await;
+    drop(ha);
+    assert_eq!(board.order(1).await[0], servers[0].addr);
+    servers[0].restart(valid).await;
+    until("the finding is gone", async || {
+        let findings = board.status().await.findings;
+        findings.iter().all(|it| it.code != "tls-fails")
+    })
+    .await;
+}
+
+#[test]
+fn the_check_of_the_settings_reads_the_certificates() {
+    let secure = Secure::new();
+    let old = secure.ca.issue_until("old", &[HOST], -1);
+    let spec = secure.configured(secure.bed.dashboard_spec(HOST, free_port()), "on");
+    let spec = spec.arg("--check-config");
+    let check = |spec: &codis_bed::process::Spec| spec.plan().unwrap().command().output().unwrap();
+    assert!(check(&spec).status.success());
+    let spec = spec.set("tls_key_file", old.key.display());
+    assert!(refusal(&check(&spec)).contains("the key does not belong"));
+    let spec = spec.set("tls_cert_file", old.cert.display());
+    assert!(refusal(&check(&spec)).contains("expired"));
+}
