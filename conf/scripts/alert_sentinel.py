@@ -1,6 +1,7 @@
 """What a sentinel reports about its masters, their replicas and the other sentinels."""
 
 import json
+import os
 import re
 import socket
 
@@ -38,9 +39,12 @@ class Connection:
             # Sentinels are named by address, which their certificates seldom have.
             context = ssl.create_default_context(cafile=settings["sentinel_ca_file"] or None)
             context.check_hostname = False
+            # Python 3.13 would reject certificates that Redis and the sentinels accept.
+            context.verify_flags &= ~ssl.VERIFY_X509_STRICT
             if settings["sentinel_cert_file"]:
                 context.load_cert_chain(
-                    settings["sentinel_cert_file"], settings["sentinel_key_file"] or None)
+                    settings["sentinel_cert_file"], settings["sentinel_key_file"] or None,
+                    os.environ.get("CODIS_TLS_KEY_FILE_PASS", ""))
             sock = context.wrap_socket(sock, server_hostname=address[0])
         self.sock = sock
         self.file = sock.makefile("rb")

@@ -2,12 +2,91 @@
 
 use std::process::Command;
 
-use codis_bed::certs::Authority;
-use codis_bed::process::{Process, free_port, neighbour};
+use codis_bed::certs::{Authority, Issued};
+use codis_bed::process::{Process, free_port, local, neighbour};
 use codis_bed::product::{Dashboard, PRODUCT, until};
 
 use super::{Daemon, HOST, Secure};
 use crate::tool::{admin, refusal};
+
+/// Starts a dashboard that has TLS only to servers.
+async fn with_plaintext_port(secure: &Secure) -> Dashboard {
+    let spec = secure.configured(secure.bed.dashboard_spec(HOST, free_port()), "off");
+    let board = Dashboard::launch(&spec.set("tls_redis", "on"), PRODUCT);
+    board.online().await;
+    board
+}
+
+async fn until_gone(board: &Dashboard, code: &str) {
+    until(&format!("{code} is gone"), async || {
+        let findings = board.status().await.findings;
+        let mut all = findings.iter().flat_map(|it| it.with_consequences());
+        all.all(|it| !it.code.starts_with(code))
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn certificates_are_reported_before_a_connection_fails() {
+    let secure = Secure::new();
+    let (board, server) = (with_plaintext_port(&secure).await, secure.server().await);
+    board.put("group/create/X/1").await;
+    board.put(&format!("group/add/X/1/{}", server.addr)).await;
+    let short = secure.ca.issue_until("clients", &[HOST], 5);
+    let spec = secure.configured(secure.bed.proxy_spec(free_port(), free_port()), "off");
+    let spec = spec.set("proxy_tls_addr", local(free_port()));
+    let spec = spec.set("proxy_tls_cert_file", short.cert.display());
+    let proxy = Daemon::up(spec.set("proxy_tls_key_file", short.key.display())).await;
+    let admin = secure.operator(&[&proxy], "off");
+    let add = format!("proxy add {} --dashboard={}", proxy.addr, board.addr);
+    admin.succeeds(&add).await;
+    let serve = |issued: &Issued| {
+        let (cert, key) = (issued.cert.display(), issued.key.display());
+        let line = format!("CONFIG SET tls-cert-file {cert} tls-key-file {key}");
+        assert_eq!(secure.cli(&server.addr, &line), "OK");
+    };
+
+    serve(&secure.ca.issue_until("server", &[HOST], 5));
+    until("both certificates are listed", async || {
+        let detail = board.finding("certificate-expires").await.detail;
+        detail.contains(&server.addr) && detail.contains("clients.crt")
+    })
+    .await;
+    serve(&secure.ca.issue("far", &["far.test"]));
+    let finding = board.finding("certificate-invalid").await;
+    assert!(finding.detail.contains("wrong name"), "{finding:?}");
+    serve(&secure.host);
+    secure.ca.issue("clients", &[HOST]);
+    until_gone(&board, "certificate-").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_alert_script_follows_the_variables_of_its_sentinel() {
+    let secure = Secure::new();
+    let (tls, plain) = (
+        secure.sentinel().await,
+        Daemon::up(secure.sentinel_spec()).await,
+    );
+    for (sentinel, mode, outcome) in [
+        (&tls, "on", "0 masters"),
+        (&tls, "mixed", "0 masters"),
+        (&plain, "mixed", "0 masters"),
+        (&tls, "off", "failed"),
+    ] {
+        let (file, addr) = (secure.bed.path("alerts.conf"), &sentinel.addr);
+        let settings = format!("sentinel = {addr}\nmail_to = a@b.test\nmail_sendmail = /bin/true");
+        std::fs::write(&file, settings).unwrap();
+        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../conf/scripts/codis-alert");
+        let mut command = Command::new(script);
+        command.arg("--test").env("CODIS_ALERTS_CONF", file);
+        command.envs(secure.variables(mode));
+        until(&format!("{mode}: {outcome}"), async || {
+            let report = String::from_utf8(command.output().unwrap().stdout).unwrap();
+            report.contains(&format!("sentinel {addr}: {outcome}"))
+        })
+        .await;
+    }
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_with_a_bad_certificate_is_not_added() {
@@ -99,9 +178,7 @@ async fn the_port_of_a_dashboard_checks_its_callers_and_follows_its_files() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_master_whose_certificate_expires_is_not_replaced() {
     let secure = Secure::new();
-    let spec = secure.configured(secure.bed.dashboard_spec(HOST, free_port()), "off");
-    let board = Dashboard::launch(&spec.set("tls_redis", "on"), PRODUCT);
-    board.online().await;
+    let board = with_plaintext_port(&secure).await;
     let mut servers = [secure.server().await, secure.server().await];
     for line in ["group/create/X/1".to_owned()].into_iter().chain(
         servers
@@ -140,11 +217,7 @@ async fn a_master_whose_certificate_expires_is_not_replaced() {
     drop(ha);
     assert_eq!(board.order(1).await[0], servers[0].addr);
     servers[0].restart(valid).await;
-    until("the finding is gone", async || {
-        let findings = board.status().await.findings;
-        findings.iter().all(|it| it.code != "tls-fails")
-    })
-    .await;
+    until_gone(&board, "tls-fails").await;
 }
 
 #[test]
