@@ -102,7 +102,7 @@ fn run(kind: Kind) {
     }
 }
 
-fn seeds() -> RangeInclusive<u64> {
+pub fn seeds() -> RangeInclusive<u64> {
     let Ok(text) = std::env::var("CODIS_TEST_SEEDS") else {
         return SEEDS;
     };

@@ -72,6 +72,7 @@ mod transactions;
 mod unread;
 mod unwell;
 mod users;
+mod users_differential;
 mod waits;
 mod write_ack_of_product;
 mod write_acks;
