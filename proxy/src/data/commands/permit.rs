@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use codis_acl::Denied;
 use codis_acl::log::Context;
-use codis_core::command::{self, Args, Command, Handling, Local, PubSub, Transaction};
+use codis_core::command::{self, Command, Handling, Local, PubSub, Transaction};
 use codis_core::resp::{Limits, RequestScanner};
 
 use super::call::{Action, Call};
