@@ -179,3 +179,22 @@ fn random_users_get_the_verdicts_of_a_server() {
     println!("requests by (inside MULTI, class): {counts:?}");
     assert!(counts.len() > 2, "the requests are too alike: {counts:?}");
 }
+
+#[test]
+fn the_server_decides_whether_zrank_takes_withscore() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("users.acl").display().to_string();
+    std::fs::write(&path, "user default on nopass +@read ~a*").unwrap();
+    let server = Server::start(&[]);
+    let settings = Settings {
+        proxy_acl_file: path,
+        ..patient()
+    };
+    let fixture = Fixture::online(settings, &[&server]);
+    let mut client = fixture.client();
+    let denied = client.run(&["ZRANK", "b", "m", "WITHSCORE"]);
+    assert_eq!(Class::of(&denied), Class::Key);
+    client.run(&["ZRANK", "a", "m", "WITHSCORE"]);
+    let counted = server.client().text(&["INFO", "commandstats"]);
+    assert!(counted.contains("cmdstat_zrank:"), "{counted}");
+}
