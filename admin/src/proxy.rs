@@ -5,7 +5,7 @@ use codis_core::api::Slot;
 use codis_core::model::Proxy;
 use codis_core::xauth;
 use codis_runtime::config::read_text;
-use codis_runtime::http::ClientError;
+use codis_runtime::http::{ClientError, without_scheme};
 use codis_runtime::secret::Secret;
 
 use crate::command::{ProxyAction, ProxyCall};
