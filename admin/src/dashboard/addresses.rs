@@ -15,7 +15,7 @@ pub fn parse(list: &str) -> anyhow::Result<Vec<String>> {
             addr.contains(':'),
             "invalid dashboard address `{addr}`: expected host:port, such as 127.0.10.25:18080"
         );
-        if !addrs.iter().any(|known| *known == addr) {
+        if !addrs.contains(&addr) {
             addrs.push(addr);
         }
     }
