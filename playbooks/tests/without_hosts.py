@@ -198,6 +198,17 @@ class Certificates(unittest.TestCase):
         self.assertEqual((file.read_text(), file.stat().st_mtime_ns), (plain, written))
 
 
+class Coordinator(unittest.TestCase):
+    def test_no_level_of_tls_is_skipped(self):
+        levels = runpy.run_path(str(PLAYBOOKS / "filter_plugins/codis_coordinator.py"))["levels"]
+        for found, wanted, expected in (
+            ([], 3, [3]), ([0, 0], 0, [0]), ([0, 0], 2, [0, 1, 2]), ([3, 3], 1, [3, 2, 1]),
+            # Interrupted runs, continued or reversed.
+            ([1, 2], 3, [2, 3]), ([1, 2], 0, [1, 0]), ([2, 3], 3, [3]),
+        ):
+            self.assertEqual(levels(found, wanted), expected)
+
+
 class Twemproxy(unittest.TestCase):
     def test_each_style_of_entry_is_replaced(self):
         for servers in ("\n  - 'h:1:2 one'", '\n  - "h:1:2 one" # note', "\n  - h:1:2 one", " [h:1:2 one]"):
