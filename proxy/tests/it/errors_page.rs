@@ -8,8 +8,8 @@ use std::path::Path;
 const REPLIES_MIN: usize = 30;
 
 /// Capitalized words that begin a literal without being an error code.
-const NOT_CODES: [&str; 7] = [
-    "BCAST", "DBSIZE", "GET", "HTTP", "SCRIPT", "SLOWLOG", "WAIT",
+const NOT_CODES: [&str; 9] = [
+    "ACL", "BCAST", "DBSIZE", "GET", "HTTP", "SCRIPT", "SLOWLOG", "TLS", "WAIT",
 ];
 
 /// Files that match the error replies of servers and produce none.

@@ -156,6 +156,17 @@ fn requests_before_the_login_are_small() {
 }
 
 #[test]
+fn replies_before_the_login_do_not_pile_up() {
+    let product = Product::start("");
+    let mut client = product.proxy.client();
+    // One read takes all of it, and the replies exceed 256 KiB.
+    client.send_raw("A\n".repeat(8100).as_bytes());
+    let replies = std::iter::from_fn(|| client.try_read());
+    let error = "-ERR Protocol error: too many unread replies before login";
+    assert_eq!(replies.last().unwrap().text(), error);
+}
+
+#[test]
 fn a_connection_is_closed_after_16_failed_logins() {
     let product = Product::start("");
     let mut client = product.proxy.client();

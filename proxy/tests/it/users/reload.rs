@@ -112,3 +112,32 @@ fn the_log_warns_once_of_an_open_default_user_and_of_failed_logins() {
     }
     assert!(!log.contains("s3cret"), "{log}");
 }
+
+#[test]
+fn a_successor_needs_a_valid_file_and_new_logins() {
+    let server = Server::start(&[]);
+    let place = Place::new("proxy_acl_file = \"users.acl\"\nproxy_handover = \"handover.sock\"");
+    place.write_slots(&spread(&[&server], 0));
+    let users = format!("user default on nopass +ping\n{APP}");
+    std::fs::write(place.path("users.acl"), &users).unwrap();
+    let mut running = place.start(&["--fillslots=slots.json"]);
+    place.wait_served();
+    wait_for("it offers", || place.path("handover.sock").exists());
+    let mut client = place.client();
+    expect(&mut client, &[("AUTH app pw", "OK")]);
+
+    std::fs::write(place.path("users.acl"), "users").unwrap();
+    assert_eq!(place.start(&["--takeover"]).wait(), Some(1));
+    expect(&mut client, &[("SET k:1 v", "OK")]);
+
+    std::fs::write(place.path("users.acl"), &users).unwrap();
+    let _successor = place.start(&["--takeover"]);
+    assert_eq!(running.wait(), Some(0), "{}", place.said());
+    expect_closed(&mut client);
+    let steps = [
+        ("GET k:1", "-NOPERM User default..."),
+        ("AUTH app pw", "OK"),
+        ("GET k:1", "v"),
+    ];
+    expect(&mut place.client(), &steps);
+}
