@@ -1,6 +1,6 @@
 //! The proxy's ACL file: the format of Redis, plus comments and what editors add.
 
-use super::Users;
+use crate::Users;
 use crate::file::{self, FileErrors};
 use crate::{DEFAULT, PubsubDefault};
 
@@ -9,7 +9,7 @@ pub const FILE_BYTES_MAX: usize = 4 << 20;
 
 /// Parses an ACL file. `name` is used in errors only.
 ///
-/// Accepts a UTF-8 byte order mark, any line ending, tabs between rules, and lines that start with
+/// Accepts a UTF-8 byte order mark, any line ending, any spacing, and lines that start with
 /// `#` as comments.
 ///
 /// # Errors
@@ -27,7 +27,7 @@ pub fn parse_file(name: &str, bytes: &[u8]) -> Result<Users, FileErrors> {
     let mut text = String::with_capacity(bytes.len());
     for (line, number) in lines(bytes).zip(1..) {
         match rules_of(line) {
-            Ok(rules) => text.push_str(&rules.replace('\t', " ")),
+            Ok(rules) => text += &rules.split_ascii_whitespace().collect::<Vec<_>>().join(" "),
             Err(problem) => return fail(format!("{name}:{number}: {problem}. ")),
         }
         text.push('\n');

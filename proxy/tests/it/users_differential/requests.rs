@@ -188,6 +188,7 @@ fn plain_template(listed: &Listed) -> Option<String> {
         && !matches!(command.handling(), Handling::PubSub(_));
     let len = usize::try_from(listed.arity.abs()).unwrap();
     let has_arguments = len > words.len() && !listed.is_container;
-    words.resize(len, "K");
+    // For a PFMERGE without sources, Redis 7 accepts any pattern that matches the key it writes.
+    words.resize(len + usize::from(listed.name == "pfmerge"), "K");
     (is_plain && has_arguments).then(|| words.join(" "))
 }

@@ -84,6 +84,7 @@ fn keys_need_the_access_that_a_server_requires() {
     plain.retain(|template| !template.starts_with('v'));
     assert!(plain.len() > 140, "{}", plain.len());
     let special = WITH_KEYS.iter().chain(SCRIPTS).copied();
+    let mut differences = Vec::new();
     for template in plain.iter().map(String::as_str).chain(special) {
         for (first, others) in KEYS.into_iter().flat_map(|a| KEYS.map(|b| (a, b))) {
             let mut next = first;
@@ -96,7 +97,10 @@ fn keys_need_the_access_that_a_server_requires() {
             };
             let real = client.run(&[&["ACL", "DRYRUN", "u"][..], &args].concat());
             let real = real.as_str().unwrap_or_else(|| panic!("{line}: {real:?}"));
-            assert_eq!(ours, Class::of_text(real), "{line}");
+            if ours != Class::of_text(real) {
+                differences.push(format!("{line}: {ours:?}; server: {real}"));
+            }
         }
     }
+    assert!(differences.is_empty(), "{differences:#?}");
 }
