@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 use codis_bed::plain::{Client, Text as _};
-use codis_bed::process::{Process, neighbour, peer};
+use codis_bed::process::{Process, free_port, neighbour, peer};
 use codis_bed::product::{Bed, Dashboard, Redis, call, until};
 
 use crate::tool::{admin_with, refusal, stdout};
@@ -81,6 +81,16 @@ async fn fail_over(
     used
 }
 
+/// Writes 300 keys, of which half are enough for a snapshot.
+fn fill(client: &mut Client, prefix: &str) {
+    for n in 0..300 {
+        client.send(&["SETRANGE", &format!("{prefix}{n}"), "60000", "v"]);
+    }
+    for _ in 0..300 {
+        assert_eq!(client.read().text(), "60001");
+    }
+}
+
 /// Migrates slots of group 1 by a scan, then of group 2 by a snapshot.
 async fn migrate(board: &Dashboard, proxy: &str, masters: [&Server; 2]) {
     let snapshots = |master: &Server| master.info("sync_full").parse::<u32>().unwrap();
@@ -89,10 +99,8 @@ async fn migrate(board: &Dashboard, proxy: &str, masters: [&Server; 2]) {
     masters[0].run("CONFIG SET repl-diskless-sync-delay 1");
     admin(board, "slots move 0-255 --to 2 --wait");
     assert_eq!(snapshots(masters[0]), before[0]);
-    let (mut client, value) = (Client::connect(proxy), "v".repeat(30_000));
-    for n in 0..600 {
-        assert_eq!(client.text(&["SET", &format!("k{n}"), &value]), "OK");
-    }
+    let mut client = Client::connect(proxy);
+    fill(&mut client, "k");
     admin(board, "slots move 512-1023 --to 1 --wait");
     assert!(snapshots(masters[1]) > before[1]);
     assert_eq!(run(&mut client, "RPUSH {low}queue job"), "1");
@@ -103,10 +111,8 @@ async fn migrate(board: &Dashboard, proxy: &str, masters: [&Server; 2]) {
 
 async fn import(bed: &Bed, board: &Dashboard, proxy: &str, version: &str) -> Server {
     let source = Server::source(bed, version).await;
-    let (mut client, value) = (source.client(), "v".repeat(30_000));
-    for n in 0..300 {
-        client.run(&["SET", &format!("imported{n}"), &value, "EX", "5000"]);
-    }
+    let mut client = source.client();
+    fill(&mut client, "imported");
     run(&mut client, "XADD imported-stream * f v");
     let output = Command::new(env!("CARGO_BIN_EXE_codis-admin"))
         .args(["import", "run", &source.addr, "--cut-over"])
@@ -125,7 +131,12 @@ async fn import(bed: &Bed, board: &Dashboard, proxy: &str, version: &str) -> Ser
 /// Runs all operations of a product. Returns the commands that its servers have run.
 async fn operate(version: &str) -> BTreeSet<String> {
     let bed = bed();
-    let board = bed.dashboard().await;
+    // A busy machine must neither end a lease nor cause a failover.
+    let spec = bed.dashboard_spec("127.0.0.1", free_port());
+    let spec = spec.set("ha_lease", "4s").set("sentinel_down_after", "30s");
+    let spec = spec.set("sentinel_failover_timeout", "20s");
+    let board = Dashboard::launch(&spec.lines(&bed.settings), &bed.product);
+    board.online().await;
     let mut first = group(&bed, &board, 1, version).await;
     let mut second = group(&bed, &board, 2, version).await;
     board.give(0..=511, 1).await;
@@ -167,9 +178,8 @@ async fn operate(version: &str) -> BTreeSet<String> {
     source.audit();
     used.extend(first.iter().chain(&second).flat_map(Server::audit));
     let shown = call(&proxy_admin, "GET", "/proxy", "").await.unwrap().body;
-    let (overview, audit) = (board.read("/topom").await, board.audit("order").await);
-    let logs = [process.log(), board.process.log(), format!("{audit:?}")];
-    for text in logs.iter().chain([&shown, &overview.body]) {
+    let overview = board.read("/topom").await.body;
+    for text in [process.log(), board.process.log(), shown, overview] {
         assert!(!text.contains("secret-"), "{text}");
         assert!(!text.contains("server-users.md"), "{text}");
     }

@@ -89,6 +89,7 @@ impl Server {
             .set("repl-diskless-sync", "yes")
             .set("repl-ping-replica-period", 1)
             .set("appendonly", "yes")
+            .set("appendfsync", "no")
             .set("notify-keyspace-events", "K$")
             .set("aclfile", file.display())
             .set("masteruser", "codis-replica")
