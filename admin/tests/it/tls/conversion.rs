@@ -7,7 +7,7 @@ use codis_bed::process::{Spec, free_port, local};
 use codis_bed::product::{redis_call, until};
 use tokio::sync::Mutex;
 
-use super::{Daemon, Secure};
+use super::{Daemon, HOST, Secure};
 
 struct Product {
     secure: Secure,
@@ -34,6 +34,11 @@ impl Product {
                 _ => spec,
             };
             sentinel.restart(spec).await;
+            until("both proxies ask it for leases", async || {
+                let clients = secure.cli(&sentinel.addr, "CLIENT LIST");
+                clients.matches("cmd=sentinel|lease").count() >= 2
+            })
+            .await;
             admin.finds_only(&[]).await;
         }
         let spec = secure.configured(self.board.spec.clone(), mode);
@@ -79,10 +84,13 @@ async fn switch(secure: &Secure, server: &Daemon) {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_write_fails_during_a_conversion() {
     let secure = Secure::new();
-    let board = secure.dashboard("off").await;
+    // Neither a lease nor a server times out on a busy machine.
+    let spec = secure.bed.dashboard_spec(HOST, free_port());
+    let board = Daemon::up(spec.set("ha_lease", "5s")).await;
     let admin = secure.operator(&[&board], "mixed");
     let server = || Daemon::up(secure.bed.redis_spec(free_port()).sync_at_once());
     let servers = [server().await, server().await];
+    admin.succeeds("group list").await;
     admin.group(1, &servers).await;
     admin.done("slots assign 0-1023 --to 1 --confirm");
     let (mut sentinels, mut proxies) = (Vec::new(), Vec::new());

@@ -53,7 +53,7 @@ async fn source_and_product_each_have_their_own_transport() {
             admin.fails(&line, "--tls-redis").await;
         }
         let report = admin.done(&format!("import run {sources} --cut-over"));
-        assert!(report.contains("3 of 3 keys"), "{report}");
+        assert_eq!(report.matches("1 of 1 keys").count(), 3, "{report}");
     }
 }
 

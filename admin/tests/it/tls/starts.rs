@@ -21,10 +21,10 @@ async fn an_empty_master_waits_for_a_replica_with_data_whatever_fails() {
     let expired = secure.only_tls(plain.clone(), &old);
     let valid = secure.only_tls(plain.clone(), &secure.host);
     for (spec, reason) in [
-        (plain, "TLS on this port"),
         (expired.clone(), "rejected our certificate as expired"),
         (with_variables(expired), "may be a replica"),
         (valid.clone(), "has 1 keys and is not promoted"),
+        (plain, "TLS on this port"),
     ] {
         let master = Daemon::launch(spec);
         master.logs(reason).await;
