@@ -1,6 +1,6 @@
 //! The proxy's ACL file: the format of Redis, plus comments and what editors add.
 
-use crate::Users;
+use super::Users;
 use crate::file::{self, FileErrors};
 use crate::{DEFAULT, PubsubDefault};
 
