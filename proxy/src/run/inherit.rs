@@ -55,7 +55,8 @@ impl Inherited {
             }
             tracing::warn!(
                 %bound,
-                "refusing the clients of {TLS_UNIT}: set proxy_tls_addr to its address, or disable it"
+                "refusing the clients of {TLS_UNIT}: set proxy_tls_addr to its address, or \
+                 disable the unit"
             );
             inherited.clients.push(unused);
         }

@@ -100,7 +100,9 @@ proptest! {
     }
 
     #[test]
-    fn bytes_leave_once_through_a_full_socket(sizes in prop::collection::vec(1usize..200_000, 1..8)) {
+    fn bytes_leave_once_through_a_full_socket(
+        sizes in prop::collection::vec(1usize..200_000, 1..8),
+    ) {
         let (mut client, server) = sessions();
         let (stream, far) = stream(server);
         let mut out = Outgoing::default();
