@@ -91,18 +91,16 @@ fn fill(client: &mut Client, prefix: &str) {
     }
 }
 
-/// Migrates slots of group 1 by a scan, then of group 2 by a snapshot.
+/// Migrates a slot of group 1 by a scan, then slots of the larger group 2 by a snapshot.
 async fn migrate(board: &Dashboard, proxy: &str, masters: [&Server; 2]) {
-    let snapshots = |master: &Server| master.info("sync_full").parse::<u32>().unwrap();
-    let before = masters.map(snapshots);
+    let used_snapshot = || board.process.log().contains("copied from a snapshot");
     let mut blocked = clients::blocked(proxy, masters).await;
-    masters[0].run("CONFIG SET repl-diskless-sync-delay 1");
-    admin(board, "slots move 0-255 --to 2 --wait");
-    assert_eq!(snapshots(masters[0]), before[0]);
+    admin(board, "slots move 161 --to 2 --wait");
+    assert!(!used_snapshot());
     let mut client = Client::connect(proxy);
     fill(&mut client, "k");
-    admin(board, "slots move 512-1023 --to 1 --wait");
-    assert!(snapshots(masters[1]) > before[1]);
+    admin(board, "slots move 690-880 --to 1 --wait");
+    assert!(used_snapshot());
     assert_eq!(run(&mut client, "RPUSH {low}queue job"), "1");
     assert_eq!(blocked.read().text(), "{low}queue job");
     assert_eq!(run(&mut client, "MGET low B {low}logged"), "2 4 yes");
