@@ -9,7 +9,7 @@ pub mod buffer_pool;
 mod limits;
 mod listening;
 pub mod local;
-pub(crate) mod login;
+mod login;
 pub(crate) mod memory;
 pub mod ring;
 mod subscriptions;

@@ -27,9 +27,8 @@ use crate::data::routing::dispatch::{Head, Rejection};
 use crate::data::routing::split::command::SplitCommand;
 use crate::data::routing::split::{Kind, Split};
 use crate::data::routing::together::Together;
-use crate::data::session::login::Identity;
 use crate::data::shared::Shared;
-use crate::data::shared::users::Account;
+use crate::data::shared::users::{Account, Identity};
 use crate::route::Table;
 
 impl Io {

@@ -18,10 +18,9 @@ use crate::data::jobs::transaction::Watch;
 use crate::data::jobs::{self, Job};
 use crate::data::reply::{self, Outcome};
 use crate::data::routing::split::Kind;
-use crate::data::session::login::Identity;
 use crate::data::shared::Shared;
 use crate::data::shared::pubsub::Tally;
-use crate::data::shared::users::Account;
+use crate::data::shared::users::{Account, Identity};
 use crate::route::{BackendId, Table};
 use crate::settings::Settings;
 

@@ -12,8 +12,7 @@ use codis_core::resp::{Limits, RequestScanner};
 use super::call::{Action, Call};
 use crate::data::jobs::transaction::Remote;
 use crate::data::reply::{self, Outcome};
-use crate::data::session::login::{Identity, Waiting};
-use crate::data::shared::users::Account;
+use crate::data::shared::users::{Account, Identity, Waiting};
 
 const NO_AUTH: &str = "NOAUTH Authentication required.";
 const SCRIPT_ADVICE: &str = "allow the user all of these, or add it to proxy_acl_script_users";

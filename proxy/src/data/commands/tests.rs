@@ -8,9 +8,8 @@ use codis_core::resp::Protocol;
 use codis_core::slot::SlotId;
 
 use super::*;
-use crate::data::session::login::Identity;
 use crate::data::shared::Shared;
-use crate::data::shared::users::Account;
+use crate::data::shared::users::{Account, Identity};
 use crate::route::Table;
 use crate::settings::Settings;
 

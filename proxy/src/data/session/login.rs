@@ -1,15 +1,13 @@
 //! Who a client is, and what a change of the rules means for its connection.
 
 use std::cell::RefCell;
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use codis_acl::Lost;
-use codis_core::command::Command;
 
 use super::Session;
-use crate::data::shared::users::Account;
+use crate::data::shared::users::{Account, Identity};
 
 /// How far a client is with its login.
 #[derive(Debug)]
@@ -21,22 +19,6 @@ pub(super) enum Login {
     User(Rc<Identity>),
     /// Its user has lost what the connection relies on, so it is being closed.
     Revoked,
-}
-
-/// The user of one session, under one version of the rules.
-#[derive(Debug)]
-pub(crate) struct Identity {
-    pub account: Arc<Account>,
-    /// The request that the client waits in. Its job owns it.
-    pub waiting: RefCell<Weak<Waiting>>,
-}
-
-/// A request that must stay allowed while it waits.
-#[derive(Debug)]
-pub(crate) struct Waiting {
-    pub command: Command,
-    pub db: u16,
-    pub args: Vec<Bytes>,
 }
 
 impl Session {

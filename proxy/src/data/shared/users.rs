@@ -5,12 +5,15 @@
 
 pub(crate) mod file;
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::rc::Weak;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use arc_swap::ArcSwap;
+use bytes::Bytes;
 use codis_acl::log::{self, Moment};
 use codis_acl::proxy::{self, User};
 use codis_acl::{DEFAULT, Denied, Digest, Log, PubsubDefault};
@@ -56,6 +59,22 @@ pub(crate) struct Account {
     pub is_unrestricted: bool,
     /// The user is listed in `proxy_acl_script_users`.
     has_trusted_scripts: bool,
+}
+
+/// The user of one session, under one version of the rules.
+#[derive(Debug)]
+pub(crate) struct Identity {
+    pub account: Arc<Account>,
+    /// The request that the client waits in. Its job owns it.
+    pub waiting: RefCell<Weak<Waiting>>,
+}
+
+/// A request that must stay allowed while it waits.
+#[derive(Debug)]
+pub(crate) struct Waiting {
+    pub command: Command,
+    pub db: u16,
+    pub args: Vec<Bytes>,
 }
 
 impl Users {
