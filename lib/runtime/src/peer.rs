@@ -33,6 +33,14 @@ pub use rights::{explain_denial, is_denial};
 /// How long a connection may take to open.
 pub const CONNECT_MAX: Duration = Duration::from_secs(1);
 
+/// How a TLS port ends a plaintext connection: it closes it, or sends an alert, which is not RESP.
+const CLOSED_OR_ALERT: [&str; 5] = [
+    "closed",
+    "reset by peer",
+    "end of file",
+    "protocol error",
+    "parse error",
+];
 const TLS_HINT: &str = " (if this port requires TLS, set tls_redis to `on`)";
 
 /// Fields with their values, both as text.
@@ -85,7 +93,7 @@ impl Error {
     pub fn at_first_request(mut self) -> Self {
         if let Self::Broken { addr, reason } = &mut self
             && tls::redis_dialer(addr).mode() == tls::Mode::Off
-            && ["closed", "reset by peer", "end of file", "protocol error"]
+            && CLOSED_OR_ALERT
                 .iter()
                 .any(|words| reason.to_lowercase().contains(words))
             && !reason.ends_with(TLS_HINT)
