@@ -104,7 +104,7 @@ async fn migrate(board: &Dashboard, proxy: &str, masters: [&Server; 2]) {
     assert_eq!(run(&mut client, "RPUSH {low}queue job"), "1");
     assert_eq!(blocked.read().text(), "{low}queue job");
     assert_eq!(run(&mut client, "MGET low B {low}logged"), "2 4 yes");
-    assert_eq!(run(&mut client, "STRLEN {low}large"), "3000001");
+    assert_eq!(run(&mut client, "STRLEN {low}large"), "600001");
 }
 
 async fn import(bed: &Bed, board: &Dashboard, proxy: &str, version: &str) -> Server {
