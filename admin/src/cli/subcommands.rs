@@ -226,10 +226,7 @@ mod tests {
             ("--import --from=a:1 --dry-run", "import run a:1 --dry-run"),
             ("--verify --from=a:1", "import verify a:1"),
             ("--write-ack=sync", "write-ack sync"),
-            (
-                "--create-group -g 3 --tls-http=on --tls-ca-file ca",
-                "--tls-ca-file ca group create 3 --tls-http=on",
-            ),
+            ("--write-ack=1 --tls-http=on", "--tls-http on write-ack 1"),
         ] {
             assert_eq!(read(flags), read(sub_command));
         }
