@@ -18,6 +18,7 @@ import time
 
 TIMEOUT_SECONDS = 10
 KEY_SECONDS = 600
+PIPELINE = 200
 
 
 class Refused(Exception):
@@ -41,11 +42,17 @@ class Connection:
             self.call("AUTH", os.environ["CODIS_SESSION_AUTH"])
 
     def call(self, *words):
+        self.send(*words)
+        return self.reply()
+
+    def send(self, *words):
         parts = [f"*{len(words)}\r\n".encode()]
         for word in words:
             data = str(word).encode()
             parts.append(b"$%d\r\n%s\r\n" % (len(data), data))
         self.socket.sendall(b"".join(parts))
+
+    def reply(self):
         line = self.replies.readline()
         if not line.endswith(b"\r\n"):
             raise ConnectionError("the proxy closed the connection")
@@ -141,12 +148,13 @@ class Load:
     def lost(self):
         """Acknowledged writes that the product does not have. Call it when the load is over."""
         connection = self.connect()
-        missing = [
-            key
-            for client in self.clients
-            for key, value in client.acknowledged
-            if connection.call("GET", key) != value
-        ]
+        writes = [write for client in self.clients for write in client.acknowledged]
+        missing = []
+        for start in range(0, len(writes), PIPELINE):
+            batch = writes[start : start + PIPELINE]
+            for key, _ in batch:
+                connection.send("GET", key)
+            missing += [key for key, value in batch if connection.reply() != value]
         connection.close()
         return missing
 

@@ -87,7 +87,7 @@ def call(proxy: str, *words: str) -> Any:
 @contextmanager
 def clients(proxies: list[str]) -> Iterator[Load]:
     """Fails if a client gets an error or loses a write."""
-    with Load(proxies, clients=2, pause=0.05, key_seconds=24 * 3600) as load:
+    with Load(proxies, clients=2, pause=0.1, key_seconds=24 * 3600) as load:
         yield load
         expect("clients that run", True, all(client.is_alive() for client in load.clients))
     expect("errors of clients", [], load.errors[:5])
