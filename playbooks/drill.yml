@@ -50,7 +50,8 @@
     - name: Write through all proxies
       codis_run:
         cmd: /var/cache/codis/load.py {{ drill_seconds }} {{ groups.proxies | map('codis_address', hostvars)
-          | map('regex_replace', '^(.+)$', 'rediss://\\1:19443' if codis_tls | bool else '\\1:19000') | join(' ') }}
+          | map('regex_replace', '^', 'rediss://' if codis_tls | bool else '')
+          | map('regex_replace', '$', ':19443' if codis_tls | bool else ':19000') | join(' ') }}
         env: {CODIS_SESSION_AUTH: "{{ codis_session_auth }}"}
       async: 300
       poll: 0
