@@ -112,10 +112,11 @@ async fn import(bed: &Bed, board: &Dashboard, proxy: &str, version: &str) -> Ser
     let mut client = source.client();
     fill(&mut client, "imported");
     run(&mut client, "XADD imported-stream * f v");
+    let from = format!("redis://codis-source@{}", source.addr);
     let output = Command::new(env!("CARGO_BIN_EXE_codis-admin"))
-        .args(["import", "run", &source.addr, "--cut-over"])
+        .args(["import", "run", &from, "--cut-over"])
         .env("CODIS_DASHBOARD", &board.addr)
-        .env("CODIS_FROM_AUTH", "codis-source:secret-codis-source")
+        .env("CODIS_FROM_AUTH", "secret-codis-source")
         .env("CODIS_PRODUCT_AUTH", "xauth")
         .env("CODIS_PRODUCT_AUTH_USER", "codis-import")
         .env("CODIS_PRODUCT_AUTH_PASS", "secret-codis-import")
