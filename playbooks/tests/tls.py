@@ -228,7 +228,8 @@ def import_keys() -> None:
         systemd-run --quiet --unit=source --same-dir -p Type=notify redis-server --supervised systemd \
             --protected-mode no --port 0 --tls-port {SOURCE_PORT} {files}
         redis-cli -p {SOURCE_PORT} --tls --cacert ca.pem --cert host.pem --key host.pem set imported {VALUE}""")
-    ssh("codis06", f"codis-admin --import --cut-over --from={ADDRESS['codis01']}:{SOURCE_PORT}")
+    login = f"CODIS_PRODUCT_AUTH={PASSWORDS['codis_product_auth']}"
+    ssh("codis06", f"{login} codis-admin --import --cut-over --from={ADDRESS['codis01']}:{SOURCE_PORT}")
     ssh("codis01", "systemctl stop source")
     expect("the imported value", VALUE, call(TLS_PROXIES[0], "GET", "imported"))
 
