@@ -245,16 +245,22 @@ struct Start {
     log: Log,
 }
 
-/// Reloads the certificates whenever their files change.
-fn watched(tls: Tls, log: &Log) -> Result<Arc<Tls>, Error> {
-    let (tls, log) = (Arc::new(tls), log.clone());
+/// Returns what the ports share, and reloads the certificates whenever their files change.
+fn hall(shared: &Arc<Shared>, tls: Tls, log: &Log) -> Result<Hall, Error> {
+    let tls = Arc::new(tls);
     if let Err(error) = tls.check_validity() {
         log.warning(&error.to_string());
     }
     if tls.is_used() {
+        let log = log.clone();
         tls.watch(move |outcome| tls_log::reloaded(&log, outcome))?;
     }
-    Ok(tls)
+    Ok(Hall {
+        shared: Arc::clone(shared),
+        tls,
+        tls_log: TlsLog::new(log.clone()),
+        log: log.clone(),
+    })
 }
 
 async fn serve(start: Start) -> Result<End, Error> {
@@ -281,12 +287,7 @@ async fn serve(start: Start) -> Result<End, Error> {
     let machine = machine(&config, myid, &known)?;
     let (calls, call_receiver) = mpsc::channel(REQUESTS_LEN);
     let shared = Arc::new(shared(&config, start.doors.users, calls, &log));
-    let hall = Hall {
-        shared: Arc::clone(&shared),
-        tls: watched(start.doors.tls, &log)?,
-        tls_log: TlsLog::new(log.clone()),
-        log: log.clone(),
-    };
+    let hall = hall(&shared, start.doors.tls, &log)?;
     for listener in start.doors.listeners {
         server::start(listener, hall.clone()).map_err(system("cannot use the port"))?;
     }

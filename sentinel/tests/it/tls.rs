@@ -126,7 +126,7 @@ fn clients_without_a_certificate_are_refused_unless_they_may() {
     }
 }
 
-/// Renewed certificates are read without a signal, and what is unusable does not replace what works.
+/// Renewed certificates are read without a signal. Unusable ones do not replace them.
 #[test]
 fn certificates_are_renewed_without_a_restart() {
     let certs = Certs::new();
