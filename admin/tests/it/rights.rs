@@ -62,6 +62,18 @@ async fn promote(board: &Dashboard, id: u32, servers: &mut [Server; 2]) {
     servers[1].until_follows(&servers[0]).await;
 }
 
+/// Makes the master of group 2 hand over by itself, as in a promotion without leases.
+async fn hand_over(board: &Dashboard, sentinel: &Redis, servers: &mut [Server; 2]) {
+    let order = ["SENTINEL", "FAILOVER", "demo-2", "COORDINATED"];
+    until("it begins", async || sentinel.call(&order).await.is_ok()).await;
+    servers.swap(0, 1);
+    until("the replica is the master", async || {
+        board.order(2).await[0] == servers[0].addr
+    })
+    .await;
+    servers[1].until_follows(&servers[0]).await;
+}
+
 /// Kills the master of group 1, and restarts it after the failover. Returns the commands it ran.
 async fn fail_over(
     board: &Dashboard,
@@ -171,6 +183,7 @@ async fn operate(version: &str) -> BTreeSet<String> {
         first[1].run("PUBSUB CHANNELS").contains("codis:ack:")
     })
     .await;
+    hand_over(&board, &sentinels[0], &mut second).await;
     let mut used = fail_over(&board, &sentinels, &mut first).await;
     until_writes(&proxy).await;
 
