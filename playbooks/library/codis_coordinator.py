@@ -21,6 +21,7 @@ options:
   address: {description: The host of this member., type: str, required: true}
   members: {description: Those of all members., type: list, elements: str, default: []}
   files: {description: The files that it reads at startup., type: list, elements: path, default: []}
+  tls: {description: Wait until it serves with TLS., type: bool, default: false}
 """
 
 EXAMPLES = r"""
@@ -46,6 +47,7 @@ def main() -> None:
             "address": {"type": "str", "required": True},
             "members": {"type": "list", "elements": "str", "default": []},
             "files": {"type": "list", "elements": "path", "default": []},
+            "tls": {"type": "bool", "default": False},
         },
         supports_check_mode=True,
     )
@@ -57,7 +59,8 @@ def main() -> None:
         module.run_command(["systemctl", "start", "--no-block", kind], check_rc=True)
 
     if not module.params["files"]:
-        if not module.check_mode and (faults := await_members(kind, [address], 1, WAIT_SECONDS)):
+        tls = module.params["tls"]
+        if not module.check_mode and (faults := await_members(kind, [address], 1, WAIT_SECONDS, tls)):
             module.fail_json(msg=f"{kind} does not serve: {faults[0]}. See `journalctl -u {kind}`.")
         module.exit_json(changed=False)
     stale = is_stale(module, kind, [Path(file) for file in module.params["files"]])

@@ -41,13 +41,13 @@ def connect(kind: str, address: str, context: ssl.SSLContext | None, seconds: fl
     return context.wrap_socket(plain, server_hostname=address) if context else plain
 
 
-def exchange(kind: str, address: str, seconds: float, talk: Callable[[socket.socket], Any]) -> Any:
+def exchange(kind: str, address: str, seconds: float, talk: Callable[[socket.socket], Any], tls: bool = False) -> Any:
     """Runs `talk` on the first kind of connection on which it succeeds.
 
-    That may be plaintext, so `talk` may send secrets only to a member on this host.
+    Unless `tls` is set, that may be plaintext, so `talk` may send secrets only to a member on this host.
     """
     reasons = []
-    for context in contexts():
+    for context in filter(None, contexts()) if tls else contexts():
         try:
             with closing(connect(kind, address, context, seconds)) as connection:
                 return talk(connection)
@@ -78,20 +78,20 @@ def zookeeper_serves(connection: socket.socket) -> bool:
     return any(line.startswith(b"Mode:") for line in lines)
 
 
-def fault(kind: str, address: str) -> str | None:
+def fault(kind: str, address: str, tls: bool = False) -> str | None:
     """Why the member at `address` does not serve, or None if it does."""
     try:
-        serves = exchange(kind, address, PROBE_SECONDS, etcd_serves if kind == "etcd" else zookeeper_serves)
+        serves = exchange(kind, address, PROBE_SECONDS, etcd_serves if kind == "etcd" else zookeeper_serves, tls)
     except CoordinatorError as error:
         return f"{address}: {error}"
     return None if serves else f"{address}: it is not part of a majority"
 
 
-def await_members(kind: str, addresses: list[str], needed: int, seconds: float) -> list[str]:
+def await_members(kind: str, addresses: list[str], needed: int, seconds: float, tls: bool = False) -> list[str]:
     """Waits until `needed` of the members serve. Returns their faults if that does not happen."""
     deadline = time.monotonic() + seconds
     while True:
-        faults = [found for address in addresses if (found := fault(kind, address))]
+        faults = [found for address in addresses if (found := fault(kind, address, tls))]
         if len(addresses) - len(faults) >= needed:
             return []
         if time.monotonic() > deadline:

@@ -64,6 +64,7 @@
   codis_coordinator:
     kind: "{{ codis_coordinator }}"
     address: "{{ codis_address }}"
+    tls: "{{ coordinator_level > 0 }}"
 
 - name: Withdraw the old peer URL
   codis_etcd_member:
