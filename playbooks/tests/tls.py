@@ -244,9 +244,11 @@ def back_up() -> None:
 
 
 def upgrade() -> None:
-    """upgrade.yml restarts all programs"""
+    """upgrade.yml restarts the daemons"""
     play("upgrade.yml", version="1.1")
-    expect("old programs", {""}, set(snapshot("ls -l /proc/*/exe 2>/dev/null | grep 'codis.*deleted' || true").values()))
+    # The helper of codis-server-start runs for as long as its server, which restarts only for a new Redis.
+    old = "ls -l /proc/*/exe 2>/dev/null | grep -E 'codis-(proxy|dashboard|sentinel|fe) .deleted' || true"
+    expect("old programs", {""}, set(snapshot(old).values()))
 
 
 def fail_over() -> None:
