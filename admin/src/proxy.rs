@@ -2,6 +2,7 @@
 
 use anyhow::Context;
 use codis_core::api::Slot;
+use codis_core::findings::is_tls_failure;
 use codis_core::model::Proxy;
 use codis_core::xauth;
 use codis_runtime::config::read_text;
@@ -72,7 +73,7 @@ async fn overview(
 }
 
 fn unanswered(addr: &str, error: ClientError) -> anyhow::Error {
-    let what = if is_locked(&error) {
+    let what = if is_locked(&error) || is_tls_failure(&error.to_string()) {
         format!("proxy {addr}")
     } else {
         format!("no proxy answers at {addr}: is codis-proxy running, and is this its admin port?")

@@ -8,6 +8,8 @@ export const ZH = {
   "Wait a few seconds.": "请稍等几秒。",
   "The TLS certificate of {holder} is not usable.": "{holder} 的 TLS 证书不可用。",
   "Open connections continue, but new ones fail.": "已有连接不受影响，但新连接会失败。",
+  "The changed TLS files of {holder} are not usable.": "{holder} 已更改的 TLS 文件不可用。",
+  "The old certificates stay in use, but a restart would fail.": "旧证书仍在使用，但重启将会失败。",
   "Replace the certificates that the detail lists.": "请更换详情中列出的证书。",
   "The TLS certificate of {holder} expires in {days} days.": "{holder} 的 TLS 证书将在 {days} 天后过期。",
   "The TLS certificate of {holder} expires in {hours} h.": "{holder} 的 TLS 证书将在 {hours} 小时后过期。",

@@ -7,6 +7,7 @@ use codis_core::api::Slot;
 use codis_core::model::Proxy;
 use codis_core::write_ack::WriteAck;
 use codis_runtime::http::ClientError;
+use codis_runtime::tls::{self, Mode};
 use codis_topom::dashboard::{ProxyAnswer, ProxyCall, ProxyFailure, ProxyFigures};
 use codis_topom::pulse::CallResult;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -154,8 +155,8 @@ async fn connect(kept: &Kept, proxy: &Proxy, is_kept: bool) -> Result<ProxyAnswe
 }
 
 /// Asks on the connection that was kept, and waits for the first byte. The call stays out for as
-/// long as the proxy is stopped: one place in its queue, which fills up. The request has no secret
-/// and is never encrypted: a port that requires TLS refuses it, which is an answer too.
+/// long as the proxy is stopped: one place in its queue, which fills up. A TLS port is sent a
+/// handshake that it must reject, which is an answer too.
 async fn probe(kept: &Kept, proxy: &Proxy) -> Result<ProxyAnswer, ProxyFailure> {
     let stream = held(&kept.probes).remove(&proxy.token);
     let mut stream = stream.ok_or_else(|| ProxyFailure {
@@ -165,8 +166,12 @@ async fn probe(kept: &Kept, proxy: &Proxy) -> Result<ProxyAnswer, ProxyFailure> 
     let addr = &proxy.admin_addr;
     let request =
         format!("GET /api/proxy/model HTTP/1.1\r\nHost: {addr}\r\nConnection: close\r\n\r\n");
+    let request = match tls::http_dialer().mode() {
+        Mode::On => tls::EMPTY_HELLO,
+        Mode::Off | Mode::Mixed => request.as_bytes(),
+    };
     let asked = async {
-        stream.write_all(request.as_bytes()).await?;
+        stream.write_all(request).await?;
         stream.read_u8().await
     };
     let answered = asked.await;

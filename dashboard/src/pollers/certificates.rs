@@ -44,6 +44,7 @@ fn files(addr: &str, certificates: Vec<Certificate>) -> Vec<CheckedCertificate> 
     let checked = |it: Certificate| CheckedCertificate {
         holder: format!("{addr} ({})", it.file),
         outcome: Ok(it.validity),
+        reload_error: it.reload_error,
     };
     certificates.into_iter().map(checked).collect()
 }
@@ -68,6 +69,7 @@ async fn of_server(addr: String) -> Option<CheckedCertificate> {
         Ok(stream) => Some(CheckedCertificate {
             outcome: Ok(stream.peer_validity()?),
             holder: addr,
+            reload_error: None,
         }),
         Err(error) => rejected(addr, error.to_string()),
     }
@@ -77,5 +79,6 @@ fn rejected(holder: String, error: String) -> Option<CheckedCertificate> {
     tls::is_about_certificate(&error).then_some(CheckedCertificate {
         holder,
         outcome: Err(error),
+        reload_error: None,
     })
 }

@@ -34,8 +34,9 @@ pub use rights::{explain_denial, is_denial};
 pub const CONNECT_MAX: Duration = Duration::from_secs(1);
 
 /// How a TLS port ends a plaintext connection: it closes it, or sends an alert, which is not RESP.
-const CLOSED_OR_ALERT: [&str; 5] = [
+const CLOSED_OR_ALERT: [&str; 6] = [
     "closed",
+    "broken pipe",
     "reset by peer",
     "end of file",
     "protocol error",

@@ -20,7 +20,7 @@ mod trust;
 mod validity;
 
 pub use certificates::Tls;
-pub use detect::is_tls_port;
+pub use detect::{EMPTY_HELLO, is_tls_port};
 pub use dial::{Dialer, Mode};
 pub use explain::{explain, explained, is_about_certificate, is_failure};
 pub use files::Error;

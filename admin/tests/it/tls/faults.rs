@@ -55,6 +55,9 @@ async fn certificates_are_reported_before_a_connection_fails() {
     serve(&secure.ca.issue("far", &["far.test"]));
     let finding = board.finding("certificate-invalid").await;
     assert!(finding.detail.contains("wrong name"), "{finding:?}");
+    std::fs::write(&short.cert, "-----BEGIN CERTIFICATE-----\nMIIB\n").unwrap();
+    let finding = board.finding("certificate-not-loaded").await;
+    assert!(finding.detail.contains("truncated"), "{finding:?}");
     serve(&secure.host);
     secure.ca.issue("clients", &[HOST]);
     until_gone(&board, "certificate-").await;

@@ -19,4 +19,7 @@ pub struct Certificate {
     /// When the loaded certificate is valid.
     #[serde(flatten)]
     pub validity: Validity,
+    /// Why the files have changed but were not loaded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reload_error: Option<String>,
 }

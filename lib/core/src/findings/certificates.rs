@@ -21,13 +21,16 @@ pub struct CheckedCertificate {
     pub holder: String,
     /// Its validity, or the error of a handshake with it.
     pub outcome: Result<Validity, String>,
+    /// Why the process has not loaded its changed files.
+    pub reload_error: Option<String>,
 }
 
 /// Reports one finding of each kind: certificates tend to be issued, and to expire, together.
 pub(super) fn check(all: &[CheckedCertificate], now: i64, out: &mut Vec<Symptom>) {
     let (mut invalid, mut expiring) = (Vec::new(), Vec::new());
-    for CheckedCertificate { holder, outcome } in all {
-        match outcome {
+    for checked in all {
+        let holder = &checked.holder;
+        match &checked.outcome {
             Err(error) => invalid.push((holder, format!("{holder}: {error}"))),
             Ok(validity) if validity.not_after < now => {
                 invalid.push((holder, format!("{holder}: the certificate has expired")));
@@ -46,9 +49,10 @@ pub(super) fn check(all: &[CheckedCertificate], now: i64, out: &mut Vec<Symptom>
             .caused_by(Code::TlsFails, "");
         out.push(symptom.detail(listed(invalid.iter().map(|(_, line)| line.clone()))));
     }
+    out.extend(not_reloaded(all));
     expiring.sort_unstable();
     if let Some(&(left, holder)) = expiring.first() {
-        let (days, hours) = (left / DAY, left / HOUR);
+        let (days, hours) = (left / DAY, (left + HOUR - 1) / HOUR);
         let summary = match days {
             2.. => format!("The TLS certificate of {holder} expires in {days} days."),
             _ => format!("The TLS certificate of {holder} expires in {hours} h."),
@@ -62,6 +66,25 @@ pub(super) fn check(all: &[CheckedCertificate], now: i64, out: &mut Vec<Symptom>
             .advice("Replace the certificates that the detail lists.");
         out.push(symptom.detail(listed(expiring.iter().map(line))));
     }
+}
+
+fn not_reloaded(all: &[CheckedCertificate]) -> Option<Symptom> {
+    let failed = all.iter().filter_map(|checked| {
+        let error = checked.reload_error.as_ref()?;
+        Some((&checked.holder, error))
+    });
+    let mut failed: Vec<_> = failed.collect();
+    // All files of a process carry its error.
+    failed.dedup_by_key(|(holder, error)| (holder.split(' ').next(), *error));
+    let (holder, _) = failed.first()?;
+    let symptom = Symptom::new(Warning, Code::CertificateNotLoaded, "")
+        .summary(format!("The changed TLS files of {holder} are not usable."))
+        .effect("The old certificates stay in use, but a restart would fail.")
+        .advice("Replace the certificates that the detail lists.");
+    let lines = failed
+        .iter()
+        .map(|(holder, error)| format!("{holder}: {error}"));
+    Some(symptom.detail(listed(lines)))
 }
 
 fn expires_soon(validity: Validity, now: i64) -> bool {
@@ -89,6 +112,7 @@ mod tests {
                 not_before: NOW + left - life,
                 not_after: NOW + left,
             }),
+            reload_error: None,
         };
         let all: Vec<_> = periods.iter().enumerate().map(checked).collect();
         let mut out = Vec::new();
@@ -110,6 +134,7 @@ mod tests {
     fn a_short_lived_certificate_is_reported_only_near_its_end() {
         assert_eq!(findings(&[(DAY, 8 * HOUR)]), []);
         assert!(findings(&[(DAY, 4 * HOUR)])[0].1.ends_with("in 4 h."));
+        assert!(findings(&[(DAY, 60)])[0].1.ends_with("in 1 h."));
     }
 
     #[test]

@@ -72,6 +72,7 @@ codes! {
     MasterDownThere "master-down-there",
     CertificateExpires "certificate-expires",
     CertificateInvalid "certificate-invalid",
+    CertificateNotLoaded "certificate-not-loaded",
 }
 
 impl Code {

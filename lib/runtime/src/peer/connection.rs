@@ -117,9 +117,11 @@ impl Connection {
     }
 
     async fn ask(&mut self, question: &[u8]) -> Result<Answer, Error> {
-        let sent = self.stream.send(question).await;
-        sent.map_err(|error| self.broken(&error))?;
-        let end = match self.read().await {
+        let answered = match self.stream.send(question).await {
+            Ok(()) => self.read().await,
+            Err(error) => Err(self.broken(&error)),
+        };
+        let end = match answered {
             Err(error) if !self.has_answered => return Err(error.at_first_request()),
             read => read?,
         };

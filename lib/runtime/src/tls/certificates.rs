@@ -35,6 +35,8 @@ struct Loaded {
     authority: Option<(PathBuf, Validity)>,
     /// See [`files::fingerprint`].
     fingerprint: u64,
+    /// Why the files, which have changed since, cannot replace these.
+    reload_error: Option<String>,
 }
 
 impl Tls {
@@ -103,6 +105,7 @@ impl Tls {
                 let Some(tls) = weak.upgrade() else { return };
                 if files::fingerprint(&tls.settings) == tls.loaded().fingerprint {
                     last.clear();
+                    tls.loaded().reload_error = None;
                     continue;
                 }
                 match tls.reload() {
@@ -110,6 +113,7 @@ impl Tls {
                     Err(error) if error.to_string() == last => {
                         repeats = repeats.saturating_add(1);
                         if repeats == 1 {
+                            tls.loaded().reload_error = Some(last.clone());
                             report(Err(&error));
                         }
                     }
@@ -167,6 +171,7 @@ impl Tls {
         all.map(|(file, validity)| Certificate {
             file: file.display().to_string(),
             validity: *validity,
+            reload_error: loaded.reload_error.clone(),
         })
         .collect()
     }

@@ -6,7 +6,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 /// A handshake record with an empty `ClientHello`, which every TLS server rejects with an alert.
-const EMPTY_HELLO: &[u8] = b"\x16\x03\x01\x00\x04\x01\x00\x00\x00";
+pub const EMPTY_HELLO: &[u8] = b"\x16\x03\x01\x00\x04\x01\x00\x00\x00";
 const ALERT_RECORD: u8 = 0x15;
 /// A plaintext Redis server never answers the record.
 const ANSWER_MAX: Duration = Duration::from_millis(500);

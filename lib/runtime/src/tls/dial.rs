@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::addr::Addr;
-use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -68,11 +67,6 @@ impl Dialer {
     /// Returns the mode.
     pub const fn mode(&self) -> Mode {
         self.mode
-    }
-
-    /// Returns the current configuration, for a protocol with a handshake of its own.
-    pub fn config(&self) -> Option<Arc<ClientConfig>> {
-        Some(Arc::clone(self.tls.as_ref()?.connector()?.config()))
     }
 
     /// Connects to a Redis server or a sentinel.

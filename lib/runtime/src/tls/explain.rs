@@ -3,7 +3,7 @@
 use std::io;
 
 use rustls::{AlertDescription, CertificateError, InvalidMessage};
-use rustls_pki_types::UnixTime;
+use rustls_pki_types::{ServerName, UnixTime};
 
 use super::validity;
 
@@ -79,16 +79,13 @@ fn certificate(error: &CertificateError) -> String {
         CertificateError::NotValidForNameContext {
             expected,
             presented,
-        } => format!(
-            "has the wrong name: it is for [{}], not for {}; issue one with that subject \
-             alternative name",
-            presented
-                .iter()
-                .map(|name| bare(name))
-                .collect::<Vec<_>>()
-                .join(", "),
-            expected.to_str()
-        ),
+        } => wrong_name(expected, presented),
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+        | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            "has an unsupported signature: issue it with SHA-256 or SHA-384, from a CA whose key \
+             is RSA, ECDSA on P-256 or P-384, or Ed25519"
+                .to_owned()
+        }
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
             "is from an unknown CA: add its CA to the CA file (tls_ca_file), or have the peer send \
              its intermediate certificates"
@@ -101,7 +98,9 @@ fn certificate(error: &CertificateError) -> String {
         }
         CertificateError::Other(other) => match format!("{other:?}") {
             text if text.contains("CaUsedAsEndEntity") => {
-                "is self-signed, or from an unknown CA: add it to the CA file (tls_ca_file)".into()
+                "is a CA certificate: issue one with CA:false. If it is self-signed, it is an \
+                 unknown CA: add it to the CA file (tls_ca_file)"
+                    .into()
             }
             text if text.contains("UnsupportedCertVersion") => {
                 "is not of X.509 version 3: issue one with a subject alternative name".into()
@@ -112,10 +111,29 @@ fn certificate(error: &CertificateError) -> String {
     }
 }
 
-/// Returns `a.example` for `DnsName("a.example")`.
-fn bare(name: &str) -> &str {
-    let inner = name.split_once('(').map_or(name, |(_, inner)| inner);
-    inner.trim_matches(['"', ')'])
+fn wrong_name(expected: &ServerName<'_>, presented: &[String]) -> String {
+    let names: Vec<String> = presented.iter().map(|name| as_openssl(name)).collect();
+    let has = match names.is_empty() {
+        true => "it has no subject alternative name".to_owned(),
+        false => format!("it is for {}", names.join(", ")),
+    };
+    let kind = match expected {
+        ServerName::IpAddress(_) => "IP",
+        _ => "DNS",
+    };
+    let expected = expected.to_str();
+    format!(
+        "has the wrong name: {has}; issue one with the subject alternative name {kind}:{expected}"
+    )
+}
+
+/// Returns `DNS:a.example` for `DnsName("a.example")`.
+fn as_openssl(name: &str) -> String {
+    match name.trim_end_matches(['"', ')']).split_once('(') {
+        Some(("DnsName", name)) => format!("DNS:{}", name.trim_start_matches('"')),
+        Some(("IpAddress", address)) => format!("IP:{address}"),
+        _ => name.to_owned(),
+    }
 }
 
 fn rejection(alert: AlertDescription) -> String {

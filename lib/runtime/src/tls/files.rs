@@ -5,8 +5,7 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use pkcs8::EncryptedPrivateKeyInfoRef;
-use pkcs8::der::Decode as _;
-use rustls_pki_types::pem::{PemObject as _, SectionKind};
+use rustls_pki_types::pem::{self, PemObject as _};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
 use super::settings::{Identity, Settings};
@@ -78,12 +77,24 @@ pub(super) fn unusable(identity: &Identity<'_>, error: rustls::Error) -> Error {
             let reason = format!("the certificate is malformed, or not X.509 version 3: {error}");
             content(identity.cert, reason)
         }
+        rustls::Error::General(text) if text.contains("private key") => content(
+            identity.key,
+            "the key is malformed or unsupported: use RSA of 2048 to 4096 bits, ECDSA on P-256 \
+             or P-384, or Ed25519",
+        ),
         other => Error::Refused(other),
     }
 }
 
-/// Reads a file without its byte order mark.
-fn read(path: &Path) -> Result<Vec<u8>, Error> {
+fn malformed(path: &Path, error: &pem::Error) -> Error {
+    match error {
+        pem::Error::MissingSectionEnd { .. } => content(path, "it is truncated: no END line"),
+        other => content(path, format!("it is not valid PEM: {other}")),
+    }
+}
+
+/// Reads a PEM file, which may have a byte order mark.
+fn read(path: &Path) -> Result<String, Error> {
     let failed = |error| Error::File {
         path: path.to_owned(),
         error,
@@ -100,13 +111,16 @@ fn read(path: &Path) -> Result<Vec<u8>, Error> {
         return Err(content(path, "it is larger than 4 MiB"));
     }
     match bytes.as_slice() {
-        [0xef, 0xbb, 0xbf, rest @ ..] => Ok(rest.to_vec()),
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Err(content(path, "it is UTF-16: save it as UTF-8")),
         [0x30, 0x81..=0x84, ..] => Err(content(
             path,
             "it is in a binary format (DER or PKCS #12): convert it to PEM with openssl",
         )),
-        _ => Ok(bytes),
+        // `cat` leaves the marks of later files in the text, and joins lines if a file lacks its
+        // last newline.
+        _ => Ok(String::from_utf8_lossy(&bytes)
+            .replace('\u{feff}', "")
+            .replace("----------BEGIN", "-----\n-----BEGIN")),
     }
 }
 
@@ -139,8 +153,8 @@ pub(super) fn identity(
 /// The certificates in a file, at least one.
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
     let pem = read(path)?;
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
-    let all = all.map_err(|error| content(path, error))?;
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
+    let all = all.map_err(|error| malformed(path, &error))?;
     if all.is_empty() {
         return Err(content(path, "there is no PEM certificate in it"));
     }
@@ -150,27 +164,19 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
 /// The first key in a file.
 pub(super) fn key(path: &Path, pass: Option<&str>) -> Result<PrivateKeyDer<'static>, Error> {
     let pem = read(path)?;
-    if pem.windows(11).any(|window| window == b"Proc-Type: ") {
+    if pem.contains("Proc-Type: ") {
         let reason = "the key is encrypted in the old form of OpenSSL; convert it with \
                       `openssl pkcs8 -topk8`";
         return Err(content(path, reason));
     }
-    let sections = <(SectionKind, Vec<u8>) as rustls_pki_types::pem::PemObject>::pem_slice_iter;
-    for section in sections(&pem) {
-        let (kind, _) = section.map_err(|error| content(path, error))?;
-        if kind == SectionKind::PrivateKey
-            || kind == SectionKind::RsaPrivateKey
-            || kind == SectionKind::EcPrivateKey
-        {
-            return PrivateKeyDer::from_pem_slice(&pem).map_err(|error| content(path, error));
-        }
+    match PrivateKeyDer::from_pem_slice(pem.as_bytes()) {
+        Err(pem::Error::NoItemsFound) => decrypted(path, &pem, pass),
+        key => key.map_err(|error| malformed(path, &error)),
     }
-    decrypted(path, &pem, pass)
 }
 
 /// The key of an encrypted PKCS #8 file.
-fn decrypted(path: &Path, pem: &[u8], pass: Option<&str>) -> Result<PrivateKeyDer<'static>, Error> {
-    let text = String::from_utf8_lossy(pem);
+fn decrypted(path: &Path, text: &str, pass: Option<&str>) -> Result<PrivateKeyDer<'static>, Error> {
     let start = text.find("-----BEGIN ENCRYPTED PRIVATE KEY-----");
     let Some(text) = start.and_then(|start| text.get(start..)) else {
         return Err(content(path, "there is no PEM private key in it"));
@@ -184,11 +190,14 @@ fn decrypted(path: &Path, pem: &[u8], pass: Option<&str>) -> Result<PrivateKeyDe
     };
     let (_, document) =
         pkcs8::SecretDocument::from_pem(text).map_err(|error| content(path, error))?;
-    let encrypted = EncryptedPrivateKeyInfoRef::from_der(document.as_bytes())
-        .map_err(|error| content(path, error))?;
-    let key = encrypted
-        .decrypt(pass)
-        .map_err(|error| content(path, format!("the key cannot be decrypted: {error}")))?;
+    let undecryptable = |_| {
+        let reason = "the key cannot be decrypted: check its password, and encrypt it with AES \
+                      (`openssl pkcs8 -topk8 -v2 aes-256-cbc`)";
+        content(path, reason)
+    };
+    let key = EncryptedPrivateKeyInfoRef::try_from(document.as_bytes())
+        .and_then(|encrypted| encrypted.decrypt(pass))
+        .map_err(undecryptable)?;
     Ok(PrivatePkcs8KeyDer::from(key.as_bytes().to_vec()).into())
 }
 

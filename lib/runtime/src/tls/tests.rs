@@ -265,6 +265,48 @@ fn a_key_and_a_certificate_belong_together() {
     assert!(Tls::load(settings, true).is_err());
 }
 
+#[test]
+fn files_that_were_joined_with_cat_are_read_whole() {
+    let authority = Authority::new();
+    let text = |name| std::fs::read_to_string(authority.path(name)).unwrap();
+    let parts = ["it.crt", "ca.crt", "it.key"].map(|it| format!("\u{feff}{}", text(it).trim_end()));
+    let path = authority.path("joined.pem");
+    std::fs::write(&path, parts.concat()).unwrap();
+    let identity = settings::Identity {
+        cert: &path,
+        key: &path,
+        pass: None,
+    };
+    assert_eq!(files::identity(&identity).unwrap().0.len(), 2);
+}
+
+#[test]
+fn a_chain_ends_with_its_intermediate() {
+    let until = |year| {
+        let mut params = CertificateParams::new(Vec::new()).unwrap();
+        params.not_after = rcgen::date_time_ymd(year, 1, 1);
+        let signed = params.self_signed(&KeyPair::generate().unwrap());
+        signed.unwrap().der().clone()
+    };
+    let chain = [until(2040), until(2030), until(2020)];
+    assert_eq!(validity::of_chain(&chain), validity::of(&chain[1]));
+}
+
+#[test]
+fn a_wrong_name_is_shown_with_its_type() {
+    let text = |presented: &[&str]| {
+        let error = rustls::CertificateError::NotValidForNameContext {
+            expected: ServerName::try_from("10.0.0.1").unwrap(),
+            presented: presented.iter().map(ToString::to_string).collect(),
+        };
+        explain(&error.into())
+    };
+    let as_text = text(&[r#"DnsName("10.0.0.1")"#, "IpAddress(10.0.0.2)"]);
+    assert!(as_text.contains("for DNS:10.0.0.1, IP:10.0.0.2;"));
+    assert!(as_text.ends_with("name IP:10.0.0.1"), "{as_text}");
+    assert!(text(&[]).contains("no subject alternative name"));
+}
+
 /// Keys that OpenSSL encrypted with the password `secret`.
 #[test]
 fn an_encrypted_key_needs_its_password() {

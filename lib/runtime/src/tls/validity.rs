@@ -15,10 +15,11 @@ pub(super) fn of(certificate: &CertificateDer<'_>) -> Option<Validity> {
     })
 }
 
-/// Returns that of the first certificate. The others are ignored: public chains often carry an
-/// expired cross-signature that no client needs.
+/// Returns that of the first certificate or of its issuer, whichever ends first. The others are
+/// ignored: public chains often end with an expired cross-signature that no client needs.
 pub(super) fn of_chain(chain: &[CertificateDer<'_>]) -> Option<Validity> {
-    of(chain.first()?)
+    let needed = chain.iter().take(2).filter_map(of);
+    needed.min_by_key(|validity| validity.not_after)
 }
 
 /// Returns why a certificate is not valid at `now`, as the rest of a sentence about it.
@@ -30,7 +31,8 @@ pub(super) fn problem(validity: Validity, now: i64) -> Option<String> {
 }
 
 pub(super) fn expired(at: i64) -> String {
-    format!("expired on {}: renew it", date(at))
+    let at = date(at);
+    format!("expired on {at}: renew it, or the intermediate that has this date")
 }
 
 pub(super) fn premature(until: i64) -> String {

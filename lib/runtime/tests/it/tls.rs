@@ -91,7 +91,7 @@ async fn a_bad_certificate_is_named_and_never_falls_back_to_plaintext() {
         (&converted(&authority, -2, None), "certificate expired on"),
         (
             &misnamed,
-            "wrong name: it is for [elsewhere.example], not for 127.",
+            "wrong name: it is for DNS:elsewhere.example; issue one with",
         ),
         (&converted(&other, 30, None), "unknown CA"),
     ] {
