@@ -191,9 +191,11 @@ impl Session {
         }
     }
 
-    /// Ends the session without another word.
+    /// Ends the session. Replies that are complete are sent if the socket takes them; later ones
+    /// are dropped, so a blocking command must put back what it pops from now on.
     pub fn kill(&self) {
         self.killed.set(true);
+        self.hang_up();
         self.wake();
     }
 
@@ -236,7 +238,7 @@ impl Session {
     /// Puts a reply into its place. Replies beyond the last one are dropped. Returns how long it
     /// took in microseconds, if the place was there.
     pub fn complete(&self, place: u64, reply: Reply<'_>, outcome: Outcome) -> Option<u64> {
-        if self.closed.get() {
+        if self.closed.get() || self.killed.get() {
             return None;
         }
         let last = outcome != Outcome::Answered && self.local.settings.session_break_on_failure;

@@ -91,6 +91,8 @@ impl Peer for Client {
         self.io.session.begin_turn();
         self.io.on_event(ready);
         if self.io.session.is_killed() {
+            // A reply may hold a popped element. The connection closes whether or not it is sent.
+            let _ = self.io.flush();
             return Next::Close;
         }
         let next = self.serve().unwrap_or(Next::Close);
