@@ -382,6 +382,8 @@ impl Control {
         stats.write_ack = Some(self.shared.product_write_ack.load(Ordering::Relaxed));
         stats.ready = Some(self.readiness().is_ok());
         stats.problems = self.problems();
+        let users_error = self.shared.users.error.load();
+        stats.users_error = users_error.as_deref().cloned().unwrap_or_default();
         stats.traffic = Some(self.metrics.traffic(self.since.elapsed()));
         stats
     }

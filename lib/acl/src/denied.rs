@@ -15,15 +15,20 @@ pub enum Denied {
     Database(String),
     /// This option of `SORT` reads keys by a pattern, and the user cannot read all keys.
     SortPattern(&'static str),
-    /// This command runs a script, which could do more than the user may.
-    Script(String),
+    /// A script could do more than the user may.
+    Script {
+        /// The command that runs it.
+        command: String,
+        /// The first rule that the user lacks.
+        lacks: String,
+    },
 }
 
 impl Denied {
     /// Returns the `reason` field of `ACL LOG`.
     pub const fn reason(&self) -> &'static str {
         match self {
-            Self::Command(_) | Self::Script(_) => "command",
+            Self::Command(_) | Self::Script { .. } => "command",
             Self::Key(_) | Self::SortPattern(_) => "key",
             Self::Channel(_) => "channel",
             Self::Database(_) => "database",
@@ -33,7 +38,9 @@ impl Denied {
     /// Returns the `object` field of `ACL LOG`.
     pub fn object(&self) -> String {
         match self {
-            Self::Command(name) | Self::Database(name) | Self::Script(name) => name.clone(),
+            Self::Command(name) | Self::Database(name) | Self::Script { command: name, .. } => {
+                name.clone()
+            }
             Self::Key(name) | Self::Channel(name) => String::from_utf8_lossy(name).into_owned(),
             Self::SortPattern(option) => format!("SORT {option}"),
         }
@@ -46,10 +53,13 @@ impl Denied {
             Self::Command(_) => format!("run the '{object}' command"),
             Self::Key(_) => format!("access the '{object}' key"),
             Self::Channel(_) => format!("access the '{object}' channel"),
-            Self::Database(_) => format!("access database {object}"),
-            Self::Script(_) => format!(
+            Self::Database(_) if object.parse::<i64>().is_ok() => {
+                format!("access database {object}")
+            }
+            Self::Database(_) => format!("access a database that '{object}' would use"),
+            Self::Script { lacks, .. } => format!(
                 "run the '{object}' command: scripts need all keys, channels and databases, and \
-                 every command that a script can call"
+                 every command that a script can call, but the user lacks '{lacks}'"
             ),
             Self::SortPattern(option) => {
                 return format!(
@@ -63,7 +73,7 @@ impl Denied {
     /// Returns the error reply. As in Redis, it does not name the key, channel or database.
     pub fn error(&self, user: &str) -> String {
         match self {
-            Self::Command(_) | Self::Script(_) => format!("NOPERM {}", self.sentence(user)),
+            Self::Command(_) | Self::Script { .. } => format!("NOPERM {}", self.sentence(user)),
             Self::Key(_) => "NOPERM No permissions to access a key".into(),
             Self::Channel(_) => "NOPERM No permissions to access a channel".into(),
             Self::Database(_) => "NOPERM No permissions to access database".into(),

@@ -58,27 +58,15 @@ impl User {
         self.check_needs(&needs, db, args)?;
         if let Some(row) = needs.row
             && let Kind::Script { read_only } = FACTS.rows[row].kind
-            && !self.may_run_scripts(read_only)
+            && let Some(lacks) = lacks_for_scripts(self.root(), read_only)
+            && self
+                .all_selectors()
+                .all(|it| lacks_for_scripts(it, read_only).is_some())
         {
-            return Err(Denied::Script(FACTS.catalog.name(row).to_owned()));
+            let command = FACTS.catalog.name(row).to_owned();
+            return Err(Denied::Script { command, lacks });
         }
         Ok(())
-    }
-
-    /// Returns true if one selector allows everything that a script could do. A `read_only` script
-    /// (`EVAL_RO`, `EVALSHA_RO`, `FCALL_RO`) needs neither write commands nor write access to keys.
-    pub fn may_run_scripts(&self, read_only: bool) -> bool {
-        let (commands, access) = if read_only {
-            (&FACTS.read_only_scripts, KeyAccess::READ)
-        } else {
-            (&FACTS.scripts, KeyAccess::BOTH)
-        };
-        self.all_selectors().any(|selector| {
-            selector.has_unlisted_commands_and(commands)
-                && selector.covers_all_keys(access)
-                && selector.has_all_channels()
-                && selector.databases.is_all()
-        })
     }
 
     /// Returns true if no selector is limited to some databases.
@@ -108,6 +96,29 @@ impl User {
     fn selectors_for(&self, db: u32) -> impl Iterator<Item = &Selector> {
         let selectors = self.all_selectors();
         selectors.filter(move |selector| selector.databases.contains(db))
+    }
+}
+
+/// Returns a rule that the selector lacks for something that a script could do. A `read_only`
+/// script (`EVAL_RO`, `EVALSHA_RO`, `FCALL_RO`) needs neither write commands nor write access.
+fn lacks_for_scripts(selector: &Selector, read_only: bool) -> Option<String> {
+    let (commands, access, keys) = if read_only {
+        (&FACTS.read_only_scripts, KeyAccess::READ, "%R~*")
+    } else {
+        (&FACTS.scripts, KeyAccess::BOTH, "~*")
+    };
+    let needs = [
+        (selector.covers_all_keys(access), keys),
+        (selector.has_all_channels(), "&*"),
+        (selector.databases.is_all(), "alldbs"),
+        (selector.has_unlisted_commands(), "+@all"),
+    ];
+    match needs.into_iter().find(|(has, _)| !has) {
+        Some((_, rule)) => Some(rule.to_owned()),
+        None => Some(format!(
+            "+{}",
+            FACTS.catalog.name(selector.first_lacking(commands)?)
+        )),
     }
 }
 

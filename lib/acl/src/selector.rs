@@ -189,10 +189,14 @@ impl Selector {
         self.all_commands && self.covers_all_keys(KeyAccess::BOTH) && self.databases.is_all()
     }
 
-    /// Returns true if the selector has these commands, and, as it starts from `+@all`, those that
-    /// the catalog does not list.
-    pub(crate) fn has_unlisted_commands_and(&self, commands: &CommandSet) -> bool {
-        self.from_all && self.commands.contains_all(commands)
+    /// Returns true if commands that the catalog does not list are allowed.
+    pub(crate) const fn has_unlisted_commands(&self) -> bool {
+        self.from_all
+    }
+
+    /// Returns the first row of `commands` that is not allowed.
+    pub(crate) fn first_lacking(&self, commands: &CommandSet) -> Option<usize> {
+        commands.first_outside(&self.commands)
     }
 
     /// Checks a request from a session that has selected `db`.

@@ -218,9 +218,15 @@ impl CommandSet {
         self.0[row / 64] >> (row % 64) & 1 == 1
     }
 
-    pub(crate) fn contains_all(&self, other: &Self) -> bool {
-        let mut words = self.0.iter().zip(&other.0);
-        words.all(|(ours, theirs)| theirs & !ours == 0)
+    /// Returns the first row that `other` does not contain.
+    pub(crate) fn first_outside(&self, other: &Self) -> Option<usize> {
+        let words = self
+            .0
+            .iter()
+            .zip(&other.0)
+            .map(|(ours, theirs)| ours & !theirs);
+        let (index, word) = words.enumerate().find(|&(_, word)| word != 0)?;
+        Some(index * 64 + word.trailing_zeros() as usize)
     }
 
     pub(crate) fn put(&mut self, row: usize, allow: bool) {

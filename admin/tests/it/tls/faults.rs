@@ -27,7 +27,7 @@ async fn until_gone(board: &Dashboard, code: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn certificates_are_reported_before_a_connection_fails() {
+async fn certificates_and_users_are_reported_before_a_connection_fails() {
     let secure = Secure::new();
     let (board, server) = (with_plaintext_port(&secure).await, secure.server().await);
     board.put("group/create/X/1").await;
@@ -36,6 +36,9 @@ async fn certificates_are_reported_before_a_connection_fails() {
     let spec = secure.configured(secure.bed.proxy_spec(free_port(), free_port()), "off");
     let spec = spec.set("proxy_tls_addr", local(free_port()));
     let spec = spec.set("proxy_tls_cert_file", short.cert.display());
+    let users = secure.bed.path("users.acl");
+    std::fs::write(&users, "user app on >pw").unwrap();
+    let spec = spec.set("proxy_acl_file", users.display());
     let proxy = Daemon::up(spec.set("proxy_tls_key_file", short.key.display())).await;
     let admin = secure.operator(&[&proxy], "off");
     let add = format!("proxy add {} --dashboard={}", proxy.addr, board.addr);
@@ -45,6 +48,12 @@ async fn certificates_are_reported_before_a_connection_fails() {
         let line = format!("CONFIG SET tls-cert-file {cert} tls-key-file {key}");
         assert_eq!(secure.cli(&server.addr, &line), "OK");
     };
+
+    std::fs::write(&users, "user app on pw").unwrap();
+    let finding = board.finding("users-not-loaded").await;
+    assert!(finding.detail.contains("users.acl:1"), "{finding:?}");
+    std::fs::write(&users, "user app on >pw").unwrap();
+    until_gone(&board, "users-").await;
 
     serve(&secure.ca.issue_until("server", &[HOST], 5));
     until("both certificates are listed", async || {

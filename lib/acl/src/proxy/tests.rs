@@ -158,25 +158,25 @@ fn unknown_commands_need_all_commands_keys_and_databases() {
 #[test]
 fn scripts_need_everything_that_they_could_use() {
     for (rules, writing, read_only) in [
-        ("+@all ~* &*", true, true),
-        ("+@all %RW~* &* -config -acl -shutdown -debug", true, true),
-        ("+@all -@write %R~* &*", false, true),
-        ("+@all -flushall ~* &*", false, true),
-        ("+@all -keys ~* &*", false, false),
-        ("+@all ~a* &*", false, false),
-        ("+@all ~*", false, false),
-        ("+@all ~* &* db=0", false, false),
-        ("+@slow +@fast ~* &*", false, false),
+        ("+@all ~* &*", "", ""),
+        ("+@all %RW~* &* -config -acl -shutdown -debug", "", ""),
+        ("+@all -@write %R~* &*", "~*", ""),
+        ("+@all -flushall ~* &*", "+flushall", ""),
+        ("+@all -keys ~* &*", "+keys", "+keys"),
+        ("+@all ~a* &*", "~*", "%R~*"),
+        ("+@all ~*", "&*", "&*"),
+        ("+@all ~* &* db=0", "alldbs", "alldbs"),
+        ("+@slow +@fast ~* &*", "+@all", "+@all"),
+        ("+@all ~a* (+@all ~* &*)", "", ""),
     ] {
         let user = user(rules);
-        for (name, allowed) in [("eval", writing), ("fcall_ro", read_only)] {
-            let denied = Err(Denied::Script(name.to_owned()));
-            let expected = if allowed { Ok(()) } else { denied };
-            assert_eq!(
-                verdict(&user, 0, &format!("{name} s 0")),
-                expected,
-                "{rules}"
-            );
+        for (name, lacks) in [("eval", writing), ("fcall_ro", read_only)] {
+            let denied = (!lacks.is_empty()).then(|| Denied::Script {
+                command: name.to_owned(),
+                lacks: lacks.to_owned(),
+            });
+            let verdict = verdict(&user, 0, &format!("{name} s 0"));
+            assert_eq!(verdict.err(), denied, "{rules}");
         }
     }
     expect("+@all ~a*", 0, &[("EVAL s 1 b", "key b")]);

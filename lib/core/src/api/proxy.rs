@@ -108,6 +108,9 @@ pub struct ProxyStats {
     /// Extension: why writes through this proxy fail.
     #[serde(skip_serializing_if = "is_zero")]
     pub problems: Vec<super::Problem>,
+    /// Extension: why `proxy_acl_file` cannot be loaded, while older rules are in force.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub users_error: String,
     /// Extension: the counters for the dashboard's charts and findings.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub traffic: Option<super::Traffic>,

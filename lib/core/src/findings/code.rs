@@ -73,6 +73,7 @@ codes! {
     CertificateExpires "certificate-expires",
     CertificateInvalid "certificate-invalid",
     CertificateNotLoaded "certificate-not-loaded",
+    UsersNotLoaded "users-not-loaded",
 }
 
 impl Code {

@@ -68,6 +68,7 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
                 }
                 out.extend(behind(seen, proxy, figures));
                 out.extend(unfollowing(addr, figures));
+                out.extend(stale_users(addr, figures));
                 if has_leases && !figures.fenced {
                     out.push(shared(not_fenced(addr), first_unfenced.get_or_insert(addr)));
                 }
@@ -167,6 +168,16 @@ fn unfollowing(addr: &str, figures: &ProxyStats) -> Option<Symptom> {
         });
     let symptom = symptom.detail(error).caused_by(Code::NoQuorum, "");
     Some(symptom.caused_by(Code::ProxyFails, addr).needs_new_poll())
+}
+
+fn stale_users(addr: &str, figures: &ProxyStats) -> Option<Symptom> {
+    (!figures.users_error.is_empty()).then(|| {
+        Symptom::new(Warning, Code::UsersNotLoaded, addr)
+            .summary(format!("Proxy {addr} cannot load its proxy_acl_file."))
+            .effect("The earlier users and rules stay in force, and a restart would fail.")
+            .advice("Correct the file on the host of the proxy.")
+            .detail(&figures.users_error)
+    })
 }
 
 fn not_fenced(addr: &str) -> Symptom {

@@ -31,6 +31,6 @@ pub(super) fn encode(control: &Control, out: &mut DescriptorEncoder<'_>) -> fmt:
         put(out, name, help, &ConstCounter::new(value))?;
     }
     let help = "1 if proxy_acl_file cannot be loaded, so that earlier rules are in force";
-    let is_stale = users.is_stale.load(Ordering::Relaxed);
+    let is_stale = users.error.load().is_some();
     put(out, "acl_file_stale", help, &gauge(is_stale.into()))
 }

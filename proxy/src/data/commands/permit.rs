@@ -124,7 +124,7 @@ impl Call<'_> {
 
 /// Adds what an operator can do about a refusal that Redis does not have.
 pub(super) fn with_advice(text: String, denied: &Denied) -> String {
-    if matches!(denied, Denied::Script(_)) {
+    if matches!(denied, Denied::Script { .. }) {
         return format!("{text}; {SCRIPT_ADVICE}");
     }
     text

@@ -8,11 +8,11 @@ pub(crate) mod file;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Weak;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
 use codis_acl::log::{self, Moment};
 use codis_acl::proxy::{self, User};
@@ -32,8 +32,8 @@ pub(crate) struct Users {
     log: Mutex<Log>,
     /// Held while the file is read, so that an older content never replaces a newer one.
     file: Arc<tokio::sync::Mutex<file::Seen>>,
-    /// The file cannot be used, so older rules are in force.
-    pub is_stale: AtomicBool,
+    /// Why the file cannot be used, while older rules are in force.
+    pub error: ArcSwapOption<String>,
     pub failed_logins: AtomicU64,
     /// Requests that a user was not allowed to send.
     pub denials: AtomicU64,
@@ -89,7 +89,7 @@ impl Users {
             version: AtomicU64::new(0),
             log: Mutex::new(Log::new(log::LEN_DEFAULT)),
             file: Arc::default(),
-            is_stale: AtomicBool::new(false),
+            error: ArcSwapOption::empty(),
             failed_logins: AtomicU64::new(0),
             denials: AtomicU64::new(0),
             closed_anonymous: AtomicU64::new(0),
@@ -160,7 +160,7 @@ impl Account {
         A: Args + ?Sized,
     {
         match self.user.verdict(command, db.into(), args) {
-            Err(Denied::Script(_)) if self.has_trusted_scripts => Ok(()),
+            Err(Denied::Script { .. }) if self.has_trusted_scripts => Ok(()),
             verdict => verdict,
         }
     }

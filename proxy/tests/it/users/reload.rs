@@ -23,6 +23,8 @@ fn a_changed_file_is_loaded_and_a_bad_one_is_not() {
     let error = run(&mut admin, "ACL LOAD");
     assert!(error.contains("users.acl:2: Error in applying"), "{error}");
     assert!(is_stale() && !error.contains("s3cret"), "{error}");
+    let reported = product.proxy.proxy().control.stats(0).users_error;
+    assert!(reported.contains("users.acl:2"), "{reported}");
     std::fs::remove_file(product.file()).unwrap();
     let missing = "-ERR Error loading ACLs, opening file...";
     expect(&mut admin, &[("ACL LOAD", missing)]);
@@ -68,6 +70,33 @@ fn connections_that_lose_what_they_use_are_closed() {
     assert_eq!(subscriber.read().text(), "message a m");
     expect(&mut idle, &[("RPUSH a x", "1")]);
     assert_eq!(blocked.read().text(), "a x");
+}
+
+#[test]
+fn consumers_that_are_disabled_lose_no_element() {
+    const ELEMENTS: usize = 60;
+    let product = Product::start(APP);
+    let mut admin = product.login("admin");
+    let blocked = &product.proxy.proxy().control.shared.blocked;
+    let count = || blocked.load(std::sync::atomic::Ordering::Relaxed);
+    for round in 0..20 {
+        product.load(APP);
+        let mut consumers: Vec<Client> = (0..ELEMENTS).map(|_| product.login("app")).collect();
+        for consumer in &mut consumers {
+            send(consumer, &format!("BLPOP k:{round} 0"));
+        }
+        wait_for("all are blocked", || count() == ELEMENTS);
+        product.write(&format!("{APP} off"));
+        let push = format!("RPUSH k:{round}{}", " x".repeat(ELEMENTS));
+        let mut producer = product.login("admin");
+        send(&mut producer, &push);
+        expect(&mut admin, &[("ACL LOAD", "OK")]);
+        producer.read();
+        let served = consumers.iter_mut().filter_map(Client::try_read).count();
+        wait_for("the other elements are in the list", || {
+            run(&mut admin, &format!("LLEN k:{round}")) == (ELEMENTS - served).to_string()
+        });
+    }
 }
 
 #[test]

@@ -92,7 +92,7 @@ fn keys_need_the_access_that_a_server_requires() {
             let args: Vec<&str> = line.split(' ').collect();
             let command = command::lookup(args[0].as_bytes()).unwrap();
             let ours = match user.verdict(command, 0, &args[..]) {
-                Ok(()) | Err(Denied::Script(_)) => Class::Allowed,
+                Ok(()) | Err(Denied::Script { .. }) => Class::Allowed,
                 Err(denied) => Class::of_text(&denied.error("u")),
             };
             let real = client.run(&[&["ACL", "DRYRUN", "u"][..], &args].concat());

@@ -2,7 +2,6 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read};
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -78,8 +77,8 @@ fn reload(shared: &Shared, seen: &mut Seen, trigger: Trigger) -> Result<(), Erro
         return Ok(());
     }
     let parsed = content.and_then(|bytes| parse(settings, &bytes));
-    let is_stale = parsed.is_err();
-    shared.users.is_stale.store(is_stale, Ordering::Relaxed);
+    let error = parsed.as_ref().err().map(|it| Arc::new(it.to_string()));
+    shared.users.error.store(error);
     let users = parsed.inspect_err(|error| {
         if is_new && shared.users.version() > 0 {
             tracing::error!(%error, "cannot load proxy_acl_file: the earlier rules stay in force");
@@ -133,7 +132,7 @@ fn parse(settings: &Settings, bytes: &[u8]) -> Result<proxy::Users, Error> {
     let passwords = default_passwords(settings).map(|digest| format!("#{digest}"));
     let mut rules: Vec<String> = passwords.collect();
     if rules.is_empty() && !users.defines_default() {
-        rules.push("off".to_owned());
+        rules.extend(["off", "resetpass"].map(String::from));
     }
     let rules: Vec<&[u8]> = rules.iter().map(String::as_bytes).collect();
     if users.set(DEFAULT.as_bytes(), &rules).is_err() {
