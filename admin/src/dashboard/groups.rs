@@ -1,10 +1,17 @@
 //! Groups and their servers.
 
+use std::time::Duration;
+
 use anyhow::Context;
+use tokio::time::{Instant, sleep};
 
 use super::{Dashboard, flag, listings, views, with_advice};
 use crate::command::GroupCommand;
 use crate::output::Answer;
+
+/// How long the proxies may take to confirm the new master after a promotion.
+const CONFIRM_MAX: Duration = Duration::from_secs(5);
+const RESYNC_PAUSE: Duration = Duration::from_millis(300);
 
 /// Carries out a command for groups.
 pub async fn run(dashboard: &Dashboard, command: &GroupCommand) -> anyhow::Result<Answer> {
@@ -91,6 +98,14 @@ async fn promote(
         && format!("{error:#}").ends_with("resync slots failed")
         && is_master(dashboard, server).await
     {
+        // The route responds within a second, which can be too short for a busy proxy.
+        let deadline = Instant::now() + CONFIRM_MAX;
+        while Instant::now() < deadline {
+            sleep(RESYNC_PAUSE).await;
+            if let Ok(answer) = dashboard.put("group/resync", &parameters[..1]).await {
+                return Ok(answer);
+            }
+        }
         return outcome.context(
             "the server was promoted, but a proxy has not confirmed the new master \
              (codis-admin --proxy-status)",

@@ -96,9 +96,7 @@ async fn a_promotion_raises_no_alarm_and_shows_in_all_lists() {
         .unwrap();
     let words = ["--dashboard", &board.addr, "group", "promote", "1", new];
     let promoted = admin_in(("SUDO_USER", "张伟"), &words);
-    // The call waits 300 ms for the proxies, and they can take longer on a busy machine.
-    let is_late = String::from_utf8_lossy(&promoted.stderr).contains("] resync slots failed");
-    assert!(promoted.status.success() || is_late, "{promoted:?}");
+    assert!(promoted.status.success(), "{promoted:?}");
     assert_eq!(board.order(1).await[0], *new);
     until("all is well again", async || {
         let status = board.status().await;
@@ -128,7 +126,8 @@ async fn a_promotion_raises_no_alarm_and_shows_in_all_lists() {
             .admin("failovers 1")
             .contains(&format!("{new} is the master"))
     );
-    // A call that has failed is listed only as a step.
+    // If a busy proxy confirmed only the resync, the promotion is listed only as a step.
+    let is_late = product.admin("audit --who 张伟").contains("resync");
     let audit =
         product.admin(["audit --who 张伟", "audit --who 张伟 --steps"][usize::from(is_late)]);
     assert!(

@@ -4,6 +4,7 @@ use std::io::Write as _;
 
 use codis_bed::process::Signal;
 use codis_bed::product::{Bed, Dashboard, Process, Redis, figure, neighbour, redis_call, until};
+use codis_bed::relay::Mode;
 use codis_core::slot::SlotId;
 
 use super::operator::{
@@ -11,7 +12,7 @@ use super::operator::{
     until_writes,
 };
 use super::relay::RelayedProxy;
-use crate::tool::refusal;
+use crate::tool::{admin_with, refusal, stdout};
 
 /// Stops a replica and closes its link, so that it misses the writes that follow.
 async fn disconnect(board: &Dashboard, master: &Redis, replica: &Redis) {
@@ -143,6 +144,34 @@ async fn force_promotes_an_empty_replica_and_ends_the_wait_for_a_master() {
     assert_promoted(&board, 1, &behind[0], &behind[1]).await;
     until_writes(&data, "first").await;
     old_master(&board, &cut_off, commands(&warning, "codis-admin --")[0]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_promotion_succeeds_if_a_proxy_confirms_it_late() {
+    let mut bed = Bed::with_settings("sentinel_auth_pass = \"secret\"\n");
+    let board = bed.dashboard().await;
+    let groups = [bed.replicated(1).await, bed.replicated(1).await];
+    for (id, servers) in (1..).zip(&groups) {
+        board.fill_group(id, servers).await;
+    }
+    board.give(0..=1023, 1).await;
+    let _sentinels = sentinels_with_password(&bed, &board).await;
+    let late = cut_off_proxy(&mut bed, &board).await;
+
+    let (addr, replica) = (board.addr.clone(), groups[0][1].addr.clone());
+    let promotion = tokio::task::spawn_blocking(move || {
+        admin_with(&addr, &["group", "promote", "1", &replica])
+    });
+    until("the route has given up on the proxy", async || {
+        let audit = admin_with(&board.addr, &["audit", "--steps"]);
+        stdout(&audit).contains("resync slots failed")
+    })
+    .await;
+    late.relay.set(Mode::Pass);
+    let output = promotion.await.unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let epoch = figure(&late.admin, "codis_proxy_group_epoch{group=\"1\"}").await;
+    assert_eq!(epoch, Some(1.0));
 }
 
 /// The proxy has missed a promotion in group 1, whose error advised `command`.
