@@ -99,15 +99,20 @@ def bare():
         expect("apt lists", "", ssh(host, "ls /var/lib/apt/lists"))
 
 
-def install():
+def install(packages="released", **values):
     """site.yml with the packages of the last release"""
     members = {
         "servers": (1, 2), "sentinels": (1, 2, 3), "coordinators": (1, 2, 3),
         "proxies": (1, 3), "dashboards": (3, 1), "web": (3,), "monitoring": (3,),
     }
-    product.prepare(members, codis_groups=GROUPS)
-    product.use_packages("released")
+    product.prepare(members, codis_groups=GROUPS, **values)
+    product.use_packages(packages)
     play("site.yml")
+
+
+def install_tls():
+    """site.yml with TLS from the start"""
+    install("1.0", codis_tls=True)
 
 
 def start_clients():

@@ -64,11 +64,17 @@ def expect_clean(load):
     return f"{load.count()} writes without an error, paused for {load.longest_pause() * 1000:.0f} ms at most"
 
 
+def redis_cli():
+    """Returns the command for servers and sentinels, with the host's certificate if they use TLS."""
+    files = "--cacert /etc/codis/tls/ca.pem --cert /etc/codis/tls/host.pem --key /etc/codis/tls/host.pem"
+    return f"redis-cli --tls {files}" if variables().get("codis_tls") else "redis-cli"
+
+
 def redis(address, command):
     """Runs a command on a server."""
     host, port = address.split(":")
     login = shlex.quote(variables()["codis_product_auth"])
-    return ssh("codis01", f"REDISCLI_AUTH={login} redis-cli -h {host} -p {port} {command}")
+    return ssh("codis01", f"REDISCLI_AUTH={login} {redis_cli()} -h {host} -p {port} {command}")
 
 
 def masters():
@@ -89,7 +95,7 @@ def expect_refused_passwords(old):
         login = old[f"codis_{name}_auth"]
         if login != variables()[f"codis_{name}_auth"]:
             for host in HOSTS[:2]:
-                answer = ssh(host, f"redis-cli -p {port} auth {shlex.quote(login)}", check=False)
+                answer = ssh(host, f"{redis_cli()} -p {port} auth {shlex.quote(login)}", check=False)
                 expect(f"the old password at {host}:{port}", "WRONGPASS", answer[:9])
 
 
