@@ -6,14 +6,14 @@ PROGRAMS = -p codis-sentinel -p codis-proxy -p codis-dashboard -p codis-fe -p co
 PREFIX ?= /usr/local
 SEEDS ?= $(shell seq 20)
 # What `make test-long` runs; each part is a target too.
-PARTS ?= sim-long upgrade versions applications crashes kills drills drill-hosts
+PARTS ?= sim-long lintian upgrade versions applications crashes kills drills drill-hosts
 # The last release.
 RELEASED = 8342883
 
 # `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
 build bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)
 
-.PHONY: help setup build packages install up drill drill-hosts bench bench-quick bench-dashboard bench-slots quorums sim check test test-long sim-long upgrade versions applications drills crashes kills fmt
+.PHONY: help setup build packages install up drill drill-hosts bench bench-quick bench-dashboard bench-slots quorums sim check test test-long sim-long lintian upgrade versions applications drills crashes kills fmt
 
 help:
 	@echo 'make up     start the six-host cluster on 127.0.10.20 - 127.0.10.25; Ctrl-C stops it'
@@ -29,6 +29,7 @@ help:
 	@echo 'make test   run all checks that a change must pass'
 	@echo 'make test-long  run the tests that take hours, some as root; PARTS="$(PARTS)"'
 	@echo 'make sim-long  simulate 20,000 seeds, and search for the fault without each safeguard'
+	@echo 'make lintian  build the packages, and check them with lintian'
 	@echo 'make upgrade  test a rolling upgrade from the last release under load'
 	@echo 'make versions  import and move all data types between Redis 6.2, 7.0, 8 and Valkey 9'
 	@echo 'make applications  run Celery, BullMQ, Sidekiq and others through a failover and migrations'
@@ -111,6 +112,9 @@ sim-long:
 	@cargo run --release -p codis-sim --bin sim -- run --seeds 20000
 	@cargo run --release -p codis-sim --bin sim -- run --seeds 20000 --world in-sync
 	@scripts/test-run --ignored ::a_search_finds
+
+lintian: packages setup
+	@lintian --allow-root --display-level '>=error' --fail-on error target/packages/*.deb
 
 upgrade: build setup
 	@old=$$(scripts/build-release $(RELEASED)) && CODIS_RELEASED_BIN="$$old" \
