@@ -47,12 +47,8 @@ fn some_seeds_and_scenarios_pass() {
         return;
     }
     let _turn = ONE_AT_A_TIME.blocking_lock();
-    let lines = [
-        "run pairs --seed 1-2 --jobs 2",
-        "run move-past-firewalled-proxy",
-        "run planned-changes",
-        "run proxy-restart-in-minority",
-    ];
+    // `make drills` runs all of them.
+    let lines = ["run pairs --seed 1", "run proxy-restart-in-minority"];
     let runs = lines.map(|line| {
         let state = tempfile::tempdir().unwrap();
         let run = drill(state.path(), line).stdout(Stdio::piped()).spawn();
