@@ -33,10 +33,12 @@ fn edited(file: &str, version: &str) -> String {
     let line = |line: &str| {
         let mut words: Vec<&str> = line.split(' ').collect();
         let user = words[1];
+        if version == "redis-6.2" {
+            words.retain(|it| !["+sort_ro", "+function|list"].contains(it));
+        }
         match (version, user) {
             (_, "default") => return format!("{line}\n"),
-            (DEBIAN, _) => {}
-            ("redis-6.2", _) => words.retain(|it| !["+sort_ro", "+function|list"].contains(it)),
+            (DEBIAN, _) | ("redis-6.2", "codis-proxy") => {}
             (_, "codis-proxy") => words.push("+waitaof"),
             (_, "codis-dashboard" | "codis-source") => words.push("+client|no-touch"),
             _ => {}
