@@ -1,6 +1,7 @@
 //! Findings that no other advice needs, acknowledgements, pauses, and the logs of the command line.
 
-use std::io::{BufRead as _, BufReader};
+use std::fs::File;
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -196,6 +197,11 @@ async fn a_pause_does_not_let_a_restarted_master_overwrite_its_replica() {
     until_writes(&product.data, "unsaved").await;
     product.admin("group pause 1 --for 10m");
     product.servers[0].process.kill();
+    // Without codis-server-start or Redis's default delay, the replica may sync before a sentinel
+    // has seen the restart.
+    let config = product.bed.redis_dir(&product.servers[0]);
+    let config = File::options().append(true).open(config.join("redis.conf"));
+    writeln!(config.unwrap(), "repl-diskless-sync-delay 5").unwrap();
     product.bed.redis_again(&mut product.servers[0]).await;
     until("the replica is the master", async || {
         product.board.order(1).await[0] == product.servers[1].addr
