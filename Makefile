@@ -6,14 +6,14 @@ PROGRAMS = -p codis-sentinel -p codis-proxy -p codis-dashboard -p codis-fe -p co
 PREFIX ?= /usr/local
 SEEDS ?= $(shell seq 20)
 # What `make test-long` runs; each part is a target too.
-PARTS ?= sim-long lintian upgrade versions applications crashes kills drills drill-hosts
+PARTS ?= test-slow sim-long lintian upgrade versions applications crashes kills drills drill-hosts
 # The last release.
 RELEASED = 8342883
 
 # `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
 build bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)
 
-.PHONY: help setup build packages install up drill drill-hosts bench bench-quick bench-dashboard bench-slots quorums sim check test test-long sim-long lintian upgrade versions applications drills crashes kills fmt
+.PHONY: help setup build packages install up drill drill-hosts bench bench-quick bench-dashboard bench-slots quorums sim check test test-long test-slow sim-long lintian upgrade versions applications drills crashes kills fmt
 
 help:
 	@echo 'make up     start the six-host cluster on 127.0.10.20 - 127.0.10.25; Ctrl-C stops it'
@@ -28,6 +28,7 @@ help:
 	@echo 'make check  quick checks while you edit: format, lints, unit tests, tests of the pure crates'
 	@echo 'make test   run all checks that a change must pass'
 	@echo 'make test-long  run the tests that take hours, some as root; PARTS="$(PARTS)"'
+	@echo 'make test-slow  run the slowest integration tests, such as the playbooks on six booted systems'
 	@echo 'make sim-long  simulate 20,000 seeds, and search for the fault without each safeguard'
 	@echo 'make lintian  build the packages, and check them with lintian'
 	@echo 'make upgrade  test a rolling upgrade from the last release under load'
@@ -106,6 +107,9 @@ test: setup
 test-long:
 	@failed=; for part in $(PARTS); do $(MAKE) $$part || failed="$$failed $$part"; done; \
 		[ -z "$$failed" ] || { echo "test-long: failed:$$failed" >&2; exit 1; }
+
+test-slow: setup
+	@scripts/test-run --slow
 
 sim-long:
 	@scripts/setup run
