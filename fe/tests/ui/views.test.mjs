@@ -6,7 +6,7 @@ import test from "node:test";
 import { ceiling, path } from "../../ui/chart.js";
 import { href, parse } from "../../ui/route.js";
 import { parseRange, progress } from "../../ui/slots.js";
-import { fromAudit } from "../../ui/views/failovers.js";
+import { fromAudit, known } from "../../ui/views/failovers.js";
 import { rated } from "../../ui/views/groups.js";
 import { describe, folded, who } from "../../ui/views/history.js";
 
@@ -52,4 +52,14 @@ test("an action is one row with its records", () => {
   assert.equal(describe({ what: "slots/action/create-range/0/9/2" }), "Migrated slots 0 to 9 to group 2");
   assert.deepEqual([call, { ...call, for: "10.0.0.1, 10.0.0.2" }, { ...call, user: "ana" }].map(who), ["10.0.0.9", "10.0.0.1", "ana"]);
   assert.deepEqual(fromAudit(entries).map(({ from, to }) => [from, to]), [["a:1", "b:1"]]);
+});
+
+test("a split vote and the election after it are one failover", () => {
+  const split = { name: "demo-1", epoch: 3, start_unix_ms: 60_900, outcome: "not-elected" };
+  const won = { name: "demo-1", epoch: 4, start_unix_ms: 60_100, outcome: "end", to: "r:1" };
+  const shown = (...failovers) => known({ failovers }).map(({ epoch }) => epoch);
+  assert.deepEqual(shown(split, won), [4]);
+  assert.deepEqual(shown(split), [3]);
+  assert.deepEqual(shown({ ...won, name: "demo-2" }, split), [4, 3]);
+  assert.deepEqual(shown({ ...won, start_unix_ms: 600_000 }, split), [4, 3]);
 });

@@ -12,6 +12,13 @@ export const groupOf = ({ name }) => Number(name.slice(name.lastIndexOf("-") + 1
 /** @param {Failover} failover */
 const idOf = (failover) => `${groupOf(failover)}-${failover.to}-${Math.floor(failover.start_unix_ms / 1000)}`;
 
+/** Sentinels differ by about a second on when an outage began. */
+const SAME_OUTAGE_MS = 5000;
+
+/** Returns true if `later` is the next attempt after an election without a winner. @param {Failover} later @param {Failover} earlier */
+const repeatsElection = (later, earlier) => earlier.outcome === "not-elected" && later.name === earlier.name
+  && later.epoch > earlier.epoch && Math.abs(later.start_unix_ms - earlier.start_unix_ms) < SAME_OUTAGE_MS;
+
 /** Returns the changes of master in the audit log. @param {Entry[]} acts @returns {Failover[]} */
 export function fromAudit(acts) {
   return acts.filter(({ outcome }) => outcome === "done").flatMap(({ at, records = [] }) => records.flatMap(({ record, before, after }) => {
@@ -25,7 +32,8 @@ export function fromAudit(acts) {
 export function known({ failovers, acts }) {
   if (Array.isArray(failovers) && failovers.length) {
     // The sentinels record each attempt to replace the same master.
-    return failovers.filter((failover, i) => i === 0 || idOf(failover) !== idOf(failovers[i - 1]));
+    return failovers.filter((failover, i) => i === 0 || idOf(failover) !== idOf(failovers[i - 1]))
+      .filter((failover, _, all) => !all.some((later) => repeatsElection(later, failover)));
   }
   return Array.isArray(acts) ? fromAudit(acts) : [];
 }
