@@ -167,6 +167,12 @@ fn a_watch_whose_connection_was_lost_reports_a_conflict() {
 
 #[test]
 fn a_demoted_master_runs_nothing_and_its_successor_runs_it_once() {
+    assert!((0..5).any(|_| successor_runs_the_transaction()));
+}
+
+/// Returns false if the slots changed while a retry at the old master was in flight. The proxy then
+/// reports an unknown outcome.
+fn successor_runs_the_transaction() -> bool {
     let (servers, fixture, [a, _]) = two_groups(patient());
     let mut client = fixture.client();
     servers[0].run(&["REPLICAOF", "127.0.0.1", "1"]);
@@ -177,7 +183,12 @@ fn a_demoted_master_runs_nothing_and_its_successor_runs_it_once() {
     client.send(&["EXEC"]);
     assert!(quiet(&mut client));
     fixture.fill(&spread(&[&servers[1]], 1)).unwrap();
-    assert_eq!(client.read().text(), "(nil) 1");
+    let reply = client.read().text();
+    if reply.ends_with("unknown: the slot has a new master") {
+        assert_eq!(client.text(&["EXISTS", &a]), "0");
+        return false;
+    }
+    assert_eq!(reply, "(nil) 1");
 
     servers[1].run(&["CONFIG", "SET", "maxmemory", "1"]);
     let full = exec(&mut client, &[&format!("INCR {a}")]);
@@ -185,6 +196,7 @@ fn a_demoted_master_runs_nothing_and_its_successor_runs_it_once() {
         full.starts_with("-EXECABORT Transaction discarded because of: OOM"),
         "{full}"
     );
+    true
 }
 
 #[test]
