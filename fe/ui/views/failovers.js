@@ -12,7 +12,7 @@ export const groupOf = ({ name }) => Number(name.slice(name.lastIndexOf("-") + 1
 /** @param {Failover} failover */
 const idOf = (failover) => `${groupOf(failover)}-${failover.to}-${Math.floor(failover.start_unix_ms / 1000)}`;
 
-/** Sentinels differ by about a second on when an outage began. */
+/** Each sentinel records its own start of an outage; starts this close belong to the same one. */
 const SAME_OUTAGE_MS = 5000;
 
 /** Returns true if `later` is the next attempt after an election without a winner. @param {Failover} later @param {Failover} earlier */
