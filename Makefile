@@ -7,8 +7,9 @@ PREFIX ?= /usr/local
 SEEDS ?= $(shell seq 20)
 # What `make test-long` runs; each part is a target too.
 PARTS ?= test-slow sim-long lintian upgrade versions applications crashes kills drills drill-hosts
-# The last release.
-RELEASED = 8342883
+# The last release, and all from which `make upgrade` tests an upgrade.
+RELEASED = 949c9f39
+UPGRADED ?= $(RELEASED) 8342883
 
 # `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
 build bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)
@@ -31,7 +32,7 @@ help:
 	@echo 'make test-slow  run the slowest integration tests, such as the playbooks on six booted systems'
 	@echo 'make sim-long  simulate 20,000 seeds, and search for the fault without each safeguard'
 	@echo 'make lintian  build the packages, and check them with lintian'
-	@echo 'make upgrade  test a rolling upgrade from the last release under load'
+	@echo 'make upgrade  test a rolling upgrade from each of the last releases under load'
 	@echo 'make versions  import and move all data types between Redis 6.2, 7.0, 8 and Valkey 9'
 	@echo 'make applications  run Celery, BullMQ, Sidekiq and others through a failover and migrations'
 	@echo 'make drills  run each single fault and each combination of faults, and 400 random ones; needs root'
@@ -121,8 +122,10 @@ lintian: packages setup
 	@lintian --allow-root --display-level '>=error' --fail-on error target/packages/*.deb
 
 upgrade: build setup
-	@old=$$(scripts/build-release $(RELEASED)) && CODIS_RELEASED_BIN="$$old" \
-		CODIS_TEST_BIN='$(CURDIR)/target/release' scripts/test-run --ignored released::upgrade::
+	@for release in $(UPGRADED); do echo "from $$release"; \
+		old=$$(scripts/build-release $$release) && CODIS_RELEASED_BIN="$$old" \
+		CODIS_TEST_BIN='$(CURDIR)/target/release' scripts/test-run --ignored released::upgrade:: || exit; \
+	done
 
 versions: setup
 	@scripts/peers

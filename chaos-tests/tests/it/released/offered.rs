@@ -61,7 +61,7 @@ fn every_flag_is_there() {
     let all = RELEASES
         .iter()
         .flat_map(|it| PROGRAMS.map(|name| (*it, name)));
-    for (release, name) in all.chain([("2", "server-start")]) {
+    for (release, name) in all.chain([("2", "server-start"), ("3", "server-start")]) {
         let before = recorded(release, &format!("help/{name}.txt"), Path::new(""));
         // The first page of codis-admin lists its sub-commands, and names this page for the flags.
         let page = if name == "admin" { "flags" } else { "--help" };

@@ -2,7 +2,7 @@
 //! a proxy, an audit log and a dump. The peers that they name do not run.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use codis_bed::http;
@@ -21,6 +21,17 @@ const PRODUCT: &str = "released";
 fn records(release: &str, store: &str, folder: &Path) -> BTreeMap<String, String> {
     let text = recorded(release, &format!("records-{store}.json"), folder);
     serde_json::from_str(&text).unwrap()
+}
+
+/// Writes recorded records into a directory below `folder`, and returns it.
+fn directory(release: &str, name: &str, folder: &Path) -> PathBuf {
+    let root = folder.join("records");
+    for (path, text) in records(release, name, folder) {
+        let file = root.join(path.trim_start_matches('/'));
+        std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+        std::fs::write(file, text).unwrap();
+    }
+    root
 }
 
 /// A dashboard of today on `store`, once it leads.
@@ -80,12 +91,7 @@ async fn opens(release: &str, store: &str, addr: &str, folder: &Path) {
 async fn records_in_a_directory_and_the_audit_log_open() {
     for release in RELEASES {
         let dir = tempfile::tempdir().unwrap();
-        let root = dir.path().join("records");
-        for (path, text) in records(release, "filesystem", dir.path()) {
-            let file = root.join(path.trim_start_matches('/'));
-            std::fs::create_dir_all(file.parent().unwrap()).unwrap();
-            std::fs::write(file, text).unwrap();
-        }
+        let root = directory(release, "filesystem", dir.path());
         let audited = recorded(release, "audit.log", dir.path());
         std::fs::write(dir.path().join("audit.log"), &audited).unwrap();
         opens(release, "filesystem", root.to_str().unwrap(), dir.path()).await;
@@ -137,12 +143,17 @@ async fn files_of_sentinels_open() {
     }
 }
 
-async fn sentinel_opens(release: &str, name: &str, files: &[&str], flags: &[&str]) {
-    let dir = tempfile::tempdir().unwrap();
-    let folder = dir.path().join(name);
+/// Starts a sentinel below `dir` on the files that were recorded in the folder `name`.
+async fn sentinel(
+    (release, name): (&str, &str),
+    files: &[&str],
+    flags: &[&str],
+    dir: &Path,
+) -> (Process, Addr) {
+    let folder = dir.join(Path::new(name).file_name().unwrap());
     std::fs::create_dir_all(folder.join("state")).unwrap();
     for file in files {
-        let text = recorded(release, &format!("{name}/{file}"), dir.path());
+        let text = recorded(release, &format!("{name}/{file}"), dir);
         std::fs::write(folder.join(file), text).unwrap();
     }
     let addr = Addr::new("127.0.0.1", free_port());
@@ -152,9 +163,14 @@ async fn sentinel_opens(release: &str, name: &str, files: &[&str], flags: &[&str
         .args(flags)
         .current_dir(&folder);
     command.args(["--port", &addr.port().to_string(), "--bind", addr.host()]);
-    let _sentinel = Process::start(command, &folder.join("output"));
+    let process = Process::start(command, &folder.join("output"));
     wait::until("it answers", async || query::pings(&addr).await.is_ok()).await;
+    (process, addr)
+}
 
+async fn sentinel_opens(release: &str, name: &str, files: &[&str], flags: &[&str]) {
+    let dir = tempfile::tempdir().unwrap();
+    let (_sentinel, addr) = sentinel((release, name), files, flags, dir.path()).await;
     let topology = query::topology(&addr).await.unwrap();
     let told: Vec<_> = topology
         .iter()
@@ -176,33 +192,62 @@ async fn sentinel_opens(release: &str, name: &str, files: &[&str], flags: &[&str
     assert_eq!(history.len(), 2, "{name}: {history:?}");
 }
 
+/// Starts a proxy on recorded routes. Returns it, its address for clients, and its slots.
+async fn proxy(release: &str, file: &str, dir: &Path) -> (Process, String, Value) {
+    let [admin, addr] = [free_port(), free_port()].map(|port| local(port).to_string());
+    std::fs::write(dir.join("proxy.routes"), recorded(release, file, dir)).unwrap();
+    let process = Spec::proxy(neighbour("codis-proxy"), dir, PRODUCT, &addr, &admin)
+        .set("ha_cache", "proxy.routes")
+        .set_flag("ha_cache_alone", true)
+        .launch();
+    let mut slots = Value::Null;
+    wait::until("it serves by its routes", async || {
+        let Ok(answer) = http::call(&admin, "GET", "/proxy/slots", "").await else {
+            return false;
+        };
+        slots = serde_json::from_str(&answer.body).unwrap();
+        slots[0]["backend_addr"].is_string()
+    })
+    .await;
+    (process, addr, slots)
+}
+
 #[tokio::test]
 async fn routes_of_a_proxy_open() {
     for release in RELEASES {
         let dir = tempfile::tempdir().unwrap();
-        let [admin, port] = [free_port(), free_port()].map(|port| local(port).to_string());
-        std::fs::write(
-            dir.path().join("proxy.routes"),
-            recorded(release, "proxy.routes", dir.path()),
-        )
-        .unwrap();
-        let _proxy = Spec::proxy(neighbour("codis-proxy"), dir.path(), PRODUCT, port, &admin)
-            .set("ha_cache", "proxy.routes")
-            .set_flag("ha_cache_alone", true)
-            .launch();
-        let mut slots = Value::Null;
-        wait::until("it serves by its routes", async || {
-            let Ok(answer) = http::call(&admin, "GET", "/proxy/slots", "").await else {
-                return false;
-            };
-            slots = serde_json::from_str(&answer.body).unwrap();
-            slots[0]["backend_addr"].is_string()
-        })
-        .await;
+        let (_proxy, _, slots) = proxy(release, "proxy.routes", dir.path()).await;
         for (slot, master) in [(0, "127.0.77.2:6379"), (15, "127.0.77.4:6379")] {
             assert_eq!(slots[slot]["backend_addr"], master, "{}", slots[slot]);
         }
     }
+}
+
+#[tokio::test]
+async fn the_sync_mode_and_pins_open() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = directory("3", "modes", dir.path());
+    let (_dashboard, admin) = dashboard("filesystem", root.to_str().unwrap(), dir.path()).await;
+    let answer = http::call(&admin, "GET", "/topom/stats", "").await.unwrap();
+    let stats: Value = serde_json::from_str(&answer.body).unwrap();
+    assert_eq!(stats["pins"], json!({"1": 7}));
+    assert_eq!(stats["write_ack"]["mode"], "sync");
+
+    let files = ["sentinel.conf", "state/sentinel-state.conf"];
+    let (recorded, flags) = (("3", "modes/sentinel-1"), ["--state-dir", "state"]);
+    let (_sentinel, addr) = sentinel(recorded, &files, &flags, dir.path()).await;
+    let members = query::topology(&addr).await.unwrap().remove(0).in_sync;
+    assert_eq!(members, Some(vec![Addr::new("127.0.77.2", 6379)]));
+
+    let (_proxy, addr, _) = proxy("3", "modes/proxy.routes", dir.path()).await;
+    let pings = async || query::pings(&addr.parse().unwrap()).await.is_ok();
+    wait::until("it accepts clients", pings).await;
+    let mut client = codis_bed::plain::Client::connect(&addr);
+    let replies = ["SELECT 1", "MULTI", "DBSIZE"].map(|line| {
+        let words: Vec<&str> = line.split(' ').collect();
+        client.text(&words)
+    });
+    assert_eq!(replies[2], "QUEUED", "only a pinned database allows it");
 }
 
 #[tokio::test]
@@ -238,11 +283,17 @@ async fn a_dump_can_be_restored() {
 
 #[tokio::test]
 async fn the_state_of_a_server_opens() {
+    for release in ["2", "3"] {
+        server_opens(release).await;
+    }
+}
+
+async fn server_opens(release: &str) {
     let dir = tempfile::tempdir().unwrap();
     let folder = dir.path().join("server");
     std::fs::create_dir_all(folder.join("state")).unwrap();
     for file in ["server.conf", "state/redis.conf"] {
-        let text = recorded("2", &format!("server/{file}"), dir.path());
+        let text = recorded(release, &format!("server/{file}"), dir.path());
         std::fs::write(folder.join(file), text).unwrap();
     }
     let port = free_port().to_string();
