@@ -96,6 +96,8 @@ pub struct Shared {
     pub(super) browsers: Seldom,
     /// Lets through what is logged of keys in several slots.
     pub(super) crossing: Seldom,
+    /// Limits the log lines about clients in cluster mode.
+    pub(super) cluster_clients: Seldom,
 }
 
 /// Where the control side meets one worker.
@@ -181,6 +183,7 @@ impl Shared {
             users: Users::new(),
             browsers: Seldom::default(),
             crossing: Seldom::default(),
+            cluster_clients: Seldom::default(),
         }
     }
 

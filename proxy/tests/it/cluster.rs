@@ -1,6 +1,7 @@
 //! The proxy as a Redis Cluster of one node, compared with a real one.
 
-use super::harness::{Client, Fixture, Server, Text, free_port, settings, wait_for};
+use super::daemon::Place;
+use super::harness::{Client, Fixture, Server, Text, free_port, settings, spread, wait_for};
 
 /// Returns the bytes of a reply, with the identity of the node replaced.
 fn anonymous(client: &mut Client, request: &[&str]) -> String {
@@ -66,10 +67,15 @@ fn replies_are_those_of_a_cluster_of_one_node() {
 }
 
 #[test]
-fn by_default_the_error_is_that_of_a_single_server_and_names_the_setting() {
+fn by_default_the_error_is_that_of_a_single_server_and_the_log_names_the_setting() {
     let server = Server::start(&[]);
-    let fixture = Fixture::online(settings(), &[&server]);
-    let error = fixture.client().text(&["CLUSTER", "SLOTS"]);
-    assert!(error.starts_with(&server.run(&["CLUSTER", "SLOTS"]).text()));
-    assert!(error.contains("proxy_cluster_commands"), "{error}");
+    let place = Place::new("");
+    place.write_slots(&spread(&[&server], 0));
+    let _proxy = place.start(&["--fillslots=slots.json"]);
+    place.wait_served();
+    let error = place.client().text(&["CLUSTER", "SLOTS"]);
+    assert_eq!(error, server.run(&["CLUSTER", "SLOTS"]).text());
+    wait_for("the advice is logged", || {
+        place.said().contains("set proxy_cluster_commands = true")
+    });
 }

@@ -16,9 +16,8 @@ use crate::data::reply;
 /// The number of slots of Redis Cluster.
 const SLOTS: u16 = 16_384;
 
-/// Clients that detect the mode of a server look for the words before the colon.
-const DISABLED: &str = "ERR This instance has cluster support disabled: connect as to a single \
-                        server, or set proxy_cluster_commands = true";
+/// Libraries that detect the mode of a server compare the whole text, so the advice is in the log.
+const DISABLED: &str = "ERR This instance has cluster support disabled";
 const NO_ADDRESS: &str = "ERR a cluster node needs a TCP address: connect to the proxy over TCP, \
                           or as to a single server";
 
@@ -36,6 +35,13 @@ struct Node {
 impl Call<'_> {
     pub(super) fn cluster(&self, kind: Cluster, command: Command) -> Action {
         if !self.settings().proxy_cluster_commands {
+            if self.env.shared().cluster_clients.is_due() {
+                tracing::info!(
+                    client = self.env.connection().peer,
+                    "refused a command of Redis Cluster: if this client fails, connect it as to a \
+                     single server, or set proxy_cluster_commands = true"
+                );
+            }
             return Action::refuse(reply::error(DISABLED));
         }
         Action::answer(match (self.check_arity(command), kind) {
