@@ -15,6 +15,10 @@ pub(crate) const QUEUED: u64 = u64::MAX;
 pub(super) struct Backlog {
     /// The place of the last read of each key, until it is answered.
     reads: HashMap<Bytes, u64>,
+    /// The highest of these places.
+    last_read: u64,
+    /// The number of reads after the answered ones were last removed.
+    kept_reads: usize,
     /// Each key is invalidated after the reply at its place.
     due: BTreeSet<(u64, Bytes)>,
 }
@@ -26,6 +30,7 @@ impl Backlog {
 
     pub fn read(&mut self, key: Bytes, place: u64) {
         self.reads.insert(key, place);
+        self.last_read = self.last_read.max(place);
     }
 
     /// Invalidates a key after the reply at `place`.
@@ -50,15 +55,19 @@ impl Backlog {
     pub fn end_transaction(&mut self, place: u64) {
         let reads = self.reads.values_mut();
         reads.for_each(|at| *at = place.min(*at));
+        self.last_read = self.last_read.min(place);
         let queued = self.due.split_off(&(QUEUED, Bytes::new()));
         self.due.extend(queued.into_iter().map(|it| (place, it.1)));
     }
 
     /// Returns the keys whose invalidation no longer has to wait.
     pub fn take_due(&mut self, head: u64) -> Vec<Bytes> {
-        self.reads.retain(|_, place| *place >= head);
-        if self.reads.is_empty() {
-            self.reads = HashMap::new();
+        // This runs after each reply, so it must not visit all reads of a long transaction.
+        if self.last_read < head {
+            (self.reads, self.kept_reads) = (HashMap::new(), 0);
+        } else if self.reads.len() > 2 * self.kept_reads {
+            self.reads.retain(|_, place| *place >= head);
+            self.kept_reads = self.reads.len();
         }
         let later = self.due.split_off(&(head, Bytes::new()));
         let due = std::mem::replace(&mut self.due, later);
