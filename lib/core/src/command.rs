@@ -152,6 +152,10 @@ pub enum Special {
     Function(Function),
     /// `CONFIG GET pattern ...`.
     ConfigGet,
+    /// `CONFIG SET notify-keyspace-events flags`; other parameters are refused.
+    ConfigSet,
+    /// `ROLE`.
+    Role,
     /// Another command whose replies from all masters are merged.
     Masters(Masters),
     /// A command of Redis Cluster.
@@ -272,7 +276,10 @@ impl Command {
     #[cold]
     fn decide<A: Args + ?Sized>(self, args: &A) -> Result<Self, NotAllowed> {
         let is_named = |part: &Self| args.get(1).eq_ignore_ascii_case(part.name().as_bytes());
-        let part = self.parts().find(is_named);
+        let part = self.parts().find(is_named).filter(|part| {
+            part.handling() != Handling::Special(Special::ConfigSet)
+                || args.count() == 4 && args.get(2).eq_ignore_ascii_case(b"notify-keyspace-events")
+        });
         part.ok_or_else(|| NotAllowed(Name::shown(args.get(0))))
     }
 

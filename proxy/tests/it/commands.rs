@@ -80,7 +80,7 @@ fn the_table_agrees_with_a_real_server() {
         }
         if let Some(flag) = harmful {
             let own = !matches!(handling, Handling::Forward | Handling::Split(_));
-            let meant = ON_PURPOSE_NOT_REFUSED.contains(&name.as_str()) || script || name == "ROLE";
+            let meant = ON_PURPOSE_NOT_REFUSED.contains(&name.as_str()) || script;
             assert!(own || meant, "{name} is {flag}");
         }
         if matches!(handling, Handling::Local(_) | Handling::Parts(_)) {

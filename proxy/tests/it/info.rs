@@ -2,7 +2,9 @@
 
 use codis_bed::process::Signal;
 
-use super::harness::{Fixture, Server, Text, key_on, patient, settings, wait_for};
+use super::harness::{
+    Fixture, Server, Text, key_on, patient, pipeline, settings, spread, wait_for,
+};
 
 /// A client reads the state of the proxy as it reads that of a server.
 #[test]
@@ -202,4 +204,44 @@ fn config_get_shows_only_listed_parameters() {
             client.text(&["config", "get", "maxmemory"]) == format!("maxmemory {}", 2_u64 << 30)
         });
     }
+}
+
+/// A library that looks for replicas would connect to one, and find only the keys of its group.
+#[test]
+fn no_reply_about_the_product_names_a_replica() {
+    let (master, replica) = (Server::start(&[]), Server::start(&[]));
+    replica.follow(&master);
+    let fixture = Fixture::start(settings());
+    let mut slots = spread(&[&master], 0);
+    for slot in &mut slots {
+        slot.replica_groups = vec![vec![replica.addr()]];
+    }
+    fixture.fill(&slots).unwrap();
+    fixture.put("start").unwrap();
+    let mut client = fixture.client();
+    for protocol in ["2", "3"] {
+        client.run(&["HELLO", protocol]);
+        let lines = [
+            "INFO",
+            "INFO all",
+            "INFO replication",
+            "INFO Server REPLICATION",
+        ];
+        let mut replies = pipeline(&mut client, &lines);
+        replies.extend(pipeline(&mut client, &["MULTI", "INFO", "EXEC"]).pop());
+        for text in replies {
+            assert!(
+                text.contains("role:master\r\nconnected_slaves:1\r\n"),
+                "{text}"
+            );
+            assert!(!text.contains("ip="), "{text}");
+        }
+        let roles = pipeline(&mut client, &["ROLE", "MULTI", "ROLE", "EXEC"]);
+        for role in [&roles[0], &roles[3]] {
+            let words: Vec<&str> = role.split_whitespace().collect();
+            assert!(matches!(words[..], ["master", _]), "{role}");
+        }
+    }
+    let one = client.text(&["INFO", &master.addr(), "replication"]);
+    assert!(one.contains("slave0:ip="), "{one}");
 }

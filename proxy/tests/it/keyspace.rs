@@ -9,7 +9,9 @@ use codis_core::slot::SlotId;
 use codis_core::units::TimeSpan;
 use codis_proxy::settings::Settings;
 
-use super::harness::{Client, Fixture, Server, Text, key_on, patient, slot, spread, wait_for};
+use super::harness::{
+    Client, Fixture, Server, Text, key_on, patient, settings, slot, spread, wait_for,
+};
 
 const KEYS: usize = 600;
 /// Database 1 is pinned to this slot, which the second group owns.
@@ -362,4 +364,32 @@ fn a_flush_reaches_every_group_and_follows_a_held_slot() {
     product.servers[2].run(&["CONFIG", "SET", "min-replicas-to-write", "0"]);
     assert_eq!(pinned.text(&["FLUSHALL"]), "OK");
     assert_eq!(client.text(&["INFO", "keyspace"]), "# Keyspace\r\n");
+}
+
+/// Spring Session sets these flags when it starts.
+#[test]
+fn config_set_confirms_notifications_that_are_in_force() {
+    let servers = [
+        Server::start(&["--notify-keyspace-events", "EA"]),
+        Server::start(&[]),
+    ];
+    let set = |flags| ["CONFIG", "SET", "notify-keyspace-events", flags];
+    let fixture = Fixture::online(settings(), &[&servers[0], &servers[1]]);
+    let refusal = fixture.client().text(&set("Egx"));
+    assert!(refusal.ends_with("set backend_notify_keyspace_events in proxy.toml"));
+    let flags = servers[1].run(&["CONFIG", "GET", "notify-keyspace-events"]);
+    assert_eq!(flags.text(), "notify-keyspace-events ", "nothing is set");
+
+    let mut advised = settings();
+    advised.backend_notify_keyspace_events = "AE".to_owned();
+    let fixture = Fixture::online(advised, &[&servers[0], &servers[1]]);
+    let mut client = fixture.client();
+    for flags in ["Egx", "xE", "EA"] {
+        assert_eq!(client.text(&set(flags)), "OK", "{flags}");
+    }
+    for flags in ["Kx", "Em", "E?", ""] {
+        assert_eq!(client.text(&set(flags)), refusal, "{flags}");
+    }
+    let two = client.text(&["CONFIG", "SET", "notify-keyspace-events", "E", "save", ""]);
+    assert!(two.ends_with("is not allowed"), "{two}");
 }

@@ -8,7 +8,7 @@ use super::*;
 const LOCAL: &str = "\
     AUTH QUIT SELECT SLOTSMAPPING";
 const SPECIAL: &str = "\
-    PING INFO SLOTSINFO SLOTSSCAN";
+    PING INFO ROLE SLOTSINFO SLOTSSCAN";
 /// Forwarded by the original; answered here, since any server would say the same.
 const LOCAL_HERE: [&str; 2] = ["COMMAND", "ECHO"];
 const SPLIT: &str = "\

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use codis_core::addr::Addr;
-use codis_core::command::{Access, Args, Command, Masters, Special};
+use codis_core::command::{Args, Command, Masters, Special};
 use codis_core::resp::encode_command;
 use codis_core::slot::SlotId;
 
@@ -44,6 +44,14 @@ impl Call<'_> {
                 Ok(()) => self.run_job(config::get),
                 Err(error) => Action::answer(error),
             },
+            Special::ConfigSet => {
+                let flags = self.arg_text(3);
+                self.run_job(|task, _| config::require_events(task, flags))
+            }
+            Special::Role => match self.check_arity(command) {
+                Ok(()) => self.run_job(|task, raw| Listing::Role.forward_to_any(task, raw)),
+                Err(error) => Action::answer(error),
+            },
             Special::Masters(kind) => self.ask_masters(kind, command),
         }
     }
@@ -74,7 +82,7 @@ impl Call<'_> {
         let is_unchanged = !self.settings().proxy_cluster_commands
             || sections().all(|it| it.eq_ignore_ascii_case(b"replication"));
         if self.count() > 1 && is_unchanged && sections().all(info::is_of_one_server) {
-            return Action::Send(Access::ReadMaster, Destination::AnyMaster);
+            return self.run_job(|task, raw| Listing::Info.forward_to_any(task, raw));
         }
         let is = |section: &[u8], name: &str| section.eq_ignore_ascii_case(name.as_bytes());
         let wide = ["all", "codis", "default", "everything"];

@@ -233,7 +233,7 @@ impl Call<'_> {
             | Handling::PubSub(PubSub::ShardPublish) => Ok(self.slots_in(db, command)),
             Handling::PubSub(PubSub::Publish)
             | Handling::Local(Local::Echo | Local::Time)
-            | Handling::Special(Special::Ping | Special::Info)
+            | Handling::Special(Special::Ping | Special::Info | Special::Role)
             | Handling::Keyspace(Keyspace::Wait | Keyspace::WaitAof) => Ok(Vec::new()),
             Handling::Keyspace(
                 Keyspace::DbSize

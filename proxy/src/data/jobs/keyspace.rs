@@ -3,6 +3,7 @@
 pub(crate) mod config;
 mod cursor;
 pub(crate) mod info;
+mod key_list;
 pub(crate) mod keys;
 mod owners;
 pub(crate) mod scan;

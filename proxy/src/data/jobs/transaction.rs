@@ -41,7 +41,7 @@ pub(crate) struct Remote {
     pub slots: Vec<SlotId>,
     /// How to divide it by slots, in a split transaction.
     pub split: Option<Kind>,
-    /// The shape of its reply, if that lists keys.
+    /// The shape of its reply, if that lists keys or servers.
     pub listing: Option<Listing>,
 }
 

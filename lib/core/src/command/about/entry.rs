@@ -70,6 +70,8 @@ fn summary(row: &Row) -> &'static str {
         (Handling::Split(_), _) => "Runs on every server that has some of its keys",
         (Handling::Special(Special::Script(_) | Special::Function(_)), _) => "Runs on every master",
         (Handling::Special(Special::ConfigGet | Special::Masters(_)), _) => "Asks every master",
+        (Handling::Special(Special::ConfigSet), _) => "Checks notify-keyspace-events",
+        (Handling::Special(Special::Role), _) => "Asks any master",
         (Handling::Special(Special::Cluster(_)), _) => "Answered by the proxy",
         (Handling::Special(_), _) => "Runs on the server at the given address, or on any server",
         (Handling::Local(_), _) => "Answered by the proxy",

@@ -1,8 +1,7 @@
 //! Commands for a server as a whole.
 
 use crate::command::row::{
-    KEY_2, NONE, Row, databases, keyspace, local, masters, parts, read, read_master, refuse,
-    special,
+    KEY_2, NONE, Row, databases, keyspace, local, masters, parts, read_master, refuse, special,
 };
 use crate::command::{Access, Acl, Cluster, Databases, Keyspace, Local, Masters, Special};
 
@@ -37,7 +36,7 @@ pub(super) const SERVER: &[Row] = &[
     cluster("READWRITE", 1, Cluster::Mode),
     refuse("REPLCONF"),
     refuse("REPLICAOF"),
-    read("ROLE", 1, NONE),
+    special("ROLE", 1, Access::Read, Special::Role),
     refuse("SAVE"),
     refuse("SHUTDOWN"),
     refuse("SLAVEOF"),
@@ -70,7 +69,10 @@ const MODULE: [Row; 1] = [read_master("LIST", 2, NONE)];
 
 const MEMORY: [Row; 1] = [read_master("USAGE", -3, KEY_2)];
 
-const CONFIG: [Row; 1] = [special("GET", -3, Access::ReadMaster, Special::ConfigGet)];
+const CONFIG: [Row; 2] = [
+    special("GET", -3, Access::ReadMaster, Special::ConfigGet),
+    special("SET", -4, Access::ReadMaster, Special::ConfigSet),
+];
 
 const fn cluster(name: &'static str, arity: i8, kind: Cluster) -> Row {
     special(name, arity, Access::Read, Special::Cluster(kind))

@@ -1,4 +1,5 @@
-//! `CONFIG GET`, limited to parameters that reveal no secret, path or address.
+//! `CONFIG GET`, limited to parameters that reveal no secret, path or address, and the one
+//! `CONFIG SET` that libraries send when they start.
 
 use bytes::Bytes;
 use codis_core::resp::Value;
@@ -6,8 +7,8 @@ use codis_core::resp::Value;
 use super::info::sum_limits;
 use super::survey::survey;
 use super::{bad_reply, parse};
-use crate::data::jobs::{Answer, Task};
-use crate::data::reply::Failure;
+use crate::data::jobs::{Answer, Task, encode};
+use crate::data::reply::{self, Failure};
 use crate::settings::Settings;
 
 const NAMES: &str = "activedefrag appendfsync appendonly busy-reply-threshold cluster-enabled \
@@ -18,6 +19,38 @@ const NAMES: &str = "activedefrag appendfsync appendonly busy-reply-threshold cl
 /// Families of parameters that tune encodings and eviction.
 const PREFIXES: &str = "hash-max- lazyfree- lfu- list-compress- list-max- set-max- stream-node- \
     zset-max-";
+
+const EVENTS: &str = "notify-keyspace-events";
+/// The classes of events that the flag `A` includes in all versions that have them.
+const ALL_EVENTS: &str = "g$lshzxetd";
+const EVENTS_OFF: &str = "ERR clients cannot change notify-keyspace-events, and these flags are \
+                          not in force: set backend_notify_keyspace_events in proxy.toml";
+
+/// Answers `CONFIG SET notify-keyspace-events` with `OK` if each master that answers has `wanted`.
+pub(crate) async fn require_events(task: Task, wanted: String) -> Answer {
+    let own = &task.router.local.settings.backend_notify_keyspace_events;
+    if !own.is_empty() {
+        // The first subscription would apply the setting. The next step shows whether this worked.
+        let _ = survey(&task, &encode(&["CONFIG", "SET", EVENTS, own])).await;
+    }
+    let asked = survey(&task, &encode(&["CONFIG", "GET", EVENTS])).await?;
+    for (_, reply) in asked.replies {
+        let (_, flags) = parameters(reply)?.pop().ok_or_else(bad_reply)?;
+        if !includes_events(&flags, &wanted) {
+            return Err(Failure::refused(reply::error(EVENTS_OFF)));
+        }
+    }
+    Ok(reply::OK)
+}
+
+/// Returns true if `flags` produce all events of `wanted`, or none if that is empty.
+fn includes_events(flags: &str, wanted: &str) -> bool {
+    if wanted.is_empty() {
+        return flags.is_empty();
+    }
+    let has = |flag| flags.contains(flag) || (flags.contains('A') && ALL_EVENTS.contains(flag));
+    wanted.chars().all(has)
+}
 
 /// Returns the values of the first master that answers, except for `maxmemory`, which is a sum,
 /// and the parameters for which the proxy's own setting applies to clients.

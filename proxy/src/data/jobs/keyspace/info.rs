@@ -11,6 +11,7 @@ use self::merge::Merged;
 pub(crate) use self::merge::is_of_one_server;
 pub(super) use self::merge::sum_limits;
 use super::survey::survey;
+use super::visible::without_servers;
 use super::{bad_reply, parse};
 use crate::data::jobs::{Answer, Task};
 use crate::data::shared::Shared;
@@ -45,7 +46,7 @@ pub(crate) async fn info(task: Task, query: Query) -> Answer {
         };
         let text = parse(Ok(reply))?;
         let text = text.as_bytes().ok_or_else(bad_reply)?;
-        merged.add(&String::from_utf8_lossy(text), number);
+        merged.add(&without_servers(&String::from_utf8_lossy(text)), number);
     }
     for (title, name, value) in own_figures(&task.router.local.shared) {
         merged.set(title, name, value);

@@ -1,15 +1,17 @@
-//! Removes the keys that a user may not see from the listing of one server.
+//! Removes from the reply of one server what a client must not see: keys that its user may not
+//! read, and the addresses of other servers of the group.
 
 use bytes::Bytes;
 use codis_core::command::{Access, Command, Handling, Keyspace, Special};
 use codis_core::resp::Value;
 use codis_core::slot::SlotId;
 
-use super::{bad_reply, bulk_array, parse};
+use super::key_list::{KeyList, split_page};
+use super::{accepted, bad_reply, parse};
 use crate::data::jobs::{Answer, Task};
-use crate::data::reply::Failure;
+use crate::data::routing::dispatch::Head;
 
-/// The shape of a reply that names keys.
+/// The shape of a reply that names keys or servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Listing {
     /// An array of keys.
@@ -18,10 +20,14 @@ pub(crate) enum Listing {
     Page,
     /// A key, or null.
     Key,
+    /// The text of `INFO`.
+    Info,
+    /// The reply to `ROLE`.
+    Role,
 }
 
 impl Listing {
-    /// Returns `None` for a command that lists no keys.
+    /// Returns `None` for a command that lists neither keys nor servers.
     pub const fn of(command: Command) -> Option<Self> {
         match command.handling() {
             Handling::Keyspace(Keyspace::Keys) => Some(Self::Keys),
@@ -29,6 +35,8 @@ impl Listing {
                 Some(Self::Page)
             }
             Handling::Keyspace(Keyspace::RandomKey) => Some(Self::Key),
+            Handling::Special(Special::Info) => Some(Self::Info),
+            Handling::Special(Special::Role) => Some(Self::Role),
             _ => None,
         }
     }
@@ -39,28 +47,62 @@ impl Listing {
         self.filter(&task, task.db, reply)
     }
 
+    /// Like [`Listing::forward`], to the first master that is reachable.
+    pub async fn forward_to_any(self, task: Task, raw: Bytes) -> Answer {
+        let slot = task.router.slot_of_any_master(Head {
+            len: raw.len(),
+            access: Access::ReadMaster,
+            db: task.db,
+            lane: task.lane,
+        });
+        self.forward(task, slot, raw).await
+    }
+
     /// Filters a reply from database `db`.
     pub fn filter(self, task: &Task, db: u16, reply: Bytes) -> Answer {
-        if task.session.sees_all_keys(db) {
-            return Ok(reply);
-        }
-        let visible = |key: &Value| match key {
-            Value::Bulk(Some(key)) if task.session.sees_key(db, key) => Some(key.clone()),
-            _ => None,
-        };
-        let all_visible = |keys: &Value| -> Result<Value, Failure> {
-            let keys = keys.as_array().ok_or_else(bad_reply)?;
-            Ok(bulk_array(keys.iter().filter_map(visible).collect()))
-        };
-        let value = parse(Ok(reply))?;
-        let shown = match (self, value.as_array()) {
-            (Self::Keys, _) => all_visible(&value)?,
-            (Self::Page, Some([cursor, keys])) => {
-                Value::array([cursor.clone(), all_visible(keys)?])
+        let sees = |key: &[u8]| task.session.sees_key(db, key);
+        let mut keys = KeyList::default();
+        let shown = match self {
+            Self::Keys | Self::Page | Self::Key if task.session.sees_all_keys(db) => {
+                return Ok(reply);
             }
-            (Self::Page, _) => return Err(bad_reply()),
-            (Self::Key, _) => visible(&value).map_or(Value::Null, Value::bulk),
+            Self::Keys => {
+                keys.extend(&accepted(Ok(reply))?, sees)?;
+                return Ok(keys.into_array());
+            }
+            Self::Page => {
+                let (cursor, found) = split_page(Ok(reply))?;
+                keys.extend(&found, sees)?;
+                return Ok(keys.into_page(cursor));
+            }
+            Self::Key => match parse(Ok(reply))? {
+                Value::Bulk(Some(key)) if sees(&key) => Value::bulk(key),
+                _ => Value::Null,
+            },
+            Self::Info => {
+                let text = parse(Ok(reply))?;
+                let text = String::from_utf8_lossy(text.as_bytes().ok_or_else(bad_reply)?);
+                Value::verbatim(without_servers(&text))
+            }
+            Self::Role => {
+                let role = parse(Ok(reply))?;
+                let offset = role.as_array().and_then(|it| it.get(1)?.as_int());
+                let offset = Value::Integer(offset.unwrap_or_default());
+                Value::array([Value::bulk("master"), offset, Value::array([])])
+            }
         };
         Ok(shown.to_bytes_as(task.lane.protocol))
     }
+}
+
+/// Removes the lines of `INFO` that name a replica or a master. Client libraries would connect to
+/// that server, and find only the keys of one group.
+pub(super) fn without_servers(info: &str) -> String {
+    let names_server = |line: &str| {
+        line.split_once(':').is_some_and(|(name, value)| {
+            value.starts_with("ip=") || matches!(name, "master_host" | "master_port")
+        })
+    };
+    let lines = info.split_inclusive('\n');
+    lines.filter(|line| !names_server(line)).collect()
 }
