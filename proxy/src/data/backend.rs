@@ -14,6 +14,7 @@ pub(crate) mod notices;
 pub(crate) mod plain;
 pub mod pool;
 pub mod refused;
+mod reply_limit;
 mod reroute;
 pub mod retry;
 pub(crate) mod rights;

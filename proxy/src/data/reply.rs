@@ -105,6 +105,12 @@ pub(crate) const PIN_CHANGED: Bytes = Bytes::from_static(
 pub const SCRIPT_TOO_LARGE: Bytes =
     Bytes::from_static(b"-ERR handle request, script is larger than 4 MiB\r\n");
 
+/// Replaces a reply that does not fit the memory for replies.
+pub(crate) const TOO_LARGE: Bytes = Bytes::from_static(
+    b"-ERR the reply is too large for session_max_buffered: request less at a time. The command \
+      was executed, but its writes are not confirmed\r\n",
+);
+
 /// An error reply of any text; line breaks inside it become spaces.
 pub fn error(text: &str) -> Bytes {
     let mut out = String::with_capacity(text.len() + 3);

@@ -71,6 +71,12 @@ pub trait Composite: Debug {
         outcome: Outcome,
     );
 
+    /// Records that `len` bytes of a large reply to one of its requests have arrived. Returns the
+    /// size of all replies that it collects for its client, so far.
+    fn on_partial_reply(&self, _part: u32, len: usize) -> usize {
+        len
+    }
+
     /// Sends one of its requests by the current routes.
     fn dispatch(self: Rc<Self>, part: u32, request: Request);
 
@@ -180,6 +186,14 @@ impl Request {
             Origin::Composite(whole, part) => whole.on_reply(*part, self, backend, reply, outcome),
             Origin::Internal(Some(handler)) => handler.on_reply(reply.bytes(), outcome),
             Origin::Internal(None) => {}
+        }
+    }
+
+    /// See [`Composite::on_partial_reply`].
+    pub(crate) fn on_partial_reply(&self, len: usize) -> usize {
+        match &self.origin {
+            Origin::Composite(whole, part) => whole.on_partial_reply(*part, len),
+            Origin::Client(_) | Origin::Internal(_) => len,
         }
     }
 

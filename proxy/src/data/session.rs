@@ -11,6 +11,7 @@ mod listening;
 pub mod local;
 mod login;
 pub(crate) mod memory;
+mod muted;
 pub mod ring;
 mod subscriptions;
 pub(crate) mod unread;
@@ -33,6 +34,8 @@ use crate::data::session::ring::{Done, Meta};
 use crate::data::stats::slow::SlowRequest;
 pub(crate) use listening::Listening;
 use login::Login;
+use muted::Replies;
+pub(crate) use muted::ReplyChange;
 use unread::Reader;
 
 /// Bytes of requests of one session that may wait for replies; one request may exceed it.
@@ -58,6 +61,7 @@ pub struct Session {
     /// The name of the client, for the slow log.
     name: RefCell<Option<Rc<[u8]>>>,
     is_resp3: Cell<bool>,
+    replies: Cell<Replies>,
     login: RefCell<Login>,
     pub(crate) local: Rc<Local>,
     state: RefCell<State>,
@@ -102,6 +106,7 @@ impl Session {
             peer,
             name: RefCell::default(),
             is_resp3: Cell::new(false),
+            replies: Cell::default(),
             login: RefCell::new(Login::Awaited(now)),
             local,
             state: RefCell::new(State {
@@ -230,7 +235,11 @@ impl Session {
         };
         self.local.mark_busy();
         let mut state = self.state.borrow_mut();
-        let place = state.busy(&self.local).ring.push(meta);
+        let busy = state.busy(&self.local);
+        let place = busy.ring.push(meta);
+        if self.mutes_next() {
+            busy.muted.push_back(place);
+        }
         state.next = place + 1;
         place
     }
@@ -298,10 +307,17 @@ impl Session {
             return meta;
         }
         let meta = busy.ring.take_head()?;
-        let Busy { ring, out, .. } = busy;
-        let mut ended = self.deliver(out, meta, &reply, last);
+        let Busy {
+            ring, out, muted, ..
+        } = busy;
+        let is_wanted = muted.pop_front_if(|it| *it == place).is_none();
+        self.deliver(is_wanted.then_some(out), meta, &reply);
+        let (mut place, mut ended) = (place, last);
         while !ended && let Some((meta, done)) = ring.pop_done() {
-            ended = self.deliver(out, meta, &done.reply, done.last);
+            place += 1;
+            let is_wanted = muted.pop_front_if(|it| *it == place).is_none();
+            self.deliver(is_wanted.then_some(out), meta, &done.reply);
+            ended = done.last;
         }
         state.last = ended;
         drop(state);
@@ -309,16 +325,16 @@ impl Session {
         Some(meta)
     }
 
-    /// Moves a reply to the output. Returns whether it is the last one.
-    fn deliver(&self, out: &mut Outgoing, meta: Meta, reply: &Reply<'_>, last: bool) -> bool {
+    /// Counts a reply, and moves it to the output if there is one.
+    fn deliver(&self, out: Option<&mut Outgoing>, meta: Meta, reply: &Reply<'_>) {
         let micros = self.local.now().saturating_sub(meta.born);
         let counters = self.local.counters();
         counters.delivered(meta.command, micros, reply.bytes());
-        match reply {
-            Reply::Slice(slice) => out.copy(slice),
-            Reply::Shared(bytes) => out.push(bytes),
+        match (out, reply) {
+            (Some(out), Reply::Slice(slice)) => out.copy(slice),
+            (Some(out), Reply::Shared(bytes)) => out.push(bytes),
+            (None, _) => {}
         }
-        last
     }
 
     pub(crate) fn has_room(&self) -> bool {

@@ -6,6 +6,7 @@
 pub mod drained;
 pub mod fence;
 pub mod held;
+pub(crate) mod holders;
 pub mod pubsub;
 pub mod scripts;
 pub mod tls_port;
@@ -22,6 +23,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::data::shared::drained::Drained;
 use crate::data::shared::fence::Fence;
+use crate::data::shared::holders::Holders;
 use crate::data::shared::pubsub::PubSub;
 use crate::data::shared::scripts::Scripts;
 use crate::data::shared::tls_port::TlsPort;
@@ -66,8 +68,10 @@ pub struct Shared {
     version: Mutex<Option<(u32, u32)>>,
     /// A server was met that does not know RESP3.
     lacks_resp3: AtomicBool,
-    /// Bytes that sessions keep, in steps of 64 KiB.
+    /// Bytes of requests and replies, in steps of 64 KiB.
     pub buffered: AtomicUsize,
+    /// The sessions and connections that hold them.
+    pub(super) holders: Holders,
     /// What holds workers that stood still.
     pub fence: Arc<Fence>,
     /// How long requests wait for a new master.
@@ -172,6 +176,7 @@ impl Shared {
             version: Mutex::default(),
             lacks_resp3: AtomicBool::new(false),
             buffered: AtomicUsize::new(0),
+            holders: Holders::default(),
             fence: Arc::default(),
             acknowledged: Notify::new(),
             ports,

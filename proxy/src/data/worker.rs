@@ -105,6 +105,7 @@ impl Worker {
                 self.router.apply(next);
             }
             self.clients.apply_rules();
+            self.clients.wake_largest();
             backends.check_fence();
             backends.check_leases();
             backends.check_write_ack();

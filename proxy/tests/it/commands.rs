@@ -285,8 +285,6 @@ fn keys_behind_options_and_sub_commands_are_found() {
 /// What must never reach a connection that sessions share.
 const REFUSED: &[&str] = &[
     "MONITOR",
-    "CLIENT REPLY OFF",
-    "CLIENT REPLY SKIP",
     "CLIENT PAUSE 1000",
     "CLIENT UNBLOCK 1",
     "CLIENT NO-TOUCH ON",

@@ -3,6 +3,8 @@
 //! Each test runs the program, looks at its memory from outside, and has one client that goes on
 //! working all the while.
 
+mod sizes;
+
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::net::SocketAddr;
 use std::process::{Child, ChildStdout, Command, Stdio};

@@ -10,6 +10,7 @@ mod api;
 mod blocking;
 mod browsers;
 mod cached;
+mod client_reply;
 mod clients;
 mod cluster;
 mod commands;

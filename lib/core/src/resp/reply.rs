@@ -87,6 +87,21 @@ impl ReplyScanner {
         Ok(Some(self.at))
     }
 
+    /// Forgets the start of an incomplete reply, so that its end can be found without keeping it.
+    /// Returns how many bytes the caller must remove from the front of `buf`. What remains of the
+    /// reply is then only good for [`Self::scan`].
+    pub fn discard(&mut self, buf: &mut [u8]) -> usize {
+        let mut len = self.at;
+        if self.ahead > self.at && matches!(buf.get(self.at), Some(b'$' | b'=' | b'!')) {
+            // The end of this string is known, so one byte can stand for all that has arrived.
+            len = buf.len().min(self.ahead - 2) - 1;
+            buf[len] = b'$';
+        }
+        self.at = 0;
+        self.ahead = self.ahead.saturating_sub(len);
+        len
+    }
+
     /// Stands before the next reply.
     #[inline]
     pub fn reset(&mut self) {

@@ -333,6 +333,24 @@ proptest! {
     }
 
     #[test]
+    fn a_discarded_reply_ends_where_it_ends(value in resp3_value(), step in 1usize..9) {
+        let reply = value.to_bytes_as(Protocol::Resp3);
+        let (mut scanner, mut buf) = (ReplyScanner::new(Limits::default()), Vec::new());
+        let (mut discarded, mut end) = (0, None);
+        for piece in [&reply[..], b"+next\r\n"].concat().chunks(step) {
+            buf.extend_from_slice(piece);
+            end = scanner.scan(&buf).unwrap();
+            if end.is_none() {
+                let len = scanner.discard(&mut buf);
+                buf.drain(..len);
+                discarded += len;
+                prop_assert!(!buf.starts_with(b"$") || buf.len() < 8, "strings are not kept");
+            }
+        }
+        prop_assert_eq!(end.map(|end| discarded + end), Some(reply.len()));
+    }
+
+    #[test]
     fn a_written_request_reads_back(args in vec(vec(any::<u8>(), 0..40), 1..12)) {
         let mut bytes = Vec::new();
         encode_command(&mut bytes, &args);

@@ -12,6 +12,7 @@ use super::deadlines::PROBE;
 use super::lease::{self, Permit};
 use super::loss::Flight;
 use super::pool::Backends;
+use super::reply_limit::ReplyLimit;
 use super::{retry, rights};
 use crate::data::net::buffer;
 use crate::data::net::outgoing::{Outgoing, SHARE_BYTES_MIN};
@@ -49,6 +50,7 @@ pub(crate) struct Link {
     stream: Stream,
     buf: BytesMut,
     scanner: ReplyScanner,
+    limit: ReplyLimit,
     out: Outgoing,
     /// Why writing has failed. The remaining replies are still read.
     broken: Option<io::Error>,
@@ -77,6 +79,7 @@ pub(crate) async fn serve(backends: &Rc<Backends>, conn: &Rc<Conn>, stream: Stre
         stream,
         buf: BytesMut::new(),
         scanner: ReplyScanner::new(REPLY_LIMITS),
+        limit: ReplyLimit::new(&backends.shared),
         out: Outgoing::default(),
         broken: None,
         read_bytes: READ_BYTES_MIN.min(read_max),
@@ -264,6 +267,13 @@ impl Link {
             state.progress_at = self.backends.local.now();
             state.stalled = false;
         }
+        let whole = |len| {
+            let state = self.conn.state.borrow();
+            let request = state.flight.front().and_then(|it| it.request.as_ref());
+            request.map_or(len, |it| it.on_partial_reply(len))
+        };
+        let enforced = self.limit.enforce(&mut self.buf, &mut self.scanner, whole);
+        enforced.map_err(io::Error::other)?;
         self.replies()?;
         Ok(true)
     }

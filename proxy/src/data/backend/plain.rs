@@ -8,6 +8,7 @@ use tokio::io::AsyncReadExt;
 use super::dial::{self, Endpoint};
 use super::link::REPLY_LIMITS;
 use super::pool::Backends;
+use super::reply_limit::ReplyLimit;
 use crate::data::request::raw;
 
 /// The least room for one read.
@@ -19,6 +20,7 @@ pub(crate) struct Plain {
     stream: tls::Stream,
     buf: BytesMut,
     scanner: ReplyScanner,
+    limit: ReplyLimit,
 }
 
 impl Plain {
@@ -28,6 +30,7 @@ impl Plain {
             stream: Box::pin(dial::open_plain(backends, to)).await?,
             buf: BytesMut::new(),
             scanner: ReplyScanner::new(REPLY_LIMITS),
+            limit: ReplyLimit::new(&backends.shared),
         })
     }
 
@@ -53,6 +56,9 @@ impl Plain {
             if read.map_err(|error| error.to_string())? == 0 {
                 return Err("EOF".to_owned());
             }
+            let (buf, scanner) = (&mut self.buf, &mut self.scanner);
+            let enforced = self.limit.enforce(buf, scanner, |len| len);
+            enforced.map_err(|error| error.to_string())?;
         }
     }
 

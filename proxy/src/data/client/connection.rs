@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering;
 
 use codis_core::resp::{Limits, RequestScanner};
 
+use super::inbox::Inbox;
 use super::io::{Input, Io, MOVE_BYTES_MAX, REQUEST_BYTES_MAX, linger};
 use super::registry::Clients;
 use crate::data::commands::ClientState;
@@ -71,7 +72,7 @@ pub(super) fn start(
             ..ClientState::new(&local.settings)
         },
         is_blocked: false,
-        share: Share::new(local.shared.clone()),
+        share: Share::new(local.shared.clone(), Some(session.id)),
         clients: clients.clone(),
         alive,
     }))?;
@@ -101,14 +102,11 @@ impl Peer for Client {
         if self.io.ended {
             session.hang_up();
         }
-        let replies = session.buffered();
-        self.share
-            .set(self.io.buf.len() + self.state.queued_bytes() + replies);
-        session.end_turn();
-        if self.share.is_over(replies) && session.overstays(&session.local.shared) {
-            return Next::Close;
-        }
-        next
+        let input = self.io.buf.len() + self.state.queued_bytes();
+        self.share.set(input, session.buffered());
+        let is_closed = self.share.is_counted() && self.obey_memory_limit();
+        self.io.session.end_turn();
+        if is_closed { Next::Close } else { next }
     }
 
     fn end(self: Box<Self>, next: Next) {
@@ -150,6 +148,12 @@ impl Client {
                 return Ok(Next::Wait);
             }
             if was_full {
+                // The proxy's own replies can be large, so these rounds count like reads.
+                if reads == 0 {
+                    self.io.session.wants_more();
+                    return Ok(Next::Wait);
+                }
+                reads -= 1;
                 continue;
             }
             if self.io.input != Input::Open || self.is_blocked {
@@ -171,6 +175,31 @@ impl Client {
             reads -= 1;
             self.io.read()?;
         }
+    }
+
+    /// Frees memory if the session is one of the largest holders. Returns true if it must close at
+    /// once; after an eviction, the client still gets its earlier replies and the reason.
+    #[cold]
+    fn obey_memory_limit(&mut self) -> bool {
+        let session = self.io.session.clone();
+        if !self.share.is_evicted() {
+            let patience = self.share.patience();
+            return patience.is_some_and(|it| session.has_stalled(it));
+        }
+        tracing::info!(
+            session = session.id,
+            client = session.peer(),
+            bytes = self.io.buf.len() + self.state.queued_bytes(),
+            "closing the client with the largest unfinished request or transaction, see \
+             session_max_buffered"
+        );
+        self.io.buf = Inbox::default();
+        self.io.scanner.reset();
+        self.state.end_transaction();
+        self.share.set(0, session.buffered());
+        self.refuse("too many bytes of unfinished requests, see session_max_buffered");
+        session.wants_more();
+        false
     }
 
     /// Checks whether the client reads its replies, which may take several turns.
@@ -206,9 +235,6 @@ impl Client {
                 }
                 Ok(None) if self.io.buf.len() > self.request_bytes_max() => {
                     self.refuse("too big request");
-                }
-                Ok(None) if self.share.is_over(self.io.buf.len()) => {
-                    self.refuse("too many bytes of unfinished requests, see session_max_buffered");
                 }
                 Ok(None) => break,
                 Err(error) => self.refuse(&error.to_string()),

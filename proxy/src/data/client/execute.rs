@@ -27,6 +27,7 @@ use crate::data::routing::dispatch::{Head, Rejection};
 use crate::data::routing::split::command::SplitCommand;
 use crate::data::routing::split::{Kind, Split};
 use crate::data::routing::together::Together;
+use crate::data::session::ReplyChange;
 use crate::data::shared::Shared;
 use crate::data::shared::users::{Account, Identity};
 use crate::route::Table;
@@ -48,11 +49,7 @@ impl Io {
             pins: &self.router.backends.table.borrow().pins,
             env: self,
         });
-        let lane = Lane {
-            number: self.lane,
-            protocol: client.protocol,
-        };
-        let db = client.db;
+        let (db, lane) = (client.db, self.lane_of(client));
         let head = |access| Head {
             len,
             access,
@@ -89,11 +86,18 @@ impl Io {
         true
     }
 
+    const fn lane_of(&self, client: &ClientState) -> Lane {
+        Lane {
+            number: self.lane,
+            protocol: client.protocol,
+        }
+    }
+
     #[inline(never)]
     fn start_job(&mut self, command: u16, head: Head, job: Job) {
         debug_assert!(self.session.is_answered(), "a job is a barrier");
         // A copy, since the job may run for long and must not keep the read buffer.
-        let raw = Bytes::from(self.encode_args());
+        let raw = self.encode_args();
         self.buf.advance(head.len);
         let caller = self.open(command, head);
         self.job = Some(job.start(self.router.clone(), caller, (head.db, head.lane), raw));
@@ -117,6 +121,7 @@ impl Io {
     #[cold]
     fn execute_unnamed(&mut self, client: &mut ClientState, len: usize) -> bool {
         let Some(unquoted) = self.scanner.unquoted(&self.buf[..len]) else {
+            self.session.mutes_next();
             self.buf.advance(len);
             return true;
         };
@@ -337,18 +342,28 @@ impl Environment for Io {
         self.session.is_answered()
     }
 
+    fn change_replies(&self, change: ReplyChange) {
+        self.session.change_replies(change);
+    }
+
+    fn has_room_at(&self, slot: SlotId, client: &ClientState) -> bool {
+        let head = Head {
+            len: 0,
+            access: Access::Write,
+            db: client.db,
+            lane: self.lane_of(client),
+        };
+        let admitted = self.router.admit(&self.session, head, slot);
+        !matches!(admitted, Err(Rejection::NoRoom))
+    }
+
     fn see_script(&self, text: &[u8]) {
         self.router.backends.see_script(text);
     }
 
     fn spread_script(&self, name: &[u8], client: &ClientState) {
-        let lane = Lane {
-            number: self.lane,
-            protocol: client.protocol,
-        };
-        self.router
-            .backends
-            .spread_seen_script(name, client.db, lane);
+        let backends = &self.router.backends;
+        backends.spread_seen_script(name, client.db, self.lane_of(client));
     }
 
     /// The first call dials a master with RESP3. The session is woken when that has ended.

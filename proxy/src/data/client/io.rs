@@ -5,14 +5,14 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use codis_core::resp::{Limits, RequestScanner, encode_command};
+use codis_core::resp::{Limits, RequestScanner};
 
 use super::inbox::Inbox;
 use crate::data::jobs::Changes;
 use crate::data::net::poller::Ready;
 use crate::data::net::stream::Stream;
 use crate::data::net::unsafe_io::watch;
-use crate::data::request::raw::Raw;
+use crate::data::request::raw::{self, Raw};
 use crate::data::routing::dispatch::Router;
 use crate::data::session::Session;
 use crate::data::session::buffer_pool::Intake;
@@ -128,11 +128,8 @@ impl Io {
     }
 
     /// Encodes the scanned request as a multi-bulk.
-    pub fn encode_args(&self) -> Vec<u8> {
-        let args: Vec<&[u8]> = self.args().collect();
-        let mut raw = Vec::new();
-        encode_command(&mut raw, &args);
-        raw
+    pub fn encode_args(&self) -> Bytes {
+        raw::encode(&self.args().collect::<Vec<_>>())
     }
 
     /// Removes the scanned request of `len` bytes from the buffer. It is encoded again only if a
@@ -144,7 +141,7 @@ impl Io {
         }
         let raw = self.encode_args();
         self.buf.advance(len);
-        Raw::from(Bytes::from(raw))
+        Raw::from(raw)
     }
 
     pub fn read(&mut self) -> io::Result<()> {

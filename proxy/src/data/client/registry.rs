@@ -101,12 +101,20 @@ impl Clients {
         }
     }
 
-    /// Closes the sessions that have timed out, or keep too many replies while memory is short.
+    /// Schedules the sessions that `session_max_buffered` affects, so that they free memory.
+    pub fn wake_largest(&self) {
+        let sessions = self.sessions.borrow();
+        let largest = self.local.shared.largest_sessions().into_iter();
+        for session in largest.filter_map(|id| sessions.get(&id)) {
+            session.wake();
+        }
+    }
+
+    /// Closes the sessions that have timed out.
     pub fn close_expired(&self) {
         let (settings, shared) = (&self.local.settings, &self.local.shared);
         let recv = settings.session_recv_timeout.duration().as_micros() as u64;
         let send = settings.session_send_timeout.duration().as_micros() as u64;
-        let is_full = shared.is_memory_full();
         let login = settings.session_auth_timeout.duration().as_micros() as u64;
         let limits_login = login > 0 && shared.needs_login();
         for session in self.sessions.borrow().values() {
@@ -118,7 +126,7 @@ impl Clients {
             let (read, unread) = session.idle();
             let is_silent = recv > 0 && read > recv && !session.is_listening();
             let timed_out = is_silent || (send > 0 && unread.unwrap_or(0) > send);
-            if timed_out || is_late || (is_full && session.overstays(shared)) {
+            if timed_out || is_late {
                 tracing::debug!(session = session.id, "session timed out");
                 session.kill();
             }

@@ -18,6 +18,7 @@ use crate::data::jobs::transaction::Watch;
 use crate::data::jobs::{self, Job};
 use crate::data::reply::{self, Outcome};
 use crate::data::routing::split::Kind;
+use crate::data::session::ReplyChange;
 use crate::data::shared::Shared;
 use crate::data::shared::pubsub::Tally;
 use crate::data::shared::users::{Account, Identity};
@@ -109,7 +110,7 @@ impl ClientState {
     }
 
     /// Discards the open transaction and the watched keys.
-    pub(super) fn end_transaction(&mut self) {
+    pub fn end_transaction(&mut self) {
         (self.queue, self.watch) = (None, None);
     }
 
@@ -162,6 +163,12 @@ pub(crate) trait Environment {
 
     /// Returns true if all earlier requests of the client have their replies.
     fn is_answered(&self) -> bool;
+
+    /// Changes which requests get replies, starting with the current one.
+    fn change_replies(&self, change: ReplyChange);
+
+    /// Returns false if the queue to the master of `slot` is full. The session is woken later.
+    fn has_room_at(&self, slot: SlotId, client: &ClientState) -> bool;
 
     /// Keeps the script of an `EVAL`.
     fn see_script(&self, text: &[u8]);

@@ -1,7 +1,6 @@
-//! `CLIENT` for the connection that asks: name, library, number and line.
+//! `CLIENT` for the connection that sends it: its name, library, id, description and replies.
 //!
-//! What would need a change of behaviour that the proxy does not have (replies turned off, reads
-//! that leave no trace) is refused, and so is everything about other connections.
+//! `NO-TOUCH ON` would change a shared connection and is refused, like all about other clients.
 
 use bytes::Bytes;
 use codis_core::command::{self, Args, Channels, Client, Name};
@@ -9,6 +8,7 @@ use codis_core::resp::Value;
 
 use super::call::Call;
 use crate::data::reply;
+use crate::data::session::ReplyChange;
 
 /// Bytes of a name, or of the name or version of a library.
 const NAME_BYTES_MAX: usize = 1024;
@@ -33,7 +33,7 @@ impl Call<'_> {
             // No client is ever evicted.
             Client::NoEvict => self.only(&["ON", "OFF"]),
             Client::NoTouch => self.only(&["OFF"]),
-            Client::Reply => self.only(&["ON"]),
+            Client::Reply => self.switch_replies(),
             // A capability is what the server may use; this one has no need to.
             Client::Capa => reply::OK,
             // `Call::tracking` handles these.
@@ -76,6 +76,18 @@ impl Call<'_> {
         reply::OK
     }
 
+    /// `REPLY ON|OFF|SKIP`. The session drops the `OK` of the last two.
+    fn switch_replies(&self) -> Bytes {
+        self.env
+            .change_replies(match &*self.get(2).to_ascii_uppercase() {
+                b"ON" => ReplyChange::On,
+                b"OFF" => ReplyChange::Off,
+                b"SKIP" => ReplyChange::Skip,
+                _ => return reply::error("ERR syntax error"),
+            });
+        reply::OK
+    }
+
     /// Takes one of `words` as argument 2, and refuses what else Redis would take.
     fn only(&self, words: &[&str]) -> Bytes {
         let given = self.get(2);
@@ -83,7 +95,7 @@ impl Call<'_> {
         if words.iter().any(is) {
             return reply::OK;
         }
-        if ["ON", "OFF", "SKIP"].iter().any(is) {
+        if is(&"ON") {
             return reply::not_allowed("CLIENT");
         }
         reply::error("ERR syntax error")

@@ -13,6 +13,7 @@ use codis_core::resp::{Protocol, Value};
 use super::call::{Action, Call};
 use super::client;
 use crate::data::reply;
+use crate::data::session::ReplyChange;
 use crate::data::shared::users::{Account, default_passwords};
 
 /// A connection is closed after this many failed logins.
@@ -186,6 +187,7 @@ impl Call<'_> {
         self.log_out();
         self.client.set_name(b"");
         self.client.protocol = Protocol::default();
+        self.env.change_replies(ReplyChange::Reset);
         Bytes::from_static(b"+RESET\r\n")
     }
 }

@@ -129,6 +129,7 @@ impl Call<'_> {
         let tally = self.client.subscriptions.get_or_insert_default().clone();
         Action::Run(Job::new(move |task| async move {
             let all = task.session.subscribe(&tally, kind, names).await?;
+            task.session.unmute_job();
             Ok(confirm(names::subscribe(kind), all, task.lane.protocol))
         }))
     }
@@ -138,6 +139,7 @@ impl Call<'_> {
         let tally = self.client.subscriptions.clone().unwrap_or_default();
         Action::Run(Job::new(move |task| async move {
             let all = task.session.unsubscribe(&tally, kind, names).await;
+            task.session.unmute_job();
             Ok(confirm(names::unsubscribe(kind), all, task.lane.protocol))
         }))
     }

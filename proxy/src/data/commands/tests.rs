@@ -8,6 +8,7 @@ use codis_core::resp::Protocol;
 use codis_core::slot::SlotId;
 
 use super::*;
+use crate::data::session::ReplyChange;
 use crate::data::shared::Shared;
 use crate::data::shared::users::{Account, Identity};
 use crate::route::Table;
@@ -45,6 +46,12 @@ impl Environment for Offline {
 
     fn is_answered(&self) -> bool {
         self.is_answered
+    }
+
+    fn change_replies(&self, _: ReplyChange) {}
+
+    fn has_room_at(&self, _: SlotId, _: &ClientState) -> bool {
+        true
     }
 
     fn see_script(&self, _: &[u8]) {}

@@ -1,6 +1,7 @@
 //! `MULTI`, `EXEC`, `DISCARD` and `WATCH`. The proxy queues the commands itself, so a server sees
 //! nothing of a transaction before `EXEC`.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -9,6 +10,7 @@ use codis_core::command::{
     self, Access, Acl, Args, Client, Command, Handling, Keyspace, Local, Name, PubSub, Script,
     Special,
 };
+use codis_core::pins::Pins;
 use codis_core::slot::SlotId;
 
 use super::call::{Action, Call};
@@ -25,8 +27,14 @@ const PREVIOUS_ERRORS: Bytes =
     Bytes::from_static(b"-EXECABORT Transaction discarded because of previous errors.\r\n");
 /// The largest transaction.
 const QUEUE_BYTES_MAX: usize = 512 * 1024 * 1024;
-/// A smaller transaction is accepted even while memory is short.
+/// A smaller transaction is accepted whatever `session_max_buffered` is.
 const SMALL_BYTES_MAX: usize = 64 * 1024;
+/// The commands of a transaction that the proxy answers, and the size of their replies. They run
+/// without a pause, and a short one such as `COMMAND` has a long reply.
+const DEFERRED_MAX: usize = 1024;
+const DEFERRED_BYTES_MAX: usize = 4 * 1024 * 1024;
+const TOO_MANY_DEFERRED: &str = "ERR the commands that the proxy answers exceed 1024, or 4 MiB of \
+                                 replies, in one transaction: send them outside of it";
 /// The memory of a queued command besides its bytes.
 const OVERHEAD_BYTES: usize = 128;
 
@@ -35,6 +43,8 @@ const OVERHEAD_BYTES: usize = 128;
 pub(crate) struct Queue {
     commands: Vec<Queued>,
     pub bytes: usize,
+    /// The number of commands that the proxy answers.
+    deferred: usize,
     /// A command was refused, so `EXEC` runs nothing.
     is_aborted: bool,
     /// The database of the next command.
@@ -42,6 +52,8 @@ pub(crate) struct Queue {
     pins: Vec<(u16, Option<SlotId>)>,
     /// The slot of the first key.
     first_slot: Option<SlotId>,
+    /// The slots of all keys.
+    slots: BTreeSet<SlotId>,
     /// The version of the users' rules at `MULTI`.
     rules: u64,
 }
@@ -49,7 +61,14 @@ pub(crate) struct Queue {
 impl Queue {
     fn abort(&mut self) {
         self.is_aborted = true;
-        (self.commands, self.bytes) = (Vec::new(), 0);
+        (self.commands, self.bytes, self.deferred) = (Vec::new(), 0, 0);
+    }
+
+    fn rely_on(&mut self, db: u16, pins: &Pins) {
+        let pin = (db, pins.slot(db));
+        if !self.pins.contains(&pin) {
+            self.pins.push(pin);
+        }
     }
 }
 
@@ -163,8 +182,8 @@ impl Call<'_> {
     /// Returns what a command becomes in a transaction, or why it cannot be a part of one.
     fn admit(&self, queue: &mut Queue, command: Command) -> Result<Queued, Bytes> {
         queue.bytes += OVERHEAD_BYTES + self.args().map(|arg| arg.len() + 16).sum::<usize>();
-        let is_short = queue.bytes > SMALL_BYTES_MAX && self.env.shared().is_memory_full();
-        if queue.bytes > QUEUE_BYTES_MAX || is_short {
+        let max = self.env.shared().buffered_max();
+        if queue.bytes > max.clamp(SMALL_BYTES_MAX, QUEUE_BYTES_MAX) {
             return Err(reply::error(
                 "ERR the transaction exceeds 512 MiB or session_max_buffered: divide it",
             ));
@@ -179,25 +198,24 @@ impl Call<'_> {
             Handling::Local(Local::Acl(part)) if self.lacks_users(part) => {
                 return Err(reply::not_allowed("ACL"));
             }
-            Handling::Local(kind) if is_deferred(kind) => return Ok(self.deferred()),
+            Handling::Local(kind) if is_deferred(kind) => return self.deferred(queue),
             _ if self.lacks_pin(queue.db) => return Err(self.not_pinned()),
             Handling::Databases(kind) => {
                 let (slots, dbs) = self.slots_in_both(queue.db, kind, command)?;
-                queue.pins.extend(dbs.map(|db| (db, self.pins.slot(db))));
+                dbs.into_iter().for_each(|db| queue.rely_on(db, self.pins));
                 slots
             }
             _ => self.queued_slots(queue.db, command)?,
         };
-        let pin = (queue.db, self.pins.slot(queue.db));
-        if !queue.pins.contains(&pin) {
-            queue.pins.push(pin);
-        }
+        queue.rely_on(queue.db, self.pins);
+        queue.bytes += slots.capacity() * size_of::<SlotId>();
         let split = match command.handling() {
             Handling::Split(split) => Some(Kind::from(split)),
             _ => None,
         };
         let split = split.filter(|kind| (self.count() - 1).is_multiple_of(kind.stride()));
         self.check_group(queue, &slots, split.is_some())?;
+        queue.slots.extend(&slots);
         Ok(Queued::Step(Step::Remote(Remote {
             raw: self.request(),
             db: queue.db,
@@ -279,15 +297,35 @@ impl Call<'_> {
         self.settings().proxy_multi == Multi::Split && self.client.watch.is_none()
     }
 
-    fn deferred(&self) -> Queued {
+    fn deferred(&self, queue: &mut Queue) -> Result<Queued, Bytes> {
+        queue.deferred += 1;
+        if queue.deferred > DEFERRED_MAX {
+            return Err(reply::error(TOO_MANY_DEFERRED));
+        }
         let end = self.places.last().map_or(0, |place| place.end);
-        Queued::Deferred(
-            Bytes::copy_from_slice(&self.bytes[..end]),
-            self.places.to_vec(),
-        )
+        let bytes = Bytes::copy_from_slice(&self.bytes[..end]);
+        Ok(Queued::Deferred(bytes, self.places.to_vec()))
+    }
+
+    /// Returns true if a large transaction has to stay here, where it counts for
+    /// `session_max_buffered`, because the queue to one of its masters is full.
+    fn lacks_room(&self) -> bool {
+        let queue = self.client.queue.as_deref();
+        let Some(queue) = queue.filter(|it| it.bytes > SMALL_BYTES_MAX) else {
+            return false;
+        };
+        let home = queue
+            .slots
+            .is_empty()
+            .then(|| self.pin().unwrap_or_default());
+        let mut slots = queue.slots.iter().copied().chain(home);
+        slots.any(|slot| !self.env.has_room_at(slot, self.client))
     }
 
     fn exec(&mut self) -> Action {
+        if self.lacks_room() {
+            return Action::Wait;
+        }
         let may_split = self.may_split();
         let (queue, watch) = (self.client.queue.take(), self.client.watch.take());
         let Some(queue) = queue.filter(|queue| !queue.is_aborted) else {
@@ -303,12 +341,12 @@ impl Call<'_> {
         if queue.pins.iter().any(|(db, _)| *db != self.client.db) {
             self.note_write_everywhere();
         }
-        let step = |queued| match queued {
-            Queued::Step(step) => step,
-            Queued::Deferred(bytes, places) => Step::Local(self.answer_deferred(&bytes, &places)),
+        let steps = match self.steps(queue.commands) {
+            Ok(steps) => steps,
+            Err(error) => return Action::refuse(reply::aborted(&error)),
         };
         let transaction = Transaction {
-            steps: queue.commands.into_iter().map(step).collect(),
+            steps,
             home: self.pin().unwrap_or_default(),
             last_db: queue.db,
             pins: queue.pins,
@@ -317,6 +355,23 @@ impl Call<'_> {
         Action::Run(Job::new(|task| async move {
             transaction.run(task, watch.as_deref()).await
         }))
+    }
+
+    /// Answers the deferred commands.
+    fn steps(&mut self, commands: Vec<Queued>) -> Result<Vec<Step>, Bytes> {
+        let mut reply_bytes = 0;
+        let step = |queued| match queued {
+            Queued::Step(step) => Ok(step),
+            Queued::Deferred(bytes, places) => {
+                let reply = self.answer_deferred(&bytes, &places);
+                reply_bytes += reply.len();
+                if reply_bytes > DEFERRED_BYTES_MAX {
+                    return Err(reply::error(TOO_MANY_DEFERRED));
+                }
+                Ok(Step::Local(reply))
+            }
+        };
+        commands.into_iter().map(step).collect()
     }
 
     fn answer_deferred(&mut self, bytes: &[u8], places: &[Range<usize>]) -> Bytes {

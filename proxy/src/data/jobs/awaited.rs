@@ -1,6 +1,6 @@
 //! A request of a job on the shared connections.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use crate::data::reply::{self, Failure, Outcome, Reply};
 use crate::data::request::{Composite, Origin, Request};
 use crate::data::routing::dispatch::{Rejection, Target, fail_removed};
 use crate::data::session::Session;
+use crate::data::session::memory::STEP_BYTES;
 use crate::route::{BackendId, Hold};
 
 /// Where a request of a job goes.
@@ -71,8 +72,10 @@ impl Order {
     /// Wraps encoded commands in `MULTI` and `EXEC`. The reply is that of `EXEC`.
     pub fn transaction(to: impl Into<To>, access: Access, commands: &[Bytes]) -> Self {
         let mut raw = b"*1\r\n$5\r\nMULTI\r\n".to_vec();
-        raw.extend(commands.iter().flat_map(|command| command.iter()));
-        raw.extend_from_slice(b"*1\r\n$4\r\nEXEC\r\n");
+        let exec = b"*1\r\n$4\r\nEXEC\r\n";
+        raw.reserve(commands.iter().map(Bytes::len).sum::<usize>() + exec.len());
+        commands.iter().for_each(|it| raw.extend_from_slice(it));
+        raw.extend_from_slice(exec);
         Self {
             leading: 1 + commands.len(),
             ..Self::new(to, access, raw.into())
@@ -177,13 +180,25 @@ impl Composite for Awaited {
     }
 
     fn on_reply(&self, _: u32, _: &Request, _: &str, reply: Reply<'_>, outcome: Outcome) {
+        let len = reply.bytes().len();
+        let total = self.on_partial_reply(0, len);
+        let is_too_large =
+            len >= STEP_BYTES && total > self.task.router.local.shared.buffered_max();
+        if let Some(collected) = self.task.collected.as_ref().filter(|_| !is_too_large) {
+            collected.set(total);
+        }
         let answer = match outcome {
+            Outcome::Answered if is_too_large => Ok(reply::TOO_LARGE),
             Outcome::Answered => Ok(reply.into_bytes()),
             Outcome::Refused | Outcome::Failed => Err(Failure(reply.into_bytes(), outcome)),
         };
         if let Some(sender) = self.sender.take() {
             let _ = sender.send(answer);
         }
+    }
+
+    fn on_partial_reply(&self, _: u32, len: usize) -> usize {
+        len + self.task.collected.as_deref().map_or(0, Cell::get)
     }
 
     fn dispatch(self: Rc<Self>, _: u32, request: Request) {

@@ -12,7 +12,6 @@ pub(crate) mod visible;
 pub(crate) mod wait;
 pub(crate) mod writes;
 
-use bytes::Bytes;
 use codis_core::resp::Value;
 
 use super::Answer;
@@ -45,8 +44,4 @@ fn parse_number<T: std::str::FromStr>(text: &[u8]) -> Option<T> {
 
 fn bad_reply() -> Failure {
     Failure::failed(reply::backend_failure("unexpected type of reply"))
-}
-
-fn bulk_array(keys: Vec<Bytes>) -> Value {
-    Value::array(keys.into_iter().map(Value::bulk))
 }

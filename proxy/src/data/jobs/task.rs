@@ -1,6 +1,6 @@
 //! What a job can do: read the routes, wait for them, and use exclusive connections.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +33,8 @@ pub(crate) struct Task {
     pub db: u16,
     pub lane: Lane,
     pub changes: Rc<Changes>,
+    /// The bytes of the replies so far, after [`Task::collecting`].
+    pub(super) collected: Option<Rc<Cell<usize>>>,
     /// The databases whose pins the job relies on.
     pins: Rc<RefCell<Vec<Pin>>>,
 }
@@ -49,7 +51,17 @@ impl Task {
             db,
             lane,
             changes: Rc::default(),
+            collected: None,
             pins: Rc::new(RefCell::new(vec![(db, pin)])),
+        }
+    }
+
+    /// Returns a handle for requests whose replies become one, so that the limit of a reply
+    /// applies to their sum.
+    pub fn collecting(&self) -> Self {
+        Self {
+            collected: Some(Rc::default()),
+            ..self.clone()
         }
     }
 

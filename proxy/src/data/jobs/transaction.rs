@@ -82,7 +82,8 @@ impl Replies<'_> {
     }
 
     fn encode(self) -> Bytes {
-        let mut out = Vec::new();
+        let len: usize = self.all.iter().flatten().map(Bytes::len).sum();
+        let mut out = Vec::with_capacity(len + 32);
         write_array(&mut out, self.all.len());
         for reply in self.all {
             out.extend_from_slice(&reply.unwrap_or(block::BAD_REPLY));
@@ -101,7 +102,7 @@ impl Transaction {
         let (pieces, mut replies) = self.take_pieces(&task, is_split);
         check_databases(&task, &pieces, self.home).await?;
         if is_split {
-            run_split(&task, pieces, self.home, &mut replies).await?;
+            run_split(&task.collecting(), pieces, self.home, &mut replies).await?;
         } else if watch.is_some() || !pieces.is_empty() {
             let block = Block::new(&task, pieces);
             let reply = match watch {

@@ -9,9 +9,13 @@ use std::rc::Rc;
 use bytes::Bytes;
 use codis_core::resp::encode_command;
 
-/// Encodes a request.
+/// The most bytes that frame one argument, or start a request.
+const FRAME_BYTES_MAX: usize = 16;
+
+/// Encodes a request. The buffer is sized first, since growing would leave half of it unused.
 pub(crate) fn encode<A: AsRef<[u8]>>(args: &[A]) -> Bytes {
-    let mut out = Vec::new();
+    let sizes = args.iter().map(|arg| arg.as_ref().len() + FRAME_BYTES_MAX);
+    let mut out = Vec::with_capacity(FRAME_BYTES_MAX + sizes.sum::<usize>());
     encode_command(&mut out, args);
     Bytes::from(out)
 }

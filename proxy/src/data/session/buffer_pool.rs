@@ -4,6 +4,7 @@
 //! then it borrows from here, so that an idle one costs little more than its socket.
 
 use std::cell::RefCell;
+use std::collections::VecDeque;
 
 use bytes::BytesMut;
 use codis_core::resp::{Limits, RequestScanner};
@@ -34,6 +35,8 @@ pub struct Busy {
     pub read_to: u64,
     /// How the client reads.
     pub reader: Reader,
+    /// The places in the ring whose replies are not written, in order.
+    pub(super) muted: VecDeque<u64>,
 }
 
 impl Busy {

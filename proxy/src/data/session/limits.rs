@@ -1,8 +1,9 @@
 //! What others of the worker ask of a session: how much it keeps, and to leave.
 
+use std::time::Duration;
+
 use super::Session;
 use crate::data::session::memory;
-use crate::data::shared::Shared;
 
 /// Requests in progress, and their bytes, from which on a session counts as one that floods.
 const MUCH_LEN: usize = 256;
@@ -61,20 +62,13 @@ impl Session {
         busy.map_or(0, |busy| busy.ring.bytes() + busy.reply_bytes())
     }
 
-    /// Returns true if it has to end because memory is short and it keeps too many replies for too
-    /// long, be it that its client does not read or that the first of them does not come.
-    pub fn overstays(&self, shared: &Shared) -> bool {
-        let kept = self
-            .state
-            .borrow()
-            .busy
-            .as_ref()
-            .map_or(0, |b| b.reply_bytes());
-        let Some(patience) = shared.patience(kept) else {
-            return false;
-        };
+    /// Returns true if it keeps many replies, and none has left for `patience`: its client does
+    /// not read, or the first reply does not come.
+    pub(crate) fn has_stalled(&self, patience: Duration) -> bool {
+        let state = self.state.borrow();
+        let kept = state.busy.as_ref().map_or(0, |busy| busy.reply_bytes());
         let waits = self.local.now().saturating_sub(self.write_at.get());
-        let is_over = waits >= patience.as_micros() as u64;
+        let is_over = kept >= memory::STEP_BYTES && waits >= patience.as_micros() as u64;
         if is_over {
             tracing::info!(
                 session = self.id,

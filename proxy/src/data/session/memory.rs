@@ -1,27 +1,28 @@
-//! A limit on what all sessions together keep in memory.
+//! `session_max_buffered`: a limit on the requests and replies of all clients together.
 //!
-//! One session is limited by itself, but a thousand of them may each keep a large half of a
-//! request. What a session keeps is counted in steps, so a session of ordinary size never touches
-//! the counter that all share. At the limit it is the sessions with large requests or replies that
-//! are stopped or ended; the others continue.
+//! Each session, and each reply that is still arriving, has a [`Share`]. Shares are counted in
+//! steps, so those of ordinary size never touch what the workers share. Above the limit only the
+//! *largest holders* are affected: as many as it takes to cover the excess.
 //!
-//! Replies are what can come without end: a client may have asked for a lot before the size of a
-//! single reply was known, and it may not read, or the first of its replies may not come. So a
-//! session that keeps more replies than its part of the memory is ended, the sooner the more the
-//! sessions keep together. Somebody keeps more than the part as long as there is more than the
-//! limit, so there is always one to end.
+//! | It mostly holds | Result |
+//! |---|---|
+//! | an unfinished request or transaction | it is evicted at once, even if its client is idle |
+//! | unread replies | it is closed unless its client reads in time: see [`PATIENCE`] |
+//! | requests in flight | it stops reading; the queues of the servers limit these |
+//! | a reply that is arriving | the reply is discarded at twice the limit |
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::data::shared::Shared;
+use crate::data::shared::holders::Holder;
 
-/// The step in which sessions are counted. Below it they count nothing.
-const STEP_BYTES: usize = 64 * 1024;
+/// The step in which shares are counted. Below it they count nothing.
+pub(crate) const STEP_BYTES: usize = 64 * 1024;
 
-/// How long a session may keep more replies than its part: above the limit, from nine eighths of
-/// it on, and from ten eighths on. Replies that leave in time are those of a client that reads.
+/// How long one of the largest holders may read nothing: above the limit, from nine eighths of it,
+/// and from ten eighths.
 const PATIENCE: [Duration; 3] = [
     Duration::from_secs(1),
     Duration::from_millis(20),
@@ -33,64 +34,86 @@ pub(crate) const fn is_step(before: usize, after: usize) -> bool {
     before / STEP_BYTES != after / STEP_BYTES
 }
 
-/// What one session has told of itself.
+/// The counted memory of one session, or of the replies that arrive on one connection.
 #[derive(Debug)]
 pub(crate) struct Share {
     shared: Arc<Shared>,
-    told: usize,
+    holder: Holder,
 }
 
 impl Share {
-    /// The share of a session that keeps nothing yet.
-    pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared, told: 0 }
+    /// Creates an empty share. `session` is the id of its session, if it has one.
+    pub(crate) fn new(shared: Arc<Shared>, session: Option<u64>) -> Self {
+        let holder = shared.holders.create(session);
+        Self { shared, holder }
     }
 
-    /// Counts `bytes` for this session from now on.
-    pub(crate) fn set(&mut self, bytes: usize) {
-        let now = bytes - bytes % STEP_BYTES;
-        if now > self.told {
-            let more = now - self.told;
-            self.shared.buffered.fetch_add(more, Ordering::Relaxed);
-        } else if now < self.told {
-            let less = self.told - now;
-            self.shared.buffered.fetch_sub(less, Ordering::Relaxed);
+    /// Counts `input`, which an eviction would free, and `other` bytes from now on.
+    #[inline]
+    pub(crate) fn set(&mut self, input: usize, other: usize) {
+        if input + other >= STEP_BYTES || self.is_counted() {
+            self.update(input, other);
         }
-        self.told = now;
     }
 
-    /// Returns true if a session that keeps `bytes` is one of those that must not grow.
-    pub(crate) fn is_over(&self, bytes: usize) -> bool {
-        bytes >= STEP_BYTES && self.shared.is_memory_full()
+    #[cold]
+    fn update(&mut self, input: usize, other: usize) {
+        let total = input + other;
+        let next = Holder {
+            bytes: total - total % STEP_BYTES,
+            is_evictable: input > other && total >= STEP_BYTES,
+            ..self.holder
+        };
+        let before = std::mem::replace(&mut self.holder, next);
+        if before == next {
+            return;
+        }
+        let shared = &self.shared;
+        let mut holders = shared.holders.lock();
+        let total = holders.replace(before, next);
+        shared.buffered.store(total, Ordering::Relaxed);
+        if holders.evict_largest(shared.buffered_max()) {
+            drop(holders);
+            shared.wake_workers();
+        }
+    }
+
+    /// Returns true if it is large enough to be affected by the limit.
+    pub(crate) const fn is_counted(&self) -> bool {
+        self.holder.bytes > 0
+    }
+
+    /// Returns true if its session has to drop its unfinished request and transaction, and end.
+    pub(crate) fn is_evicted(&self) -> bool {
+        self.holder.is_evictable && self.shared.holders.lock().is_evicted(self.holder)
+    }
+
+    /// Returns how long its client may leave replies unread; `None` if there is no hurry.
+    pub(crate) fn patience(&self) -> Option<Duration> {
+        let eighths = self.excess()? / (self.shared.buffered_max() / 8).max(1);
+        Some(PATIENCE[eighths.min(PATIENCE.len() - 1)])
+    }
+
+    /// Returns true if a reply that is arriving has to be discarded. At the limit itself others
+    /// yield, so that a single reply within the limit always passes.
+    pub(crate) fn must_discard(&self) -> bool {
+        self.excess() > Some(self.shared.buffered_max())
+    }
+
+    /// Returns the bytes above the limit, if it is one of the largest holders.
+    fn excess(&self) -> Option<usize> {
+        if !self.shared.is_memory_full() {
+            return None;
+        }
+        let (holders, max) = (self.shared.holders.lock(), self.shared.buffered_max());
+        let is_largest = holders.largest(max).any(|it| it == self.holder);
+        is_largest.then(|| holders.total() - max)
     }
 }
 
 impl Drop for Share {
     fn drop(&mut self) {
-        self.set(0);
-    }
-}
-
-impl Shared {
-    /// Returns true if the sessions together keep more than `session_max_buffered`.
-    pub fn is_memory_full(&self) -> bool {
-        let max = self.settings.session_max_buffered.as_usize();
-        max > 0 && self.buffered.load(Ordering::Relaxed) > max
-    }
-
-    /// How long a session may keep `bytes` of replies; `None` is for as long as it likes.
-    pub(crate) fn patience(&self, bytes: usize) -> Option<Duration> {
-        let max = self.settings.session_max_buffered.as_usize();
-        if max == 0 || bytes < STEP_BYTES {
-            return None;
-        }
-        let part = max / self.alive.load(Ordering::Relaxed).max(1);
-        let kept = self.buffered.load(Ordering::Relaxed);
-        if bytes <= part || kept <= max {
-            return None;
-        }
-        let eighths = (kept - max) / (max / 8).max(1);
-        Some(PATIENCE[eighths.min(PATIENCE.len() - 1)])
+        self.set(0, 0);
     }
 }
 
@@ -101,59 +124,67 @@ mod tests {
     use super::*;
     use crate::settings::Settings;
 
-    #[test]
-    fn small_sessions_are_not_counted_and_large_ones_are_until_they_end() {
+    /// Returns shares of four sessions, with a limit of `steps`.
+    fn shares(steps: u64) -> (Arc<Shared>, [Share; 4]) {
         let settings = Settings {
-            session_max_buffered: ByteSize::from_kib(128),
+            session_max_buffered: ByteSize::from_kib(64 * steps),
             ..Settings::default()
         };
         let shared = Arc::new(Shared::new(Arc::new(settings), 1));
+        let shares = [1, 2, 3, 4].map(|id| Share::new(shared.clone(), Some(id)));
+        (shared, shares)
+    }
+
+    #[test]
+    fn small_sessions_are_not_counted_and_large_ones_are_until_they_end() {
+        let (shared, [mut small, mut large, ..]) = shares(2);
         let counted = || shared.buffered.load(Ordering::Relaxed);
-        let mut small = Share::new(shared.clone());
-        small.set(STEP_BYTES - 1);
+        small.set(STEP_BYTES - 1, 0);
         assert_eq!(counted(), 0);
-        let mut large = Share::new(shared.clone());
-        large.set(3 * STEP_BYTES + 5);
+        large.set(2 * STEP_BYTES + 5, 0);
+        assert!(!large.is_evicted(), "at the limit is not over it");
+        large.set(3 * STEP_BYTES + 5, 0);
         assert_eq!(counted(), 3 * STEP_BYTES);
-        assert!(large.is_over(STEP_BYTES) && !small.is_over(100));
-        large.set(2 * STEP_BYTES);
-        assert!(!large.is_over(STEP_BYTES), "at the limit is not over it");
+        assert!(large.is_evicted() && !small.is_evicted());
         drop(large);
         assert_eq!(counted(), 0);
+        assert_eq!(shared.largest_sessions(), []);
     }
 
     #[test]
-    fn patience_ends_the_sooner_the_more_is_kept_and_only_for_those_with_more_than_their_part() {
-        const KIB: usize = 1024;
-        let settings = Settings {
-            session_max_buffered: ByteSize::from_kib(1024),
-            ..Settings::default()
-        };
-        let shared = Shared::new(Arc::new(settings), 1);
-        shared.alive.store(4, Ordering::Relaxed);
-        let patience = |kept: usize, bytes: usize| {
-            shared.buffered.store(kept * KIB, Ordering::Relaxed);
-            shared.patience(bytes * KIB)
-        };
-        assert_eq!(patience(1024, 1024), None, "at the limit is not over it");
-        assert_eq!(patience(1025, 257), Some(PATIENCE[0]));
-        assert_eq!(patience(1152, 257), Some(PATIENCE[1]));
-        assert_eq!(patience(1280, 257), Some(PATIENCE[2]));
-        assert_eq!(patience(9999, 257), Some(PATIENCE[2]));
-        assert_eq!(patience(9999, 256), None, "that is its part");
-        shared.alive.store(1000, Ordering::Relaxed);
-        assert_eq!(patience(9999, 63), None, "small sessions are not counted");
-        assert_eq!(patience(9999, 64), Some(PATIENCE[2]));
+    fn the_largest_holders_are_evicted_and_not_the_one_that_grows() {
+        let (shared, [mut first, mut second, mut third, mut last]) = shares(16);
+        first.set(7 * STEP_BYTES, 0);
+        second.set(6 * STEP_BYTES, 0);
+        third.set(3 * STEP_BYTES, 0);
+        last.set(STEP_BYTES, 0);
+        let evicted = [&first, &second, &third, &last].map(Share::is_evicted);
+        assert_eq!(evicted, [true, false, false, false]);
+        last.set(0, 0);
+        assert_eq!(shared.largest_sessions(), [1], "the decision stands");
+        first.set(0, 7 * STEP_BYTES);
+        assert!(!first.is_evicted(), "it has sent its request meanwhile");
     }
 
     #[test]
-    fn without_a_limit_patience_has_no_end() {
-        let settings = Settings {
-            session_max_buffered: ByteSize::from_kib(0),
-            ..Settings::default()
-        };
-        let shared = Shared::new(Arc::new(settings), 1);
-        shared.buffered.store(usize::MAX, Ordering::Relaxed);
-        assert_eq!(shared.patience(usize::MAX), None);
+    fn patience_shrinks_with_the_excess_and_concerns_only_the_largest() {
+        let (_, [mut large, mut small, ..]) = shares(16);
+        large.set(0, 12 * STEP_BYTES);
+        let [long, short, none] = PATIENCE.map(Some);
+        for (steps, patience) in [(4, None), (5, long), (6, short), (8, none), (11, none)] {
+            small.set(0, steps * STEP_BYTES);
+            assert_eq!((large.patience(), small.patience()), (patience, None));
+            assert!(!large.is_evicted() && !large.must_discard());
+        }
+        small.set(0, 21 * STEP_BYTES);
+        assert!(small.must_discard() && !large.must_discard());
+    }
+
+    #[test]
+    fn without_a_limit_no_holder_is_affected() {
+        let (_, [mut only, ..]) = shares(0);
+        only.set(usize::MAX / 2, 0);
+        assert!(!only.is_evicted() && !only.must_discard());
+        assert_eq!(only.patience(), None);
     }
 }

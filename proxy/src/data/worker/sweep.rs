@@ -69,7 +69,10 @@ impl Sweeper {
         backends.sweep_exclusive();
         router.sweep();
         self.clients.close_resp3();
-        if local.now() >= self.sessions_at || local.shared.is_memory_full() {
+        if local.shared.is_memory_full() {
+            self.clients.wake_largest();
+        }
+        if local.now() >= self.sessions_at {
             self.sessions_at = local.now() + sessions_period(&local.settings);
             self.clients.close_expired();
         }

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use codis_core::command::Access;
 use codis_core::resp::Value;
 
+use super::key_list::KeyList;
 use super::owners::{self, Owner};
-use super::{bulk_array, parse, parse_count, scan};
+use super::{accepted, parse, parse_count, scan};
 use crate::data::jobs::{Answer, Task, encode};
 use crate::data::reply::{self, Failure};
 
@@ -16,12 +17,12 @@ const DRAWS_MAX: usize = 16;
 
 /// Returns the keys of each slot as its owner lists them.
 pub(crate) async fn keys(task: Task, raw: Bytes) -> Answer {
-    let mut keys = Vec::new();
+    let (task, mut keys) = (task.collecting(), KeyList::default());
     for (owner, answer) in owners::run_on_all(&task, Access::ReadMaster, &raw).await? {
-        keys.extend(owner.shown(&parse(answer)?, false)?);
+        let is_shown = |key: &[u8]| owner.shows(key, false) && task.session.sees_key(task.db, key);
+        keys.extend(&accepted(answer)?, is_shown)?;
     }
-    keys.retain(|key| task.session.sees_key(task.db, key));
-    Ok(bulk_array(keys).to_bytes())
+    Ok(keys.into_array())
 }
 
 /// Returns the sum of the sizes, which includes the copies of a migration.
@@ -79,8 +80,9 @@ pub(crate) async fn scan_for_key(task: Task) -> Answer {
     let (mut cursor, options) = (0, ["COUNT", "1000"].map(Bytes::from));
     while !task.session.is_closed() {
         let (next, keys) = scan::page(&task, cursor, &options).await?;
-        if let Some(at) = (random.hash_one(cursor) as usize).checked_rem(keys.len()) {
-            return Ok(reply::bulk(&keys[at]));
+        let at = (random.hash_one(cursor) as usize).checked_rem(keys.len());
+        if let Some(key) = at.and_then(|at| keys.get(at)) {
+            return Ok(key);
         }
         if next == 0 {
             break;

@@ -6,12 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use codis_core::command::Access;
 use codis_core::epoch::Epoch;
-use codis_core::resp::Value;
 use codis_core::slot::SlotId;
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout_at};
 
-use super::bad_reply;
 use crate::data::jobs::{Answer, Task};
 use crate::data::reply::{self, Failure};
 use crate::route::{BackendId, Route, Table};
@@ -66,16 +64,6 @@ impl Owner {
     pub fn shows(&self, key: &[u8], is_pinned: bool) -> bool {
         let is_owned = || self.slots.binary_search(&SlotId::of_key(key)).is_ok();
         is_pinned || (is_owned() && !key.starts_with(TEMPORARY))
-    }
-
-    /// Returns the keys of an array for which [`Owner::shows`] holds.
-    pub fn shown(&self, keys: &Value, is_pinned: bool) -> Result<Vec<Bytes>, Failure> {
-        let shown = |key: &Value| match key {
-            Value::Bulk(Some(key)) if self.shows(key, is_pinned) => Some(key.clone()),
-            _ => None,
-        };
-        let keys = keys.as_array().ok_or_else(bad_reply)?;
-        Ok(keys.iter().filter_map(shown).collect())
     }
 }
 

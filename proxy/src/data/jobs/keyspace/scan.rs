@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use codis_core::command::Access;
-use codis_core::resp::Value;
 
 use super::cursor::{self, Position};
+use super::key_list::{KeyList, split_page};
 use super::owners::{self, Owner, ROUNDS_MAX};
-use super::{bad_reply, bulk_array, parse, parse_number};
+use super::parse_number;
 use crate::data::jobs::{Answer, Task, encode};
 use crate::data::reply::{self, Failure};
 
@@ -21,7 +21,7 @@ pub(crate) async fn scan(task: Task, args: Vec<Bytes>) -> Answer {
         return Ok(reply::error("ERR invalid cursor"));
     };
     let (next, keys) = page(&task, cursor, options).await?;
-    Ok(Value::array([Value::bulk(next.to_string()), bulk_array(keys)]).to_bytes())
+    Ok(keys.into_page(next))
 }
 
 /// Returns the next cursor and the keys. A page that ends a group continues with the next one
@@ -30,13 +30,14 @@ pub(super) async fn page(
     task: &Task,
     mut cursor: u64,
     options: &[Bytes],
-) -> Result<(u64, Vec<Bytes>), Failure> {
+) -> Result<(u64, KeyList), Failure> {
+    let task = &task.collecting();
     let mut pairs = options.chunks_exact(2);
     let count = pairs.rfind(|pair| pair[0].eq_ignore_ascii_case(b"COUNT"));
     let count = count.and_then(|pair| parse_number(&pair[1]));
     let pin = task.table().pins.slot(task.db);
     let slots = owners::slots_of(pin);
-    let (mut keys, mut rounds) = (Vec::new(), 0);
+    let (mut keys, mut rounds) = (KeyList::default(), 0);
     while rounds < ROUNDS_MAX {
         let owners = owners::settled(task, &slots).await?;
         let at = cursor::decode(cursor, &owners);
@@ -46,8 +47,9 @@ pub(super) async fn page(
             continue;
         };
         for found in found {
-            let shown = owner.shown(&found, pin.is_some())?.into_iter();
-            keys.extend(shown.filter(|key| task.session.sees_key(task.db, key)));
+            keys.extend(&found, |key| {
+                owner.shows(key, pin.is_some()) && task.session.sees_key(task.db, key)
+            })?;
         }
         cursor = cursor::encode(at.rank, next, &owners);
         if cursor == 0 || next != 0 || keys.len() >= count.unwrap_or(COUNT_DEFAULT) {
@@ -63,7 +65,7 @@ async fn read(
     owner: &Owner,
     at: Position,
     options: &[Bytes],
-) -> Result<Option<(u64, Vec<Value>)>, Failure> {
+) -> Result<Option<(u64, Vec<Bytes>)>, Failure> {
     let (mut next, mut found) = (at.server, Vec::new());
     loop {
         let start = [Bytes::from_static(b"SCAN"), next.to_string().into()];
@@ -73,12 +75,8 @@ async fn read(
         if owners::is_apart(&answer) || (answer.is_ok() && !owner.is_current(&task.table())) {
             return Ok(None);
         }
-        let Value::Array(Some(page)) = parse(answer)? else {
-            return Err(bad_reply());
-        };
-        let [cursor, keys] = <[Value; 2]>::try_from(page).map_err(|_| bad_reply())?;
-        let cursor = cursor.as_bytes().and_then(parse_number);
-        next = cursor.ok_or_else(bad_reply)?;
+        let keys;
+        (next, keys) = split_page(answer)?;
         found.push(keys);
         if at.is_passed_by(next) {
             return Ok(Some((next, found)));

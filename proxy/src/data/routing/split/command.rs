@@ -1,6 +1,7 @@
 //! Sends the parts of a split command, and delivers the merged reply.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -24,6 +25,8 @@ pub(crate) struct SplitCommand {
     router: Rc<Router>,
     caller: Caller,
     split: RefCell<Split>,
+    /// The bytes so far of the large replies that are arriving, by part.
+    arriving: RefCell<BTreeMap<u32, usize>>,
     /// The worst outcome of a part so far.
     outcome: Cell<Outcome>,
 }
@@ -55,6 +58,7 @@ impl SplitCommand {
             router,
             caller,
             split: split.into(),
+            arriving: RefCell::default(),
             outcome: Outcome::Answered.into(),
         };
         Origin::Composite(Rc::new(whole), 0)
@@ -99,6 +103,7 @@ impl Composite for SplitCommand {
     ) {
         let outcome = outcome.max(self.outcome.get());
         self.outcome.set(outcome);
+        self.arriving.borrow_mut().remove(&part);
         let session = self.session();
         let reply = if session.is_closed() {
             Bytes::new()
@@ -114,6 +119,12 @@ impl Composite for SplitCommand {
             let took = session.complete(self.caller.place, Reply::Shared(merged), outcome);
             session.note_time(took, request.since, self.split.borrow().raw(), backend);
         }
+    }
+
+    fn on_partial_reply(&self, part: u32, len: usize) -> usize {
+        let mut arriving = self.arriving.borrow_mut();
+        arriving.insert(part, len);
+        self.split.borrow().kept_bytes() + arriving.values().sum::<usize>()
     }
 
     fn dispatch(self: Rc<Self>, part: u32, like: Request) {
