@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use codis_core::audit::USER_HEADER;
 use codis_runtime::http::{Client, percent_encoded};
-use codis_runtime::secret::Secret;
+use codis_runtime::secret::{Secret, check_address};
 use codis_runtime::tls::Role;
 
 use crate::cli::Invocation;
@@ -79,6 +79,7 @@ fn install_tls(request: &Request) -> anyhow::Result<()> {
         Command::Store(..) => None,
         Command::Convert(_) | Command::Completions { .. } | Command::Flags => return Ok(()),
     };
+    check_address("the address", urls.unwrap_or_default())?;
     let urls: Vec<&str> = urls.unwrap_or_default().split(',').collect();
     let options = request.common.tls.options()?.for_urls(&urls)?;
     Ok(options.install(Role::Client)?)

@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
 use codis_admin::cli::{self, DASHBOARD_VARIABLE, Refusal};
@@ -9,9 +10,16 @@ use codis_admin::command::Format;
 
 fn main() -> ExitCode {
     let dashboard = std::env::var(DASHBOARD_VARIABLE).ok();
-    let request = match cli::read(std::env::args().collect(), dashboard) {
+    // `std::env::args` panics with a copy of the argument, which may be a password.
+    let words: Result<Vec<_>, _> = std::env::args_os().map(OsString::into_string).collect();
+    let Ok(words) = words else {
+        eprintln!("codis-admin: an argument is not UTF-8: check the encoding of the terminal");
+        return ExitCode::FAILURE;
+    };
+    let request = match cli::read(words.clone(), dashboard) {
         Ok(request) => request,
         Err(Refusal::Grammar(error)) => {
+            let error = codis_runtime::secret::usage_error(error, &words);
             // Printing fails only when nobody reads; there is nobody to tell then.
             let _ = error.print();
             return ExitCode::from(u8::from(error.use_stderr()));

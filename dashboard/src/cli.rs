@@ -68,27 +68,29 @@ pub fn main() -> ExitCode {
 /// Returns all problems of the settings at once.
 pub fn settings(options: &Options) -> anyhow::Result<Settings> {
     let mut document = options.common.document()?;
-    if let Some(store) = options.store.named()? {
-        let flag = format!("--{}", store.name);
-        document.set(&flag, "coordinator_name", store.name);
-        document.set(&flag, "coordinator_addr", &store.addr);
-        if let Some(auth) = store.auth {
-            document.set(&flag, "coordinator_auth", auth);
-        }
+    let mut secrets = vec![
+        (
+            Secret::PRODUCT,
+            options.product_auth.as_deref(),
+            "product_auth",
+        ),
+        (Secret::PRODUCT_USER, None, "product_auth_user"),
+        (Secret::PRODUCT_PASS, None, "product_auth_pass"),
+        (SENTINEL_SERVER_PASS, None, "sentinel_server_pass"),
+    ];
+    if let Some((store, addr)) = options.store.addr() {
+        let flag = format!("--{}", store.flag());
+        document.set(&flag, "coordinator_name", store.flag());
+        document.set(&flag, "coordinator_addr", addr);
+        let users = store.user.iter();
+        secrets.extend(users.map(|user| (user.secret, None, "coordinator_auth")));
     }
     if let Some(name) = &options.product_name {
         document.set("--product_name", "product_name", name);
     }
-    if let Some(auth) = Secret::PRODUCT.read(options.product_auth.as_deref())? {
-        document.set("--product_auth", "product_auth", auth);
-    }
-    for (secret, key) in [
-        (Secret::PRODUCT_USER, "product_auth_user"),
-        (Secret::PRODUCT_PASS, "product_auth_pass"),
-        (SENTINEL_SERVER_PASS, "sentinel_server_pass"),
-    ] {
-        if let Some(value) = secret.read(None)? {
-            document.set(secret.variable, key, value);
+    for (secret, flag, key) in secrets {
+        if let Some(empty) = secret.apply(flag, &mut document, key)? {
+            empty.warn();
         }
     }
     Ok(Settings::read(document)?)

@@ -235,6 +235,11 @@ impl Settings {
             coordinator_name,
         );
         d.text("coordinator_addr", &mut s.coordinator_addr, not_empty);
+        if let Some(store) = codis_coordinator::backend(&s.coordinator_name)
+            && let Err(error) = store.check_address("it", &s.coordinator_addr)
+        {
+            d.problem("coordinator_addr", error);
+        }
         d.text("coordinator_auth", &mut s.coordinator_auth, credentials);
         d.text("admin_addr", &mut s.admin_addr, listen_addr);
         d.text("admin_auth", &mut s.admin_auth, one_line);

@@ -5,6 +5,7 @@ use std::path::Path;
 use anyhow::Context as _;
 use codis_core::json;
 use codis_runtime::config::read_text;
+use codis_runtime::secret::check_address;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -49,6 +50,11 @@ fn parse(text: &str) -> anyhow::Result<List> {
                 list.doubts.push(doubt);
             }
             Ok(Row { name, dashboard }) => {
+                if let Err(error) = check_address("its address", &dashboard) {
+                    let doubt = format!("entry {number} is ignored: {error}");
+                    list.doubts.push(doubt);
+                    continue;
+                }
                 let (name, dashboard) = (name.trim().to_owned(), dashboard.trim().to_owned());
                 if list.dashboards.contains_key(&name) {
                     let doubt = format!("product {name} is listed twice: using entry {number}");

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Parser;
 use codis_runtime::daemon::{self, Base, Threads};
 use codis_runtime::http::without_scheme;
+use codis_runtime::secret::check_address;
 use codis_runtime::tls::{self, Role};
 
 use crate::{watch, watchdog};
@@ -68,6 +69,7 @@ pub(crate) fn role(listen: Option<&str>) -> Role {
 
 fn start(options: &Options) -> anyhow::Result<()> {
     let flags = &options.watchdog;
+    check_address("--dashboard", &options.dashboard.join(","))?;
     let tls = options.tls.options()?.for_urls(&options.dashboard)?;
     let listen = options.listen.as_deref();
     if let Some(server) = &flags.server {

@@ -67,7 +67,10 @@ pub async fn run(options: Options, log: telemetry::Handle) -> anyhow::Result<()>
     let shutdown = Shutdown::on_signals().context("install signal handlers")?;
     let metrics = Metrics::new("ha");
     let counters = Counters::register(&metrics);
-    let password = PASSWORD.read(None)?.unwrap_or_default();
+    let password = match options.listen {
+        Some(_) => PASSWORD.read_for_port(None)?,
+        None => PASSWORD.read(None)?.unwrap_or_default(),
+    };
     if let Some(listen) = &options.listen {
         let listener = http::bind(listen).await?;
         let routes = Standard::new(metrics).log(log).routes();

@@ -9,7 +9,7 @@ use clap::{ArgGroup, Parser};
 use codis_core::api::Slot;
 use codis_runtime::config::read_text;
 use codis_runtime::daemon::{self, Common, Threads};
-use codis_runtime::secret::Secret;
+use codis_runtime::secret::{Secret, SecretError, check_address};
 use codis_runtime::shutdown::Shutdown;
 use codis_runtime::tls::Role;
 use sd_notify::NotifyState;
@@ -115,27 +115,31 @@ pub fn main() -> ExitCode {
 /// Everything that is wrong with them.
 pub fn settings(flags: &Flags) -> anyhow::Result<Settings> {
     let mut document = flags.common.document()?;
-    let product_auth = Secret::PRODUCT.read(flags.product_auth.as_deref())?;
-    let session_auth = Secret::SESSION.read(flags.session_auth.as_deref())?;
-    let (user, password) = (Secret::PRODUCT_USER, Secret::PRODUCT_PASS);
-    let overrides = [
-        (user.variable, "product_auth_user", &user.read(None)?),
+    if let Some(name) = &flags.product_name {
+        document.set("--product_name", "product_name", name);
+    }
+    for (secret, flag, key) in [
         (
-            password.variable,
-            "product_auth_pass",
-            &password.read(None)?,
+            Secret::PRODUCT,
+            flags.product_auth.as_deref(),
+            "product_auth",
         ),
-        ("--product_name", "product_name", &flags.product_name),
-        ("--product_auth", "product_auth", &product_auth),
-        ("--session_auth", "session_auth", &session_auth),
-    ];
-    for (flag, key, value) in overrides {
-        if let Some(value) = value {
-            document.set(flag, key, value);
+        (Secret::PRODUCT_USER, None, "product_auth_user"),
+        (Secret::PRODUCT_PASS, None, "product_auth_pass"),
+    ] {
+        if let Some(empty) = secret.apply(flag, &mut document, key)? {
+            empty.warn();
         }
     }
+    let flag = flags.session_auth.as_deref();
+    let empty = Secret::SESSION.apply(flag, &mut document, "session_auth")?;
     let settings = Settings::read(document)?;
-    users::file::check(&settings).context("proxy_acl_file")?;
+    let is_open = users::file::is_open(&settings).context("proxy_acl_file")?;
+    match empty {
+        Some(empty) if is_open => return Err(SecretError::Opens(empty).into()),
+        Some(empty) => empty.warn(),
+        None => {}
+    }
     Ok(settings)
 }
 
@@ -296,6 +300,10 @@ async fn come_online(
 
 /// The dashboard that the flags name, if they name one.
 fn dashboard(flags: &Flags) -> anyhow::Result<Option<Dashboard>> {
+    check_address(
+        "--dashboard",
+        flags.dashboard.as_deref().unwrap_or_default(),
+    )?;
     let named = flags.store.named()?.map(|store| Dashboard::Coordinator {
         name: store.name.to_owned(),
         addr: store.addr,

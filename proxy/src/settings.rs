@@ -207,6 +207,7 @@ pub struct Settings {
     /// InfluxDB reports: the database.
     pub metrics_report_influxdb_database: String,
     /// statsd reports: the address.
+    #[serde(serialize_with = "without_login")]
     pub metrics_report_statsd_server: String,
     /// statsd reports: the interval.
     pub metrics_report_statsd_period: TimeSpan,

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use codis_core::time::Time;
 use codis_runtime::pidfile::PidFile;
+use codis_runtime::secret::SecretError;
 use codis_runtime::signals::{SIGHUP, SIGINT, SIGTERM, Signals};
 use codis_runtime::watchdog;
 use codis_sentinel_proto::Machine;
@@ -88,6 +89,8 @@ enum Error {
     Bind(#[from] listen::BindError),
     #[error(transparent)]
     Tls(#[from] tls::Error),
+    #[error("cannot open the metrics port: {0}")]
+    MetricsPassword(SecretError),
     #[error("cannot open the metrics port: {0}")]
     Metrics(io::Error),
     #[error("{what}: {error}")]
@@ -347,6 +350,9 @@ async fn serve_metrics(config: &Config, shared: &Arc<Shared>, log: &Log) -> Resu
     if *metrics_port == 0 {
         return Ok(());
     }
+    if let Err(error @ SecretError::Opens(_)) = metrics::serve::PASSWORD.read_for_port(None) {
+        return Err(Error::MetricsPassword(error));
+    }
     let host = metrics_bind.as_deref().unwrap_or("127.0.0.1");
     let bound = metrics::serve::bind(host, *metrics_port).await;
     let listener = bound.map_err(Error::Metrics)?;
@@ -402,7 +408,7 @@ fn users(server: &Server) -> Result<Users, Error> {
     let acl = &server.acl;
     match &acl.file {
         Some(_) if !acl.declared.is_empty() => Err(Error::UsersTwice),
-        Some(path) => Ok(file::read(path, acl.pubsub)?),
+        Some(path) => Ok(file::read_protecting(path, acl.pubsub, true)?),
         None => Ok(acl.users(server.requirepass.as_deref())?),
     }
 }

@@ -71,6 +71,7 @@ pub fn parse(words: &[String]) -> Result<Invocation, String> {
         "-v" | "--version" => return Ok(Invocation::Version),
         "-h" | "--help" => return Ok(Invocation::Help),
         _ if first.starts_with('-') => {
+            let first = without_value(first);
             return Err(format!(
                 "`{first}`: the settings file comes first; try --help"
             ));
@@ -84,6 +85,7 @@ pub fn parse(words: &[String]) -> Result<Invocation, String> {
     while let [word, tail @ ..] = rest {
         let name = word.strip_prefix("--").filter(|name| !name.is_empty());
         let Some(name) = name else {
+            let word = without_value(word);
             return Err(format!("`{word}`: expected `--name value`; try --help"));
         };
         // The first word behind a name is its value, whatever it looks like, as in Redis. A whole
@@ -97,7 +99,12 @@ pub fn parse(words: &[String]) -> Result<Invocation, String> {
             ("state-dir", [dir]) => arguments.state_dir = Some(absolute(dir)?),
             ("state-dir", _) => return Err("--state-dir needs one directory".to_owned()),
             ("sentinel", _) => return Err("--sentinel: run codis-sentinel instead".to_owned()),
-            (name, []) if !is_line => return Err(format!("--{name} needs a value")),
+            (name, []) if !is_line => {
+                return Err(format!(
+                    "--{} needs a value, after a space",
+                    without_value(name)
+                ));
+            }
             (name, values) => {
                 let values: Vec<String> = values.iter().map(|value| quote(value)).collect();
                 let line = format!("{name} {}", values.join(" "));
@@ -108,6 +115,11 @@ pub fn parse(words: &[String]) -> Result<Invocation, String> {
         rest = tail;
     }
     Ok(Invocation::Start(arguments))
+}
+
+/// The value in `--name=value` may be a password.
+fn without_value(word: &str) -> &str {
+    word.split(['=', ' ']).next().unwrap_or_default()
 }
 
 fn absolute(path: &str) -> Result<PathBuf, String> {

@@ -1,11 +1,31 @@
-//! Detects a default user whose rights are too few to load an append-only file.
+//! Detects a default user that needs no password by accident, or whose rights are too few to load
+//! an append-only file.
 //!
 //! Redis 7.0 and Valkey 9 run the transactions of that file as the default user, even if it is off,
 //! and silently skip what it may not do.
 
 use std::path::Path;
 
+use codis_runtime::config::read_text;
+use codis_runtime::secret::is_blank;
+
 use crate::operator::Operator;
+
+/// Refuses an empty ACL file: with it, the server ignores `requirepass` and accepts every client.
+pub fn check_not_open(operator: &Operator, dir: &Path) -> anyhow::Result<()> {
+    let Some(file) = operator.value(&["aclfile"]) else {
+        return Ok(());
+    };
+    let dir = dir.join(operator.dir().map_or(Path::new(""), |(own, _)| own));
+    let file = dir.join(file);
+    anyhow::ensure!(
+        !read_text(&file).is_ok_and(|text| is_blank(&text)),
+        "the aclfile {} is empty, so the port would need no password: add the users, or the line \
+         'user default on nopass ~* &* +@all' to run without one",
+        file.display()
+    );
+    Ok(())
+}
 
 /// Logs a warning if the settings or the ACL file restrict the default user. `dir` is the server's
 /// working directory unless its settings have one.

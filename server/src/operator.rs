@@ -20,6 +20,14 @@ const INCLUDE_DEPTH_MAX: usize = 16;
 const ROLE: [&str; 2] = ["replicaof", "slaveof"];
 /// The characters that make the path of an `include` a pattern. One without a match is no error.
 pub(crate) const WILDCARDS: [char; 3] = ['*', '?', '['];
+/// The settings whose one value is a password.
+const PASSWORDS: [&str; 5] = [
+    "masterauth",
+    "primaryauth",
+    "requirepass",
+    "tls-client-key-file-pass",
+    "tls-key-file-pass",
+];
 /// What stands for the options of the command line in errors.
 const COMMAND_LINE: &str = "command line";
 
@@ -51,6 +59,17 @@ impl Line {
 
     fn values(&self) -> &[String] {
         self.words.get(1..).unwrap_or_default()
+    }
+
+    /// Refuses a malformed line with a password, which the server would quote in its error.
+    fn check_password(&self) -> anyhow::Result<()> {
+        let first = self.words.first().map_or("", String::as_str);
+        match PASSWORDS.into_iter().find(|name| first.starts_with(name)) {
+            Some(name) if name != first || self.values().len() != 1 => {
+                bail!("{}: expected {name} \"PASSWORD\"", self.place())
+            }
+            _ => Ok(()),
+        }
     }
 }
 
@@ -104,6 +123,7 @@ impl Operator {
             if let Some(name) = line.words.first_mut() {
                 name.make_ascii_lowercase();
             }
+            line.check_password()?;
             match (line.words.first().map(String::as_str), line.values()) {
                 (Some("include"), [path]) => self.follow(&line, path, depth)?,
                 (Some("dir"), [dir]) => {

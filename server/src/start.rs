@@ -81,6 +81,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let program = program()?;
     let question = question()?;
     let dir = state_dir(arguments.state_dir.as_deref(), &operator)?;
+    crate::default_user::check_not_open(&operator, &dir)?;
     let state = open_state(&dir, &operator)?;
     if state.drops_tls_port(&operator) {
         let file = operator.file.display();
@@ -223,6 +224,7 @@ fn question() -> anyhow::Result<Option<Question>> {
     let Some(listed) = variable(SENTINELS)? else {
         return Ok(None);
     };
+    codis_runtime::secret::check_address(SENTINELS, &listed)?;
     // One that is listed twice has one voice.
     let mut sentinels = BTreeSet::new();
     for sentinel in listed

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use codis_core::units::TimeSpan;
 use codis_runtime::config::{TextError, read_text};
+use codis_runtime::secret::check_address;
 
 /// The default port of a ZooKeeper server.
 const ZOOKEEPER_PORT: u16 = 2181;
@@ -102,6 +103,7 @@ impl Settings {
         let (at, servers) = value(SERVERS).ok_or_else(|| {
             format!("{SERVERS} is missing: add the line `{SERVERS} = host:2181,host:2181`")
         })?;
+        check_address(SERVERS, servers).map_err(|error| format!("line {at}: {error}"))?;
         let zookeeper = servers_of(servers).map_err(|bad| {
             format!("line {at}: {SERVERS}: invalid address `{bad}`, expected host:port,host:port")
         })?;

@@ -70,8 +70,8 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
         ("acts_failed", "Changes that failed", &acts_failed),
     ]);
     if let Some(listen) = &options.listen {
+        let password = crate::watch::PASSWORD.read_for_port(None)?;
         let listener = http::bind(listen).await?;
-        let password = crate::watch::PASSWORD.read(None)?.unwrap_or_default();
         let routes = Standard::new(metrics).log(options.log).routes();
         let guarded = Guard::read_only(&password).over(routes);
         tokio::spawn(http::serve(listener, guarded, shutdown.clone()));

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
-use codis_runtime::secret::Secret;
+use codis_runtime::secret::{self, Secret, SecretError};
 
 use super::{OpenError, Shared, etcd, filesystem, zookeeper};
 
@@ -49,6 +49,17 @@ impl Backend {
     /// Returns the name of its command line flag.
     pub fn flag(&self) -> &'static str {
         self.names[0]
+    }
+
+    /// Checks that the address in the flag or setting `origin` can be shown in messages.
+    ///
+    /// # Errors
+    /// It includes credentials.
+    pub fn check_address(&self, origin: &str, addr: &str) -> Result<(), SecretError> {
+        match self.user {
+            Some(_) => secret::check_address(origin, addr),
+            None => Ok(()),
+        }
     }
 }
 

@@ -110,6 +110,7 @@ impl Flags {
             match (self.value(backend.flag()), auth) {
                 (None, Some((_, Some(_)))) => return Err(FlagError::Alone(backend.flag())),
                 (Some(addr), auth) if named.is_none() => {
+                    backend.check_address(&format!("--{}", backend.flag()), addr)?;
                     let auth = auth.map(|(user, flag)| user.secret.read(flag));
                     named = Some(Named {
                         name: backend.flag(),
@@ -125,6 +126,12 @@ impl Flags {
 }
 
 impl AddrFlags {
+    /// Returns the kind and the address of the coordinator, without reading its password.
+    pub fn addr(&self) -> Option<(&'static Backend, &str)> {
+        let mut backends = BACKENDS.iter().copied();
+        backends.find_map(|backend| Some((backend, self.0.value(backend.flag())?)))
+    }
+
     /// As [`Flags::named`].
     ///
     /// # Errors

@@ -13,7 +13,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::config::{Document, Problems, Warnings};
 use crate::pidfile::PidFile;
-use crate::{build, host, telemetry, watchdog};
+use crate::{build, host, secret, telemetry, watchdog};
 
 /// The maximum number of worker threads; more would only cost memory.
 const THREADS_MAX: usize = 1024;
@@ -110,6 +110,8 @@ pub fn main_of<F: Parser>(
     let flags = match F::try_parse() {
         Ok(flags) => flags,
         Err(error) => {
+            let words = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
+            let error = secret::usage_error(error, &words.collect::<Vec<_>>());
             // Help goes to stdout and is not an error. A failed print cannot be reported.
             let _ = error.print();
             return exit_code(!error.use_stderr());

@@ -24,7 +24,8 @@ mod serve;
 mod standard;
 mod wrap;
 
-pub use client::{Client, ClientError, RESPONSE_BYTES_MAX, STALE, WARNING, without_login};
+pub use crate::secret::without_login;
+pub use client::{Client, ClientError, RESPONSE_BYTES_MAX, STALE, WARNING};
 pub use connection::Connection;
 pub use guard::{Guard, Guarded};
 pub use percent::{percent_decoded, percent_encoded};

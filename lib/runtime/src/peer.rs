@@ -120,7 +120,11 @@ impl Error {
             };
         }
         match (error.code(), error.detail()) {
-            (Some(code), Some(detail)) => Self::Refused(format!("{code} {detail}")),
+            (Some(code), Some(detail)) => {
+                // A server quotes the arguments of an unknown command, passwords included.
+                let detail = detail.split(", with args").next().unwrap_or_default();
+                Self::Refused(format!("{code} {detail}"))
+            }
             (Some(code), None) => Self::Refused(code.to_owned()),
             (None, _) => Self::Broken {
                 addr: addr.to_owned(),

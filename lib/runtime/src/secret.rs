@@ -1,22 +1,31 @@
-//! Passwords that flags give, and that need not stand on a command line, where `ps` shows them to
-//! every user of the host.
+//! Passwords from flags, environment variables and files. The last two keep a password off the
+//! command line, where `ps` shows it to every user of the host.
+//!
+//! An empty source is usually a failed deployment step, so it never opens a port or replaces a
+//! configured password. No message contains a password.
+
+mod hide;
 
 use std::ffi::OsString;
+use std::fmt;
 use std::path::PathBuf;
 
-use crate::config::{TextError, read_text};
+use crate::config::{Document, TextError, read_text};
 
-/// A password with a flag, a variable of the environment, and a second variable that names a file.
+pub(crate) use hide::{PEM_AS_PATH, is_pem};
+pub use hide::{check_address, has_login, usage_error, without_login};
+
+/// A password with a flag, an environment variable, and a second variable that names a file.
 ///
-/// The flag goes first, then the variable, then the file. An empty variable is none, so that a unit
-/// or a container may set it for all.
+/// The flag takes precedence, then the variable, then the file. An empty variable does not hide the
+/// file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Secret {
-    /// The variable that holds it; the one that names a file has `_FILE` behind that.
+    /// The variable that holds it; the one that names a file has the suffix `_FILE`.
     pub variable: &'static str,
 }
 
-/// Why a password cannot be read.
+/// Why a password cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum SecretError {
     /// The variable holds no text.
@@ -32,6 +41,44 @@ pub enum SecretError {
         /// Why not.
         reason: TextError,
     },
+    /// A variable that should name a file may hold the password itself.
+    #[error("{0}_FILE names no existing file: set it to a path, or set {0} to the password")]
+    NoFile(&'static str),
+    /// A port would accept every caller.
+    #[error(
+        "{0} is empty, so the port would need no password: put the password there, or remove that \
+         flag or variable to run without one"
+    )]
+    Opens(Empty),
+    /// A password in the settings file would be replaced by none.
+    #[error(
+        "{0} is empty, and would override {1} of the settings file: put the password there, or \
+         remove that flag or variable"
+    )]
+    Overrides(Empty, &'static str),
+    /// The address in this flag or setting includes credentials.
+    #[error(
+        "{0} contains a user or password, which this address does not take: remove them, and use \
+         the setting or variable for the password"
+    )]
+    InAddress(String),
+}
+
+/// A source that is set, but has no password.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Empty {
+    /// The flag that corresponds to this variable.
+    Flag(&'static str),
+    /// A variable of zero length, which is also the usual way to unset one.
+    Variable(String),
+    /// A variable or file with only white space, by its description.
+    Blank(String),
+}
+
+enum Found {
+    Password(String),
+    Empty(Empty),
+    Nothing,
 }
 
 impl Secret {
@@ -42,7 +89,7 @@ impl Secret {
     pub const PRODUCT_USER: Self = Self::of("CODIS_PRODUCT_AUTH_USER");
     /// The password at the Redis servers, if it differs from [`Self::PRODUCT`].
     pub const PRODUCT_PASS: Self = Self::of("CODIS_PRODUCT_AUTH_PASS");
-    /// The password that clients give to a proxy: `--session_auth`.
+    /// The password that clients send to a proxy: `--session_auth`.
     pub const SESSION: Self = Self::of("CODIS_SESSION_AUTH");
 
     /// A password that `variable` may hold.
@@ -50,12 +97,45 @@ impl Secret {
         Self { variable }
     }
 
-    /// The password, if there is one; `flag` is what the command line gives.
+    /// Returns a password that this program sends, if there is one. `flag` is the value on the
+    /// command line. An empty file causes a warning.
     ///
     /// # Errors
-    /// A variable is no text, or the file that it names cannot be read.
+    /// A variable is not text, or the file that it names cannot be read.
     pub fn read(self, flag: Option<&str>) -> Result<Option<String>, SecretError> {
         self.read_from(flag, |name| std::env::var_os(name))
+    }
+
+    /// Returns the password that a port requires; an empty string if no source is set.
+    ///
+    /// # Errors
+    /// As [`Self::read`], or the source is empty.
+    pub fn read_for_port(self, flag: Option<&str>) -> Result<String, SecretError> {
+        match self.find(flag, |name| std::env::var_os(name))? {
+            Found::Password(password) => Ok(password),
+            Found::Empty(empty) => Err(SecretError::Opens(empty)),
+            Found::Nothing => Ok(String::new()),
+        }
+    }
+
+    /// Overrides `key` of a settings file. If the source is empty and the file has no password
+    /// either, it returns that source: the caller refuses it, or calls [`Empty::warn`].
+    ///
+    /// # Errors
+    /// As [`Self::read`], or an empty source would override the password in the file.
+    pub fn apply(
+        self,
+        flag: Option<&str>,
+        document: &mut Document,
+        key: &'static str,
+    ) -> Result<Option<Empty>, SecretError> {
+        match self.find(flag, |name| std::env::var_os(name))? {
+            Found::Password(password) => document.set(self.variable, key, password),
+            Found::Empty(empty) if !document.has_value(key) => return Ok(Some(empty)),
+            Found::Empty(Empty::Variable(_)) | Found::Nothing => {}
+            Found::Empty(empty) => return Err(SecretError::Overrides(empty, key)),
+        }
+        Ok(None)
     }
 
     pub(crate) fn read_from(
@@ -63,35 +143,147 @@ impl Secret {
         flag: Option<&str>,
         variable: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Option<String>, SecretError> {
-        let set = |name: &str| variable(name).filter(|value| !value.is_empty());
-        if let Some(flag) = flag {
-            return Ok(Some(flag.to_owned()));
+        Ok(match self.find(flag, variable)? {
+            Found::Password(password) => Some(password),
+            Found::Empty(Empty::Variable(_)) | Found::Nothing => None,
+            Found::Empty(empty) => {
+                empty.warn();
+                Some(String::new())
+            }
+        })
+    }
+
+    fn find(
+        self,
+        flag: Option<&str>,
+        variable: impl Fn(&str) -> Option<OsString>,
+    ) -> Result<Found, SecretError> {
+        match flag {
+            Some("") => return Ok(Found::Empty(Empty::Flag(self.variable))),
+            Some(flag) => return Ok(Found::Password(flag.to_owned())),
+            None => {}
         }
-        if let Some(value) = set(self.variable) {
+        let mut empty = None;
+        if let Some(value) = variable(self.variable) {
             let text = value.into_string();
-            return text
-                .map(Some)
-                .map_err(|_| SecretError::Text(self.variable.to_owned()));
+            let text = text.map_err(|_| SecretError::Text(self.variable.to_owned()))?;
+            let origin = format!("the variable {}", self.variable);
+            if text.is_empty() {
+                empty = Some(Empty::Variable(origin));
+            } else if is_blank(&text) {
+                empty = Some(Empty::Blank(origin));
+            } else {
+                warn_if_odd(&origin, &text);
+                return Ok(Found::Password(text));
+            }
         }
-        let variable = format!("{}_FILE", self.variable);
-        let Some(file) = set(&variable).map(PathBuf::from) else {
-            return Ok(None);
+        let name = format!("{}_FILE", self.variable);
+        match variable(&name) {
+            Some(file) if !file.is_empty() => return self.read_file(name, file.into()),
+            Some(_) => empty = empty.or(Some(Empty::Variable(format!("the variable {name}")))),
+            None => {}
+        }
+        Ok(empty.map_or(Found::Nothing, Found::Empty))
+    }
+
+    fn read_file(self, variable: String, file: PathBuf) -> Result<Found, SecretError> {
+        let origin = format!("the file {} of {variable}", file.display());
+        let text = match read_text(&file) {
+            Ok(text) => text,
+            Err(_) if file.is_relative() && !file.exists() => {
+                return Err(SecretError::NoFile(self.variable));
+            }
+            Err(reason) => {
+                return Err(SecretError::File {
+                    variable,
+                    file,
+                    reason,
+                });
+            }
         };
-        match read_text(&file) {
-            // Editors end a line.
-            Ok(text) => Ok(Some(text.trim_end_matches('\n').to_owned())),
-            Err(reason) => Err(SecretError::File {
-                variable,
-                file,
-                reason,
-            }),
+        let password = without_blank_lines(&text);
+        if password.is_empty() {
+            return Ok(Found::Empty(Empty::Blank(origin)));
         }
+        warn_if_odd(&origin, password);
+        Ok(Found::Password(password.to_owned()))
+    }
+}
+
+impl Empty {
+    /// Warns that the program continues without this password.
+    pub fn warn(self) {
+        if let Self::Blank(origin) = self {
+            warn(&format!("{origin} is empty, and counts as not set"));
+        }
+    }
+}
+
+impl fmt::Display for Empty {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Flag(variable) => write!(f, "the flag that stands for {variable}"),
+            Self::Variable(origin) | Self::Blank(origin) => f.write_str(origin),
+        }
+    }
+}
+
+/// Returns true if a text has no visible character.
+pub fn is_blank(text: &str) -> bool {
+    text.chars().all(is_invisible)
+}
+
+fn is_invisible(c: char) -> bool {
+    c.is_whitespace() || c.is_control() || matches!(c, '\u{feff}' | '\u{200b}')
+}
+
+/// Returns the password in the text of a file. Spaces on its own line are part of it.
+pub fn without_blank_lines(text: &str) -> &str {
+    let is_visible = |c| !is_invisible(c);
+    let (Some(first), Some(last)) = (text.find(is_visible), text.rfind(is_visible)) else {
+        return "";
+    };
+    // DOS ends a file with Ctrl-Z.
+    let is_border = |c| matches!(c, '\n' | '\r' | '\0' | '\x1a');
+    let start = text[..first].rfind(is_border).map_or(0, |at| at + 1);
+    let end = text[last..].find(is_border);
+    text[start..end.map_or(text.len(), |at| last + at)].trim_start_matches('\u{feff}')
+}
+
+/// Warns about a password that probably includes more than its author intended.
+pub fn warn_if_odd(origin: &str, password: &str) {
+    if password.starts_with(is_invisible) || password.ends_with(is_invisible) {
+        warn(&format!(
+            "{origin} has white space before or after the password, which counts as part of it"
+        ));
+    } else if password.contains(['\n', '\r']) {
+        warn(&format!(
+            "{origin} has several lines, which all count as the password"
+        ));
+    }
+}
+
+/// Passwords are read before logging starts, and by programs without a log.
+fn warn(text: &str) {
+    if tracing::enabled!(tracing::Level::WARN) {
+        tracing::warn!("{text}");
+    } else {
+        eprintln!("warning: {text}");
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn blank_lines_around_a_password_are_not_part_of_it() {
+        for text in ["pä ß", "pä ß\r", "\n \n\u{feff}pä ß\n\t\n\n", "pä ß\n\x1a"] {
+            assert_eq!(without_blank_lines(text), "pä ß", "{text:?}");
+        }
+        assert_eq!(without_blank_lines("\n a\nb \n"), " a\nb ");
+        assert_eq!(without_blank_lines("\u{feff} \n\0\0"), "");
+    }
 
     #[test]
     fn the_flag_goes_before_the_variable_and_that_before_the_file() {

@@ -3,6 +3,7 @@
 use codis_core::paths::check_product_name;
 use codis_core::units::{ByteSize, TimeSpan};
 use codis_runtime::config::{Document, Problems};
+use codis_runtime::secret::check_address;
 
 use super::hold::HOLD_MAX;
 use super::{CrossSlots, HaHold, Multi, Settings};
@@ -68,6 +69,9 @@ impl Settings {
                 Some(_) => d.problem("jodis_name", NO_JODIS_IN_DIRECTORY),
                 None => d.problem("jodis_name", "expected zookeeper or etcd"),
             },
+        }
+        if let Err(error) = check_address("it", &s.jodis_addr) {
+            d.problem("jodis_addr", error);
         }
         if !s.jodis_twemproxy.is_empty() && !["zookeeper", "zk"].contains(&s.jodis_name.as_str()) {
             let text = "clients of twemproxy read ZooKeeper: set jodis_name = \"zookeeper\" too";

@@ -303,7 +303,7 @@ pub fn is_executable(path: &Path) -> bool {
     std::fs::metadata(path).is_ok_and(|m| m.is_file() && m.permissions().mode() & 0o111 != 0)
 }
 
-const UNRECOGNIZED: &str = "unrecognized sentinel configuration statement";
+pub(super) const UNRECOGNIZED: &str = "unrecognized sentinel configuration statement";
 
 #[cfg(test)]
 mod tests {

@@ -7,13 +7,16 @@ use codis_core::lex;
 use codis_runtime::config::{TEXT_MAX, Text, TextError};
 
 use super::directives::{self, Group};
-use super::redact::redact;
+use super::redact::{has_password, redact};
 use super::server::Taken;
 use super::{Config, included, rewrite};
 use crate::acl::Declared;
 
 /// `include` inside `include`, at most.
 const INCLUDE_DEPTH_MAX: usize = 16;
+
+/// The reason for a line that cannot be split into words.
+pub(super) const UNBALANCED: &str = "unbalanced quotes";
 
 /// One thing that is wrong.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,7 +45,7 @@ impl fmt::Display for Problems {
                 text,
                 reason,
             } = problem;
-            let text = redact(text);
+            let (text, reason) = redact(text, reason);
             writeln!(f, "{origin}, at line {line}\n>>> '{text}'\n{reason}")?;
         }
         Ok(())
@@ -140,7 +143,20 @@ impl Loader {
 
     fn content(&mut self, origin: &str, content: Result<Text, TextError>, depth: usize) {
         match content {
-            // A comment may hold any bytes.
+            // A comment may hold any bytes, but replacing them would change a password.
+            Ok(text) if text.is_damaged() => {
+                let text = text.lossy();
+                let is_mangled =
+                    |line: &str| line.contains(char::REPLACEMENT_CHARACTER) && has_password(line);
+                let mangled = (1..).zip(text.lines()).filter(|(_, line)| is_mangled(line));
+                self.problems.extend(mangled.map(|(line, text)| Problem {
+                    origin: origin.to_owned(),
+                    line,
+                    text: text.to_owned(),
+                    reason: "not UTF-8 text: save the file as UTF-8".to_owned(),
+                }));
+                self.text(origin, &text, depth);
+            }
             Ok(text) => self.text(origin, &text.lossy(), depth),
             Err(error) => self.problems.push(Problem {
                 origin: origin.to_owned(),
@@ -180,7 +196,7 @@ impl Loader {
             return Ok(());
         }
         let Some(words) = lex::split_text(&place.text) else {
-            return Err((place, "unbalanced quotes".into()));
+            return Err((place, UNBALANCED.into()));
         };
         let Some((keyword, args)) = words.split_first() else {
             return Ok(());

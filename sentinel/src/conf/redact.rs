@@ -1,52 +1,143 @@
-//! Lines of a config file without the secrets in them, for errors and logs.
+//! Wrong lines of a config file without the secrets in them, for errors and logs.
+//!
+//! A misspelt directive may have a password too, and a password may have slipped onto a line of its
+//! own. So a value is shown only if its directive is known, and takes no secret.
+
+use super::directives::UNRECOGNIZED;
+use super::load::UNBALANCED;
+use super::server::is_known;
 
 /// What stands for a secret.
 const HIDDEN: &str = "***";
 
-/// Directives of which every argument is a secret.
-const SECRET: [&str; 5] = [
+/// Parts of the names of directives that take a secret, or of their misspellings.
+const SECRET: [&str; 8] = [
     "masterauth",
     "primaryauth",
     "requirepass",
-    "tls-client-key-file-pass",
-    "tls-key-file-pass",
+    "rename-command",
+    "-pass",
+    "_pass",
+    "authpas",
+    "sentinelpas",
 ];
 
-/// The line; passwords in it are replaced.
-pub fn redact(line: &str) -> String {
+/// Returns the line and the reason why it is wrong, with secrets replaced in both.
+pub fn redact(line: &str, reason: &str) -> (String, String) {
     let words: Vec<&str> = line.split_ascii_whitespace().collect();
-    let lower = |index: usize| words.get(index).map(|word| word.to_ascii_lowercase());
-    let first = lower(0).unwrap_or_default();
-    let shown = match (first.as_str(), lower(1).as_deref()) {
-        ("user", _) => return redact_rules(&words),
-        (first, _) if SECRET.contains(&first) => 1,
-        ("sentinel", Some("sentinel-pass")) => 2,
-        ("sentinel", Some("auth-pass")) => 3,
-        _ => return line.to_owned(),
+    let shown = match words.first() {
+        Some(first) if first.eq_ignore_ascii_case("user") => redact_rules(&words),
+        _ => redact_values(&words, reason),
     };
-    let shown = words.iter().take(shown).copied();
-    let hidden = words.len().saturating_sub(shown.len()).min(1);
-    let hidden = std::iter::repeat_n(HIDDEN, hidden);
-    shown.chain(hidden).collect::<Vec<_>>().join(" ")
-}
-
-/// The words of a `user` line. A quoted word may hold blanks, so what is like a password hides
-/// what follows it up to the next rule.
-fn redact_rules(words: &[&str]) -> String {
-    let mut out: Vec<String> = Vec::new();
-    let mut hiding = false;
-    for word in words {
-        let bare = word.trim_start_matches(['"', '\'']);
-        match bare.chars().next() {
-            Some(sign @ ('>' | '<' | '#' | '!')) => {
-                hiding = word.starts_with(['"', '\'']);
-                out.push(format!("{sign}{HIDDEN}"));
-            }
-            _ if hiding => hiding = !word.ends_with(['"', '\'']),
-            _ => out.push((*word).to_owned()),
+    if shown == words {
+        return (line.to_owned(), reason.to_owned());
+    }
+    let mut reason = reason.to_owned();
+    for quote in ['`', '\''] {
+        let Some(start) = reason.find(quote).map(|at| at + 1) else {
+            continue;
+        };
+        // The quoted value may contain quotes itself.
+        let is_end = |at: &usize| matches!(reason[at + 1..].chars().next(), None | Some(':' | ' '));
+        let quotes = reason[start..].match_indices(quote);
+        if let Some(end) = quotes.map(|(at, _)| start + at).find(is_end)
+            && !shown.iter().any(|word| *word == reason[start..end])
+        {
+            reason.replace_range(start..end, HIDDEN);
         }
     }
-    out.join(" ")
+    (shown.join(" "), reason)
+}
+
+/// Returns true if a valid line sets a password.
+pub fn has_password(line: &str) -> bool {
+    let mut words = line.split_ascii_whitespace();
+    match words
+        .next()
+        .unwrap_or_default()
+        .to_ascii_lowercase()
+        .as_str()
+    {
+        "user" => words.any(|rule| rule.trim_start_matches(['"', '\'']).starts_with('>')),
+        "sentinel" => words.next().is_some_and(takes_secret),
+        first => !first.starts_with('#') && takes_secret(first),
+    }
+}
+
+fn takes_secret(word: &str) -> bool {
+    let word = word.to_ascii_lowercase();
+    SECRET.iter().any(|part| word.contains(part))
+}
+
+/// Returns true for a word that has the form of a directive or a user name.
+fn is_name(word: &str) -> bool {
+    let is_plain = |c: char| c.is_alphanumeric() || "-_.".contains(c);
+    word.starts_with(char::is_alphabetic) && word.chars().all(is_plain)
+}
+
+fn redact_values(words: &[&str], reason: &str) -> Vec<String> {
+    let first = words.first().copied().unwrap_or_default();
+    let first = first.to_ascii_lowercase();
+    let is_sentinel = first == "sentinel";
+    let names = 1 + usize::from(is_sentinel);
+    let is_understood = match is_sentinel {
+        // `sentinel sentinel-psas PASSWORD` is taken for a directive about a master.
+        true => {
+            words.len() > 3
+                && !words[1].to_ascii_lowercase().starts_with("auth")
+                && ![UNRECOGNIZED, UNBALANCED].contains(&reason)
+        }
+        false => is_known(&first) || first.starts_with("tls-"),
+    };
+    let is_global = is_sentinel && words.len() == 3 && reason.starts_with('`');
+    let is_keyword = |word: &str| is_name(word) && !word.contains(|c: char| c.is_ascii_digit());
+    let is_trivial = |word: &str| matches!(word, "yes" | "no") || word.len() == 1;
+    let mut shown = Vec::new();
+    for (index, &word) in words.iter().enumerate() {
+        let is_last = index + 1 == words.len();
+        let is_safe = match index.checked_sub(1).map(|before| words[before]) {
+            // Lines may have been joined.
+            Some(before) if takes_secret(before) || before.eq_ignore_ascii_case("user") => false,
+            _ if word.contains(['@', '=']) || word.contains("-----") => false,
+            _ if takes_secret(word) => {
+                is_known(&word.to_ascii_lowercase()) || (is_keyword(word) && !is_last)
+            }
+            _ if is_understood || is_global || (is_sentinel && index == 0) => true,
+            _ if index < names => is_keyword(word) && !is_last,
+            _ => is_trivial(word),
+        };
+        if !is_safe {
+            shown.push(HIDDEN.to_owned());
+            break;
+        }
+        shown.push(word.to_owned());
+    }
+    shown
+}
+
+/// Redacts a `user` line. A word that is no rule may be a password without its sign, and a quoted
+/// password may contain blanks.
+fn redact_rules(words: &[&str]) -> Vec<String> {
+    const FLAGS: &str = "user on off nopass reset resetpass allkeys resetkeys allchannels \
+                         resetchannels allcommands nocommands";
+    let mut shown = Vec::new();
+    let mut is_quoted = false;
+    for (index, &word) in words.iter().enumerate() {
+        let bare = word.trim_start_matches(['"', '\'']);
+        if is_quoted {
+            is_quoted = !word.ends_with(['"', '\'']);
+            continue;
+        }
+        is_quoted = bare != word && !bare.ends_with(['"', '\'']);
+        let is_flag = FLAGS.split(' ').any(|it| it.eq_ignore_ascii_case(word));
+        let is_rule = word.starts_with(['+', '-', '~', '&', '%']) && !word.contains(['>', '<']);
+        shown.push(match bare.chars().next() {
+            Some(sign @ ('>' | '<' | '#' | '!')) => format!("{sign}{HIDDEN}"),
+            _ if is_flag || is_rule || (index == 1 && is_name(word)) => word.to_owned(),
+            _ => HIDDEN.to_owned(),
+        });
+    }
+    shown
 }
 
 #[cfg(test)]
@@ -59,13 +150,21 @@ mod tests {
             ("port x", "port x"),
             ("requirepass a b", "requirepass ***"),
             ("REQUIREPASS", "REQUIREPASS"),
-            ("sentinel auth-pass m a b", "sentinel auth-pass m ***"),
-            ("sentinel auth-pass m", "sentinel auth-pass m"),
+            ("requirpass secret", "requirpass ***"),
+            ("requirepass=secret", "***"),
+            ("secret", "***"),
+            ("port 1 requirepass a", "port 1 requirepass ***"),
+            ("sentinel auth-pass m a b", "sentinel auth-pass ***"),
+            ("sentinel auth-pass secret", "sentinel auth-pass ***"),
             ("sentinel sentinel-pass x y", "sentinel sentinel-pass ***"),
+            ("sentinel parallel-syncs m x", "sentinel parallel-syncs m x"),
             ("user bob on >x #abc +ping", "user bob on >*** #*** +ping"),
             ("user bob \">a b c\" +ping", "user bob >*** +ping"),
+            ("user bob on secret", "user bob on ***"),
         ] {
-            assert_eq!(redact(line), shown);
+            assert_eq!(redact(line, "wrong").0, shown);
         }
+        let reason = redact("sentinel auth-pass se`cret", "no master `se`cret`").1;
+        assert_eq!(reason, "no master `***`");
     }
 }

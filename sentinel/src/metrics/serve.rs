@@ -30,6 +30,9 @@ use crate::port::{Call, Shared};
 /// How long the event loop may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The password of the port.
+pub(crate) const PASSWORD: Secret = Secret::of("CODIS_ADMIN_AUTH");
+
 /// What the handlers share.
 #[derive(Clone)]
 struct Scraped {
@@ -52,8 +55,8 @@ pub async fn bind(host: &str, port: u16) -> io::Result<TcpListener> {
 
 /// Serves until the process ends, to those who know the password of HTTP ports if there is one.
 pub async fn serve(listener: TcpListener, shared: Arc<Shared>, log: Log) {
-    let password = match Secret::of("CODIS_ADMIN_AUTH").read(None) {
-        Ok(password) => password.unwrap_or_default(),
+    let password = match PASSWORD.read_for_port(None) {
+        Ok(password) => password,
         Err(error) => return log.warning(&format!("The metrics port is closed: {error}")),
     };
     let options = tls::Flags::default().options();

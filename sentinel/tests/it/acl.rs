@@ -375,6 +375,21 @@ fn a_start_with_wrong_users_is_refused() {
     }
 }
 
+#[test]
+fn an_emptied_file_does_not_open_the_port() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), "user default off\nuser alice on >pw +@all\n").unwrap();
+    let sentinel = Sentinel::ours(&format!("aclfile {}\n", file.path().display()));
+    let mut alice = client_as(&sentinel, "alice pw");
+    std::fs::write(file.path(), "\u{feff}\r\n").unwrap();
+    let refused = show(&alice.call("ACL LOAD"));
+    assert!(refused.contains("is empty, so the port would"), "{refused}");
+    assert!(show(&sentinel.client().call("PING")).starts_with("-NOAUTH"));
+    std::fs::write(file.path(), "user default on nopass ~* &* +@all").unwrap();
+    assert_eq!(show(&alice.call("ACL LOAD")), "+OK");
+    assert_eq!(show(&sentinel.client().call("PING")), "+PONG");
+}
+
 /// What a sentinel says that does not start with these lines.
 fn refused(dir: &Path, lines: &str) -> String {
     let config = dir.join("bad.conf");

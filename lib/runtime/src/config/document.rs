@@ -15,6 +15,7 @@ use super::raw::Raw;
 use super::spelling;
 use super::text::Text;
 use super::warnings::Warnings;
+use crate::secret::{PEM_AS_PATH, is_pem};
 
 /// The largest file of settings that is read. Above it, the path leads to something else.
 const SETTINGS_MAX: ByteSize = ByteSize::from_mib(1);
@@ -143,6 +144,12 @@ impl Document {
         self.entries.contains_key(key)
     }
 
+    /// Returns true if `key` is set to anything but an empty string.
+    pub fn has_value(&self, key: &str) -> bool {
+        let entry = self.entries.get(key);
+        entry.is_some_and(|entry| entry.value.text() != Ok(""))
+    }
+
     /// Text that keeps `rule`, which says what is wrong.
     pub fn text(
         &mut self,
@@ -152,6 +159,10 @@ impl Document {
     ) {
         self.read(key, into, |raw| {
             let text = raw.text()?;
+            // Messages and the admin API show paths.
+            if key.ends_with("_file") && is_pem(text) {
+                return Err(PEM_AS_PATH.to_owned());
+            }
             rule(text).map(|()| text.to_owned())
         });
     }

@@ -311,15 +311,6 @@ impl fmt::Debug for Client {
     }
 }
 
-/// A URL without the user and password that it may hold.
-pub fn without_login(url: &str) -> String {
-    match (url.split_once("://"), url.rsplit_once('@')) {
-        (Some((scheme, _)), Some((_, rest))) => format!("{scheme}://{rest}"),
-        (None, Some((_, rest))) => rest.to_owned(),
-        (_, None) => url.to_owned(),
-    }
-}
-
 pub(super) async fn read(
     response: Response<Incoming>,
     url: impl Fn() -> String,
@@ -416,20 +407,4 @@ pub(super) fn chain(error: &(dyn std::error::Error + 'static)) -> String {
         innermost = source;
     }
     innermost.to_string()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_login_in_a_url_is_never_shown() {
-        for (url, shown) in [
-            ("http://u:secret@h:1/x?y", "http://h:1/x?y"),
-            ("u:secret@h", "h"),
-            ("h:1", "h:1"),
-        ] {
-            assert_eq!(without_login(url), shown);
-        }
-    }
 }

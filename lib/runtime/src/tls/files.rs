@@ -4,14 +4,21 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use pkcs8::EncryptedPrivateKeyInfoRef;
 use rustls_pki_types::pem::{self, PemObject as _};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
 use super::settings::{Identity, Settings};
+use crate::secret::{PEM_AS_PATH, is_pem};
 
 /// The size limit of a file. The bundle of all public authorities has 250 KiB.
 const FILE_BYTES_MAX: u64 = 4 << 20;
+
+const BEGIN_LINE: &str = "it is not valid PEM: a BEGIN line must end after its five dashes; \
+                          restore the line ends if they were lost, or written as \\n";
+const NOT_BASE64: &str = "it is not valid PEM: the text between BEGIN and END is not base64";
 
 /// Why TLS cannot be used as configured. Each text is complete.
 #[derive(Debug, thiserror::Error)]
@@ -86,15 +93,23 @@ pub(super) fn unusable(identity: &Identity<'_>, error: rustls::Error) -> Error {
     }
 }
 
+/// The text of a [`pem::Error`] quotes the file, which may be a key.
 fn malformed(path: &Path, error: &pem::Error) -> Error {
-    match error {
-        pem::Error::MissingSectionEnd { .. } => content(path, "it is truncated: no END line"),
-        other => content(path, format!("it is not valid PEM: {other}")),
-    }
+    let reason = match error {
+        pem::Error::MissingSectionEnd { .. } => {
+            "no END line: it is truncated, or has lost its line ends"
+        }
+        pem::Error::IllegalSectionStart { .. } => BEGIN_LINE,
+        _ => NOT_BASE64,
+    };
+    content(path, reason)
 }
 
-/// Reads a PEM file, which may have a byte order mark.
+/// Reads a PEM file, which may have a byte order mark, any line ends, and indented lines.
 fn read(path: &Path) -> Result<String, Error> {
+    if is_pem(&path.to_string_lossy()) {
+        return Err(Error::Setting(format!("a TLS setting: {PEM_AS_PATH}")));
+    }
     let failed = |error| Error::File {
         path: path.to_owned(),
         error,
@@ -111,16 +126,21 @@ fn read(path: &Path) -> Result<String, Error> {
         return Err(content(path, "it is larger than 4 MiB"));
     }
     match bytes.as_slice() {
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Err(content(path, "it is UTF-16: save it as UTF-8")),
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..=0x7f, 0, _, 0, ..] | [0, 1..=0x7f, 0, ..] => {
+            Err(content(path, "it is UTF-16: save it as UTF-8"))
+        }
         [0x30, 0x81..=0x84, ..] => Err(content(
             path,
             "it is in a binary format (DER or PKCS #12): convert it to PEM with openssl",
         )),
         // `cat` leaves the marks of later files in the text, and joins lines if a file lacks its
         // last newline.
-        _ => Ok(String::from_utf8_lossy(&bytes)
-            .replace('\u{feff}', "")
-            .replace("----------BEGIN", "-----\n-----BEGIN")),
+        _ => {
+            let text = String::from_utf8_lossy(&bytes).replace('\u{feff}', "");
+            let text = text.replace("----------BEGIN", "-----\n-----BEGIN");
+            let lines = text.split(['\n', '\r']).map(str::trim);
+            Ok(lines.flat_map(|line| [line, "\n"]).collect())
+        }
     }
 }
 
@@ -177,9 +197,12 @@ pub(super) fn key(path: &Path, pass: Option<&str>) -> Result<PrivateKeyDer<'stat
 
 /// The key of an encrypted PKCS #8 file.
 fn decrypted(path: &Path, text: &str, pass: Option<&str>) -> Result<PrivateKeyDer<'static>, Error> {
-    let start = text.find("-----BEGIN ENCRYPTED PRIVATE KEY-----");
-    let Some(text) = start.and_then(|start| text.get(start..)) else {
-        return Err(content(path, "there is no PEM private key in it"));
+    let Some((_, rest)) = text.split_once("-----BEGIN ENCRYPTED PRIVATE KEY-----\n") else {
+        // A BEGIN line inside a line of JSON or YAML does not start a section.
+        return Err(match text.contains("PRIVATE KEY-----\\") {
+            true => content(path, BEGIN_LINE),
+            false => content(path, "there is no PEM private key in it"),
+        });
     };
     let Some(pass) = pass else {
         return Err(content(
@@ -188,14 +211,15 @@ fn decrypted(path: &Path, text: &str, pass: Option<&str>) -> Result<PrivateKeyDe
              `tls_key_file_pass`)",
         ));
     };
-    let (_, document) =
-        pkcs8::SecretDocument::from_pem(text).map_err(|error| content(path, error))?;
+    let body: String = rest.lines().take_while(|it| !it.starts_with('-')).collect();
+    let der = STANDARD.decode(body);
+    let der = der.map_err(|_| content(path, NOT_BASE64))?;
     let undecryptable = |_| {
         let reason = "the key cannot be decrypted: check its password, and encrypt it with AES \
                       (`openssl pkcs8 -topk8 -v2 aes-256-cbc`)";
         content(path, reason)
     };
-    let key = EncryptedPrivateKeyInfoRef::try_from(document.as_bytes())
+    let key = EncryptedPrivateKeyInfoRef::try_from(der.as_slice())
         .and_then(|encrypted| encrypted.decrypt(pass))
         .map_err(undecryptable)?;
     Ok(PrivatePkcs8KeyDer::from(key.as_bytes().to_vec()).into())

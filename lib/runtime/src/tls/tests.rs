@@ -323,6 +323,39 @@ fn an_encrypted_key_needs_its_password() {
     assert!(text(read(Some("secret"))).contains("openssl pkcs8 -topk8"));
 }
 
+#[test]
+fn an_encrypted_key_is_read_as_people_save_it() {
+    let authority = Authority::new();
+    let cert = std::fs::read_to_string(authority.path("it.crt")).unwrap();
+    let read = |text: &str| {
+        let path = authority.path("both.pem");
+        std::fs::write(&path, text).unwrap();
+        files::key(&path, Some("secret")).map_err(|error| error.to_string())
+    };
+    let clean = read(ENCRYPTED).unwrap();
+    for text in [
+        format!("\n{ENCRYPTED}\n\n"),
+        format!("{ENCRYPTED}{cert}"),
+        format!("{}{cert}", ENCRYPTED.trim_end()),
+        format!("{cert}Bag Attributes\n  name: a\n{ENCRYPTED}notes"),
+        format!("\u{feff}{}", ENCRYPTED.replace('\n', " \r\n")),
+        ENCRYPTED.replace('\n', "\r"),
+        ENCRYPTED.replace('\n', "\n\n    "),
+    ] {
+        assert_eq!(read(&text).as_ref(), Ok(&clean), "{text}");
+    }
+    let escaped = ENCRYPTED.replace('\n', "\\n");
+    for text in [
+        ENCRYPTED.replace('\n', " "),
+        format!("{escaped:?}"),
+        escaped,
+    ] {
+        let error = read(&text).unwrap_err();
+        let causes = ["restore the line ends", "no END line"];
+        assert!(causes.iter().any(|it| error.contains(it)), "{error}");
+    }
+}
+
 const ENCRYPTED: &str = "\
 -----BEGIN ENCRYPTED PRIVATE KEY-----
 MIHsMFcGCSqGSIb3DQEFDTBKMCkGCSqGSIb3DQEFDDAcBAjZfxxiCTb3/gICCAAw

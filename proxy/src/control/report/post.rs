@@ -7,6 +7,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use bytes::Bytes;
 use codis_runtime::http::{percent_decoded, without_login};
+use codis_runtime::secret::has_login;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::{Request, Uri, header};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
@@ -70,7 +71,7 @@ impl Poster {
             request = request.header(header::AUTHORIZATION, login);
         }
         let request = request.body(Full::new(body));
-        let request = request.map_err(|error| format!("{}: {error}", target.uri))?;
+        let request = request.map_err(|error| format!("{}: {error}", target.shown()))?;
         let response = self.inner.request(request).await;
         let response = response.map_err(|error| self.explain(&error, target))?;
         let status = response.status().as_u16();
@@ -91,7 +92,7 @@ impl Poster {
         while let Some(source) = innermost.source() {
             innermost = source;
         }
-        let text = format!("{}: {innermost}", target.uri);
+        let text = format!("{}: {innermost}", target.shown());
         if self.authorities == 0 && target.uri.scheme_str() == Some("https") {
             return format!(
                 "{text}: this host has no trusted certificates, install ca-certificates"
@@ -115,7 +116,7 @@ impl Target {
     pub fn below(&self, path: &str) -> Result<Self, String> {
         let base = self.uri.to_string();
         let uri = format!("{}{path}", base.trim_end_matches('/')).parse();
-        let uri = uri.map_err(|error| format!("{base}: {error}"))?;
+        let uri = uri.map_err(|error| format!("{}: {error}", self.shown()))?;
         Ok(Self {
             uri,
             login: self.login.clone(),
@@ -131,7 +132,7 @@ impl Target {
 
     /// Returns the URL without credentials.
     pub fn shown(&self) -> String {
-        self.uri.to_string()
+        without_login(&self.uri.to_string())
     }
 }
 
@@ -160,9 +161,13 @@ impl FromStr for Target {
             let plain = |text: &str| percent_decoded(text).unwrap_or_else(|| text.to_owned());
             basic(&plain(user), &plain(password))
         });
-        let uri: Uri = format!("{scheme}://{host}{path}")
-            .parse()
-            .map_err(|_| wrong("is not a valid URL"))?;
+        let url = format!("{scheme}://{host}{path}");
+        if has_login(&url) {
+            return Err(wrong(
+                "has a password with `/`, `?` or `#`, which need percent-encoding",
+            ));
+        }
+        let uri: Uri = url.parse().map_err(|_| wrong("is not a valid URL"))?;
         if uri.host().is_none_or(str::is_empty) {
             return Err(wrong("has no host"));
         }

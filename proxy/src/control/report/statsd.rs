@@ -21,6 +21,7 @@ const PORT_DEFAULT: u16 = 8125;
 /// Where gauges are sent to.
 pub fn target(server: &str) -> Result<String, String> {
     let server = server.trim();
+    codis_runtime::secret::check_address("it", server).map_err(|error| error.to_string())?;
     let server = to_dial(server.strip_prefix("udp://").unwrap_or(server));
     let with_port = format!("{server}:{PORT_DEFAULT}");
     let parsed = server.parse().or_else(|_| with_port.parse());

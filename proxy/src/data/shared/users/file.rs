@@ -37,12 +37,12 @@ enum Trigger {
     Poll,
 }
 
-/// Checks the file, if there is one.
-pub(crate) fn check(settings: &Settings) -> Result<(), Error> {
-    if settings.has_users() {
-        parse(settings, &read(&settings.proxy_acl_file)?)?;
+/// Checks the file, if there is one, and returns true if clients need no login.
+pub(crate) fn is_open(settings: &Settings) -> Result<bool, Error> {
+    if !settings.has_users() {
+        return Ok(settings.session_auth.is_empty());
     }
-    Ok(())
+    Ok(parse(settings, &read(&settings.proxy_acl_file)?)?.is_open())
 }
 
 /// Loads the file now. After an error the earlier rules stay in force.

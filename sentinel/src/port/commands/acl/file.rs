@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use codis_core::resp::Value;
-use codis_runtime::config::Text;
+use codis_runtime::config::{Text, TextError};
+use codis_runtime::secret::is_blank;
 use tokio::sync::oneshot;
 
 use super::super::super::session::Session;
@@ -25,6 +26,15 @@ pub enum LoadError {
         /// What the system says.
         error: io::Error,
     },
+    /// It has no users, so the default user would need no password.
+    #[error(
+        "{} is empty, so the port would need no password: add the users, or the line 'user default \
+         on nopass ~* &* +@all' to run without one", .0.display()
+    )]
+    Empty(PathBuf),
+    /// It is not text.
+    #[error("{}: {}", .0.display(), .1)]
+    Encoding(PathBuf, TextError),
     /// It is wrong.
     #[error(transparent)]
     Content(#[from] crate::acl::FileErrors),
@@ -44,11 +54,24 @@ fn in_words(error: &io::Error) -> String {
 /// # Errors
 /// It cannot be read, or is wrong; the text has every problem.
 pub fn read(path: &Path, pubsub: PubsubDefault) -> Result<Users, LoadError> {
+    read_protecting(path, pubsub, false)
+}
+
+/// Like [`read`]. An empty file is an error if it `would_open` the port.
+pub(crate) fn read_protecting(
+    path: &Path,
+    pubsub: PubsubDefault,
+    would_open: bool,
+) -> Result<Users, LoadError> {
     let bytes = std::fs::read(path).map_err(|error| LoadError::Read {
         path: path.to_owned(),
         error,
     })?;
-    let text = Text::decode(&bytes).lossy();
+    let text = Text::decode(&bytes).strict();
+    let text = text.map_err(|error| LoadError::Encoding(path.to_owned(), error))?;
+    if would_open && is_blank(&text) {
+        return Err(LoadError::Empty(path.to_owned()));
+    }
     Ok(parse_file(&path.display().to_string(), &text, pubsub)?)
 }
 
@@ -60,7 +83,9 @@ pub async fn load(session: &Session) -> Answer {
     };
     let _guard = shared.access.file_use.lock().await;
     let pubsub = shared.access.state().users.pubsub_default();
-    let read = tokio::task::spawn_blocking(move || read(&path, pubsub)).await;
+    let would_open = !shared.access.state().users.is_open();
+    let read = move || read_protecting(&path, pubsub, would_open);
+    let read = tokio::task::spawn_blocking(read).await;
     let users = match read {
         Ok(Ok(users)) => users,
         Ok(Err(problem)) => return error(format!("ERR {problem}")).into(),
