@@ -1,18 +1,25 @@
 //! The command line of codis-fe.
 
+use std::io::BufRead;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use anyhow::Context as _;
 use axum::http::HeaderName;
 use clap::{ArgGroup, Parser};
+use codis_runtime::config::Text;
 use codis_runtime::daemon::{self, Base, Threads};
 use codis_runtime::http::Guard;
-use codis_runtime::secret::Secret;
+use codis_runtime::secret::{self, Secret};
 use codis_runtime::tls::{self, Role};
 
 use crate::login::{Login, TrustedProxy};
 use crate::{run, users};
+
+const PASSWORD: Secret = Secret::of("CODIS_ADMIN_AUTH");
+/// `--make-hash` stops reading here; a password is much shorter.
+const INPUT_BYTES_MAX: usize = 4096;
 
 /// Serves a web page with all products, and forwards its calls to their dashboards
 #[derive(Parser, Clone, Debug, Default)]
@@ -93,7 +100,7 @@ impl Options {
         let hosts = self.admin_hosts.as_deref().unwrap_or_default();
         Ok(match self.users {
             Some(_) => Guard::new("", hosts).before_login(),
-            None => Guard::new(&self.password()?, hosts),
+            None => Guard::new(&PASSWORD.read_for_port(self.admin_auth.as_deref())?, hosts),
         })
     }
 
@@ -111,15 +118,38 @@ impl Options {
     }
 
     fn password(&self) -> anyhow::Result<String> {
-        let password = Secret::of("CODIS_ADMIN_AUTH").read(self.admin_auth.as_deref())?;
+        let password = PASSWORD.read(self.admin_auth.as_deref())?;
         Ok(password.unwrap_or_default())
     }
 }
 
+/// Returns the first line that is not blank. A terminal or pipe may stay open after it.
+fn read_password(mut input: impl BufRead) -> anyhow::Result<String> {
+    let mut bytes = Vec::new();
+    let text = loop {
+        let chunk = input.fill_buf()?;
+        let count = chunk.len();
+        bytes.extend_from_slice(chunk);
+        input.consume(count);
+        let text = Text::decode(&bytes);
+        let has_line = text.clone().lossy().trim_start().contains('\n');
+        if has_line || count == 0 || bytes.len() > INPUT_BYTES_MAX {
+            break text.strict()?;
+        }
+    };
+    let lines = secret::without_blank_lines(&text);
+    let first = lines.split(['\n', '\r']).next().unwrap_or_default();
+    if first.len() < lines.len() {
+        eprintln!("warning: standard input has several lines: the first one is the password");
+    }
+    secret::warn_if_odd("standard input", first);
+    Ok(first.to_owned())
+}
+
 fn start(options: &Options) -> anyhow::Result<()> {
     if options.make_hash {
-        let line = std::io::stdin().lines().next().transpose()?;
-        println!("{}", users::hash(&line.unwrap_or_default())?);
+        let password = read_password(std::io::stdin().lock()).context("standard input")?;
+        println!("{}", users::hash(&password)?);
         return Ok(());
     }
     // Checks what clap does not: it waives a required option that conflicts with a given one.
@@ -128,4 +158,21 @@ fn start(options: &Options) -> anyhow::Result<()> {
     options.tls.options()?.install(Role::Server)?;
     let run = run::run(options.clone(), log.clone());
     options.base.run(Threads::Many(options.ncpu), &log, run)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_is_read_as_editors_save_it() {
+        let utf16 = "\u{feff}pä ß\r\n".encode_utf16().flat_map(u16::to_le_bytes);
+        let texts = ["pä ß", "\u{feff}pä ß\r\n", "\n\npä ß\n\n", "pä ß\r"];
+        let texts = texts.map(|text| text.as_bytes().to_vec());
+        for bytes in texts.into_iter().chain([utf16.collect()]) {
+            assert_eq!(read_password(&bytes[..]).unwrap(), "pä ß", "{bytes:?}");
+        }
+        let error = read_password(&b"p\xe4\n"[..]).unwrap_err().to_string();
+        assert!(error.contains("save the file as UTF-8"), "{error}");
+    }
 }

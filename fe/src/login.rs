@@ -4,6 +4,8 @@
 //! credentials, in this order. Roles are looked up for each call, so an edit of the users file
 //! takes effect immediately. Sessions are kept in memory.
 
+mod throttle;
+
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -21,17 +23,14 @@ use codis_core::audit::USER_HEADER;
 use codis_runtime::http::{Encrypted, json, percent_encoded};
 use serde::Deserialize;
 use serde_json::json;
-use tokio::sync::Semaphore;
 
 use crate::users::{self, Role, Users};
+use throttle::Throttle;
 
 const COOKIE: &str = "codis_session";
 const SESSION_TTL: Duration = Duration::from_secs(12 * 3600);
 /// At this limit, a login evicts the oldest session.
 const SESSIONS_MAX: usize = 4096;
-/// The number of concurrent password checks, and how long a wrong password delays the next one.
-const CHECKS_MAX: usize = 2;
-const WRONG_PASSWORD_DELAY: Duration = Duration::from_millis(500);
 const BODY_BYTES_MAX: usize = 4096;
 
 /// The header in which a reverse proxy names the user, and the addresses of that proxy.
@@ -52,7 +51,7 @@ pub struct Login {
     dashboard_auth: Option<HeaderValue>,
     /// The sessions, by token.
     sessions: Mutex<BTreeMap<String, Session>>,
-    checks: Semaphore,
+    throttle: Arc<Throttle>,
 }
 
 #[derive(Debug)]
@@ -88,7 +87,7 @@ impl Login {
             proxy,
             dashboard_auth: (!dashboard_password.is_empty()).then_some(auth),
             sessions: Mutex::default(),
-            checks: Semaphore::new(CHECKS_MAX),
+            throttle: Throttle::new(),
         })
     }
 
@@ -121,17 +120,17 @@ impl Login {
     async fn check(&self, users: &Users, given: Credentials, parts: &Parts) -> Option<String> {
         let Credentials { name, password } = given;
         let hash = users.get(&name).and_then(|user| user.hash.clone());
-        let _permit = self.checks.acquire().await.ok()?;
-        let verified =
-            tokio::task::spawn_blocking(move || users::verify(&password, hash.as_deref()));
-        if verified.await.unwrap_or(false) {
-            return Some(name);
-        }
         // An unknown name may be a password that was typed into the wrong field.
-        let user = users.contains_key(&name).then_some(name);
-        tracing::warn!(user, peer = ?peer(parts), "login refused");
-        tokio::time::sleep(WRONG_PASSWORD_DELAY).await;
-        None
+        let (user, peer) = (users.contains_key(&name).then(|| name.clone()), peer(parts));
+        let verify = move || {
+            let is_correct = users::verify(&password, hash.as_deref());
+            if !is_correct {
+                tracing::warn!(user, ?peer, "login refused");
+            }
+            is_correct
+        };
+        let is_correct = self.throttle.check(peer, &name, verify).await;
+        is_correct.then_some(name)
     }
 
     async fn log_in(&self, users: &Users, parts: &Parts, body: axum::body::Body) -> Response {

@@ -4,6 +4,9 @@ use std::io::Write as _;
 use std::process::{Command, Stdio};
 
 use codis_core::xauth;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpSocket;
+use tokio::task::JoinSet;
 
 use super::browser::Browser;
 use super::{Fe, write_list};
@@ -157,4 +160,35 @@ async fn a_missing_password_for_the_dashboard_is_not_blamed_on_the_user() {
         "{}",
         answer.body
     );
+}
+
+/// Returns true if these credentials are accepted from this address.
+async fn is_accepted(fe: String, from: [u8; 4], credentials: &str) -> bool {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind((from, 0).into()).unwrap();
+    let mut stream = socket.connect(fe.parse().unwrap()).await.unwrap();
+    let request = format!("GET /list HTTP/1.0\r\n{credentials}\r\n");
+    stream.write_all(request.as_bytes()).await.unwrap();
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).await.unwrap();
+    answer.contains(" 200 OK")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn guessing_delays_neither_another_address_nor_another_name() {
+    /// `bo:first` in base64.
+    const BO: &str = "Authorization: Basic Ym86Zmlyc3Q=\r\n";
+    let (bed, guesser) = (Bed::new(), [127, 0, 0, 2]);
+    let hash = bcrypt::hash("first", 4).unwrap();
+    let users = format!("ana:{hash}\nbo:{hash}\n");
+    let fe = start(&bed, &bed.dashboard().await, &users, &[]).await;
+    let mut guesses = JoinSet::new();
+    for _ in 0..40 {
+        guesses.spawn(is_accepted(fe.addr.clone(), guesser, WRONG));
+    }
+    assert!(!guesses.join_next().await.unwrap().unwrap());
+    assert!(is_accepted(fe.addr.clone(), [127, 0, 0, 3], ANA).await);
+    assert!(is_accepted(fe.addr.clone(), guesser, BO).await);
+    while guesses.try_join_next().is_some() {}
+    assert!(guesses.len() > 10, "{} guesses still wait", guesses.len());
 }
