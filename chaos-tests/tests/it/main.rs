@@ -7,5 +7,6 @@ mod cluster;
 mod combined;
 mod monitoring;
 mod released;
+mod secrets;
 mod status;
 mod succession;
