@@ -9,7 +9,7 @@ use clap::{ArgGroup, Parser};
 use codis_core::api::Slot;
 use codis_runtime::config::read_text;
 use codis_runtime::daemon::{self, Common, Threads};
-use codis_runtime::secret::{Secret, SecretError, check_address};
+use codis_runtime::secret::{Secret, check_address};
 use codis_runtime::shutdown::Shutdown;
 use codis_runtime::tls::Role;
 use sd_notify::NotifyState;
@@ -136,7 +136,7 @@ pub fn settings(flags: &Flags) -> anyhow::Result<Settings> {
     let settings = Settings::read(document)?;
     let is_open = users::file::is_open(&settings).context("proxy_acl_file")?;
     match empty {
-        Some(empty) if is_open => return Err(SecretError::Opens(empty).into()),
+        Some(empty) if is_open => empty.open_port()?,
         Some(empty) => empty.warn(),
         None => {}
     }

@@ -1,8 +1,8 @@
 //! Passwords from flags, environment variables and files. The last two keep a password off the
 //! command line, where `ps` shows it to every user of the host.
 //!
-//! An empty source is usually a failed deployment step, so it never opens a port or replaces a
-//! configured password. No message contains a password.
+//! An empty file is usually a failed deployment step, so it never opens a port, and no empty source
+//! replaces a configured password. No message contains a password.
 
 mod hide;
 
@@ -109,17 +109,17 @@ impl Secret {
     /// Returns the password that a port requires; an empty string if no source is set.
     ///
     /// # Errors
-    /// As [`Self::read`], or the source is empty.
+    /// As [`Self::read`] and [`Empty::open_port`].
     pub fn read_for_port(self, flag: Option<&str>) -> Result<String, SecretError> {
         match self.find(flag, |name| std::env::var_os(name))? {
             Found::Password(password) => Ok(password),
-            Found::Empty(empty) => Err(SecretError::Opens(empty)),
+            Found::Empty(empty) => empty.open_port().map(|()| String::new()),
             Found::Nothing => Ok(String::new()),
         }
     }
 
     /// Overrides `key` of a settings file. If the source is empty and the file has no password
-    /// either, it returns that source: the caller refuses it, or calls [`Empty::warn`].
+    /// either, it returns that source: the caller calls [`Empty::open_port`] or [`Empty::warn`].
     ///
     /// # Errors
     /// As [`Self::read`], or an empty source would override the password in the file.
@@ -211,6 +211,19 @@ impl Secret {
 }
 
 impl Empty {
+    /// Decides whether a port may run without a password, which no setting has either. A flag or
+    /// variable of zero length is how scripts ask for that, and causes a warning.
+    ///
+    /// # Errors
+    /// The source is an empty file, or has only white space.
+    pub fn open_port(self) -> Result<(), SecretError> {
+        if matches!(self, Self::Blank(_)) {
+            return Err(SecretError::Opens(self));
+        }
+        warn(&format!("{self} is empty, so the port needs no password"));
+        Ok(())
+    }
+
     /// Warns that the program continues without this password.
     pub fn warn(self) {
         if let Self::Blank(origin) = self {

@@ -3,11 +3,12 @@
 use super::{DASHBOARD, FE, HA, PROXY, Place, SENTINEL, SENTINEL_PORTS, SERVER, WATCHDOG};
 
 const OPENS: &str = "is empty, so the port would need no password";
+const IS_OPEN: &str = "is empty, so the port needs no password";
 /// The end of a daemon that has accepted its settings.
 const STARTED: &str = "in use";
 
 #[tokio::test]
-async fn an_empty_password_opens_no_port() {
+async fn an_empty_password_file_opens_no_port() {
     let place = Place::new();
     place.write("settings.toml", "");
     for (line, variable) in [
@@ -22,9 +23,14 @@ async fn an_empty_password_opens_no_port() {
             place.write("pass", text);
             let cause = format!("the file pass of {of_file} {OPENS}");
             place.refused(line, &[(of_file, "pass")], &cause).await;
+        }
+        for text in ["\n", " \t\r\n\r\n", "\u{feff}"] {
             let cause = format!("the variable {variable} {OPENS}");
             place.refused(line, &[(variable, text)], &cause).await;
         }
+        let (is_valid, output) = place.run(line, &[(variable, "")]).await;
+        assert!(is_valid || output.contains(STARTED), "{line}: {output}");
+        assert!(output.contains(IS_OPEN), "{line}: {output}");
         place.write("pass", "§\n");
         for variables in [&[][..], &[(variable, ""), (of_file, "pass")]] {
             let (is_valid, output) = place.run(line, variables).await;
@@ -35,7 +41,9 @@ async fn an_empty_password_opens_no_port() {
         format!("{PROXY} --session_auth="),
         format!("{FE} --admin-auth="),
     ] {
-        place.refused(&line, &[], OPENS).await;
+        let (is_valid, output) = place.run(&line, &[]).await;
+        assert!(is_valid || output.contains(STARTED), "{line}: {output}");
+        assert!(output.contains(IS_OPEN), "{line}: {output}");
     }
 }
 
