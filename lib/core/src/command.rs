@@ -3,7 +3,8 @@
 //! Lookups are case-insensitive. An unknown command is not an error: it is treated as a write to
 //! the key in argument 1 and forwarded, and the server validates it. The proxy refuses commands
 //! that administer a server or would break a connection that many sessions share, and slot
-//! migration commands.
+//! migration commands. It also refuses a request that a server could read differently: see
+//! [`Command::check_words`].
 //!
 //! Most requests cost one lookup and nothing else. Arguments are inspected only if the command may
 //! have several keys, or if its handling depends on a sub-command or options.
@@ -15,6 +16,8 @@ mod keys;
 mod name;
 mod row;
 mod table;
+mod unlisted;
+mod words;
 
 use crate::slot::SlotId;
 
@@ -22,11 +25,12 @@ pub use about::describe;
 pub use families::{
     Acl, Blocking, Channels, Cluster, Databases, Function, Keyspace, Masters, PubSub, Transaction,
 };
-pub use keys::{Args, Keys, Positions, block_option};
+pub use keys::{Args, Keys, Positions, block_option, group_option};
 pub use name::{BadName, NAME_LEN_MAX, Name};
 pub use row::Parts;
 use row::Row;
 use table::TABLE;
+pub use words::ZeroByte;
 
 /// The number of commands in the table. [`Command::index`] is below this.
 pub const COUNT: usize = table::LEN;
@@ -264,10 +268,10 @@ impl Command {
     /// arguments only if the name is not enough.
     ///
     /// # Errors
-    /// The command or its sub-command is refused.
+    /// The command or its sub-command is refused, or [`Self::check_words`] fails.
     #[inline]
     pub fn resolve<A: Args + ?Sized>(self, args: &A) -> Result<Self, NotAllowed> {
-        if matches!(self.row.handling, Handling::Parts(_) | Handling::Refuse) {
+        if self.row.is_inspected {
             return self.decide(args);
         }
         Ok(self)
@@ -275,6 +279,15 @@ impl Command {
 
     #[cold]
     fn decide<A: Args + ?Sized>(self, args: &A) -> Result<Self, NotAllowed> {
+        if !matches!(self.row.handling, Handling::Parts(_) | Handling::Refuse) {
+            let row = if self.index == UNLISTED {
+                unlisted::stralgo(args)
+            } else {
+                self.check_words(args).ok().map(|()| self.row)
+            };
+            let command = row.map(|row| Self { row, ..self });
+            return command.ok_or_else(|| NotAllowed(Name::shown(args.get(0))));
+        }
         let is_named = |part: &Self| args.get(1).eq_ignore_ascii_case(part.name().as_bytes());
         let part = self.parts().find(is_named).filter(|part| {
             part.handling() != Handling::Special(Special::ConfigSet)
@@ -342,34 +355,14 @@ pub fn lookup(name: &[u8]) -> Result<Command, BadName> {
     if name.is_empty() || name.len() > NAME_LEN_MAX {
         return Err(BadName);
     }
-    Ok(match index::find(name) {
-        Some((index, row)) => Command { row, index },
-        None => unlisted(name),
-    })
-}
-
-#[cold]
-fn unlisted(name: &[u8]) -> Command {
-    let internal = name
-        .get(..INTERNAL_PREFIX.len())
-        .is_some_and(|start| start.eq_ignore_ascii_case(INTERNAL_PREFIX));
-    let row = if internal { &INTERNAL } else { &UNKNOWN };
-    let index = UNLISTED;
-    Command { row, index }
+    let (index, row) = index::find(name).unwrap_or_else(|| (UNLISTED, unlisted::find(name)));
+    Ok(Command { row, index })
 }
 
 /// Returns the command names in the order of [`Command::index`].
 pub fn names() -> impl ExactSizeIterator<Item = &'static str> {
     TABLE.iter().map(|row| row.name)
 }
-
-/// The row for unknown commands.
-static UNKNOWN: Row = row::write("", -1, row::KEY);
-
-/// The row for unknown commands with the prefix of slot migration commands, which a newer server
-/// may support.
-static INTERNAL: Row = row::refuse("");
-const INTERNAL_PREFIX: &[u8] = b"SLOTS";
 
 #[cfg(test)]
 mod tests;

@@ -24,7 +24,9 @@ mod tests;
 mod tracking;
 mod transaction;
 
-use codis_core::command::{self, Access, Args, Command, CrossSlot, Handling, Keys, Name};
+use codis_core::command::{
+    self, Access, Args, Command, CrossSlot, Handling, Keys, Name, NotAllowed,
+};
 
 pub(crate) use self::call::{Action, Call, ClientState, Connection, Destination, Environment};
 use crate::data::jobs::blocking::Form;
@@ -46,9 +48,16 @@ pub(crate) fn interpret(mut call: Call<'_>) -> (u16, Action) {
         Ok(command) if call.client.has_users => call.permitted(command),
         Ok(command) => call.proceed(command),
         Err(_) if command.is_http() => Action::RejectHttp,
-        Err(refusal) => call.abort(reply::error(&refusal.to_string()), Outcome::Refused),
+        Err(refusal) => call.abort(explain(command, &call, &refusal), Outcome::Refused),
     };
     (counters, action)
+}
+
+/// Returns the error for a request that `Command::resolve` has refused.
+#[cold]
+fn explain<A: Args + ?Sized>(command: Command, args: &A, refusal: &NotAllowed) -> bytes::Bytes {
+    let zero_byte = command.check_words(args).err();
+    reply::error(&zero_byte.map_or_else(|| refusal.to_string(), |it| it.to_string()))
 }
 
 impl Call<'_> {

@@ -75,30 +75,20 @@ fn bitfield_only_reads<A: Args + ?Sized>(args: &A) -> bool {
 
 /// Returns the first option of `SORT` that reads other keys. `BY` without a `*` reads none.
 fn sort_pattern_option<A: Args + ?Sized>(keys: Keys, args: &A) -> Option<&'static str> {
-    let Keys::Stored {
-        from,
-        words,
-        valued,
-        ..
-    } = keys
-    else {
-        return None;
-    };
-    let mut at = usize::from(from);
-    while at + 1 < args.count() {
-        if is(args, at, "GET") {
-            return Some("GET");
-        }
-        if is(args, at, "BY") && args.get(at + 1).contains(&b'*') {
-            return Some("BY");
-        }
-        let stores = words.iter().any(|word| is(args, at, word));
-        let option = valued.iter().find(|(word, _)| is(args, at, word));
-        at += 1 + option.map_or(usize::from(stores), |&(_, values)| usize::from(values));
-    }
-    None
+    let mut options = keys.options(args).filter(|at| at + 1 < args.count());
+    options.find_map(|at| {
+        let is_by_pattern = is(args, at, "BY") && args.get(at + 1).contains(&b'*');
+        is(args, at, "GET")
+            .then_some("GET")
+            .or(is_by_pattern.then_some("BY"))
+    })
 }
 
-fn is<A: Args + ?Sized>(args: &A, index: usize, word: &str) -> bool {
-    args.get(index).eq_ignore_ascii_case(word.as_bytes())
+/// Compares as a server does, up to a zero byte. `Command::resolve` does not inspect the words of
+/// commands with fixed keys, such as `SET`.
+pub(super) fn is<A: Args + ?Sized>(args: &A, index: usize, word: &str) -> bool {
+    let split = args.get(index).split_at_checked(word.len());
+    split.is_some_and(|(start, rest)| {
+        start.eq_ignore_ascii_case(word.as_bytes()) && matches!(rest, [] | [0, ..])
+    })
 }

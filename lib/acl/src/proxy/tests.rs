@@ -143,6 +143,12 @@ fn shard_channels_are_channels_and_not_keys() {
 }
 
 #[test]
+fn set_needs_read_access_for_get_with_a_zero_byte() {
+    let cases = [("SET a v GET\0x", "key a"), ("SET a GET\0 NX", "ok")];
+    expect("+@all %W~a", 0, &cases);
+}
+
+#[test]
 fn unknown_commands_need_all_commands_keys_and_databases() {
     expect("+@all ~*", 0, &[("NEW.THING a", "ok"), ("XINFO NEW", "ok")]);
     let denied = [

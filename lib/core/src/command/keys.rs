@@ -5,7 +5,7 @@
 //! (a number of keys that is no number, or more keys than arguments) there are no positions, and
 //! the server that the request goes to says what is wrong.
 
-use std::iter::{Chain, StepBy};
+use std::iter::{Chain, StepBy, successors};
 use std::ops::Range;
 use std::option;
 
@@ -120,18 +120,14 @@ impl Keys {
                 Some(positions(store, first..end, step as u8, None))
             }
             Self::Streams => {
-                let first = scan_streams(args).keys?;
+                let first = self.last_option(args, &["STREAMS"])? + 1;
                 let half = (len - first) / 2;
                 let even = (len - first).is_multiple_of(2) && half > 0;
                 even.then(|| positions(None, first..first + half, 1, None))
             }
             Self::Stored { words, .. } => {
-                let mut stored = None;
-                self.each_option(args, |option, value| {
-                    if value < len && words.iter().any(|word| is(args, option, word)) {
-                        stored = Some(value);
-                    }
-                });
+                let stored = self.last_option(args, words).map(|option| option + 1);
+                let stored = stored.filter(|key| *key < len);
                 let first = 1.min(len)..len.min(2);
                 Some(positions(None, first, 1, stored))
             }
@@ -143,42 +139,50 @@ impl Keys {
         let Self::Stored { patterns, .. } = self else {
             return false;
         };
-        let mut stray = false;
-        self.each_option(args, |option, value| {
-            if value < args.count() && patterns.iter().any(|word| is(args, option, word)) {
-                stray |= is_stray(args.get(value), slot);
-            }
-        });
-        stray
+        let has_pattern = |at: &usize| patterns.iter().any(|word| is(args, *at, word));
+        let mut options = self.options(args).filter(has_pattern);
+        options.any(|option| is_stray(args.get(option + 1), slot))
     }
 
-    /// Gives each option that takes values, with the index of what follows it.
-    fn each_option<A: Args + ?Sized>(self, args: &A, mut each: impl FnMut(usize, usize)) {
-        let Self::Stored {
-            from,
-            words,
-            valued,
-            ..
-        } = self
-        else {
-            return;
-        };
-        let mut at = usize::from(from);
-        while at < args.count() {
-            let stores = words.iter().any(|word| is(args, at, word));
-            let value = valued.iter().find(|(word, _)| is(args, at, word));
-            if stores || value.is_some() {
-                each(at, at + 1);
+    /// Returns the indexes of the options of a command whose keys depend on them, without their
+    /// values. An unknown option counts as one word, so that none behind it is missed.
+    pub fn options<A: Args + ?Sized>(self, args: &A) -> impl Iterator<Item = usize> {
+        let (first, stores, valued) = match self {
+            Self::Streams => (1, &[][..], STREAM_OPTIONS),
+            Self::Stored {
+                from,
+                words,
+                valued,
+                ..
+            } => (usize::from(from), words, valued),
+            Self::None | Self::One(_) | Self::Range { .. } | Self::Counted { .. } => {
+                (args.count(), &[][..], &[][..])
             }
-            at += 1 + value.map_or(usize::from(stores), |(_, values)| usize::from(*values));
-        }
+        };
+        let next = move |&at: &usize| {
+            let is_store = stores.iter().any(|word| is(args, at, word));
+            let option = valued.iter().find(|(word, _)| is(args, at, word));
+            let values = option.map_or(usize::from(is_store), |(_, values)| usize::from(*values));
+            let is_last = matches!(self, Self::Streams) && is(args, at, "STREAMS");
+            (!is_last).then_some(at + 1 + values)
+        };
+        successors(Some(first), next).take_while(|at| *at < args.count())
+    }
+
+    /// Returns the index of the last option among `words`, which is the one that a server uses.
+    fn last_option<A: Args + ?Sized>(self, args: &A, words: &[&str]) -> Option<usize> {
+        let is_wanted = |at: &usize| words.iter().any(|word| is(args, *at, word));
+        self.options(args).filter(is_wanted).last()
     }
 
     /// The index of the argument that routes a request, which may be beyond its end.
     pub(super) fn route_of<A: Args + ?Sized>(self, args: &A) -> usize {
         match self {
             // Without keys there is nothing to route by: like an empty key.
-            Self::Streams => scan_streams(args).keys.unwrap_or(args.count()),
+            Self::Streams => {
+                let option = self.last_option(args, &["STREAMS"]);
+                option.map_or(args.count(), |at| at + 1)
+            }
             Self::None
             | Self::One(_)
             | Self::Range { .. }
@@ -223,43 +227,17 @@ fn is_stray(pattern: &[u8], slot: SlotId) -> bool {
     !has_tag || SlotId::of_key(fixed) != slot
 }
 
-/// What the options of `XREAD` and `XREADGROUP` say.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Streams {
-    /// The first argument behind `STREAMS`.
-    pub keys: Option<usize>,
-    /// The index of the last option `BLOCK`.
-    pub block: Option<usize>,
-}
+/// The options of `XREAD` and `XREADGROUP` that have values, with their number.
+const STREAM_OPTIONS: &[(&str, u8)] = &[("BLOCK", 1), ("CLAIM", 1), ("COUNT", 1), ("GROUP", 2)];
 
 /// Returns the index of the option `BLOCK` in an `XREAD` or `XREADGROUP` request.
 pub fn block_option<A: Args + ?Sized>(args: &A) -> Option<usize> {
-    scan_streams(args).block
+    Keys::Streams.last_option(args, &["BLOCK"])
 }
 
-/// Reads options up to `STREAMS`. One that is not known counts as one word, so that no `BLOCK`
-/// behind it is missed.
-pub(super) fn scan_streams<A: Args + ?Sized>(args: &A) -> Streams {
-    let mut at = 1;
-    let mut block = None;
-    while at < args.count() {
-        let is = |word: &str| args.get(at).eq_ignore_ascii_case(word.as_bytes());
-        if is("STREAMS") {
-            let keys = Some(at + 1);
-            return Streams { keys, block };
-        }
-        if is("BLOCK") {
-            block = Some(at);
-        }
-        at += if is("GROUP") {
-            3
-        } else if is("BLOCK") || is("COUNT") || is("CLAIM") {
-            2
-        } else {
-            1
-        };
-    }
-    Streams { keys: None, block }
+/// Returns the index of the option `GROUP` in an `XREADGROUP` request.
+pub fn group_option<A: Args + ?Sized>(args: &A) -> Option<usize> {
+    Keys::Streams.last_option(args, &["GROUP"])
 }
 
 #[cfg(test)]

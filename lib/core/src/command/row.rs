@@ -16,6 +16,8 @@ pub(super) struct Row {
     pub keys: Keys,
     /// [`Keys::route`], so that a lookup brings it along.
     pub route: u8,
+    /// [`super::Command::resolve`] reads the arguments; set when the table is put together.
+    pub is_inspected: bool,
     /// What Redis calls the kind of command; set when the table is put together.
     pub group: &'static str,
 }
@@ -87,7 +89,7 @@ const fn stored_from(from: u8) -> Keys {
     }
 }
 
-const fn range(first: u8, last: i8, step: u8) -> Keys {
+pub(super) const fn range(first: u8, last: i8, step: u8) -> Keys {
     Keys::Range { first, last, step }
 }
 
@@ -103,6 +105,7 @@ const fn row(name: &'static str, arity: i8, access: Access, keys: Keys) -> Row {
         handling: Handling::Forward,
         keys,
         route: keys.route(),
+        is_inspected: false,
         group: "",
     }
 }

@@ -19,6 +19,7 @@ mod strings;
 mod vectors;
 
 use super::row::Row;
+use super::words::needs_inspection;
 
 /// The subjects, with the names that Redis has for them.
 const GROUPS: &[(&str, &[Row])] = &[
@@ -72,6 +73,7 @@ pub(super) static TABLE: [Row; LEN] = {
         while row < rows.len() {
             table[next] = Row {
                 group: name,
+                is_inspected: needs_inspection(&rows[row]),
                 ..rows[row]
             };
             next += 1;

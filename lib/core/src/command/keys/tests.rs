@@ -41,6 +41,9 @@ const CASES: &[(&str, &str)] = &[
     ("GEORADIUS a 1 2 3 STORE b", "a"),
     ("GEORADIUSBYMEMBER a STORE 3 km", "a"),
     ("GEORADIUSBYMEMBER a m 3 km STORE b", "a b"),
+    ("STRALGO LCS KEYS a b LEN", "a b"),
+    ("stralgo LCS IDX MINMATCHLEN 2 keys KEYS b", "KEYS b"),
+    ("STRALGO LCS STRINGS KEYS b", "LCS"),
 ];
 
 #[test]
