@@ -184,6 +184,8 @@ pub enum Split {
     Mget,
     /// Alternating keys and values; replies `OK`.
     Mset,
+    /// `MSETEX`: like [`Self::Mset`] unless it has a condition; replies 1.
+    MsetEx,
     /// The integer replies are summed.
     Del,
     /// Like [`Self::Del`].

@@ -150,12 +150,14 @@ impl Call<'_> {
 
     fn split(&self, split: command::Split, command: Command) -> Action {
         let kind = Kind::from(split);
-        let words = self.count() - 1;
-        if words == 0 || !words.is_multiple_of(kind.stride()) {
+        let is_divisible = kind.is_divisible(self);
+        if !is_divisible && kind == Kind::SetEx {
+            self.forward(command)
+        } else if !is_divisible {
             Action::answer(reply::wrong_arguments(&Name::shown(self.get(0))))
         } else if let Some(slot) = self.pin() {
             Action::Forward(self.access(command), slot)
-        } else if words == kind.stride() {
+        } else if kind.words(self.count(), self.get(1)).len() == kind.stride() {
             Action::Forward(self.access(command), command.slot(self))
         } else {
             Action::Send(self.access(command), Destination::Split(kind))

@@ -46,6 +46,7 @@ mod migrating;
 mod migrating_failover;
 mod model;
 mod moving;
+mod msetex;
 mod ordering;
 mod pinned_listener;
 mod process;

@@ -264,7 +264,10 @@ impl Io {
     }
 
     fn send_split(&mut self, command: u16, head: Head, kind: Kind) -> Result<(), Rejection> {
-        let keys = self.args().skip(1).step_by(kind.stride());
+        let first = self.args().nth(1).unwrap_or_default();
+        let words = kind.words(self.scanner.args().len(), first);
+        let keys = self.args().take(words.end).skip(words.start);
+        let keys = keys.step_by(kind.stride());
         SplitCommand::admit(&self.router, &self.session, head, keys.map(SlotId::of_key))?;
         let raw = self.take_raw(head.len);
         let split = if self.scanner.is_verbatim() {

@@ -213,7 +213,7 @@ impl Call<'_> {
             Handling::Split(split) => Some(Kind::from(split)),
             _ => None,
         };
-        let split = split.filter(|kind| (self.count() - 1).is_multiple_of(kind.stride()));
+        let split = split.filter(|kind| kind.is_divisible(self));
         self.check_group(queue, &slots, split.is_some())?;
         queue.slots.extend(&slots);
         Ok(Queued::Step(Step::Remote(Remote {

@@ -6,47 +6,20 @@
 //! error text of a backend reaches the client as the backend wrote it.
 
 pub(crate) mod command;
+mod kind;
 
 use std::ops::Range;
 
 use bytes::Bytes;
 use codis_core::command::Name;
 use codis_core::resp::{Limits, ReplyScanner, RequestScanner, Value, encode_command};
-use codis_core::slot::SlotId;
+use codis_core::slot::{SLOTS, SlotId};
 
+pub use self::kind::Kind;
 use crate::data::reply;
 
-/// How the replies of the parts become one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// `MGET`: arrays, interleaved in key order.
-    Gather,
-    /// `MSET`: the last `+OK`.
-    Set,
-    /// `DEL`, `EXISTS`, `UNLINK`, `TOUCH`: integers, summed.
-    Count,
-}
-
-impl From<codis_core::command::Split> for Kind {
-    fn from(split: codis_core::command::Split) -> Self {
-        use codis_core::command::Split::{Del, Exists, Mget, Mset, Touch, Unlink};
-        match split {
-            Mget => Self::Gather,
-            Mset => Self::Set,
-            Del | Unlink | Exists | Touch => Self::Count,
-        }
-    }
-}
-
-impl Kind {
-    /// Arguments for one key.
-    pub const fn stride(self) -> usize {
-        match self {
-            Kind::Gather | Kind::Count => 1,
-            Kind::Set => 2,
-        }
-    }
-}
+/// With more parts than this, the part of a key is looked up by its slot before it is searched.
+const PARTS_SEARCHED_MAX: usize = 16;
 
 /// A group of keys of one split command that travels as one request.
 #[derive(Debug)]
@@ -61,6 +34,8 @@ pub struct Split {
     kind: Kind,
     raw: Bytes,
     args: Box<[Range<u32>]>,
+    /// The arguments that are divided among the parts. Each part repeats those behind them.
+    words: Range<usize>,
     parts: Vec<Part>,
     open: usize,
     kept_bytes: usize,
@@ -70,11 +45,13 @@ impl Split {
     /// A command in its raw form, with the places of its arguments, name included. All keys are in
     /// part 0. The size of a request fits in 32 bits.
     pub fn new(kind: Kind, raw: Bytes, args: &[Range<usize>]) -> Self {
+        let first = args.get(1).map_or(&[][..], |arg| &raw[arg.clone()]);
+        let words = kind.words(args.len(), first);
         let args: Box<[Range<u32>]> = args
             .iter()
             .map(|arg| arg.start as u32..arg.end as u32)
             .collect();
-        let keys = (args.len().saturating_sub(1) / kind.stride()) as u32;
+        let keys = (words.len() / kind.stride()) as u32;
         let part = Part {
             keys: (0..keys).collect(),
             reply: None,
@@ -83,6 +60,7 @@ impl Split {
             kind,
             raw,
             args,
+            words,
             parts: vec![part],
             open: 1,
             kept_bytes: 0,
@@ -113,7 +91,7 @@ impl Split {
 
     /// The slot of key number `key`.
     pub fn slot(&self, key: u32) -> SlotId {
-        SlotId::of_key(self.arg(1 + key as usize * self.kind.stride()))
+        SlotId::of_key(self.arg(self.words.start + key as usize * self.kind.stride()))
     }
 
     /// The slots of a part's keys, with repetitions.
@@ -135,11 +113,21 @@ impl Split {
     ) -> Vec<(usize, T)> {
         let keys = std::mem::take(&mut self.parts[part].keys);
         let mut groups: Vec<(T, Vec<u32>)> = Vec::new();
+        let mut by_slot: Vec<usize> = Vec::new();
         for key in keys {
-            let to = target(self.slot(key));
-            match groups.iter_mut().find(|(known, _)| *known == to) {
+            let slot = self.slot(key);
+            let to = target(slot);
+            let last = by_slot.get(slot.index()).copied();
+            let found = last.filter(|group| groups[*group].0 == to);
+            let found = found.or_else(|| groups.iter().position(|(known, _)| *known == to));
+            let group = found.unwrap_or(groups.len());
+            match groups.get_mut(group) {
                 Some((_, members)) => members.push(key),
                 None => groups.push((to, vec![key])),
+            }
+            if groups.len() > PARTS_SEARCHED_MAX {
+                by_slot.resize(SLOTS, 0);
+                by_slot[slot.index()] = group;
             }
         }
         let mut out = Vec::with_capacity(groups.len());
@@ -163,12 +151,15 @@ impl Split {
         if self.parts.len() == 1 && self.raw.first() == Some(&b'*') {
             return self.raw.clone();
         }
+        let count = (self.kind == Kind::SetEx).then(|| keys.len().to_string());
         let mut args: Vec<&[u8]> = Vec::with_capacity(1 + keys.len() * stride);
         args.push(self.arg(0));
+        args.extend(count.as_ref().map(String::as_bytes));
         for &key in keys {
-            let first = 1 + key as usize * stride;
+            let first = self.words.start + key as usize * stride;
             args.extend((first..first + stride).map(|index| self.arg(index)));
         }
+        args.extend((self.words.end..self.args.len()).map(|index| self.arg(index)));
         let bytes: usize = args.iter().map(|arg| arg.len() + 16).sum();
         let mut out = Vec::with_capacity(bytes + 16);
         encode_command(&mut out, &args);
@@ -209,7 +200,7 @@ impl Split {
         }
         let merged = match self.kind {
             Kind::Gather => self.gather(),
-            Kind::Set => self.set(),
+            Kind::Set | Kind::SetEx => self.set(),
             Kind::Count => self.count(),
         };
         merged.unwrap_or_else(|| self.bad_shape())
@@ -230,11 +221,12 @@ impl Split {
         match self.kind {
             Kind::Gather => array_body(raw, part.keys.len()).is_some(),
             Kind::Set => raw.first() == Some(&b'+'),
+            Kind::SetEx => number(raw) == Some(1),
             Kind::Count => number(raw).is_some(),
         }
     }
 
-    /// The last `+OK`.
+    /// The reply of the last part, if all have succeeded.
     fn set(&self) -> Option<Bytes> {
         let mut last = None;
         for part in &self.parts {
@@ -316,7 +308,7 @@ fn shape(raw: &[u8], kind: Kind) -> String {
     };
     match kind {
         Kind::Gather => format!("{name} array.len = {values}"),
-        Kind::Set | Kind::Count => format!("{name} value.len = {bytes}"),
+        Kind::Set | Kind::SetEx | Kind::Count => format!("{name} value.len = {bytes}"),
     }
 }
 
@@ -380,6 +372,29 @@ mod tests {
             encode_command(&mut expected, &keys);
             prop_assert_eq!(merged.unwrap(), Bytes::from(expected));
         }
+    }
+
+    #[test]
+    fn grouping_by_slot_compares_each_key_a_few_times() {
+        struct Counted<'a>(SlotId, &'a std::cell::Cell<usize>);
+        impl PartialEq for Counted<'_> {
+            fn eq(&self, other: &Self) -> bool {
+                self.1.set(self.1.get() + 1);
+                self.0 == other.0
+            }
+        }
+        let keys: Vec<String> = (0..50_000).map(|key| key.to_string()).collect();
+        let mut args = vec!["DEL"];
+        args.extend(keys.iter().map(String::as_str));
+        let (mut del, compared) = (split(Kind::Count, &args), std::cell::Cell::new(0));
+        let parts = del.regroup(0, |slot| Counted(slot, &compared));
+        assert_eq!(parts.len(), SLOTS);
+        assert!(
+            parts
+                .iter()
+                .all(|(part, to)| del.slots(*part).all(|it| it == to.0))
+        );
+        assert!(compared.get() < keys.len() + SLOTS * SLOTS, "{compared:?}");
     }
 
     #[test]

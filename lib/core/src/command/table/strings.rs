@@ -25,7 +25,7 @@ pub(super) const STRINGS: &[Row] = &[
     read("LCS", -3, TWO),
     split("MGET", -2, Access::Read, Split::Mget, ALL),
     split("MSET", -3, Access::Write, Split::Mset, PAIRS),
-    write("MSETEX", -4, COUNTED_PAIRS),
+    split("MSETEX", -4, Access::Write, Split::MsetEx, COUNTED_PAIRS),
     write("MSETNX", -3, PAIRS),
     write("PSETEX", 4, KEY),
     write("SET", -3, KEY),
