@@ -4,6 +4,7 @@
 //! the proxy cannot tell what a request will touch (scripts, unknown commands, malformed key
 //! counts), the user must have everything that it could touch.
 
+mod about;
 mod facts;
 mod file;
 mod needs;
@@ -15,6 +16,7 @@ use codis_core::resp::Value;
 
 use crate::reply::bulk;
 use crate::{Catalog, Denied, KeyAccess, Needs, Selector, Table};
+pub use about::describe;
 use facts::{FACTS, Kind};
 pub use file::{FILE_BYTES_MAX, parse_file};
 

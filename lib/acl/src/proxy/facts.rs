@@ -40,6 +40,8 @@ pub(super) struct Facts {
 pub(super) struct Row {
     /// The access to the first key and to the others; `None` if the command has no keys.
     pub(super) keys: Option<(KeyAccess, KeyAccess)>,
+    /// The flags from which that access follows, separated by commas.
+    pub(super) flags: Option<[&'static str; 2]>,
     pub(super) uses_database: bool,
     pub(super) kind: Kind,
 }
@@ -51,6 +53,7 @@ pub(super) enum Kind {
     Exempt,
     Set,
     Bitfield,
+    Delex,
     Sort,
     Publish,
     Subscribe,
@@ -69,6 +72,7 @@ impl Kind {
             "auth" | "hello" | "quit" | "reset" => Self::Exempt,
             "set" => Self::Set,
             "bitfield" => Self::Bitfield,
+            "delex" => Self::Delex,
             "sort" | "sort_ro" => Self::Sort,
             "publish" | "spublish" => Self::Publish,
             "subscribe" | "ssubscribe" => Self::Subscribe,
@@ -89,7 +93,7 @@ impl Kind {
 struct Entry {
     name: String,
     categories: Vec<&'static str>,
-    keys: Option<(KeyAccess, KeyAccess)>,
+    keys: Option<[&'static str; 2]>,
     in_scripts: bool,
 }
 
@@ -127,8 +131,13 @@ impl Facts {
 impl Row {
     fn of(entry: &Entry) -> Self {
         let is_about_data = |category: &&str| matches!(*category, "keyspace" | "read" | "write");
+        let access = |flags: &str| {
+            let writes = ["insert", "update", "delete"].map(|flag| flags.contains(flag));
+            KeyAccess::new(flags.contains("access"), writes.contains(&true))
+        };
         Self {
-            keys: entry.keys,
+            keys: entry.keys.map(|flags| flags.map(access).into()),
+            flags: entry.keys,
             uses_database: entry.keys.is_some() || entry.categories.iter().any(is_about_data),
             kind: Kind::of(&entry.name),
         }
@@ -141,9 +150,8 @@ fn listed(line: &'static str) -> impl Iterator<Item = Entry> {
     let [categories, keys, names] = columns[..] else {
         panic!("facts.txt: not three columns: {line}");
     };
-    let access = |word: &str| KeyAccess::new(word.contains('r'), word.contains('w'));
-    let keys: Vec<KeyAccess> = keys.split_whitespace().map(access).collect();
-    let keys = keys.first().copied().zip(keys.last().copied());
+    let keys: Vec<&str> = keys.split_whitespace().collect();
+    let keys = keys.first().zip(keys.last()).map(|(a, b)| [*a, *b]);
     names.split_whitespace().map(move |name| Entry {
         name: name.trim_start_matches('!').to_owned(),
         categories: categories.split_whitespace().collect(),
@@ -157,14 +165,14 @@ fn derived(name: String) -> Option<Entry> {
     let command: Command = command::lookup(name.as_bytes()).ok()?;
     let module = MODULES.iter().find(|(prefix, _)| name.starts_with(prefix));
     let module = module.map(|&(_, category)| category);
-    let (mut categories, access) = if command.handling() == Handling::Refuse {
-        (vec!["admin", "dangerous"], KeyAccess::BOTH)
+    let (mut categories, flags) = if command.handling() == Handling::Refuse {
+        (vec!["admin", "dangerous"], "RW,access,update")
     } else if module.is_none() {
         return None;
     } else if command.access() == Access::Write {
-        (vec!["write"], KeyAccess::BOTH)
+        (vec!["write"], "RW,access,update")
     } else {
-        (vec!["read"], KeyAccess::READ)
+        (vec!["read"], "RO,access")
     };
     categories.push("slow");
     categories.extend(module);
@@ -172,6 +180,6 @@ fn derived(name: String) -> Option<Entry> {
         in_scripts: !command.is_http(),
         name,
         categories,
-        keys: (command.keys() != Keys::None).then_some((access, access)),
+        keys: (command.keys() != Keys::None).then_some([flags; 2]),
     })
 }

@@ -20,7 +20,7 @@ pub(super) fn of<A: Args + ?Sized>(command: Command, args: &A) -> Needs {
     }
     let len = args.count();
     match row.kind {
-        Kind::Plain | Kind::Script { .. } => {}
+        Kind::Plain | Kind::Delex | Kind::Script { .. } => {}
         Kind::Exempt => needs.exempt = true,
         // Like Redis, this takes any `GET` after the value for the option.
         Kind::Set => needs.first_key.read = (3..len).any(|index| is(args, index, "GET")),

@@ -11,7 +11,12 @@ use super::table::TABLE;
 use super::{Handling, Keys, index};
 use crate::resp::Value;
 
-/// The reply to `COMMAND ...` with these arguments, the name included.
+/// The most names in `COMMAND INFO` and `COMMAND DOCS`: more than there are commands. The entry for
+/// one name can have several KiB.
+const NAMES_MAX: usize = 1024;
+
+/// The reply to `COMMAND ...` with these arguments, the name included. `codis-acl` adds
+/// `LIST FILTERBY` and `GETKEYSANDFLAGS`.
 pub fn describe<A: Args + ?Sized>(args: &A) -> Value {
     let Some(rest) = args.count().checked_sub(2) else {
         return Value::array(listed().map(entry::info));
@@ -20,6 +25,9 @@ pub fn describe<A: Args + ?Sized>(args: &A) -> Value {
     match &args.get(1).to_ascii_lowercase()[..] {
         b"count" if rest == 0 => Value::Integer(listed().count() as i64),
         b"count" => wrong_arguments("count"),
+        b"info" | b"docs" if rest > NAMES_MAX => Value::error(format!(
+            "ERR too many command names: send at most {NAMES_MAX}, or none for all commands"
+        )),
         b"info" if rest == 0 => Value::array(listed().map(entry::info)),
         b"info" => Value::array(words().map(|name| {
             let found = find(name);
@@ -32,13 +40,14 @@ pub fn describe<A: Args + ?Sized>(args: &A) -> Value {
                 .map(|(row, name)| entry::docs_named(row, name))
                 .collect(),
         ),
-        b"list" if rest == 0 => Value::array(listed().map(entry::name)),
-        b"list" => Value::error("ERR COMMAND LIST takes no filter here"),
+        b"list" if rest == 0 => Value::array(listed().flat_map(entry::names)),
+        b"list" => Value::error("ERR syntax error"),
         b"getkeys" if rest == 0 => wrong_arguments("getkeys"),
         b"getkeys" => keys(&words().collect::<Vec<_>>()),
         b"help" => Value::array(HELP.map(Value::simple)),
         _ => {
-            let part = String::from_utf8_lossy(args.get(1)).replace(['\r', '\n'], " ");
+            let part = &args.get(1)[..args.get(1).len().min(128)];
+            let part = String::from_utf8_lossy(part).replace(['\r', '\n'], " ");
             Value::error(format!(
                 "ERR unknown subcommand '{part}'. Try COMMAND HELP."
             ))
@@ -46,16 +55,18 @@ pub fn describe<A: Args + ?Sized>(args: &A) -> Value {
     }
 }
 
-const HELP: [&str; 9] = [
+const HELP: [&str; 11] = [
     "COMMAND [<subcommand> [<arg> ...]]. Without one: all commands that the proxy supports.",
     "COUNT",
     "    The number of commands.",
     "DOCS [<name> ...]",
     "    How the proxy handles them.",
-    "GETKEYS <name> [<arg> ...]",
-    "    The keys of a full command.",
-    "INFO [<name> ...], LIST",
-    "    Their arity, flags and keys; their names.",
+    "GETKEYS <name> [<arg> ...], GETKEYSANDFLAGS <name> [<arg> ...]",
+    "    The keys of a full command; also how it uses them.",
+    "INFO [<name> ...]",
+    "    Their arity, flags and keys.",
+    "LIST [FILTERBY (MODULE <name>|ACLCAT <category>|PATTERN <pattern>)]",
+    "    Their names.",
 ];
 
 fn listed() -> impl Iterator<Item = &'static Row> {
@@ -87,7 +98,8 @@ fn keys(request: &[&[u8]]) -> Value {
     let Some(command) = command else {
         return Value::error("ERR Invalid command specified");
     };
-    if command.keys() == Keys::None {
+    // Shard channels are in the positions of keys, but are none.
+    if command.keys() == Keys::None || matches!(command.handling(), Handling::PubSub(_)) {
         return Value::error("ERR The command has no key arguments");
     }
     if !command.takes(request.len()) {

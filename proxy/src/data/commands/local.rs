@@ -6,7 +6,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use codis_core::command::{self, Args, Client, Command, Local};
+use codis_core::command::{Args, Client, Command, Local};
 use codis_core::resp::{write_array, write_bulk};
 
 use super::call::{Action, Call};
@@ -48,7 +48,7 @@ impl Call<'_> {
             Local::SlotsMapping => self.slots_mapping(),
             Local::SlowLog => self.slowlog(),
             Local::Client(part) => self.client_command(part, known),
-            Local::Command => self.encode(&command::describe(self)),
+            Local::Command => self.encode(&codis_acl::proxy::describe(self)),
             Local::Lolwut => self.verbatim(LOLWUT),
             Local::Echo if known => reply::bulk(self.get(1)),
             Local::Echo => reply::wrong_arguments("echo"),

@@ -6,9 +6,12 @@ use crate::command::row::{Parts, Row};
 use crate::command::{Access, Handling, Keys, Special};
 use crate::resp::Value;
 
-/// Returns the name as Redis lists it.
-pub(super) fn name(row: &Row) -> Value {
-    bulk(&row.name.to_ascii_lowercase())
+/// Returns the names of a command and of its sub-commands, as Redis lists them.
+pub(super) fn names(row: &Row) -> impl Iterator<Item = Value> {
+    let parts = row.parts().iter();
+    let parts = parts.map(|part| format!("{}|{}", row.name, part.name));
+    let all = [row.name.to_owned()].into_iter().chain(parts);
+    all.map(|name| bulk(&name.to_ascii_lowercase()))
 }
 
 /// Returns name, arity, flags, first key, last key, step, categories, tips, key specifications and

@@ -11,12 +11,15 @@ fn error(text: &str) -> Value {
 
 #[test]
 fn what_is_refused_is_not_listed() {
-    let Value::Array(Some(names)) = ask("COMMAND LIST") else {
+    let Value::Array(Some(mut names)) = ask("COMMAND LIST") else {
         panic!("not a list");
     };
     let has = |name: &str| names.iter().any(|listed| listed.as_str() == Some(name));
     assert!(has("get") && has("client") && has("json.get"));
     assert!(!has("shutdown") && !has("monitor"));
+    assert!(has("config|get") && !has("config|rewrite"));
+    assert!(names.len() < NAMES_MAX);
+    names.retain(|name| !name.as_bytes().unwrap().contains(&b'|'));
     let count = Value::Integer(names.len() as i64);
     assert_eq!(ask("command count"), count);
     let all = ask("COMMAND");
@@ -83,5 +86,15 @@ fn keys_of_a_request_and_what_is_wrong_with_it() {
         ),
     ] {
         assert_eq!(ask(line), error(expected), "{line}");
+    }
+}
+
+#[test]
+fn repeated_names_cannot_multiply_the_reply() {
+    for part in ["INFO", "DOCS"] {
+        let reply = |names| ask(&format!("COMMAND {part}{}", " client".repeat(names)));
+        assert!(reply(NAMES_MAX).to_bytes().len() < 2 << 20);
+        let refusal = "ERR too many command names: send at most 1024, or none for all commands";
+        assert_eq!(reply(NAMES_MAX + 1), error(refusal));
     }
 }
