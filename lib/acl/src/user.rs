@@ -206,7 +206,7 @@ impl<T: Table> User<T> {
         }
         let command = || match needs.row {
             Some(row) => T::catalog().name(row).to_owned(),
-            None => Name::shown(args.get(0)).to_ascii_lowercase(),
+            None => Name::shown(Name::first_word(args.get(0))).to_ascii_lowercase(),
         };
         let arg = |index| Bytes::copy_from_slice(args.get(index));
         Err(match closest {

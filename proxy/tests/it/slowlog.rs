@@ -128,6 +128,45 @@ fn a_limit_of_zero_keeps_everything_but_passwords_and_a_negative_one_nothing() {
 }
 
 #[test]
+fn no_log_has_the_secret_of_a_refused_or_unknown_command() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("users.acl").display().to_string();
+    let users = "user default on nopass +@all ~* &*\nuser limited on nopass +@all ~a*";
+    std::fs::write(&path, users).unwrap();
+    let server = Server::start(&[]);
+    let settings = Settings {
+        proxy_acl_file: path,
+        ..keeping_from(TimeSpan::from_secs(0))
+    };
+    let fixture = Fixture::online(settings, &[&server]);
+    for user in ["default", "limited"] {
+        let mut client = fixture.client();
+        assert_eq!(client.text(&["AUTH", user, "marked"]), "OK");
+        for request in [
+            &["CONFIG", "SET", "requirepass", "marked"][..],
+            &[
+                "MIGRATE", "host", "1", "k", "0", "1", "AUTH2", "u", "marked",
+            ],
+            &["SENTINEL", "SET", "m", "auth-pass", "marked"],
+            &["ACL", "SETUSER", "u", ">marked"],
+            &["AUTH\0", "marked"],
+            &["AUTH marked"],
+        ] {
+            assert!(client.text(request).starts_with('-'), "{request:?}");
+        }
+    }
+    let mut client = fixture.client();
+    let slow = client.text(&["SLOWLOG", "GET", "-1"]);
+    let denied = client.text(&["ACL", "LOG"]);
+    assert!(slow.contains("CONFIG SET requirepass (redacted)"), "{slow}");
+    assert!(denied.contains("object sentinel"), "{denied}");
+    assert!(
+        !(slow + &denied).to_lowercase().contains("marked"),
+        "{denied}"
+    );
+}
+
+#[test]
 fn slowlog_answers_what_redis_answers_to_bad_calls() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(settings(), &[&server]);

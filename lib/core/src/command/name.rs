@@ -15,6 +15,13 @@ pub struct BadName;
 pub struct Name;
 
 impl Name {
+    /// Returns the part of a name that a log may show: its first word. A client that sends a whole
+    /// line as the name may have a password behind it.
+    pub fn first_word(name: &[u8]) -> &[u8] {
+        let mut words = name.split(|byte| b" \t\0=".contains(byte));
+        words.next().unwrap_or_default()
+    }
+
     /// A name for an error: ASCII letters in upper case, bytes that are not printable ASCII as
     /// escapes so that the text fits into one line, at most [`NAME_LEN_MAX`] bytes of it.
     pub fn shown(name: &[u8]) -> String {

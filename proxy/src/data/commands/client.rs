@@ -142,7 +142,7 @@ impl Call<'_> {
 
     /// Returns the name of the command and its sub-command in lower case.
     fn full_name(&self) -> String {
-        let mut name = Name::shown(self.get(0));
+        let mut name = Name::shown(Name::first_word(self.get(0)));
         if command::lookup(self.get(0)).is_ok_and(|it| it.parts().next().is_some()) {
             name = format!("{name}|{}", Name::shown(self.get(1)));
         }

@@ -2,12 +2,14 @@
 //!
 //! Each worker keeps its own ring, so that a fast request costs one comparison; whoever reads the
 //! log merges the rings by the ids of their entries. Arguments are cut as Redis cuts them, and
-//! passwords are left out.
+//! those that may be secret are left out.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
+
+use codis_core::command::{self, Name};
 
 /// Arguments of a request that an entry shows; the last one says how many more there were.
 const ARGS_MAX: usize = 32;
@@ -168,19 +170,34 @@ fn cut(arg: &[u8]) -> Vec<u8> {
     out
 }
 
+/// Hides the arguments that may be secret. The proxy does not know where a refused or an unknown
+/// command has its secrets, so only the words that name it remain.
 fn redact(args: &mut [Vec<u8>]) {
-    let Some((name, args)) = args.split_first_mut() else {
-        return;
+    let is = |at: usize, word: &str| {
+        let arg = args.get(at);
+        arg.is_some_and(|it| it.eq_ignore_ascii_case(word.as_bytes()))
     };
-    let open = if name.eq_ignore_ascii_case(b"AUTH") {
-        0
-    } else if name.eq_ignore_ascii_case(b"HELLO") || name.eq_ignore_ascii_case(b"ACL") {
-        1
-    } else {
-        return;
+    let command = args.first().and_then(|name| command::lookup(name).ok());
+    let known = command.filter(|it| it.index().is_some());
+    let open = match known {
+        None => 1,
+        Some(_) if is(0, "AUTH") => 1,
+        Some(_) if is(0, "HELLO") || is(0, "ACL") => 2,
+        Some(_) if is(0, "COMMAND") && (is(1, "GETKEYS") || is(1, "GETKEYSANDFLAGS")) => 3,
+        Some(command) if command.resolve(&*args).is_ok() => return,
+        Some(_) if is(0, "CONFIG") && is(1, "SET") => 3,
+        Some(command) => 1 + usize::from(command.parts().next().is_some()),
     };
-    for arg in args.iter_mut().skip(open) {
-        *arg = REDACTED.to_vec();
+    for (index, arg) in args.iter_mut().enumerate() {
+        let kept = if index < open {
+            Name::first_word(arg).len()
+        } else {
+            0
+        };
+        if index >= open || kept < arg.len() {
+            arg.truncate(kept);
+            arg.extend_from_slice(REDACTED);
+        }
     }
 }
 
@@ -220,11 +237,11 @@ mod tests {
             texts(&["GET", &long]),
             ["GET", &format!("{}... (2 more bytes)", "x".repeat(128))]
         );
-        let many: Vec<&str> = std::iter::repeat_n("a", 33).collect();
+        let many: Vec<&str> = std::iter::repeat_n("DEL", 33).collect();
         let shown = texts(&many);
         assert_eq!((shown.len(), &*shown[31]), (32, "... (2 more arguments)"));
         assert_eq!(texts(&many[..32]).len(), 32);
-        assert_eq!(texts(&many[..32])[31], "a");
+        assert_eq!(texts(&many[..32])[31], "DEL");
     }
 
     #[test]
@@ -237,6 +254,28 @@ mod tests {
             texts(&["HELLO", "2", "AUTH", "u", "p"]),
             ["HELLO", "2", "(redacted)", "(redacted)", "(redacted)"]
         );
+    }
+
+    #[test]
+    fn refused_and_unknown_commands_show_only_their_names() {
+        for (request, expected) in [
+            ("config,set,requirepass,p", "config set requirepass #"),
+            ("CONFIG,SET,hz,10,masterauth,p", "CONFIG SET hz # # #"),
+            ("CONFIG,SET,requirepass p", "CONFIG SET requirepass#"),
+            ("CONFIG,SET\0,requirepass,p", "CONFIG SET# # #"),
+            ("CONFIG,GET,hz", "CONFIG GET hz"),
+            ("MIGRATE,h,1,k,0,1,AUTH,p", "MIGRATE # # # # # # #"),
+            ("SLOTSRESTORE-ASYNC-AUTH,p", "SLOTSRESTORE-ASYNC-AUTH #"),
+            ("SENTINEL,SET,m,auth-pass,p", "SENTINEL # # # #"),
+            ("ACL,SETUSER,u,>p", "ACL SETUSER # #"),
+            ("COMMAND,GETKEYS,AUTH,p", "COMMAND GETKEYS AUTH #"),
+            ("AUTH\0,p", "AUTH# #"),
+            ("AUTH p", "AUTH#"),
+            ("SET,AUTH,v", "SET AUTH v"),
+        ] {
+            let args: Vec<&str> = request.split(',').collect();
+            assert_eq!(texts(&args).join(" ").replace("(redacted)", "#"), expected);
+        }
     }
 
     #[test]
