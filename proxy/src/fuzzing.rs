@@ -2,9 +2,11 @@
 //! the tests run the same ones.
 
 use std::ops::Range;
+use std::sync::LazyLock;
 
 use bytes::Bytes;
-use codis_core::command::{self, Handling};
+use codis_acl::proxy::{self as acl, Users};
+use codis_core::command::{self, Command, Handling};
 use codis_core::resp::{Limits, ReplyScanner, RequestScanner, encode_command};
 use codis_core::slot::SlotId;
 
@@ -13,8 +15,15 @@ use crate::data::routing::split::{Kind, Split};
 /// What servers of a test are.
 const SERVERS: u16 = 3;
 
-/// Takes the bytes for what a client sends: every request in them gets a route, and one that is
-/// split loses no key, gains none, and keeps their order within each part.
+/// A user whose rights depend on the keys and on the options of a request.
+static USERS: LazyLock<Users> = LazyLock::new(|| {
+    let rules = b"user u on nopass +@all ~shop* %R~ro* %W~wo* &shop*";
+    acl::parse_file("fuzzing", rules).expect("the rules are valid")
+});
+
+/// Takes the bytes for what a client sends: every request in them is refused, or gets a route and
+/// means the same to a server. One that is split loses no key, gains none, and keeps their order
+/// within each part.
 ///
 /// # Panics
 /// Something that must hold does not.
@@ -46,15 +55,51 @@ fn one_request(request: &[u8], places: &[Range<usize>]) {
         Ok(only) => assert_eq!(only, slot, "two answers where it goes"),
         Err(_) => assert!(command.slots(&args[..]).len() > 1, "one slot is no reason"),
     }
-    if let Err(refusal) = command.resolve(&args[..]) {
-        one_line(&refusal.to_string());
+    match command.resolve(&args[..]) {
+        Ok(resolved) => check_reading(resolved, &args),
+        Err(refusal) => one_line(&refusal.to_string()),
     }
-    if let Handling::Split(split) = command.handling() {
-        let kind = Kind::from(split);
-        let words = args.len() - 1;
-        if words > 0 && words.is_multiple_of(kind.stride()) {
-            check_parts(kind, &args);
-        }
+    if let Handling::Split(split) = command.handling()
+        && Kind::from(split).is_divisible(&args[..])
+    {
+        check_parts(command, Kind::from(split), &args);
+    }
+    let asked = [&[&b"COMMAND"[..], b"GETKEYSANDFLAGS"], &args[..]].concat();
+    let described = if command.name() == "COMMAND" {
+        &args
+    } else {
+        &asked
+    };
+    if let Some(error) = acl::describe(&described[..]).as_error() {
+        one_line(&error);
+    }
+}
+
+/// A server compares words up to a zero byte, and in any letter case. An accepted request must be
+/// the same command with the same keys if it is read in that way, and need no further rights.
+fn check_reading(command: Command, args: &[&[u8]]) {
+    let cut = args.iter().flat_map(|arg| arg.split(|it| *it == 0).next());
+    let cut: Vec<&[u8]> = cut.collect();
+    let upper: Vec<Vec<u8>> = cut.iter().map(|it| it.to_ascii_uppercase()).collect();
+    let read = command::lookup(&upper[0]).ok();
+    assert_eq!(
+        read.and_then(|it| it.resolve(&upper[..]).ok()),
+        Some(command)
+    );
+    // A number of keys with a zero byte is no number for a server either.
+    if let Some(keys) = command.keys().positions(args) {
+        let read = command.keys().positions(&upper[..]);
+        assert!(read.is_some_and(|it| it.eq(keys)), "other keys");
+    }
+    if command.handling() == Handling::Unblocked {
+        assert_eq!(
+            command::block_option(args),
+            command::block_option(&upper[..])
+        );
+    }
+    let user = USERS.get("u").expect("the rules define it");
+    if user.verdict(command, 0, args).is_ok() {
+        assert_eq!(user.verdict(command, 0, &cut[..]), Ok(()));
     }
 }
 
@@ -85,22 +130,31 @@ fn places(raw: &[u8]) -> Vec<Range<usize>> {
     scanner.args().to_vec()
 }
 
-fn check_parts(kind: Kind, args: &[&[u8]]) {
+fn check_parts(command: Command, kind: Kind, args: &[&[u8]]) {
+    // The keys with their values, and the options behind them.
+    let read = |args: &[&[u8]]| {
+        let keys = command.keys().positions(args).expect("it is well-formed");
+        let keys: Vec<usize> = keys.collect();
+        let end = keys.last().expect("it has a key") + kind.stride();
+        let owned = |words: &[&[u8]]| words.iter().map(|it| it.to_vec()).collect::<Vec<_>>();
+        let entries = keys
+            .iter()
+            .map(|key| owned(&args[*key..key + kind.stride()]));
+        (entries.collect::<Vec<_>>(), owned(&args[end..]))
+    };
+    let (entries, options) = read(args);
     let mut whole = split(kind, args);
-    let groups = whole.regroup(0, server_of);
     let mut seen = 0;
-    for (part, server) in &groups {
-        let raw = whole.encode(*part);
+    for (part, server) in whole.regroup(0, server_of) {
+        let raw = whole.encode(part);
         let found: Vec<&[u8]> = places(&raw).into_iter().map(|p| &raw[p]).collect();
-        let wanted = args[1..]
-            .chunks(kind.stride())
-            .filter(|words| server_of(SlotId::of_key(words[0])) == *server);
-        let wanted: Vec<&[u8]> = wanted.flatten().copied().collect();
-        assert_eq!(found[0], args[0]);
-        assert_eq!(found[1..], wanted[..]);
+        let mut wanted = entries.clone();
+        wanted.retain(|words| server_of(SlotId::of_key(&words[0])) == server);
         seen += wanted.len();
+        assert_eq!(found[0], args[0]);
+        assert_eq!(read(&found), (wanted, options.clone()));
     }
-    assert_eq!(seen, args.len() - 1);
+    assert_eq!(seen, entries.len());
 }
 
 /// Takes the bytes for what backends answer to the parts of a split command: whatever they say,
@@ -118,9 +172,10 @@ pub fn backend_bytes(bytes: &[u8]) {
         scanner.reset();
         rest = after;
     }
-    let cases: [(Kind, &[&[u8]]); 3] = [
+    let cases: [(Kind, &[&[u8]]); 4] = [
         (Kind::Gather, &[b"MGET", b"a", b"b", b"0", b"foo"]),
         (Kind::Set, &[b"MSET", b"a", b"1", b"b", b"2", b"0", b"3"]),
+        (Kind::SetEx, &[b"MSETEX", b"2", b"a", b"1", b"b", b"2"]),
         (Kind::Count, &[b"DEL", b"a", b"b", b"0", b"foo"]),
     ];
     for (kind, args) in cases {

@@ -2,16 +2,29 @@
 
 use std::path::Path;
 
+use codis_core::resp::encode_command;
 use codis_core::rng::SplitMix64;
 use codis_proxy::fuzzing;
 
 use super::garbage::damage;
+use super::mutated::requests;
 
 const ROUNDS: u32 = 15_000;
 
 #[test]
 fn mutated_requests_hold_what_must_hold() {
     run("client_bytes", fuzzing::client_bytes);
+}
+
+#[test]
+fn requests_with_mutated_words_have_one_reading() {
+    let mut rng = SplitMix64::new(5);
+    for round in 0..ROUNDS {
+        let mut input = Vec::new();
+        encode_command(&mut input, &requests::draw(&mut rng));
+        let checked = std::panic::catch_unwind(|| fuzzing::client_bytes(&input));
+        assert!(checked.is_ok(), "round {round}: {}", input.escape_ascii());
+    }
 }
 
 #[test]

@@ -47,6 +47,7 @@ mod migrating_failover;
 mod model;
 mod moving;
 mod msetex;
+mod mutated;
 mod ordering;
 mod pinned_listener;
 mod process;
