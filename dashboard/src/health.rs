@@ -5,11 +5,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use codis_core::findings::Judge;
-use codis_core::model::ActionState;
+use codis_core::model::{ActionState, SlotMapping};
 use codis_core::series::{STEP, Series};
 use tokio::time::MissedTickBehavior;
 
 use crate::context::Context;
+use crate::mover::Tally;
 use crate::polls::unixtime;
 use crate::stats;
 
@@ -21,6 +22,7 @@ const JUDGE_EVERY: u64 = 15;
 pub struct Health {
     judge: Mutex<Judge>,
     series: Mutex<Series>,
+    tally: Mutex<Tally>,
 }
 
 impl Default for Health {
@@ -28,6 +30,7 @@ impl Default for Health {
         Self {
             judge: Mutex::new(Judge::starting(unixtime())),
             series: Mutex::default(),
+            tally: Mutex::default(),
         }
     }
 }
@@ -41,6 +44,13 @@ impl Health {
     /// Locks the traffic of the last hour.
     pub fn series(&self) -> MutexGuard<'_, Series> {
         self.series.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns how many slots the current migration has finished. Callers hold the judge, so
+    /// they pass the records in order.
+    pub fn count_migrated(&self, slots: &[SlotMapping]) -> usize {
+        let mut tally = self.tally.lock().unwrap_or_else(PoisonError::into_inner);
+        tally.count(slots)
     }
 }
 
@@ -72,8 +82,11 @@ fn record(context: &Context) {
         }
     }
     let cluster = context.state.cluster();
+    context.health.count_migrated(cluster.slots());
     let slots = cluster.slots().iter();
     let moving = slots.filter(|slot| slot.action.state != ActionState::Nothing);
+    let commands = context.polls.commands();
     let mut series = context.health.series();
+    series.record_commands(commands);
     series.record(unixtime(), proxies, moving.count());
 }

@@ -12,6 +12,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use codis_core::api::{ProxyReport, ProxyStats, SentinelStats, ServerStats};
 use codis_core::findings::{CheckedCertificate, LostWrites};
+use codis_core::series::Commands;
+use codis_core::time::Time;
 use tokio::sync::Notify;
 
 pub use pace::{EVERY, Pace};
@@ -134,13 +136,22 @@ impl Polls {
         answers.shown()
     }
 
+    /// Returns the command counter of each server that answers, by address.
+    pub fn commands(&self) -> BTreeMap<String, Commands> {
+        let servers = held(&self.servers).clone();
+        let counters = servers.answering().filter_map(|(addr, info, at)| {
+            let total = info.field("total_commands_processed")?.parse().ok()?;
+            let at = Time::from_origin(self.pace.elapsed_at(at));
+            Some((addr.clone(), Commands { at, total }))
+        });
+        counters.collect()
+    }
+
     /// Returns how many requests the proxies that answer are holding.
     pub fn held_requests(&self) -> u64 {
         let proxies = held(&self.proxies);
-        let answering = proxies
-            .good()
-            .filter_map(|(token, _)| proxies.newest(token));
-        answering.flat_map(|it| &it.traffic).map(|it| it.held).sum()
+        let traffic = proxies.answering().flat_map(|(_, it, _)| &it.traffic);
+        traffic.map(|it| it.held).sum()
     }
 
     /// A proxy gave its figures, or did not.

@@ -28,7 +28,9 @@ pub fn overview(context: &Context) -> Overview {
 
 /// `GET /topom/status`.
 pub fn status(context: &Context) -> Status {
-    Status::of(overview(context), unixtime())
+    let mut status = Status::of(overview(context), unixtime());
+    context.health.series().set_rates(&mut status);
+    status
 }
 
 /// `GET /topom/stats`, from the newest snapshot and the last answers.
@@ -67,7 +69,7 @@ pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -
             models: proxies,
             stats: proxy_reports(context),
         },
-        slot_action: mover::section(context),
+        slot_action: mover::section(context, &cluster),
         sentinels: SentinelSection {
             model: cluster.sentinel().clone(),
             stats: sentinels,

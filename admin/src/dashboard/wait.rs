@@ -29,19 +29,23 @@ struct Seen {
 pub async fn until_moved(dashboard: &Dashboard, wanted: &BTreeMap<u16, u32>) -> anyhow::Result<()> {
     let bar = Bar::new("slots migrated", wanted.len());
     let (mut answered, mut paused) = (Instant::now(), false);
-    let mut reasons = BTreeSet::new();
+    let (mut reasons, mut moved) = (BTreeSet::new(), 0);
     loop {
         match dashboard.fresh_stats().await {
             Ok(stats) => {
                 answered = Instant::now();
                 let seen = inspect(&stats, wanted);
-                bar.at(seen.moved);
+                let section = &stats.slot_action;
+                let status = &section.progress.status;
                 // Copied slots all move at the end, so their number says nothing of the time left.
-                if !stats.slot_action.copies.is_empty() {
-                    bar.leave_estimate_to_text();
+                let is_copying = !section.copies.is_empty();
+                moved = seen.moved;
+                if is_copying || section.disabled || status.starts_with("[ERROR]") {
+                    bar.at_with_status(moved, status);
+                } else {
+                    bar.at(moved);
+                    bar.tell(status);
                 }
-                let status = &stats.slot_action.progress.status;
-                bar.tell(status);
                 if status.ends_with(OVERTAKEN) && reasons.insert(OVERTAKEN.to_owned()) {
                     bar.note(status);
                 }
@@ -65,7 +69,9 @@ pub async fn until_moved(dashboard: &Dashboard, wanted: &BTreeMap<u16, u32>) -> 
                 }
                 paused = stats.slot_action.disabled;
             }
-            Err(error) if answered.elapsed() < SILENCE_MAX => bar.tell(&format!("{error:#}")),
+            Err(error) if answered.elapsed() < SILENCE_MAX => {
+                bar.at_with_status(moved, &format!("{error:#}"));
+            }
             Err(error) => {
                 return Err(error).context(
                     "no dashboard answers; the slots stay queued and migrate when there is a \

@@ -24,4 +24,6 @@ async fn keys_bytes_rate_and_time_left_are_shown_whole() {
     for part in ["MiB) copied, about ", "MiB) left, ", " keys/s, ", " s left"] {
         terminal.prints(part);
     }
+    board.put("slots/action/disabled/X/1").await;
+    terminal.prints("[PAUSED] ");
 }

@@ -145,6 +145,12 @@ impl<F: PeerStats> Answers<F> {
         aged.good().filter(|_| aged.failed.is_none())
     }
 
+    /// Returns the last answer of each peer that answers, with the time of its arrival.
+    pub fn answering(&self) -> impl Iterator<Item = (&String, &F, Instant)> {
+        let answering = self.peers.iter().filter(|(_, aged)| aged.failed.is_none());
+        answering.filter_map(|(key, aged)| Some((key, aged.good()?, aged.heard)))
+    }
+
     /// All answers, those that are stale marked.
     pub fn shown(&self) -> BTreeMap<String, F::Report> {
         self.shown_at(Instant::now())

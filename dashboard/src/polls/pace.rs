@@ -53,6 +53,11 @@ impl Pace {
         Turn(self.turns.fetch_add(1, Ordering::Relaxed))
     }
 
+    /// Returns the time from the first turn to `at`.
+    pub fn elapsed_at(&self, at: std::time::Instant) -> Duration {
+        at.saturating_duration_since(self.origin.into_std())
+    }
+
     /// Somebody reads the figures of servers.
     pub fn handle_read(&self) {
         let before = self.read_at().replace(Instant::now());

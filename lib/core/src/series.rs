@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::api::{Point, Traffic};
+use crate::api::{Point, Status, Traffic};
+use crate::time::Time;
 
 /// The time between two points.
 pub const STEP: Duration = Duration::from_secs(5);
@@ -16,6 +17,21 @@ pub struct Series {
     /// By proxy token.
     last: BTreeMap<String, Traffic>,
     held_max: u64,
+    /// By server address.
+    last_commands: BTreeMap<String, Commands>,
+    /// Each proxy's part of the newest point, by token.
+    proxy_rates: BTreeMap<String, f64>,
+    /// Commands per second in the same interval, by server address.
+    server_rates: BTreeMap<String, f64>,
+}
+
+/// One reading of a server's command counter.
+#[derive(Clone, Copy, Debug)]
+pub struct Commands {
+    /// When it was read.
+    pub at: Time,
+    /// `total_commands_processed`.
+    pub total: u64,
 }
 
 impl Series {
@@ -34,6 +50,7 @@ impl Series {
             ..Point::default()
         };
         let mut latency: BTreeMap<u64, u64> = BTreeMap::new();
+        self.proxy_rates.clear();
         for (token, new) in &proxies {
             let goes_on =
                 |old: &&Traffic| old.uptime_ms < new.uptime_ms && old.requests <= new.requests;
@@ -44,7 +61,9 @@ impl Series {
                 let millis = new.uptime_ms - old.uptime_ms;
                 new_count.saturating_sub(old_count) as f64 * 1000.0 / millis as f64
             };
-            point.requests += rate(new.requests, old.requests);
+            let requests = rate(new.requests, old.requests);
+            self.proxy_rates.insert(token.clone(), requests);
+            point.requests += requests;
             point.errors += rate(new.errors, old.errors);
             let before: BTreeMap<u64, u64> = old.buckets().collect();
             for (bound, count) in new.buckets() {
@@ -63,6 +82,43 @@ impl Series {
             self.points.pop_front();
         }
         self.points.push_back(point);
+    }
+
+    /// Records the counters of the servers that answer. Call it with each point.
+    pub fn record_commands(&mut self, servers: BTreeMap<String, Commands>) {
+        let rates = servers.iter().filter_map(|(addr, new)| {
+            let old = self.last_commands.get(addr).filter(|old| old.at < new.at)?;
+            let commands = new.total.checked_sub(old.total)? as f64;
+            Some((addr.clone(), commands / new.at.since(old.at).as_secs_f64()))
+        });
+        self.server_rates = rates.collect();
+        self.last_commands = servers;
+    }
+
+    /// Replaces the rates in a status with those of the newest point, where it has them. Each
+    /// process samples its own rate over another interval, so those rates do not add up.
+    pub fn set_rates(&self, status: &mut Status) {
+        let proxies = status.proxies.iter_mut();
+        let proxies = proxies.map(|it| {
+            (
+                self.proxy_rates.get(&it.token),
+                &it.health,
+                &mut it.requests,
+            )
+        });
+        let servers = status.groups.iter_mut().flat_map(|it| &mut it.servers);
+        let servers = servers.map(|it| {
+            (
+                self.server_rates.get(&it.addr),
+                &it.health,
+                &mut it.requests,
+            )
+        });
+        for (rate, health, requests) in proxies.chain(servers) {
+            if let Some(rate) = rate.filter(|_| health.down_since.is_none()) {
+                *requests = rate.round() as u64;
+            }
+        }
     }
 
     /// Returns the points that are newer than `time`, oldest first.
@@ -121,6 +177,35 @@ mod tests {
             moving: 3,
         };
         assert_eq!(series.since(5), [expected]);
+    }
+
+    #[test]
+    fn the_rates_of_a_status_add_up_to_the_newest_point() {
+        let mut series = Series::default();
+        for (time, [a, b, restarted]) in [(5_u64, [0, 0, 900]), (10, [400, 100, 3])] {
+            let millis = 1000 * time;
+            let at = Time::from_origin(Duration::from_millis(millis));
+            let servers = [("m", a + b), ("restarted", restarted), ("down", a)];
+            let servers = servers.map(|(addr, total)| (addr.to_owned(), Commands { at, total }));
+            series.record_commands(servers.into());
+            let proxies = [proxy("a", millis, a, ""), proxy("b", millis, b, "")];
+            series.record(time.cast_signed(), proxies.into(), 0);
+        }
+        let mut status: Status = serde_json::from_value(serde_json::json!({
+            "proxies": [{ "token": "a", "requests": 999 }, { "token": "b" }],
+            "groups": [{ "servers": [
+                { "addr": "m", "requests": 1 },
+                { "addr": "restarted", "requests": 7 },
+                { "addr": "down", "down_since": 10 },
+            ] }],
+        }))
+        .unwrap();
+        series.set_rates(&mut status);
+        let proxies: Vec<_> = status.proxies.iter().map(|it| it.requests).collect();
+        let servers = status.groups[0].servers.iter().map(|it| it.requests);
+        assert_eq!(series.since(5)[0].requests.to_string(), "100");
+        assert_eq!(proxies, [80, 20]);
+        assert_eq!(servers.collect::<Vec<_>>(), [100, 7, 0]);
     }
 
     #[test]

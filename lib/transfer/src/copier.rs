@@ -251,6 +251,9 @@ impl Copier {
         if self.pace.is_paused() {
             self.progress.skip(self.ticked.elapsed());
         }
+        if !self.pace.may_scan() {
+            self.progress.note_activity();
+        }
         self.ticked = Instant::now();
         self.machine.handle_cancelled(Done::is_closed);
         self.execute_effects();

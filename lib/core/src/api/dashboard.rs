@@ -206,6 +206,9 @@ pub struct SlotActionSection {
     /// How far the copies of slots are that move whole.
     #[serde(skip_serializing_if = "is_zero")]
     pub copies: Vec<CopyProgress>,
+    /// Slots that have reached their target since the queue was last empty.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub migrated: usize,
 }
 
 /// How far the copy of the slots is that leave one server.
@@ -220,7 +223,7 @@ pub struct CopyProgress {
     pub bytes: u64,
     /// Keys that are left, as far as the part shows that was searched.
     pub keys_left: u64,
-    /// How fast it goes.
+    /// The rate; 0 while the copy is stalled.
     pub keys_per_second: u64,
 }
 

@@ -60,6 +60,9 @@ impl Copier {
         // A key that gets a TTL from here on is in the stream, so without `expires` in `INFO` the
         // other keys of a database need no `PTTL`.
         let databases = sweep::databases(&mut self.source).await?;
+        let mut sizes = sweep::keys_by_database(&info);
+        sizes.retain(|db, _| self.machine.requested().has_database(*db));
+        self.progress.set_databases(sizes);
         self.machine.begin_pass(databases, loading.is_some());
         self.loading = loading;
         self.progress.begin();

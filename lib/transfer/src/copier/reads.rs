@@ -55,6 +55,7 @@ impl Copier {
         if let Read::Scan { db, .. } = pending.read {
             let is_wanted = |key: &[u8]| self.machine.is_wanted(db, key);
             let page = pending.page(&mut self.source, is_wanted).await?;
+            self.progress.list(db, page.keys.len());
             self.machine.handle_page(db, page);
             self.execute_effects();
             // A scan that finds no key reads no value, so the stream would pile up at the source.

@@ -48,10 +48,8 @@ impl<T> Machine<T> {
         let Some(Phase::Scanning(scan)) = self.pass.as_mut().map(|pass| &mut pass.phase) else {
             return;
         };
-        if page.cursor != "0" {
-            self.effects
-                .push_back(Effect::ReportCursor(page.cursor.clone()));
-        }
+        self.effects
+            .push_back(Effect::ReportCursor(page.cursor.clone()));
         let keys = scan.advance(page);
         if scan.is_done() {
             self.stop_searching();
