@@ -24,6 +24,8 @@ export function commands(action, values, dashboard) {
 export function fieldProblem(field, text) {
   const { label, min = 0, max = 0 } = field;
   if (field.kind === "checkbox") return "";
+  // A choice is always valid, even if its value is empty.
+  if (field.choices) return field.choices.length ? "" : t("{label}: there is nothing to choose.", { label });
   if (text.trim() === "") return field.optional ? "" : t("{label}: a value is required.", { label });
   const value = Number(text);
   const fits = field.kind !== "number" || (Number.isInteger(value) && value >= min && value <= max);
@@ -59,10 +61,18 @@ export const unacknowledge = ({ id }) => ({
   effect: () => [t("The finding counts as new again.")],
 });
 
+const GROUP_MAX = 9999;
+
+/** Returns the number after the last group, or else the lowest free one. @param {Group[]} groups sorted by id */
+function freeGroup(groups) {
+  const last = groups.at(-1)?.id ?? 0;
+  return last < GROUP_MAX ? last + 1 : groups.findIndex(({ id }, i) => id !== i + 1) + 1;
+}
+
 /** @param {Status} status @returns {Action} */
 export const createGroup = (status) => ({
   title: t("Create group"),
-  fields: [{ name: "gid", label: t("Group"), kind: "number", min: 1, max: 9999, value: (status.groups.at(-1)?.id ?? 0) + 1 }],
+  fields: [{ name: "gid", label: t("Group"), kind: "number", min: 1, max: GROUP_MAX, value: freeGroup(status.groups) }],
   steps: (v) => [step("group/create", [v.gid], ["group", "create", v.gid])],
   effect: (v) => [t("Group {id} is created without servers or slots.", { id: v.gid })],
 });

@@ -117,7 +117,7 @@ function replace(change) {
   state.route = { ...state.route, ...change };
   const { product, section, entity, query } = state.route;
   draw();
-  window.history.replaceState(null, "", href(product, section, entity, query));
+  window.history.replaceState(null, "", href(product, product && section, entity, query));
 }
 
 /** @returns {Child} */
@@ -127,14 +127,14 @@ function body() {
   if (refusal && !refusal.asksBrowser) return login(poll);
   const banner = error !== null && h("div", { key: "error", class: "finding critical", role: "alert" }, sign("critical"),
     h("div", { class: "body" }, h("b", {}, message(error))), refusal && button(t("Enter the password"), poll));
-  if (!route.product) return [banner, products ? h("div", { key: "start", class: banner && "stale" }, start(products)) : !banner && empty(t("Loading…"))];
+  if (!route.product) return [banner, products ? h("div", { key: "start", class: banner && "stale" }, start({ query: route.query, replace }, products)) : !banner && empty(t("Loading…"))];
   if (!status) return banner || empty(t("Loading…"));
   const isStale = banner !== false || status !== lastGood;
   const shown = lastGood && SECTIONS[route.section][0]({
     ...route, ...state.extras, status: lastGood, replace, action: isStale ? () => null : actionButton,
   });
   return [
-    banner, status !== lastGood && h("div", { key: "silent" }, findingList({ status, action: () => null }, status.findings)),
+    banner, status !== lastGood && h("div", { key: "silent" }, findingList({ ...route, status, replace, action: () => null }, status.findings)),
     isStale && lastGood && h("p", { key: "age", class: "dim" }, t("This is the state as of {time}.", { time: moment(lastGood.time) })),
     h("div", { key: "view", class: isStale ? "view stale" : "view" }, shown),
   ];

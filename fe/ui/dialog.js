@@ -74,7 +74,8 @@ export function ask(action, status, done) {
     const mine = Object.fromEntries(inputs.map(({ field, element }) => [field.name, valueOf(field, element)]));
     values = mine;
     const wrong = inputs.filter(({ field, element }) => fieldProblem(field, element.value));
-    alert.textContent = wrong.filter(({ element }) => element.value).map(({ field, element }) => fieldProblem(field, element.value)).join(" ");
+    alert.textContent = wrong.filter(({ field, element }) => element.value || field.choices)
+      .map(({ field, element }) => fieldProblem(field, element.value)).join(" ");
     confirm.className = action.danger?.(mine) ? "danger" : "primary";
     confirm.disabled = true;
     if (wrong.length) return update(preview);

@@ -1,9 +1,11 @@
 // Small elements that several views use.
 
 import { h, svg } from "./dom.js";
-import { bytes, duration } from "./format.js";
+import { bytes, count, duration } from "./format.js";
 import { t } from "./i18n.js";
 
+/** The rows of one page of a list. */
+const PAGE_SIZE = 25;
 /** A state is never shown by colour alone. */
 const SIGNS = { good: "✓", info: "i", warning: "!", critical: "✕" };
 /** @type {Level[]} */
@@ -55,6 +57,32 @@ export function table(heads, rows) {
       cells.map((cell, i) => h("td", { class: kind(i), "data-label": columns[i].label }, cell)))))));
 }
 
+/**
+ * Draws one page of a list, below the buttons that turn it. The number of the page is part of the address.
+ * @template T @param {Pick<View, "query" | "replace">} view @param {T[]} items @param {(some: T[]) => Child} draw
+ * @param {{name?: string, size?: number}} [options] `name` is the parameter in the address
+ * @returns {Child}
+ */
+export function paged({ query, replace }, items, draw, { name = "page", size = PAGE_SIZE } = {}) {
+  const { page, pages, begin, end } = pageOf(items.length, size, query[name]);
+  /** @param {string} label @param {number} to */
+  const turn = (label, to) => h("button", { type: "button", disabled: to < 1 || to > pages,
+    onclick: () => replace({ query: { ...query, [name]: to > 1 ? String(to) : "" } }) }, label);
+  return [
+    pages > 1 && h("nav", { key: "pager", class: "tools pager", "aria-label": t("Pages") },
+      h("span", { class: "dim" }, t("{first}–{last} of {all}", { first: count(begin + 1), last: count(end), all: count(items.length) })),
+      turn(t("Previous"), page - 1), turn(t("Next"), page + 1)),
+    draw(items.slice(begin, end)),
+  ];
+}
+
+/** Returns the existing page that is nearest to the wanted one. @param {number} length @param {number} size @param {string} [wanted] */
+export function pageOf(length, size, wanted) {
+  const pages = Math.max(1, Math.ceil(length / size));
+  const page = Math.max(1, Math.min(pages, Math.floor(Number(wanted)) || 1));
+  return { page, pages, begin: (page - 1) * size, end: Math.min(length, page * size) };
+}
+
 /** @param {string} label */
 export const numeric = (label) => ({ label, numeric: true });
 
@@ -82,7 +110,7 @@ export const memory = ({ memory: used, memory_max: max }) => (max ? `${bytes(use
 /** A field whose text is part of the address. @param {View} view @param {string} label */
 export const filter = ({ query, replace }, label) => h("input", {
   type: "search", value: query.q, placeholder: label, "aria-label": label,
-  oninput: (/** @type {InputEvent} */ event) => replace({ query: { ...query, q: /** @type {HTMLInputElement} */ (event.target).value } }),
+  oninput: (/** @type {InputEvent} */ event) => replace({ query: { ...query, page: "", q: /** @type {HTMLInputElement} */ (event.target).value } }),
 });
 
 /** Returns true if one of the texts contains the filter. @param {string | undefined} wanted @param {(string | undefined)[]} texts */

@@ -34,23 +34,45 @@ export function shares(ranges, moves) {
   }));
 }
 
+/** Without a finished slot in this time, or in three times the usual one, the time left is unknown. */
+const QUIET_SECONDS = 15;
+
 /**
- * Returns how far the current migration is. Slots that are copied switch all at the end, so their keys
- * are the better measure.
+ * Returns the rate of a migration whose slots finish one by one; 0 if none has finished lately.
  * @param {Status} status @param {Point[]} points
- * @returns {{done: number, total: number, part: number, rate: number, inKeys: boolean, secondsLeft: number | null}}
+ */
+function slotsPerSecond({ slots, time, migration: { migrated = 0 } }, points) {
+  const run = [...points.slice(points.findLastIndex((point) => point.moving === 0) + 1), { time, moving: moving(slots) }];
+  const advanced = run.findLast((point, i) => i > 0 && point.moving < run[i - 1].moving);
+  // Cancelled slots also leave the queue.
+  const finished = Math.min(migrated, run[0].moving - moving(slots));
+  if (!advanced || finished <= 0 || time <= run[0].time) return 0;
+  const rate = finished / (time - run[0].time);
+  const usual = (advanced.time - run[0].time) / finished;
+  return time - advanced.time > Math.max(QUIET_SECONDS, 3 * usual) ? 0 : rate;
+}
+
+/**
+ * Returns how far the current migration is. Copied slots all change their group at the end, so while keys
+ * are copied, `done`, `total` and `rate` count keys instead of slots.
+ * @param {Status} status @param {Point[]} points
+ * @returns {{state: "running" | "retrying" | "stalled" | "paused", inKeys: boolean, done: number, total: number,
+ *   rate: number, secondsLeft: number | null, detail: string}}
  */
 export function progress(status, points) {
-  const left = moving(status.slots);
-  const run = points.slice(points.findLastIndex((point) => point.moving === 0) + 1);
-  const counts = [...run.map((point) => point.moving), left];
-  const done = sum(counts.slice(1).map((now, i) => Math.max(0, counts[i] - now)), (fewer) => fewer);
-  const copies = status.migration.copies ?? [];
-  const [copied, keysLeft] = [sum(copies, (copy) => copy.keys), sum(copies, (copy) => copy.keys_left)];
-  const inKeys = keysLeft > 0;
-  const seconds = status.time - (run[0]?.time ?? status.time);
-  const rate = inKeys ? sum(copies, (copy) => copy.keys_per_second) : seconds > 0 ? done / seconds : 0;
-  const part = (done + (inKeys ? left * copied / (copied + keysLeft) : 0)) / (done + left);
-  const secondsLeft = rate > 0 && !status.migration.disabled ? (inKeys ? keysLeft : left) / rate : null;
-  return { done, total: done + left, part, rate, inKeys, secondsLeft };
+  const { disabled, copies = [], slots = [], migrated = 0, progress: { status: line } } = status.migration;
+  const busy = copies.filter((copy) => copy.keys_left > 0);
+  const copied = sum(copies, (copy) => copy.keys);
+  const inKeys = busy.length > 0 || (copied > 0 && migrated === 0);
+  const [done, left] = inKeys ? [copied, sum(busy, (copy) => copy.keys_left)] : [migrated, moving(status.slots)];
+  const rate = copies.length ? sum(busy, (copy) => copy.keys_per_second) : slotsPerSecond(status, points);
+  const text = line.replace(/^\[\w+\] /, "");
+  const error = line.startsWith("[ERROR]") ? text : slots.find((slot) => slot.error)?.error;
+  // An error stays on record while its slot is retried.
+  const isStalled = busy.some((copy) => copy.keys_per_second === 0) || (error !== undefined && rate === 0);
+  const state = disabled ? "paused" : isStalled ? "stalled" : error ? "retrying" : "running";
+  // The copies run concurrently, so the slowest one decides.
+  const seconds = inKeys ? Math.max(...busy.map((copy) => copy.keys_left / copy.keys_per_second)) : left / rate;
+  const detail = error ?? (inKeys && state !== "stalled" ? "" : text);
+  return { state, inKeys, done, total: done + left, rate, secondsLeft: state === "running" && rate > 0 ? seconds : null, detail };
 }

@@ -41,6 +41,7 @@ interface Status {
   quorum: number; slots: SlotRange[]; databases?: Database[];
   migration: {
     interval: number; disabled: boolean; progress: { status: string };
+    migrated?: number; slots?: { error?: string }[];
     copies?: { keys: number; keys_left: number; keys_per_second: number }[];
   };
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use codis_bed::product::{Bed, Process, until};
+use codis_bed::product::{Bed, PRODUCT, Process, until};
 
 /// How long the browser may take to answer, its start included.
 const ANSWER_MAX: Duration = Duration::from_secs(60);
@@ -135,6 +135,12 @@ impl Browser {
         );
         self.until(selector, &selected).await;
         self.call("Input.insertText", json!({ "text": text })).await;
+    }
+
+    /// Opens a view of the product.
+    pub async fn go(&mut self, view: &str) {
+        self.eval(&format!("location.hash = '{PRODUCT}/{view}'"))
+            .await;
     }
 
     /// Presses a key.

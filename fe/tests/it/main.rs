@@ -4,9 +4,12 @@
 
 mod browser;
 mod command;
+mod dialogs;
 mod files;
 mod forwards;
+mod lists;
 mod login;
+mod migration;
 mod page;
 mod still;
 mod users;

@@ -93,8 +93,7 @@ async fn every_view_fits_a_phone(page: &mut Browser) {
         ("failovers", "failovers"),
         ("history", "history"),
     ] {
-        page.eval(&format!("location.hash = '{PRODUCT}/{view}'"))
-            .await;
+        page.go(view).await;
         let is_drawn = format!("document.querySelector('#{section} :is(td, li)') !== null");
         page.until(view, &is_drawn).await;
         let width = page.eval("document.documentElement.scrollWidth").await;

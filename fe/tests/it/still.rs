@@ -7,6 +7,8 @@ use super::page::open;
 use codis_bed::product::Bed;
 
 const GROUPS: u32 = 120;
+/// The last group on the first page of the table.
+const LAST_SHOWN: u32 = 50;
 
 /// Waits until the status has been read and drawn twice more.
 async fn refreshed(page: &mut Browser) {
@@ -25,7 +27,7 @@ async fn focus_selection_and_scroll_position_stay_among_120_groups() {
         dashboard.put(&format!("group/create/X/{group}")).await;
     }
     dashboard
-        .put(&format!("group/add/X/{GROUPS}/{}", redis.addr))
+        .put(&format!("group/add/X/{LAST_SHOWN}/{}", redis.addr))
         .await;
     let (_fe, mut page) = open(&bed, &dashboard, "demo").await;
     page.resize(1280).await;
@@ -46,11 +48,7 @@ async fn focus_selection_and_scroll_position_stay_among_120_groups() {
     )
     .await;
     dashboard.put("group/remove/X/3").await;
-    page.until(
-        "the group is gone",
-        "document.querySelectorAll('#groups tbody tr').length === 119",
-    )
-    .await;
+    page.shows("#groups .pager", "1–50 of 119").await;
     refreshed(&mut page).await;
     let chosen = "[document.activeElement === link, String(getSelection()), scrollY > 1000]";
     assert_eq!(page.eval(chosen).await, json!([true, redis.addr, true]));

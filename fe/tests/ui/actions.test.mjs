@@ -72,6 +72,17 @@ test("fields are checked before they are sent", () => {
   assert.equal(actions.fieldProblem({ label: "A", optional: true }, " "), "");
 });
 
+test("a default is valid, and a list without choices says so", () => {
+  const full = { ...status, groups: [group, { ...group, id: 9999 }] };
+  const fields = [...TABLE.map(([action]) => action), actions.createGroup(full)].flatMap((action) => action.fields ?? []);
+  for (const field of fields) {
+    const value = field.value ?? field.choices?.[0][0];
+    if (value !== undefined) assert.equal(actions.fieldProblem(field, String(value)), "", field.name);
+  }
+  assert.equal(actions.createGroup(full).fields[0].value, 2);
+  assert.equal(actions.fieldProblem({ label: "To", choices: [] }, ""), "To: there is nothing to choose.");
+});
+
 test("an error is shown by its cause", () => {
   assert.equal(reason(800, '{"Cause": "group-[1] already exists", "Stack": null}'), "group-[1] already exists");
   assert.equal(reason(502, "dashboard of demo: refused\n"), "dashboard of demo: refused");

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import test from "node:test";
 
 import { ceiling, path } from "../../ui/chart.js";
+import { pageOf } from "../../ui/parts.js";
 import { href, parse } from "../../ui/route.js";
 import { parseRange, progress } from "../../ui/slots.js";
 import { fromAudit, known } from "../../ui/views/failovers.js";
@@ -24,12 +25,40 @@ test("a line has a gap where points are missing", () => {
   assert.deepEqual([0, 7, 27_186].map(ceiling), [2, 8, 30_000]);
 });
 
-test("the progress of a migration counts slots, or keys while they are copied", () => {
-  const status = { time: 120, slots: [{ begin: 0, end: 59, state: "pending" }], migration: { disabled: false } };
-  const points = [[90, 7], [95, 0], [100, 100], [110, 80]].map(([time, moving]) => ({ time, moving }));
-  assert.deepEqual(progress(status, points), { done: 40, total: 100, part: 0.4, rate: 2, inKeys: false, secondsLeft: 30 });
-  status.migration.copies = [{ keys: 500, keys_left: 500, keys_per_second: 100 }];
-  assert.deepEqual(progress(status, points), { done: 40, total: 100, part: 0.7, rate: 100, inKeys: true, secondsLeft: 5 });
+const RUN = [[90, 7], [95, 0], [100, 100], [110, 80], [120, 60]].map(([time, moving]) => ({ time, moving }));
+const migrating = (migration, time = 120) => progress(
+  { time, slots: [{ begin: 0, end: 59, state: "pending" }], migration: { progress: { status: "" }, ...migration } }, RUN);
+const copy = (keys, keys_left, keys_per_second) => ({ keys, keys_left, keys_per_second });
+const FAILED = { progress: { status: "[ERROR] why" } };
+
+test("all figures of a migration count slots, or all count keys", () => {
+  const running = { state: "running", detail: "" };
+  assert.deepEqual(migrating({ migrated: 40 }), { ...running, inKeys: false, done: 40, total: 100, rate: 2, secondsLeft: 30 });
+  assert.deepEqual(migrating({ migrated: 40, copies: [copy(500, 100, 90), copy(100, 300, 10)] }),
+    { ...running, inKeys: true, done: 600, total: 1000, rate: 100, secondsLeft: 30 });
+  assert.deepEqual(migrating({ copies: [copy(500, 0, 90)] }), { ...running, inKeys: true, done: 500, total: 500, rate: 0, secondsLeft: null });
+  assert.deepEqual(migrating({}), { ...running, inKeys: false, done: 0, total: 60, rate: 0, secondsLeft: null }, "40 slots were cancelled");
+});
+
+test("only a migration that advances without errors has a time left", () => {
+  for (const [state, migration, time] of [
+    ["paused", { disabled: true, copies: [copy(5, 5, 5)] }],
+    ["stalled", { copies: [copy(5, 5, 5), copy(5, 5, 0)] }],
+    ["stalled", { ...FAILED, copies: [copy(5, 0, 5)] }],
+    ["stalled", { slots: [{ error: "" }, { error: "why" }] }],
+    ["stalled", { ...FAILED, migrated: 40 }, 140],
+    ["retrying", { ...FAILED, copies: [copy(5, 5, 5)] }],
+    ["running", { migrated: 40 }, 140],
+  ]) {
+    const found = migrating(migration, time);
+    assert.deepEqual([found.state, found.secondsLeft], [state, null], JSON.stringify(migration));
+  }
+});
+
+test("any number in an address is a page that exists", () => {
+  assert.deepEqual(pageOf(256, 25, "11"), { page: 11, pages: 11, begin: 250, end: 256 });
+  assert.deepEqual([undefined, "", "x", "-3", "2.5", "99", "Infinity"].map((wanted) => pageOf(50, 25, wanted).page), [1, 1, 1, 1, 2, 2, 2]);
+  assert.deepEqual(pageOf(0, 25, "3"), { page: 1, pages: 1, begin: 0, end: 0 });
 });
 
 test("a group stands out at twice the median, unless it is nearly idle", () => {

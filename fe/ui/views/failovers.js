@@ -3,7 +3,7 @@
 import { h, svg } from "../dom.js";
 import { count, groupName, latency, moment } from "../format.js";
 import { t } from "../i18n.js";
-import { badge, empty, loaded, mono, numeric, section, table } from "../parts.js";
+import { badge, empty, loaded, mono, numeric, paged, section, table } from "../parts.js";
 import { href } from "../route.js";
 
 /** @param {Failover} failover */
@@ -51,12 +51,12 @@ export function sentence({ from, to, cause, outcome, took_ms: took }) {
 }
 
 /** @param {View} view @param {Failover[]} failovers */
-export function failoverList({ product }, failovers) {
+export function failoverList(view, failovers) {
   if (failovers.length === 0) return empty(t("None"));
-  return h("ul", { class: "panel rows" }, failovers.map((failover) => h("li", { key: idOf(failover), class: "failover" },
+  return paged(view, failovers, (some) => h("ul", { class: "panel rows" }, some.map((failover) => h("li", { key: idOf(failover), class: "failover" },
     h("time", { class: "dim" }, moment(failover.start_unix_ms / 1000)), h("b", {}, groupName(groupOf(failover))),
     h("span", {}, sentence(failover)), failover.loss && badge("critical", t("Data lost")),
-    failover.stages.length > 0 && h("a", { class: "end", href: href(product, "failovers", `${groupOf(failover)}-${failover.epoch}`) }, t("Timeline")))));
+    failover.stages.length > 0 && h("a", { class: "end", href: href(view.product, "failovers", `${groupOf(failover)}-${failover.epoch}`) }, t("Timeline"))))));
 }
 
 /** @param {Failover} failover @param {Failover["stages"][number]} stage */

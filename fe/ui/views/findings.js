@@ -4,7 +4,7 @@ import { acknowledge, unacknowledge, withDashboard } from "../actions.js";
 import { h } from "../dom.js";
 import { duration, moment } from "../format.js";
 import { t, translated } from "../i18n.js";
-import { sign } from "../parts.js";
+import { paged, sign } from "../parts.js";
 import { href } from "../route.js";
 
 /** Findings beyond this number are folded away. */
@@ -50,12 +50,13 @@ function item({ status, action }, finding) {
     severity !== "info" && !UNSTORED.includes(code) && action(seen ? unacknowledge(finding) : acknowledge(finding)));
 }
 
-/** @param {Pick<View, "status" | "action">} view @param {Finding[]} findings */
+/** @param {Pick<View, "status" | "action" | "query" | "replace">} view @param {Finding[]} findings */
 export function findingList(view, findings) {
   const list = (/** @type {Finding[]} */ some) => h("ul", { class: "findings" }, some.map((finding) => item(view, finding)));
   const more = findings.slice(SHOWN_MAX);
   return findings.length > 0 && h("div", { key: "findings", id: "findings" }, list(findings.slice(0, SHOWN_MAX)),
-    more.length > 0 && h("details", { class: "more" }, h("summary", {}, t("More findings: {n}", { n: more.length })), list(more)));
+    more.length > 0 && h("details", { class: "more" }, h("summary", {}, t("More findings: {n}", { n: more.length })),
+      paged(view, more, list, { name: "findings" })));
 }
 
 /** The findings that belong to the section of a view. @param {View} view */

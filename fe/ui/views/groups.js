@@ -6,14 +6,16 @@ import { showFields } from "../dialog.js";
 import { h } from "../dom.js";
 import { bytes, count, groupName, moment, share } from "../format.js";
 import { t } from "../i18n.js";
-import { badge, bar, button, empty, filter, health, healthBadge, levelName, matches, memory, mono, numeric, section, sign, table, worst } from "../parts.js";
+import { badge, bar, button, empty, filter, health, healthBadge, levelName, matches, memory, mono, numeric, paged, section, sign, table, worst } from "../parts.js";
 import { href } from "../route.js";
 import { failoverList, groupOf, known } from "./failovers.js";
 import { findingList, findingsOf, ownFindings, symptomsOf } from "./findings.js";
 
 /** With more groups, the overview has cards only for those that need attention. */
 const CARDS_MAX = 12;
-/** A group with fewer requests per second, or with less memory, never stands out. */
+/** The rows of one page of the table. */
+const PAGE_SIZE = 50;
+/** A group with fewer commands per second, or with less memory, never stands out. */
 const [HOT_MIN, LARGE_MIN] = [100, 16 * 1024 ** 2];
 const RANKS = { critical: 3, warning: 2, info: 1, good: 0 };
 
@@ -53,7 +55,7 @@ function card(status, group) {
   return h("a", { key: group.id, class: `panel card ${group.level}`, href: href(status.product, "groups", group.id) },
     h("h3", {}, sign(group.level), groupName(group.id), marks(group), h("span", { class: "dim end" }, t("{n} slots", { n: group.slots }))),
     master ? [h("ul", {}, servers), master.memory_max > 0 && bar(group.memory / master.memory_max),
-      h("p", {}, h("span", {}, `${memory(master)} · ${t("{n} keys", { n: count(group.keys) })}`), h("span", { class: "end" }, t("{n} req/s", { n: count(group.requests) })))]
+      h("p", {}, h("span", {}, `${memory(master)} · ${t("{n} keys", { n: count(group.keys) })}`), h("span", { class: "end" }, t("{n} commands/s", { n: count(group.requests) })))]
       : h("p", {}, t("No servers")));
 }
 
@@ -88,20 +90,20 @@ function allGroups(view) {
     .sort((a, b) => ORDERS[sort](b) - ORDERS[sort](a));
   /** @param {string} label @param {string} by @param {boolean} [isNumber] */
   const head = (label, by, isNumber = true) => ({ label, numeric: isNumber,
-    content: h("a", { href: href(product, "groups", "", { ...query, sort: by }), "aria-current": by === sort && "true" }, label) });
+    content: h("a", { href: href(product, "groups", "", { ...query, page: "", sort: by }), "aria-current": by === sort && "true" }, label) });
   const most = { memory: Math.max(...all.map((group) => group.memory)), requests: Math.max(...all.map((group) => group.requests)) };
   const server = (/** @type {Server} */ one) => h("div", { class: "server" }, mono(one.addr), healthBadge(one, status.time));
   return [ownFindings(view), section("groups", t("Groups"),
     [filter(view, t("Filter by group or address")), action(actions.allReads()), action(actions.createGroup(status))],
-    shown.length === 0 ? empty(t("None")) : table(
+    shown.length === 0 ? empty(t("None")) : paged(view, shown, (some) => table(
       [head(t("Group"), "id", false), head(t("Master"), "state", false), t("Replicas"), head(t("Slots"), "slots"), head(t("Keys"), "keys"),
-        head(t("Memory"), "memory"), head(t("Requests/s"), "requests")],
-      shown.map((group) => ({ key: group.id, cells: [
+        head(t("Memory"), "memory"), head(t("Commands/s"), "requests")],
+      some.map((group) => ({ key: group.id, cells: [
         h("a", { class: "name", href: href(product, "groups", group.id) }, sign(group.level), groupName(group.id), marks(group)),
         group.servers.slice(0, 1).map(server), h("div", {}, group.servers.slice(1).map(server)), group.slots, count(group.keys),
         h("span", { class: "gauge" }, bytes(group.memory), bar(group.memory / most.memory, group.large ? "hot" : "")),
         h("span", { class: "gauge" }, count(group.requests), bar(group.requests / most.requests, group.hot ? "hot" : "")),
-      ] }))))];
+      ] }))), { size: PAGE_SIZE }))];
 }
 
 /** @param {View} view @param {Group} group @param {Server} server */
@@ -135,7 +137,7 @@ function oneGroup(view, group) {
         group.servers.length === 0 ? action(actions.removeGroup(group)) : action(group.paused ? actions.resumeFailover(group) : actions.pauseFailover(group)),
         action(actions.addServer(group))],
       group.servers.length === 0 ? empty(t("No servers")) : table(
-        [t("Server"), t("State"), numeric(t("Lag")), numeric(t("Memory")), numeric(t("Keys")), numeric(t("Requests/s")), ""],
+        [t("Server"), t("State"), numeric(t("Lag")), numeric(t("Memory")), numeric(t("Keys")), numeric(t("Commands/s")), ""],
         group.servers.map((server) => serverRow(view, group, server)))),
     section("slots", t("Slots"), h("span", { class: "dim" }, `${group.slots} (${share(group.slots)})`),
       ranges.length === 0 ? empty(t("None")) : h("p", { class: "panel ranges mono" }, ranges.map(({ begin, end }) =>

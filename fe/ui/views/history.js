@@ -3,11 +3,8 @@
 import { h } from "../dom.js";
 import { moment } from "../format.js";
 import { t } from "../i18n.js";
-import { badge, empty, filter, loaded, matches, section, table } from "../parts.js";
+import { badge, empty, filter, loaded, matches, paged, section, table } from "../parts.js";
 import { href } from "../route.js";
-
-/** More rows are reached by the filters. */
-const ROWS_MAX = 200;
 
 /**
  * Folds the changes of each call into it, and drops what changed nothing: a plan that was only shown, and
@@ -99,15 +96,13 @@ export function history(view) {
   const shown = all.filter((entry) => (!query.who || query.who === who(entry)) && matches(query.q, [describe(entry), entry.what, entry.cause]));
   const people = [...new Set([...all.map(who), query.who].filter(Boolean))].sort();
   /** @param {string} choice @param {string} label */
-  const kind = (choice, label) => h("a", { href: href(product, "history", choice, query), "aria-current": (choice === "steps") === isSteps && "true" }, label);
+  const kind = (choice, label) => h("a", { href: href(product, "history", choice, { ...query, page: "" }), "aria-current": (choice === "steps") === isSteps && "true" }, label);
   return section("history", t("History"), [
     h("nav", { class: "choice" }, kind("", t("Actions")), kind("steps", t("Steps and refusals"))),
     h("select", { "aria-label": t("Who"), oninput: (/** @type {Event} */ event) =>
-      replace({ query: { ...query, who: /** @type {HTMLSelectElement} */ (event.target).value } }) },
+      replace({ query: { ...query, page: "", who: /** @type {HTMLSelectElement} */ (event.target).value } }) },
     h("option", { key: "", value: "" }, t("Anyone")), people.map((name) => h("option", { key: name, value: name, selected: name === query.who }, name))),
     filter(view, t("Filter by text")),
-  ], loaded(entries, () => (shown.length === 0 ? empty(t("None")) : [
-    table([t("Time"), t("Who"), t("Action"), t("Result")], shown.slice(0, ROWS_MAX).map(row)),
-    shown.length > ROWS_MAX && empty(t("and {n} more", { n: shown.length - ROWS_MAX })),
-  ])));
+  ], loaded(entries, () => (shown.length === 0 ? empty(t("None"))
+    : paged(view, shown, (some) => table([t("Time"), t("Who"), t("Action"), t("Result")], some.map(row))))));
 }

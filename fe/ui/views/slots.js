@@ -4,7 +4,7 @@ import * as actions from "../actions.js";
 import { h, svg } from "../dom.js";
 import { count, duration, groupName, share, sum } from "../format.js";
 import { t } from "../i18n.js";
-import { bar, numeric, section, table } from "../parts.js";
+import { bar, numeric, paged, section, table } from "../parts.js";
 import { href } from "../route.js";
 import { bySlot, moving, parseRange, progress, size, SLOTS } from "../slots.js";
 import { ownFindings } from "./findings.js";
@@ -82,9 +82,11 @@ function owners({ status, product }) {
 }
 
 /** @param {View} view */
-function databases({ status, product, action }) {
+function databases(view) {
+  const { status, product, action } = view;
   if (!status.databases) return null;
-  const rows = status.databases.map((database) => {
+  /** @param {Database} database */
+  function row(database) {
     const { db, slot, group, migrating_to: target, keys } = database;
     const total = keys === null ? "?" : count(keys);
     if (slot === null) return { key: db, cells: [db, h("span", { class: "dim" }, t("Sharded")), "", total, ""] };
@@ -92,23 +94,35 @@ function databases({ status, product, action }) {
       owner({ begin: slot, end: slot, group_id: group ?? 0, target_id: target ?? undefined }), total,
       h("div", { class: "tools" }, target === null && action(actions.moveSlots(status, [slot, slot]), t("Migrate")),
         !keys && action(actions.unpinDatabase(database)))] };
-  });
+  }
   return section("databases", t("Databases"), action(actions.pinDatabases(status)),
-    table([t("Database"), t("Pinned to slot"), t("Group"), numeric(t("Keys")), ""], rows));
+    paged(view, status.databases, (some) => table([t("Database"), t("Pinned to slot"), t("Group"), numeric(t("Keys")), ""], some.map(row))));
+}
+
+/** Returns the rate and the time left, or the reason why there are none. @param {ReturnType<typeof progress>} progress */
+function pace({ state, inKeys, rate, secondsLeft }) {
+  if (state === "paused") return t("Paused");
+  if (state === "stalled") return t("Stalled");
+  const speed = inKeys ? t("{n} keys/s", { n: count(rate) }) : t("{n} slots/s", { n: count(rate) });
+  if (state === "retrying") return `${speed} · ${t("Retrying after an error")}`;
+  return secondsLeft === null ? t("Estimating the time left") : `${speed} · ${t("about {time} left", { time: duration(secondsLeft) })}`;
 }
 
 /** The progress of the migration, if there is one. @param {View} view */
 export function migration({ status, series, action }) {
-  if (moving(status.slots) === 0) return null;
-  const { done, total, part, rate, inKeys, secondsLeft } = progress(status, Array.isArray(series) ? series : []);
-  const { disabled } = status.migration;
-  const speed = inKeys ? t("{n} keys/s", { n: count(rate) }) : t("{n} slots/s", { n: count(rate) });
-  const pace = secondsLeft === null ? t("Estimating the time left") : `${speed} · ${t("about {time} left", { time: duration(secondsLeft) })}`;
-  return section("migration", t("Migration"), [action(actions.pauseMigration(!disabled)), action(actions.cancelMigration([0, SLOTS - 1]))],
+  const left = moving(status.slots);
+  if (left === 0) return null;
+  const now = progress(status, Array.isArray(series) ? series : []);
+  const { done, total, inKeys, state, detail } = now;
+  const figures = { done: count(done), total: count(total) };
+  return section("migration", t("Migration"), [action(actions.pauseMigration(state !== "paused")), action(actions.cancelMigration([0, SLOTS - 1]))],
     h("div", { class: "panel progress" },
-      h("p", {}, h("b", {}, `${Math.floor(100 * part)} %`), t("{done} of {total} slots have migrated", { done, total }),
-        h("span", { class: `end ${disabled ? "warning" : "dim"}` }, disabled ? t("Paused") : pace)),
-      bar(part), !inKeys && h("p", { class: "dim detail" }, status.migration.progress.status.replace(/^\[\w+\] /, ""))));
+      h("p", {}, h("b", {}, `${Math.floor(100 * done / total)} %`),
+        inKeys ? t("{done} of about {total} keys are copied", figures) : t("{done} of {total} slots have migrated", figures),
+        h("span", { class: `end ${state === "running" ? "dim" : "warning"}` }, pace(now))),
+      bar(done / total),
+      inKeys && h("p", { class: "dim detail" }, t("Slots that change their group when their copy is complete: {n}.", { n: left })),
+      detail && h("p", { class: "dim detail" }, detail)));
 }
 
 /** @param {View} view */

@@ -3,7 +3,7 @@
 import { h } from "../dom.js";
 import { bytes, count } from "../format.js";
 import { t, translated } from "../i18n.js";
-import { empty, numeric, section, sign, table, worst } from "../parts.js";
+import { empty, numeric, paged, section, sign, table, worst } from "../parts.js";
 import { href } from "../route.js";
 
 /** @param {Summary} summary */
@@ -21,7 +21,8 @@ function row({ product, findings, groups, requests, memory }) {
   };
 }
 
-/** @param {Summary[]} products */
-export const start = (products) => section("products", t("Products"), null, products.length
-  ? table([t("Product"), t("Worst finding"), numeric(t("Groups")), numeric(t("Requests/s")), numeric(t("Memory"))], products.map(row))
+/** @param {Pick<View, "query" | "replace">} view @param {Summary[]} products */
+export const start = (view, products) => section("products", t("Products"), null, products.length
+  ? paged(view, products, (some) =>
+    table([t("Product"), t("Worst finding"), numeric(t("Groups")), numeric(t("Requests/s")), numeric(t("Memory"))], some.map(row)))
   : empty(t("There is no product yet. Start codis-dashboard.")));

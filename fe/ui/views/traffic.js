@@ -4,7 +4,7 @@ import { figure } from "../chart.js";
 import { h } from "../dom.js";
 import { count, groupName, latency, moment, short } from "../format.js";
 import { t } from "../i18n.js";
-import { empty, filter, loaded, matches, mono, numeric, section, table } from "../parts.js";
+import { empty, filter, loaded, matches, mono, numeric, paged, section, table } from "../parts.js";
 import { groupOf, known, sentence } from "./failovers.js";
 import { ownFindings } from "./findings.js";
 
@@ -28,13 +28,14 @@ export function charts(view, isSmall) {
 }
 
 /** @param {View} view @param {SlowLog} log */
-function slowRequests({ query }, { requests, missing }) {
-  const shown = requests.filter((one) => matches(query.q, [one.args.join(" "), one.client, one.backend, one.proxy]));
+function slowRequests(view, { requests, missing }) {
+  const shown = requests.filter((one) => matches(view.query.q, [one.args.join(" "), one.client, one.backend, one.proxy]));
   return [
     missing.length > 0 && h("p", { class: "warning" }, t("The log of these proxies could not be read: {proxies}", { proxies: missing.join(", ") })),
-    shown.length === 0 ? empty(t("None")) : table([t("Time"), numeric(t("Duration")), t("Request"), t("Server"), t("Client"), t("Proxy")],
-      shown.map((one) => ({ key: `${one.proxy} ${one.id}`, cells: [moment(one.time), latency(one.usecs),
-        h("span", { class: "mono request" }, one.args.join(" ")), mono(one.backend), mono(one.client), mono(one.proxy)] }))),
+    shown.length === 0 ? empty(t("None")) : paged(view, shown, (some) => table(
+      [t("Time"), numeric(t("Duration")), t("Request"), t("Server"), t("Client"), t("Proxy")],
+      some.map((one) => ({ key: `${one.proxy} ${one.id}`, cells: [moment(one.time), latency(one.usecs),
+        h("span", { class: "mono request" }, one.args.join(" ")), mono(one.backend), mono(one.client), mono(one.proxy)] })))),
   ];
 }
 
