@@ -7,7 +7,8 @@ import json
 import shutil
 import subprocess
 import time
-from contextlib import closing, suppress
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
@@ -24,6 +25,8 @@ options:
 """
 
 SAVE_SECONDS = 3600
+# Neither reads the newest files of the other. `codis-admin import` tries them in the same order.
+PROGRAMS = ("redis-server", "valkey-server")
 
 
 def delete_foreign(server: Redis, slots: set[int], pin: int | None) -> int:
@@ -51,8 +54,24 @@ def clean(server: Redis, slots: set[int] | None, pins: dict[int, int]) -> int:
 
 
 def load(file: Path, slots: set[int] | None, pins: dict[int, int]) -> int:
+    failures = []
+    for program in filter(shutil.which, PROGRAMS):
+        with serve(program, file) as server:
+            if server:
+                return clean(server, slots, pins)
+        lines = file.with_suffix(".log").read_text(errors="replace").splitlines()
+        failures.append(f"{program}: {' '.join(lines[-3:])}")
+    raise CodisError(
+        f"{file.name} cannot be loaded: {'; '.join(failures) or 'no server is installed'}. "
+        "Put a redis-server or valkey-server that is as new as the one that wrote it first in PATH on this host"
+    )
+
+
+@contextmanager
+def serve(program: str, file: Path) -> Iterator[Redis | None]:
+    """Yields a connection to a temporary server that has loaded the file, or None if the server refuses it."""
     path, log = file.with_suffix(".sock"), file.with_suffix(".log")
-    command = [shutil.which("redis-server") or "valkey-server", "--port", "0", "--unixsocket", str(path)]
+    command = [program, "--port", "0", "--unixsocket", str(path)]
     command += ["--dir", str(file.parent), "--dbfilename", file.name, "--logfile", str(log)]
     command += ["--save", "", "--databases", "1024"]
     with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL) as process:
@@ -64,10 +83,10 @@ def load(file: Path, slots: set[int] | None, pins: dict[int, int]) -> int:
                     break
                 time.sleep(0.05)
             else:
-                reason = " ".join(log.read_text(errors="replace").splitlines()[-3:])
-                raise CodisError(f"{file.name} cannot be loaded: {reason}")
+                yield None
+                return
             with closing(Redis(str(path), timeout=SAVE_SECONDS)) as server:
-                return clean(server, slots, pins)
+                yield server
         finally:
             process.kill()
 

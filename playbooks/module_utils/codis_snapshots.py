@@ -11,6 +11,7 @@ import fcntl
 import hashlib
 import json
 import os
+import re
 import signal
 import time
 from collections.abc import Iterator
@@ -24,6 +25,8 @@ CHUNK = 1 << 20
 # A server sends a newline each second while it prepares a snapshot.
 SILENCE_SECONDS = 60
 ATTEMPTS = 3
+# Marks of `codis-admin --group-status`.
+MARKS = {"X": "it is out of sync, or has the wrong role", "?": "the dashboard has not polled it yet"}
 NAME_FORMAT = "%Y-%m-%dT%H%M%SZ"
 # Backups on one host lock this folder.
 STATE = Path("/var/lib/codis")
@@ -34,8 +37,12 @@ SUSPENDED = STATE / "backup-suspended"
 def download(address: str, password: str, path: Path) -> None:
     """Receives a snapshot as a new replica does."""
     with closing(Redis(address, password, SILENCE_SECONDS)) as server, path.open("wb") as file:
-        for option in (("capa", "eof"), ("rdb-only", "1")):
-            # Old servers know neither.
+        options = [("capa", "eof"), ("rdb-only", "1")]
+        # Valkey sends a replica of unknown version an old format, and fails if that cannot hold the data.
+        if version := re.search(rb"valkey_version:([\d.]+)", server.call("INFO", "server")):
+            options.append(("version", version[1].decode()))
+        for option in options:
+            # Old servers know none of them.
             with suppress(CodisError):
                 server.call("REPLCONF", *option)
         server.send("SYNC")
@@ -54,20 +61,39 @@ def download(address: str, password: str, path: Path) -> None:
         file.truncate(file.tell() - len(mark))
 
 
+def condition(address: str, password: str) -> str:
+    """Returns what a server reports about itself, if that is unusual."""
+    try:
+        with closing(Redis(address, password)) as server:
+            if b"rdb_last_bgsave_status:err" in server.call("INFO", "persistence"):
+                return "it cannot save to its disk: free some space, or set `repl-diskless-sync yes`"
+            server.call("PING")
+    except (CodisError, OSError) as error:
+        return str(error)
+    return ""
+
+
 def save_group(servers: list[dict[str, Any]], password: str, path: Path) -> str:
     """Saves a replica that is in sync, or else the master, and returns its address."""
-    errors = []
+    errors = {}
     for line in reversed(servers):
-        if line["mark"] not in " !":
-            errors.append(f"{line['server']} is marked [{line['mark']}]")
-            continue
-        try:
-            download(line["server"], password, path)
-        except (CodisError, OSError) as error:
-            errors.append(f"{line['server']}: {error}")
+        address = str(line["server"])
+        if line["mark"] in " !":
+            try:
+                download(address, password, path)
+                return address
+            except (CodisError, OSError) as error:
+                errors[address] = str(error)
         else:
-            return str(line["server"])
-    raise CodisError(f"no server of group {servers[0]['group']} sent its data: {'; '.join(errors)}")
+            errors[address] = MARKS.get(line["mark"], "the dashboard cannot read its state")
+    causes = []
+    for address, failure in errors.items():
+        texts = [text.removeprefix(address).lstrip(": ") for text in (failure, condition(address, password)) if text]
+        causes.append(f"{address}: {', '.join(dict.fromkeys(texts))}")
+    raise CodisError(
+        f"no server of group {servers[0]['group']} sent its data: {'; '.join(causes)}. "
+        "See `codis-admin status` and the servers' logs, and run the backup again"
+    )
 
 
 def owners(admin: Admin) -> list[list[int]]:
