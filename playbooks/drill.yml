@@ -52,7 +52,7 @@
         cmd: /var/cache/codis/load.py {{ drill_seconds }} {{ groups.proxies | map('codis_address', hostvars)
           | map('regex_replace', '^', 'rediss://' if codis_tls | bool else '')
           | map('regex_replace', '$', ':19443' if codis_tls | bool else ':19000') | join(' ') }}
-        env: {CODIS_SESSION_AUTH: "{{ codis_session_auth }}"}
+        env: {CODIS_SESSION_AUTH: "{{ codis_session_auth | codis_text | string }}"}
       async: 300
       poll: 0
       register: drill_load

@@ -54,7 +54,7 @@
     - name: Check that the whole product works
       codis_works:
         dashboards: "{{ codis_dashboard_addresses }}"
-        session_auth: "{{ codis_session_auth }}"
+        session_auth: "{{ codis_session_auth | codis_text | string }}"
         seconds: 10
       when: not codis_is_bare
 

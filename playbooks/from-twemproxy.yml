@@ -20,9 +20,9 @@
     - name: Check the dashboard, proxies and sentinels
       codis_works:
         dashboards: "{{ codis_dashboard_addresses }}"
-        session_auth: "{{ codis_session_auth }}"
-        sentinel_auth: "{{ codis_sentinel_auth }}"
-        admin_auth: "{{ codis_admin_auth }}"
+        session_auth: "{{ codis_session_auth | codis_text | string }}"
+        sentinel_auth: "{{ codis_sentinel_auth | codis_text | string }}"
+        admin_auth: "{{ codis_admin_auth | codis_text | string }}"
         seconds: 10
 
     - name: Install redis-cli

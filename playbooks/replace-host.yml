@@ -37,7 +37,7 @@
     - name: Replace the member of etcd
       codis_etcd_member:
         etcd: "{{ codis_address }}"
-        auth: "{{ codis_coordinator_auth }}"
+        auth: "{{ codis_coordinator_auth | codis_text | string }}"
         name: "{{ host }}"
         peer: "{{ host | codis_address(hostvars) }}:2380"
       register: member

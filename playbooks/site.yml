@@ -19,6 +19,9 @@
     - name: Check the variables
       ansible.builtin.import_tasks: tasks/check-site.yml
 
+    - name: Check the append-only files
+      ansible.builtin.import_role: {name: server, tasks_from: check}
+
     - name: Check TLS
       ansible.builtin.import_role: {name: tls, tasks_from: check}
 

@@ -109,7 +109,7 @@ def parse(text):
     """The keys that a text sets, and its problems."""
     known = [key for key, _, _ in KEYS]
     given, problems, section = {}, [], ""
-    for number, line in enumerate(text.splitlines(), 1):
+    for number, line in enumerate(re.split(r"\r\n|[\r\n]", text), 1):
         line = line.strip().strip("\ufeff\u200b").strip()
         if not line or line[0] in "#;":
             continue
@@ -148,14 +148,13 @@ def normal(name):
 
 
 def unquote(value):
-    """A value without its quotes and its trailing comment."""
+    """A value without its quotes and its trailing comment. A doubled quote stands for itself."""
     close = QUOTES.get(value[:1])
     if close:
-        end = value.find(close, 1)
-        rest = value[end + 1:].lstrip(" \t;") if end > 0 else "?"
-        if end < 0 or (rest and not rest.startswith("#")):
+        match = re.fullmatch(rf".((?:[^{close}]|{close}{close})*){close}[ \t;]*(#.*)?", value)
+        if not match:
             raise ValueError("the quotes do not enclose the value")
-        return value[1:end]
+        return match.group(1).replace(close * 2, close)
     return re.sub(r"(^[#;](?=\s|$)|\s+[#;]).*$", "", value).strip()
 
 

@@ -16,6 +16,8 @@ from ansible.errors import AnsibleFilterError
 
 PORT_MAX = 65535
 PLAIN = re.compile(r"[\w.,:/@+=-]*", re.ASCII)
+REDIS_PASSWORD = re.compile(r"requirepass|masterauth|primaryauth|tls-.*-pass|sentinel sentinel-pass", re.IGNORECASE)
+REDIS_QUOTED = re.compile(r""" "(\\.|[^"\\])*" | '(\\'|\\(?!')|[^'\\])*' """, re.VERBOSE)
 TWEMPROXY_ENTRY = re.compile(r"(\S+):(\d+)(?:\s+(.*))?")
 
 
@@ -64,6 +66,14 @@ def address(host: str, hostvars: Mapping[str, Any]) -> str:
     return str(variables.get("codis_address") or resolve(str(variables.get("ansible_host", host))))
 
 
+def merge(defaults: Mapping[str, Any], settings: Mapping[str, Any] | None) -> dict[str, Any]:
+    """Returns the defaults that `settings` does not name, and then `settings`. Null removes a default."""
+    own = settings or {}
+    names = {str(name).lower() for name in own}
+    kept = {name: value for name, value in defaults.items() if name not in names}
+    return kept | {name: value for name, value in own.items() if value is not None or str(name).lower() not in defaults}
+
+
 def redis_word(value: Any) -> str:
     """Quotes one argument for redis.conf or sentinel.conf."""
     escaped = re.sub(r'["\\]', r"\\\g<0>", text(value))
@@ -75,15 +85,15 @@ def redis_arguments(value: Any, name: str) -> str:
     if isinstance(value, bool):
         return "yes" if value else "no"
     words = text(value)
-    is_password = name in ("requirepass", "masterauth") and not re.fullmatch(r"""(["']).*\1""", words)
+    is_password = REDIS_PASSWORD.fullmatch(name) and not REDIS_QUOTED.fullmatch(words)
     return redis_word(words) if not words or (is_password and not PLAIN.fullmatch(words)) else words
 
 
-def redis_lines(settings: Mapping[str, Any]) -> list[str]:
+def redis_lines(settings: Mapping[str, Any] | None) -> list[str]:
     """Formats settings; a list repeats its setting."""
     return [
         f"{name} {redis_arguments(item, name)}"
-        for name, value in settings.items()
+        for name, value in (settings or {}).items()
         for item in (value if isinstance(value, list) else [value])
     ]
 
@@ -92,7 +102,9 @@ def toml_value(value: Any, name: str) -> str:
     """Formats a setting for TOML; the result is valid YAML too."""
     if name.endswith(("_auth", "_pass", "_auth_previous")):
         value = text(value)
-    return json.dumps(value, ensure_ascii=False, default=str)
+    quoted = json.dumps(value, ensure_ascii=False, default=str)
+    # YAML refuses these, or reads them as line breaks.
+    return re.sub(r"[\x7f-\x9f\u2028\u2029\ufeff\ufffe\uffff]", lambda match: f"\\u{ord(match[0]):04x}", quoted)
 
 
 def environment_value(value: Any) -> str:
@@ -102,16 +114,12 @@ def environment_value(value: Any) -> str:
 
 
 def alert_value(value: Any, may_be_quoted: bool = False) -> str:
-    """Quotes a value for alerts.conf, which has no escapes."""
-    words = text(value)
-    if may_be_quoted and re.fullmatch(r"""(["']).*\1""", words):
+    """Quotes a value for alerts.conf, where a doubled quote stands for itself."""
+    words = ", ".join(map(text, value)) if isinstance(value, list) else text(value)
+    if PLAIN.fullmatch(words) or (may_be_quoted and re.fullmatch(r""""[^"]*"|'[^']*'""", words)):
         return words
-    if not re.search(r"""^[\s"'#;\u201c\u2018]|\s[#;]|\s$""", words):
-        return words
-    for quote in "\"'":
-        if quote not in words:
-            return quote + words + quote
-    raise AnsibleFilterError("alerts.conf cannot hold a value that needs quotes and contains both \" and '")
+    quote = "'" if '"' in words else '"'
+    return quote + words.replace(quote, quote * 2) + quote
 
 
 def pem_blocks(source: str, kind: str) -> list[str]:
@@ -171,6 +179,7 @@ class FilterModule:
             "codis_is_ip": is_ip,
             "codis_is_network": is_network,
             "codis_is_ports": is_ports,
+            "codis_merge": merge,
             "codis_private_key": private_key,
             "codis_redis_arguments": redis_arguments,
             "codis_redis_lines": redis_lines,

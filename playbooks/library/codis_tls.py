@@ -17,10 +17,10 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.codis import (
     PROXY_TLS_PORT,
+    SERVERS,
     TLS_FOLDER,
     CodisError,
-    Redis,
-    redis_word,
+    ServerFile,
     tls_stage,
 )
 
@@ -40,27 +40,13 @@ options:
   directives: {description: The settings of a server with TLS besides its ports., type: dict, default: {}}
 """
 
-SERVERS = Path("/etc/codis/server")
 # Starts the last part of a server's file.
 MARK = "# TLS\n"
 PROXY_PORT = 19000
 RECONNECT_SECONDS = 600
 
 
-class Server:
-    """A server that the plays have set up."""
-
-    def __init__(self, file: Path, host: str) -> None:
-        self.file = file
-        self.port = file.stem
-        self.address = f"{host}:{self.port}"
-
-    def connect(self) -> Redis:
-        """Connects without verification: the address is local, and the certificate may have expired."""
-        passwords = re.findall(r"(?m)^requirepass +(.*)$", self.file.read_text(encoding="utf-8"))
-        password = redis_word(passwords[-1].strip()) if passwords else ""
-        return Redis(self.address, password, timeout=30, stage="off" if tls_stage() == "off" else "mixed", verify=False)
-
+class Server(ServerFile):
     def supports_tls(self) -> bool:
         with closing(self.connect()) as server:
             version = re.findall(rb"redis_version:(\d+)", server.call("INFO", "server"))[0]

@@ -26,6 +26,7 @@ SECRET_ENVIRONMENT = {"type": "dict", "default": {}, "no_log": True}
 SECRET = {"type": "str", "default": "", "no_log": True}
 # Exists on the hosts of a product that uses TLS or is being converted.
 TLS_FOLDER = Path("/etc/codis/tls")
+SERVERS = Path("/etc/codis/server")
 PROXY_TLS_PORT = 19443
 ESCAPES = {b"n": b"\n", b"r": b"\r", b"t": b"\t", b"b": b"\b", b"a": b"\a"}
 
@@ -168,7 +169,11 @@ class Redis:
         if address.startswith("/"):
             self.socket = socket.socket(socket.AF_UNIX)
             self.socket.settimeout(timeout)
-            self.socket.connect(address)
+            try:
+                self.socket.connect(address)
+            except OSError:
+                self.socket.close()
+                raise
         else:
             self.socket = connect(address, stage or tls_stage(), timeout, verify)
         self.stream = self.socket.makefile("rb")
@@ -206,6 +211,24 @@ class Redis:
         if kind == b"$":
             return None if int(rest) < 0 else self.stream.read(int(rest) + 2)[:-2]
         return int(rest) if kind == b":" else rest
+
+
+class ServerFile:
+    """The settings that the plays have written for a server of this host."""
+
+    def __init__(self, file: Path, host: str) -> None:
+        self.file = file
+        self.port = file.stem
+        self.address = f"{host}:{self.port}"
+
+    def value(self, name: str) -> str | None:
+        values = re.findall(rf"(?mi)^{name} +(.*)$", self.file.read_text(encoding="utf-8"))
+        return redis_word(values[-1].strip()) if values else None
+
+    def connect(self) -> Redis:
+        """Connects without verification: the address is local, and the certificate may have expired."""
+        stage = "off" if tls_stage() == "off" else "mixed"
+        return Redis(self.address, self.value("requirepass") or "", timeout=30, stage=stage, verify=False)
 
 
 def connect_to_proxy(address: str, password: str) -> Redis:

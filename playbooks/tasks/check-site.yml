@@ -16,9 +16,10 @@
     that:
       - values | select('boolean') | list | length == 0
       - values | map('codis_text') | select('search', control) | list | length == 0
-      - not codis_alerts or codis_sentinel_auth | codis_alert_value is string
-    fail_msg: Nothing was changed. A password is a YAML boolean, or has a line break or another control
-      character. Put it in quotes, on one line.
+      - values | select('eq', 0) | list | length == 0
+      - (codis_alerts or {}).values() | map('codis_alert_value') | select('search', control) | list | length == 0
+    fail_msg: Nothing was changed. A password is a YAML boolean or zero, or a password or a value of codis_alerts has
+      a line break or another control character. Put it in quotes, on one line.
     quiet: true
   vars:
     control: '[\x00-\x1f\x7f]'

@@ -1,3 +1,19 @@
+- name: Check that Ansible can read the passwords
+  block:
+    # The error of Ansible would quote the password.
+    - name: Read the passwords and settings
+      ansible.builtin.assert:
+        that: "[codis_passwords, codis_environment, codis_alerts] | string | length > 0"
+      no_log: true
+  rescue:
+    - name: Stop at a value that is not a valid template
+      ansible.builtin.fail:
+        msg: >-
+          Nothing was changed. A password, codis_alerts or a codis_*_settings has an invalid template or an undefined
+          variable. If a value has literal braces, write `!unsafe` before its quotes, or encrypt it with
+          `ansible-vault encrypt_string`.
+      any_errors_fatal: true
+
 - name: Compare the passwords with those of the running processes
   codis_passwords:
     address: "{{ codis_address }}"

@@ -2,7 +2,7 @@
 """Tests of templates, filters and scripts that need no booted host."""
 
 import hashlib
-import importlib.util
+import importlib
 import json
 import os
 import runpy
@@ -18,18 +18,15 @@ from pathlib import Path
 from unittest import mock
 
 import yaml
+from awkward_text import AwkwardText
+from local import PLAYBOOKS, ROOT, load_module, run
+from real_servers import Backups, Persistence
 
-PLAYBOOKS = Path(__file__).resolve().parent.parent
-ROOT = PLAYBOOKS.parent
+# unittest finds the imported tests too.
+__all__ = ["AwkwardText", "Backups", "Persistence"]
+
 FILTERS = runpy.run_path(str(PLAYBOOKS / "filter_plugins/codis.py"))
 AWKWARD = 'a "b\\n #$c \N{KEY}'
-
-
-def run(*command, **options):
-    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False, **options)
-    if done.returncode:
-        raise AssertionError(done.stdout + done.stderr)
-    return done.stdout
 
 
 class Templates(unittest.TestCase):
@@ -46,13 +43,16 @@ class Templates(unittest.TestCase):
             "codis_sentinel_auth": AWKWARD,
             "codis_session_auth": 123456,
             "codis_coordinator_auth": "user:a b",
-            "codis_server_settings": {"appendonly": True, "save": ["9 1", "3 5"], "logfile": ""},
+            "codis_server_settings": {"save": ["9 1", "3 5"], "logfile": "", "MaxMemory": "1gb", "shutdown-timeout": None,
+                                      "activerehashing": True},
+            "codis_proxy_settings": {"ha_cache": None},
         }))
         files = {"server": "server.conf", "proxy": "proxy.toml", "dashboard": "dashboard.toml",
                  "fe": "defaults", "sentinel": "alerts.conf"}
         rendered = {role: f"{{{{ lookup('template', 'roles/{role}/templates/{name}.j2') }}}}" for role, name in files.items()}
         (folder / "play.yml").write_text(yaml.safe_dump([{
             "hosts": "codis01", "connection": "local", "roles": ["codis"], "vars": {"server_port": 6379},
+            "vars_files": ["roles/server/vars/main.yml"],
             "tasks": [{"debug": {"msg": rendered}}],
         }]))
         environment = os.environ | {"ANSIBLE_CALLBACK_RESULT_FORMAT": "json"}
@@ -74,8 +74,14 @@ class Templates(unittest.TestCase):
 
     def test_redis_settings_are_quoted(self):
         lines = self.files["server"].splitlines()
-        for line in ('requirepass "a \\"b\\\\n #$c \N{KEY}"', "appendonly yes", "save 9 1", "save 3 5", 'logfile ""'):
+        for line in ('requirepass "a \\"b\\\\n #$c \N{KEY}"', "activerehashing yes", "save 9 1", "save 3 5", 'logfile ""'):
             self.assertIn(line, lines)
+
+    def test_settings_are_merged_over_the_defaults_and_null_removes_one(self):
+        names = ("appendonly", "maxmemory", "shutdown-timeout")
+        lines = [line for line in self.files["server"].splitlines() if line.lower().startswith(names)]
+        self.assertEqual(lines, ["maxmemory-policy noeviction", "appendonly yes", "MaxMemory 1gb"])
+        self.assertNotIn("ha_cache", tomllib.loads(self.files["proxy"]))
 
     def test_codis_alert_reads_the_password(self):
         parse = runpy.run_path(str(ROOT / "conf/scripts/alert_settings.py"))["parse"]
@@ -84,20 +90,6 @@ class Templates(unittest.TestCase):
     def test_the_coordinator_login_reaches_its_clients(self):
         self.assertEqual(tomllib.loads(self.files["dashboard"])["coordinator_auth"], "user:a b")
         self.assertIn('CODIS_ETCD_AUTH="user:a b"', self.files["fe"])
-
-
-def import_file(path):
-    specification = importlib.util.spec_from_file_location(path.stem, path)
-    module = importlib.util.module_from_spec(specification)
-    specification.loader.exec_module(module)
-    return module
-
-
-def load_module(name):
-    """Returns the functions of a module of `library`, and its module_utils."""
-    shared = import_file(PLAYBOOKS / "module_utils/codis.py")
-    with mock.patch.dict(sys.modules, {"ansible.module_utils.basic": mock.Mock(), "ansible.module_utils.codis": shared}):
-        return vars(import_file(PLAYBOOKS / f"library/{name}.py")), shared
 
 
 class Certificates(unittest.TestCase):

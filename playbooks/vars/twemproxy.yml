@@ -9,7 +9,7 @@ twemproxy_proxies: "{{ groups.proxies | map('codis_address', hostvars)
   | map('regex_replace', '$', ':19000') }}"
 
 twemproxy_environment:
-  CODIS_FROM_AUTH: "{{ codis_session_auth }}"
-  REDISCLI_AUTH: "{{ codis_session_auth }}"
+  CODIS_FROM_AUTH: "{{ codis_session_auth | codis_text | string }}"
+  REDISCLI_AUTH: "{{ codis_session_auth | codis_text | string }}"
   WRITERS_STOPPED: "{{ twemproxy_writers_stopped | default('') }}"
 twemproxy_script: "{{ lookup('ansible.builtin.file', 'from-twemproxy') }}"

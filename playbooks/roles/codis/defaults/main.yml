@@ -97,11 +97,10 @@ twemproxy_service: nutcracker
 # Where the dashboards keep their records: etcd or zookeeper, on the hosts of `coordinators`.
 codis_coordinator: etcd
 
-# Further settings for the files of all programs of a kind, as in conf/ and docs/.
-codis_server_settings:
-  maxmemory: 0
-  maxmemory-policy: noeviction
-  appendonly: "yes"
+# Further settings for the files of all programs of a kind, as in conf/ and docs/. They are merged over
+# the settings of the plays, and `null` removes one of those. Servers have `appendonly: "yes"` and
+# `maxmemory: 0`: see roles/server/vars/main.yml.
+codis_server_settings: {}
 codis_sentinel_settings: {}
 codis_dashboard_settings: {}
 codis_proxy_settings: {}

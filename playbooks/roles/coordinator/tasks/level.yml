@@ -4,7 +4,7 @@
 - name: Announce the new peer URL beside the old one
   codis_etcd_member:
     etcd: "{{ codis_address }}"
-    auth: "{{ codis_coordinator_auth }}"
+    auth: "{{ codis_coordinator_auth | codis_text | string }}"
     step: add_url
     peer: "{{ coordinator_peer_scheme }}://{{ codis_address }}:2380"
   throttle: 1
@@ -69,7 +69,7 @@
 - name: Withdraw the old peer URL
   codis_etcd_member:
     etcd: "{{ codis_address }}"
-    auth: "{{ codis_coordinator_auth }}"
+    auth: "{{ codis_coordinator_auth | codis_text | string }}"
     step: set_url
     peer: "{{ coordinator_peer_scheme }}://{{ codis_address }}:2380"
   throttle: 1

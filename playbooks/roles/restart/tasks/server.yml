@@ -11,6 +11,12 @@
   when: "'role:' ~ restart_role in restart_replication.content"
   vars:
     restart_address: "{{ codis_address }}:{{ restart_unit.split('@')[1] }}"
+    restart_servers: "{{ restart_status.servers | default([]) }}"
+    restart_group: "{{ restart_servers | selectattr('server', 'eq', restart_address) | map(attribute='group') | list }}"
+    restart_peers: "{{ restart_servers | selectattr('group', 'in', restart_group) | list }}"
+    # Members of the in-sync set first: only they are promoted.
+    restart_others: "{{ (restart_peers | selectattr('in_sync', 'defined') | selectattr('in_sync') | list + restart_peers)
+      | map(attribute='server') | reject('eq', restart_address) | list }}"
   block:
     - name: Wait until all groups are in sync
       codis_groups:
@@ -24,18 +30,16 @@
       codis_run:
         cmd: codis-admin --promote-server --gid={{ restart_group[0] }} --addr={{ restart_others[0] }}
         env: "{{ codis_environment }}"
-      vars:
-        restart_servers: "{{ restart_status.servers | default([]) }}"
-        restart_group: "{{ restart_servers | selectattr('server', 'eq', restart_address) | map(attribute='group') | list }}"
-        restart_peers: "{{ restart_servers | selectattr('group', 'in', restart_group) | list }}"
-        # Members of the in-sync set first: only they are promoted.
-        restart_others: "{{ (restart_peers | selectattr('in_sync', 'defined') | selectattr('in_sync') | list + restart_peers)
-          | map(attribute='server') | reject('eq', restart_address) | list }}"
       register: restart_promotion
       until: restart_promotion.rc == 0
       retries: 5
       delay: 2
       when: restart_role == 'master' and restart_others | length > 0
+
+    - name: Let a master without a replica save its data
+      codis_persistence: {step: save, address: "{{ codis_address }}", ports: ["{{ restart_unit.split('@')[1] }}"]}
+      register: restart_saved
+      when: restart_role == 'master' and restart_others | length == 0 and not ansible_check_mode
 
     - name: Restart it
       ansible.builtin.systemd:
@@ -52,6 +56,10 @@
       retries: 600
       delay: 1
       when: not ansible_check_mode
+
+    - name: Delete a snapshot that was only for the restart
+      ansible.builtin.file: {path: "{{ restart_saved.snapshots[0] }}", state: absent}
+      when: restart_saved.snapshots | default([]) | length > 0
 
     - name: Wait until it is in the in-sync set
       codis_groups: {require: nothing, member: "{{ restart_address }}", seconds: 120, env: "{{ codis_environment }}"}

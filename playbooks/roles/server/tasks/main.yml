@@ -15,6 +15,11 @@
     group: codis
     mode: "0750"
 
+# Before the files say so: a server that starts with them loads only its append-only file.
+- name: Switch the append-only file on in running servers
+  codis_persistence: {step: enable, address: "{{ codis_address }}", ports: "{{ server_ports }}"}
+  when: server_appends | bool
+
 - name: Write the settings of each server
   ansible.builtin.template:
     src: server.conf.j2

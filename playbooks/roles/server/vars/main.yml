@@ -1,3 +1,14 @@
 # The ports of this host in `codis_groups`.
 server_ports: "{{ codis_groups.values() | flatten | select('match', inventory_hostname | regex_escape ~ ':')
   | map('regex_replace', '^.*:', '') | sort }}"
+# `codis_server_settings` is merged over these.
+server_defaults:
+  repl-backlog-size: 64mb
+  repl-diskless-sync: "yes"
+  repl-diskless-sync-delay: 0
+  shutdown-timeout: 10
+  maxmemory: 0
+  maxmemory-policy: noeviction
+  appendonly: "yes"
+server_lines: "{{ server_defaults | codis_merge(codis_server_settings) | codis_redis_lines }}"
+server_appends: "{{ server_lines | select('match', '(?i)appendonly +.?yes') | list | length > 0 }}"

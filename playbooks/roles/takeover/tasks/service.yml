@@ -30,7 +30,7 @@
 - name: Wait until the whole product works
   codis_works:
     dashboards: "{{ codis_dashboard_addresses }}"
-    session_auth: "{{ codis_session_auth }}"
+    session_auth: "{{ codis_session_auth | codis_text | string }}"
   delegate_to: "{{ groups.dashboards[0] }}"
   register: takeover_works
   when: not ansible_check_mode

@@ -18,7 +18,7 @@
     faults: "{{ tls_hosts | map(attribute='faults') | flatten | unique | list
       + (['codis_tls_only needs codis_tls.'] if not codis_tls | bool else [])
       + (['Set all of codis_tls_ca_file, codis_tls_cert_file and codis_tls_key_file, or none.'] if files | length in [1, 2] else [])
-      + (['Remove tls-port from codis_server_settings: codis_tls sets it.'] if 'tls-port' in codis_server_settings else []) }}"
+      + (['Remove tls-port from codis_server_settings: codis_tls sets it.'] if 'tls-port' in (codis_server_settings or {}) else []) }}"
   run_once: true
   when: codis_tls | bool or codis_tls_only | bool
 

@@ -1,0 +1,208 @@
+"""Backups and changes of `appendonly` on real servers. `without_hosts.py` runs these tests."""
+
+import json
+import os
+import shutil
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+import unittest
+from collections.abc import Callable
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Any
+from unittest import mock
+
+from local import PLAYBOOKS, ROOT, load_module, run
+
+PEERS = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "peers"
+DEBIAN = Path(shutil.which("redis-server"))
+SNAPSHOTS, SHARED = load_module("codis_snapshots", "module_utils")
+
+
+def programs() -> list[Path]:
+    peers = [PEERS / name / "server" for name in ("redis-6.2", "redis-8", "valkey-9")]
+    for missing in (peer for peer in peers if not peer.exists()):
+        print(f"WITHOUT {missing.parent.name}: it is missing, run scripts/peers", file=sys.stderr)
+    return [DEBIAN, *filter(Path.exists, peers)]
+
+
+def until(holds: Callable[[], Any]) -> None:
+    deadline = time.monotonic() + 60
+    while time.monotonic() < deadline:
+        with suppress(SHARED.CodisError, OSError):
+            if holds():
+                return
+        time.sleep(0.02)
+    raise AssertionError("the condition does not hold after 60 s")
+
+
+class Server:
+    def __init__(self, test: unittest.TestCase, settings: str = "", program: Path = DEBIAN) -> None:
+        self.test, self.program = test, program
+        self.folder = Path(test.enterContext(tempfile.TemporaryDirectory()))
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            self.port = free.getsockname()[1]
+        self.address, self.file = f"127.0.0.1:{self.port}", self.folder / f"{self.port}.conf"
+        self.configure(settings)
+        self.start()
+
+    def configure(self, settings: str) -> None:
+        common = f'bind 127.0.0.1\nport {self.port}\nsave ""\nrepl-diskless-sync yes\nrepl-diskless-sync-delay 0\n'
+        self.file.write_text(common + settings)
+
+    def start(self) -> None:
+        # As with codis-server-start, CONFIG REWRITE does not change the operator's file.
+        command = [self.program, shutil.copy(self.file, self.folder / "redis.conf")]
+        self.process = self.test.enterContext(subprocess.Popen(command, stdout=subprocess.DEVNULL, cwd=self.folder))
+        self.test.addCleanup(self.process.kill)
+        until(lambda: self.process.poll() is not None or self.call("DBSIZE") >= 0)
+        self.test.assertIsNone(self.process.poll())
+
+    def restart(self, stop: Callable[[subprocess.Popen], None]) -> None:
+        stop(self.process)
+        self.process.wait()
+        self.start()
+
+    def call(self, *words: str) -> Any:
+        with closing(SHARED.Redis(self.address)) as connection:
+            return connection.call(*words)
+
+    def back_up(self, mark: str = " ") -> Path:
+        path = Path(self.test.enterContext(tempfile.TemporaryDirectory())) / "group-1.rdb"
+        SNAPSHOTS["save_group"]([{"server": self.address, "mark": mark, "group": 1}], "", path)
+        return path
+
+    def break_saves(self) -> None:
+        (self.folder / "dump.rdb").mkdir()
+        self.call("CONFIG", "SET", "save", "3600 1")
+        self.call("BGSAVE")
+        until(lambda: b"rdb_last_bgsave_status:err" in self.call("INFO", "persistence"))
+
+
+class Backups(unittest.TestCase):
+    def setUp(self) -> None:
+        self.module, self.shared = load_module("codis_backup_load")
+
+    def test_each_version_is_saved_and_loaded_with_ttls_of_fields(self) -> None:
+        for program in programs():
+            with self.subTest(program.parent.name):
+                server = Server(self, program=program)
+                server.call("SET", "foreign", "1")
+                server.call("HSET", "hash", "field", "1")
+                if has_ttls := program.parent.name in ("redis-8", "valkey-9"):
+                    server.call("HEXPIRE", "hash", "9000", "FIELDS", "1", "field")
+                file = server.back_up()
+                # The plays install Debian's server beside any other.
+                (file.parent / "valkey-server").symlink_to(program)
+                with mock.patch.dict(os.environ, PATH=f"{DEBIAN.parent}:{file.parent}"):
+                    self.assertEqual(self.module["load"](file, {SHARED.slot_of(b"hash")}, {}), 1)
+                with self.module["serve"](program if has_ttls else DEBIAN, file) as loaded:
+                    self.assertEqual(loaded.call("KEYS", "*"), [b"hash"])
+                    if has_ttls:
+                        self.assertGreater(loaded.call("HTTL", "hash", "FIELDS", "1", "field")[0], 0)
+
+    def test_a_snapshot_of_a_newer_server_is_refused_with_advice(self) -> None:
+        file = Path(self.enterContext(tempfile.TemporaryDirectory())) / "group-1.rdb"
+        file.write_bytes(b"REDIS0099\xff" + bytes(8))
+        with self.assertRaisesRegex(self.shared.CodisError, "format version 99.* first in PATH"):
+            self.module["load"](file, None, {})
+
+    def test_a_full_server_that_cannot_save_is_saved_unless_it_needs_its_disk(self) -> None:
+        server = Server(self)
+        server.call("SET", "key", "1")
+        server.call("CONFIG", "SET", "maxmemory", "1")
+        server.break_saves()
+        server.call("CONFIG", "SET", "repl-diskless-sync", "no")
+        with self.assertRaisesRegex(SHARED.CodisError, "cannot save to its disk.*repl-diskless-sync yes"):
+            server.back_up()
+        server.call("CONFIG", "SET", "repl-diskless-sync", "yes")
+        self.assertEqual(self.module["load"](server.back_up(), None, {}), 1)
+
+    def test_a_stale_or_busy_server_is_refused_with_its_state(self) -> None:
+        stale, busy = Server(self), Server(self, "lua-time-limit 1\n")
+        silent = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        stale.call("REPLICAOF", "127.0.0.1", str(silent.getsockname()[1]))
+        for mark, cause in ((" ", "NOMASTERLINK"), ("X", "out of sync")):
+            with self.assertRaisesRegex(SHARED.CodisError, cause):
+                stale.back_up(mark)
+        client = self.enterContext(closing(SHARED.Redis(busy.address)))
+        client.send("EVAL", "while true do end", "0")
+        until(lambda: SNAPSHOTS["condition"](busy.address, ""))
+        for mark in " E":
+            with self.assertRaisesRegex(SHARED.CodisError, "BUSY"):
+                busy.back_up(mark)
+
+
+class Persistence(unittest.TestCase):
+    def setUp(self) -> None:
+        self.module, self.shared = load_module("codis_persistence")
+
+    def managed(self, server: Server) -> Any:
+        return self.module["Server"](server.file, "127.0.0.1")
+
+    def test_switching_on_replaces_an_old_append_only_file(self) -> None:
+        for program in programs():
+            with self.subTest(program.parent.name):
+                server = Server(self, "appendonly yes\n", program)
+                server.call("SET", "key", "old")
+                server.configure("")
+                server.restart(subprocess.Popen.terminate)
+                server.call("SET", "key", "new")
+                managed = self.managed(server)
+                self.assertTrue(managed.enable(True))
+                self.assertEqual(managed.inspect(), (False, ""))
+                self.assertEqual([managed.enable(False), managed.enable(False)], [True, False])
+                server.configure("appendonly yes\n")
+                server.restart(subprocess.Popen.kill)
+                self.assertEqual(server.call("GET", "key"), b"new")
+
+    def test_a_file_that_cannot_be_written_stays_off(self) -> None:
+        server = Server(self)
+        (server.folder / "appendonlydir").touch()
+        with self.assertRaises(self.shared.CodisError):
+            self.managed(server).enable(False)
+        self.assertEqual(self.managed(server).inspect(), (False, ""))
+
+    def test_a_stopped_server_counts_as_its_file_says(self) -> None:
+        server = Server(self)
+        server.process.kill()
+        server.process.wait()
+        is_on, error = self.managed(server).inspect()
+        self.assertEqual((is_on, server.address in error), (False, True))
+        server.configure("appendonly yes\n")
+        self.assertEqual(self.managed(server).inspect(), (True, ""))
+
+    def test_a_server_that_never_saves_keeps_its_keys_across_a_restart(self) -> None:
+        for settings in ("", "appendonly yes\n"):
+            server = Server(self, settings)
+            server.configure("appendonly no\n")
+            self.assertEqual(self.managed(server).save(), [str(server.folder / "dump.rdb")])
+            server.call("SET", "key", "last")
+            server.restart(subprocess.Popen.terminate)
+            self.assertEqual(server.call("GET", "key"), b"last")
+        server.configure("save 60 1\n")
+        self.assertEqual(self.managed(server).save(), [])
+
+    def test_the_play_stops_until_the_inventory_has_a_value(self) -> None:
+        server = Server(self)
+        folder = server.folder
+        for name in ("roles", "library", "filter_plugins", "ansible.cfg"):
+            (folder / name).symlink_to(PLAYBOOKS / name)
+        shared = shutil.copytree(PLAYBOOKS / "module_utils", folder / "module_utils") / "codis.py"
+        shared.write_text(shared.read_text().replace("/etc/codis/server", str(folder)))
+        (folder / "inventory").write_text("[servers]\none codis_address=127.0.0.1\n[proxies]\ntwo\n")
+
+        def check(*values: dict[str, Any]) -> None:
+            (folder / "play.json").write_text(json.dumps([{
+                "hosts": "all", "connection": "local", "roles": ["codis"],
+                "vars": {"codis_groups": {1: [f"one:{server.port}"]}, "codis_server_settings": settings},
+                "tasks": [{"import_role": {"name": "server", "tasks_from": "check"}}],
+            } for settings in values]))
+            run("ansible-playbook", "play.json", cwd=folder, env=os.environ | {"ANSIBLE_CALLBACK_RESULT_FORMAT": "json"})
+
+        with self.assertRaisesRegex(AssertionError, f"appendonly is off at {server.address},"):
+            check({"maxmemory": "1gb"})
+        check({"appendonly": "yes"}, {"appendonly": False}, {"appendonly": None})
