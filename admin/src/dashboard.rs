@@ -143,7 +143,7 @@ impl Dashboard {
                 }
                 // All dashboards have the same password, so the others would refuse it too.
                 Err(error) if is_locked(&error) => {
-                    return Err(anyhow!("dashboard {addr}: {error}"));
+                    return Err(anyhow!(error).context(format!("dashboard {addr}")));
                 }
                 Err(error) => failures.push(format!("{addr}: {error}")),
             }

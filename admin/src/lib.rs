@@ -10,6 +10,7 @@ pub mod actions;
 pub mod cli;
 pub mod command;
 mod dashboard;
+pub mod host_variables;
 mod output;
 mod progress;
 mod proxy;

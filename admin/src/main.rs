@@ -7,8 +7,13 @@ use std::process::ExitCode;
 
 use codis_admin::cli::{self, DASHBOARD_VARIABLE, Refusal};
 use codis_admin::command::Format;
+use codis_admin::host_variables;
 
 fn main() -> ExitCode {
+    if let Err(error) = host_variables::adopt() {
+        eprintln!("codis-admin: {error:#}");
+        return ExitCode::FAILURE;
+    }
     let dashboard = std::env::var(DASHBOARD_VARIABLE).ok();
     // `std::env::args` panics with a copy of the argument, which may be a password.
     let words: Result<Vec<_>, _> = std::env::args_os().map(OsString::into_string).collect();

@@ -42,6 +42,8 @@ def check_bare():
 def install():
     """site.yml on bare systems"""
     playbook("site.yml")
+    # Without the variables of a login, as under sudo.
+    ssh("codis01", "env --ignore-environment /usr/bin/codis-admin group list")
 
 
 def again():

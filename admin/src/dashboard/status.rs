@@ -12,6 +12,7 @@ use serde::Serialize;
 
 use super::{Dashboard, failovers, views};
 use crate::output::{Answer, elapsed, local_time, note, printable};
+use crate::verbose_client::is_locked;
 
 /// How long `status` waits for new polls after a change, and how often it asks meanwhile.
 const SETTLE_MAX: Duration = Duration::from_secs(10);
@@ -98,7 +99,7 @@ pub async fn run(dashboard: anyhow::Result<Dashboard>, waits: bool) -> anyhow::R
     let report = read.await.unwrap_or_else(|error| Report {
         status: Status {
             time: now(),
-            findings: vec![findings::no_dashboard(now(), &format!("{error:#}"))],
+            findings: vec![unreadable(&error)],
             ..Status::default()
         },
         failovers: Vec::new(),
@@ -109,6 +110,20 @@ pub async fn run(dashboard: anyhow::Result<Dashboard>, waits: bool) -> anyhow::R
     } else {
         Answer::Unwell(Box::new(answer))
     })
+}
+
+/// Returns the finding for a status that cannot be read. Its heading names the cause.
+fn unreadable(error: &anyhow::Error) -> Finding {
+    let mut finding = findings::no_dashboard(now(), &format!("{error:#}"));
+    if error.downcast_ref().is_some_and(is_locked) {
+        finding.summary = "The password for the dashboard is missing or wrong.".into();
+        finding.advice = "Set CODIS_ADMIN_AUTH to the dashboard's admin_auth, or name a file that \
+                          has it in CODIS_ADMIN_AUTH_FILE."
+            .into();
+    } else if findings::is_tls_failure(&finding.detail) {
+        finding.summary = "TLS to the dashboard fails.".into();
+    }
+    finding
 }
 
 fn text(report: &Report) -> String {

@@ -10,6 +10,7 @@ mod import;
 mod legacy;
 mod life;
 mod mock_dashboard;
+mod password;
 mod records;
 mod rights;
 mod terminal;

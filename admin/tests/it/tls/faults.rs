@@ -162,6 +162,11 @@ async fn the_port_of_a_dashboard_checks_its_callers_and_follows_its_files() {
     let board = Daemon::up(spec.set("tls_key_file", served.key.display())).await;
     let operator = || secure.operator(&[&board], "on");
     operator().fails("group list", "wrong name").await;
+    until("the heading of the status names TLS", async || {
+        let status = String::from_utf8(operator().run("status").stdout).unwrap();
+        status.contains("CRITICAL  TLS to the dashboard fails.")
+    })
+    .await;
     let unverified = "group list --tls-verify-name=false";
     operator().succeeds(unverified).await;
     secure.ca.issue("served", &[HOST]);

@@ -1,0 +1,64 @@
+//! The `CODIS_*` variables of `/etc/environment`, where the playbooks name the dashboards, the
+//! password file and the certificates. A login sets them, but `sudo` and systemd do not.
+
+use std::collections::BTreeMap;
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
+use std::{env, fs};
+
+use anyhow::Context as _;
+
+const FILE: &str = "/etc/environment";
+
+/// Executes this program again with the variables of the file that are not set. Returns if there
+/// are none. Changing the environment in place would need `unsafe`.
+///
+/// # Errors
+/// The program cannot be executed.
+pub fn adopt() -> anyhow::Result<()> {
+    // A login skips a missing or unreadable file too.
+    let text = fs::read(FILE).unwrap_or_default();
+    let text = String::from_utf8_lossy(&text);
+    let mut variables = parse(&text);
+    variables.retain(|name, _| env::var_os(name).is_none());
+    if variables.is_empty() {
+        return Ok(());
+    }
+    let context = || format!("cannot apply the CODIS_* variables of {FILE}: set them yourself");
+    let mut command = Command::new(env::current_exe().with_context(context)?);
+    let mut words = env::args_os();
+    command.arg0(words.next().unwrap_or_default()).args(words);
+    Err(command.envs(variables).exec()).with_context(context)
+}
+
+/// Reads lines as `pam_env` does: `#` starts a comment, and the last value of a name counts.
+fn parse(text: &str) -> BTreeMap<&str, &str> {
+    let assignments = text.lines().filter_map(|line| {
+        let line = line.split('#').next()?.trim();
+        let line = line.strip_prefix("export ").unwrap_or(line);
+        let (name, value) = line.split_once('=')?;
+        let unquoted = |quote| value.strip_prefix(quote)?.strip_suffix(quote);
+        Some((name, unquoted('"').or(unquoted('\'')).unwrap_or(value)))
+    });
+    assignments
+        .filter(|(name, _)| name.starts_with("CODIS_"))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_variables_of_codis_are_read() {
+        let text = "PATH=/bin\nCODIS_DASHBOARD=old:1\n# CODIS_ADMIN_AUTH=a\nCODIS_NO_VALUE\n\
+                    CODIS_DASHBOARD=a:1,b:2 # both\r\n export CODIS_TLS_CA_FILE=\"/a b=c\"\n\
+                    CODIS_TLS_HTTP='on'";
+        let expected = [
+            ("CODIS_DASHBOARD", "a:1,b:2"),
+            ("CODIS_TLS_CA_FILE", "/a b=c"),
+            ("CODIS_TLS_HTTP", "on"),
+        ];
+        assert_eq!(parse(text), expected.into());
+    }
+}
