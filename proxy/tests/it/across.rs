@@ -9,7 +9,8 @@ use codis_core::slot::SlotId;
 use codis_core::units::{ByteSize, TimeSpan};
 use codis_proxy::settings::Settings;
 
-use super::harness::{Client, Fixture, Server, Text, key_on, patient, slot, wait_for};
+use super::harness::{Client, Fixture, Server, Text, key_on, patient, slot, spread, wait_for};
+use super::process::Process;
 use super::together::CROSSSLOT;
 
 /// `A` and `D` are on the first group, `B` on the second, `C` and `E` on the third.
@@ -291,4 +292,45 @@ fn a_store_needs_the_write_acknowledgement_and_a_read_does_not() {
     let mut client = fixture.client();
     assert!(text(&mut client, "SUNIONSTORE A B").starts_with("-NOREPLICAS"));
     assert_eq!(text(&mut client, "SUNION A B"), "1");
+}
+
+#[test]
+fn very_many_keys_are_refused_before_a_server_sees_them() {
+    let servers = [(); 3].map(|()| Server::start(&[]));
+    let process = Process::start(&spread(&servers.each_ref(), 0));
+    let mut client = Client::connect(&process.addr);
+    let keys: Vec<String> = (0..600_000).map(|n| format!("missing:{n}")).collect();
+    let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
+    let request = |before: &[&'static str], count: usize, after: &[&'static str]| {
+        [before, &keys[..count], after].concat()
+    };
+    let ids = vec!["$"; 20_000];
+    for (request, error) in [
+        (request(&["SUNION"], 600_000, &[]), "the limit is 4096"),
+        (request(&["SUNIONSTORE"], 4097, &[]), "the limit is 4096"),
+        (
+            request(&["XREAD", "STREAMS"], 20_000, &ids),
+            "the limit is 4096",
+        ),
+        (request(&["BLPOP"], 600_000, &["0"]), "may have 16384"),
+        (
+            request(&["XREAD", "BLOCK", "0", "STREAMS"], 20_000, &ids),
+            "may have 16384",
+        ),
+    ] {
+        let reply = client.text(&request);
+        assert!(reply.contains(error), "{}: {reply}", request[0]);
+    }
+    for server in &servers {
+        let calls = server.run(&["INFO", "commandstats"]).text();
+        let is_idle = |line: &str| !line.starts_with("cmdstat_") || line.contains("_ping:");
+        assert!(calls.lines().all(is_idle), "{calls}");
+    }
+    assert_eq!(client.text(&["SADD", keys[4095], "m"]), "1");
+    assert_eq!(client.text(&request(&["SUNION"], 4096, &[])), "m");
+    assert_eq!(client.text(&["RPUSH", keys[16_383], "e"]), "1");
+    client.run(&["DEL", keys[4095]]);
+    let popped = client.text(&request(&["BLPOP"], 16_384, &["0"]));
+    assert_eq!(popped, "missing:16383 e");
+    assert!(process.peak_mib() < 256, "{} MiB", process.peak_mib());
 }

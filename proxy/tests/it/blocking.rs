@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use codis_bed::process::Signal;
+use codis_bed::process::{Signal, peer};
 use codis_core::units::TimeSpan;
 use codis_proxy::settings::Settings;
 
-use super::harness::{Client, Fixture, Server, Text, key_on, patient, spread, wait_for};
+use super::harness::{Client, Fixture, Server, Text, free_port, key_on, patient, spread, wait_for};
 use super::locks::metric;
 use super::write_acks::{acked, group, quiet};
 
@@ -84,6 +84,34 @@ fn keys_on_two_groups_are_popped_one_at_a_time_in_their_order() {
             .text(&["BLMOVE", &a, &b, "LEFT", "LEFT", "0"])
             .starts_with("-CROSSSLOT")
     );
+}
+
+#[test]
+fn an_entry_that_becomes_idle_is_claimed_without_a_write() {
+    let Some(program) = peer("redis-8") else {
+        return;
+    };
+    let servers = [(); 2].map(|()| Server::start_program(&program, free_port(), &[]));
+    let fixture = Fixture::online(patient(), &servers.each_ref());
+    let (a, b) = (key_on(0, 2, 0), key_on(1, 2, 0));
+    let read = |options: &str| format!("XREADGROUP GROUP g {options} STREAMS {a} {b} > >");
+    for line in [
+        format!("XGROUP CREATE {a} g 0 MKSTREAM"),
+        format!("XGROUP CREATE {b} g 0 MKSTREAM"),
+        format!("XADD {b} 1-1 f v"),
+        format!("XREADGROUP GROUP g dead STREAMS {b} >"),
+    ] {
+        assert!(send(&fixture, &line).read().as_error().is_none(), "{line}");
+    }
+    // Earlier clients of the same group, at each worker, cannot take the entry.
+    let others = ["idle BLOCK 0", "patient BLOCK 0 CLAIM 900000"].repeat(4);
+    let others = Vec::from_iter(others.into_iter().map(|it| send(&fixture, &read(it))));
+    blocked_in(&fixture, others.len() as u64);
+    servers[1].run(&["XCLAIM", &b, "g", "dead", "0", "1-1", "IDLE", "0"]);
+    let claimed = send(&fixture, &read("heir BLOCK 0 CLAIM 400"))
+        .read()
+        .text();
+    assert!(claimed.starts_with(&format!("{b} 1-1 f v")), "{claimed}");
 }
 
 #[test]

@@ -20,10 +20,15 @@ impl Call<'_> {
         if self.may_collect(&slots)
             && let Some(plan) = Plan::new(command, &self.args().collect::<Vec<_>>())
         {
-            if !self.env.is_answered() {
-                return Action::Wait;
+            if plan.keys() <= across::KEYS_MAX {
+                if !self.env.is_answered() {
+                    return Action::Wait;
+                }
+                return Action::Run(Job::new(|task| across::run(task, plan)));
             }
-            return Action::Run(Job::new(|task| across::run(task, plan)));
+            if self.env.table().common_master(&slots).is_none() {
+                return Action::refuse(across::too_many_keys(plan.keys()));
+            }
         }
         let access = match command.access() {
             // Slots may have replicas of their own, but the master has all of them.

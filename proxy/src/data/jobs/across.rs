@@ -12,7 +12,6 @@ mod groups;
 mod layout;
 mod plan;
 
-use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
@@ -25,12 +24,15 @@ use self::groups::{Group, Watch};
 use self::layout::Layout;
 use self::plan::{Dump, Kind};
 pub(crate) use self::plan::{Plan, TEMPORARY};
-use super::{Answer, Order, Task};
+use super::{Answer, Order, Task, To, encode};
 use crate::data::backend::{retry, rights};
 use crate::data::reply::{self, CROSS_GROUP_REMEDY, Failure};
 use crate::data::routing::lines::{Name, Place};
+use crate::data::stats::metrics::Refusal;
 use crate::route::BackendId;
 
+/// The keys of one request. A server compares each key of a `WATCH` with all earlier ones.
+pub(crate) const KEYS_MAX: usize = 4096;
 const ATTEMPTS_MAX: u32 = 40;
 /// Attempts that follow each other without a pause.
 const ATTEMPTS_PROMPT: u32 = 3;
@@ -42,6 +44,8 @@ const PAUSE_MAX: Duration = Duration::from_millis(64);
 enum Stop {
     /// Nothing was stored. A watched key has changed at this master, or else a route has.
     Retry(Option<BackendId>),
+    /// This master cannot store the temporary keys of a read, for example because it is full.
+    Unwritable(BackendId, Failure),
     Fail(Failure),
 }
 
@@ -70,8 +74,7 @@ impl Stop {
     }
 
     fn cross_slot(reason: &str) -> Self {
-        let text = format!("{CrossSlot}: {reason}; {CROSS_GROUP_REMEDY}");
-        Self::Fail(Failure::refused(reply::error(&text)))
+        Self::Fail(Failure::refused(cross_slot(reason)))
     }
 
     fn too_large(bytes: u64, limit: u64) -> Self {
@@ -87,6 +90,17 @@ impl Stop {
     }
 }
 
+fn cross_slot(reason: &str) -> Bytes {
+    reply::error(&format!("{CrossSlot}: {reason}; {CROSS_GROUP_REMEDY}"))
+}
+
+/// Returns the error for a request with more than [`KEYS_MAX`] keys.
+pub(crate) fn too_many_keys(count: usize) -> Bytes {
+    cross_slot(&format!(
+        "{count} keys are on several groups, and the limit is {KEYS_MAX}"
+    ))
+}
+
 /// Runs a request, wherever its keys are.
 pub(crate) async fn run(task: Task, plan: Plan) -> Answer {
     task.router.local.counters().cross_group.add(1);
@@ -95,6 +109,7 @@ pub(crate) async fn run(task: Task, plan: Plan) -> Answer {
         None => None,
     };
     let (random, mut contended) = (RandomState::new(), None);
+    let (mut unwritable, mut refusal) = (Vec::new(), None);
     for number in 0..ATTEMPTS_MAX {
         let nonce = random.hash_one(number);
         if let Some(late) = number.checked_sub(ATTEMPTS_PROMPT) {
@@ -107,6 +122,7 @@ pub(crate) async fn run(task: Task, plan: Plan) -> Answer {
             task: &task,
             plan: &plan,
             contended: groups.iter().position(|it| Some(it.master) == contended),
+            unwritable: &unwritable,
             groups: &groups,
             nonce,
         };
@@ -117,7 +133,14 @@ pub(crate) async fn run(task: Task, plan: Plan) -> Answer {
         };
         match result {
             Ok(reply) => return Ok(reply),
-            Err(Stop::Fail(failure)) => return Err(failure),
+            Err(Stop::Unwritable(master, failure)) if !unwritable.contains(&master) => {
+                unwritable.push(master);
+                refusal = Some(failure);
+            }
+            // If another group cannot run it either, the first reason counts.
+            Err(Stop::Fail(failure) | Stop::Unwritable(_, failure)) => {
+                return Err(refusal.unwrap_or(failure));
+            }
             Err(Stop::Retry(master)) => contended = master.or(contended),
         }
         task.router.local.counters().cross_group_retries.add(1);
@@ -153,6 +176,7 @@ struct Attempt<'a> {
     groups: &'a [Group],
     /// The group at which a key changed during an earlier attempt.
     contended: Option<usize>,
+    unwritable: &'a [BackendId],
     /// Makes the temporary names differ from those of any client's keys.
     nonce: u64,
 }
@@ -174,17 +198,23 @@ impl Attempt<'_> {
         if is_watched {
             watches = Watch::begin(self.task, self.groups, self.contended.unwrap_or(0)).await?;
         }
+        let streams = self.plan.streams();
         let read = |group: &Group| {
-            let is_here = |key: &Bytes| group.sources.binary_search(key).is_ok();
-            let (positions, commands) = self.plan.stream_commands(is_here);
-            (positions, group.read(self.task, &commands))
+            let is_here = |it: &usize| group.sources.binary_search(&streams.keys[*it]).is_ok();
+            let numbers: Vec<usize> = (0..streams.keys.len()).filter(is_here).collect();
+            let (to, raw) = (To::master(&group.slots), streams.encode_for(&numbers));
+            (numbers, self.task.send(to, Access::ReadMaster, raw))
         };
-        let mut replies = BTreeMap::new();
-        for (positions, read) in self.groups.iter().map(read).collect::<Vec<_>>() {
-            replies.extend(positions.into_iter().zip(read.await?));
+        let mut replies = Vec::new();
+        for (numbers, answer) in self.groups.iter().map(read).collect::<Vec<_>>() {
+            replies.push((numbers, answer.await?));
         }
         Watch::verify(self.task, watches).await?;
-        Ok(plan::join_streams(replies.into_values()).to_bytes_as(self.task.lane.protocol))
+        replies.sort_by_key(|(numbers, _)| numbers.first().copied());
+        match replies.iter().find(|(_, reply)| reply.starts_with(b"-")) {
+            Some((_, error)) => Ok(error.clone()),
+            None => Ok(streams.join(&replies).to_bytes_as(self.task.lane.protocol)),
+        }
     }
 
     async fn combine(&self) -> Result<Bytes, Stop> {
@@ -194,7 +224,9 @@ impl Attempt<'_> {
         // The estimate takes constant time, but may miss a large element.
         let estimates = try_join_all(groups.iter().map(|it| it.measure(task, b"5"))).await?;
         let destination = groups.iter().position(|it| it.destination.is_some());
-        let layout = Layout::choose(&estimates, destination, self.contended, limit)
+        let is_unwritable = |index: &usize| self.unwritable.contains(&groups[*index].master);
+        let unwritable: Vec<usize> = (0..groups.len()).filter(is_unwritable).collect();
+        let layout = Layout::choose(&estimates, destination, self.contended, &unwritable, limit)
             .map_err(|bytes| Stop::too_large(bytes, limit))?;
         let transferred = (0..groups.len()).filter(|index| layout.transfers(*index));
         let transferred: Vec<&Group> = transferred.map(|index| &groups[index]).collect();
@@ -206,7 +238,7 @@ impl Attempt<'_> {
             let _ = Watch::verify(task, watches).await;
             return Err(Stop::too_large(bytes, limit));
         }
-        let dumps = self.dump(&transferred).await?;
+        let dumps = self.dump(&transferred, &groups[layout.unwatched]).await?;
         let runner = &groups[layout.runner];
         if layout.reads_in_place() {
             let reply = self.execute(runner, None, &dumps).await;
@@ -222,9 +254,17 @@ impl Attempt<'_> {
         self.execute(runner, own.pop(), &dumps).await
     }
 
-    async fn dump(&self, groups: &[&Group]) -> Result<Vec<Dump>, Stop> {
-        let read = |it: &&Group| it.read(self.task, &self.plan.dump_commands(&it.sources));
-        let replies = try_join_all(groups.iter().map(read)).await?;
+    async fn dump(&self, groups: &[&Group], unwatched: &Group) -> Result<Vec<Dump>, Stop> {
+        let read = async |group: &Group| {
+            let commands = self.plan.dump_commands(&group.sources);
+            let needs_instant = group.master == unwatched.master || self.plan.kind == Kind::Copy;
+            if needs_instant && commands.len() > 1 && !group.sources.is_empty() {
+                return group.read_atomically(self.task, &commands).await;
+            }
+            let dump = |key: &[u8]| encode(&[&b"DUMP"[..], key]);
+            group.read_each(self.task, dump).await
+        };
+        let replies = try_join_all(groups.iter().map(|group| read(group))).await?;
         let mut dumps = Vec::new();
         for (group, replies) in groups.iter().zip(replies) {
             dumps.extend(plan::dumps(&group.sources, &replies).ok_or_else(Stop::bad_reply)?);
@@ -241,6 +281,11 @@ impl Attempt<'_> {
     ) -> Result<Bytes, Stop> {
         let (task, is_read) = (self.task, self.plan.destination.is_none());
         let commands = self.plan.run_commands(dumps, self.nonce);
+        // No source has to be restored.
+        if let ([request, _], None, true) = (&commands[..], &watch, is_read) {
+            let to = To::master(&runner.slots);
+            return Ok(task.send(to, Access::ReadMaster, request.clone()).await?);
+        }
         let order = Order {
             accepts_unconfirmed: is_read,
             ..Order::transaction(runner.to(), Access::Write, &commands)
@@ -265,7 +310,12 @@ impl Attempt<'_> {
         if matches!(&reply[..], b"*-1\r\n" | b"_\r\n") {
             return Err(Stop::Retry(Some(runner.master)));
         }
-        let results = results(&reply)?;
+        let results = results(&reply).map_err(|stop| match stop {
+            Stop::Fail(failure) if is_read && Refusal::of(&failure.0).is_some() => {
+                Stop::Unwritable(runner.master, failure)
+            }
+            other => other,
+        })?;
         let [restores @ .., reply, _] = &results[..] else {
             return Err(Stop::bad_reply());
         };

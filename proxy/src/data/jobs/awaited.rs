@@ -27,6 +27,14 @@ pub(crate) enum To {
     Server(BackendId),
 }
 
+impl To {
+    /// Like [`To::Slots`], but a request for one slot also waits for the end of a key-by-key
+    /// migration, instead of joining it.
+    pub fn master(slots: &[SlotId]) -> Self {
+        Self::Slots(slots.iter().chain(slots.first()).copied().collect())
+    }
+}
+
 impl From<SlotId> for To {
     fn from(slot: SlotId) -> Self {
         Self::Slots(Rc::from([slot]))

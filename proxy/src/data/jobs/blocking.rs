@@ -10,6 +10,7 @@ mod in_proxy;
 mod request;
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -22,14 +23,21 @@ use tokio::time::{Instant, sleep_until};
 
 pub(crate) use self::request::{Blocked, Form};
 use super::{Answer, Task, encode};
+use crate::data::backend::retry;
 use crate::data::reply::{self, Failure};
 use crate::data::routing::lines::Place;
 use crate::data::shared::Shared;
+use crate::data::stats::metrics::Refusal;
 
 const TOO_MANY: Bytes = Bytes::from_static(
     b"-ERR too many blocked clients: retry later, use another proxy, or raise \
       proxy_max_blocked\r\n",
 );
+/// Streams whose last entry is read at the same time.
+const TAILS_AT_ONCE: usize = 64;
+/// Runs a command with one key although the server is full. Needs Redis 7.
+const DESPITE_MAXMEMORY: &str =
+    "#!lua flags=allow-oom\nreturn redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2))";
 
 /// Counts a client in [`Shared::blocked`] until it is dropped.
 #[derive(Debug)]
@@ -89,6 +97,9 @@ pub(crate) async fn run(task: Task, request: Blocked) -> Answer {
         place: None,
         arm_backoff: Cell::new(1),
     };
+    if waiter.task.table().common_master(&waiter.slots).is_none() {
+        waiter.check_size()?;
+    }
     Box::pin(waiter.resolve_tails()).await?;
     // A client that has already closed its side may still read, as with `nc`.
     if is_malformed || waiter.task.session.is_ending() {
@@ -135,6 +146,12 @@ impl Waiter {
         failure.map_or_else(|| Ok(self.task.null_array()), Err)
     }
 
+    /// Returns true if a server refuses another attempt because it is full, busy or the like. On
+    /// one server, that does not end the wait of a client that is already blocked.
+    fn outlasts(&self, reply: &[u8]) -> bool {
+        self.was_empty && (Refusal::of(reply).is_some() || retry::is_not_executed(reply))
+    }
+
     /// Waits for the timeout, or for the end of the session.
     async fn interrupted(&self) {
         let timeout = async {
@@ -172,47 +189,49 @@ impl Waiter {
     /// Replaces each `$` by the id of the stream's last entry. Otherwise entries that arrive
     /// between two waits would be skipped.
     async fn resolve_tails(&mut self) -> Result<(), Failure> {
-        let ask = |number: usize| {
-            let key = &self.request.keys()[number];
-            let raw = encode(&[b"XREVRANGE", &key[..], b"+", b"-", b"COUNT", b"1"]);
-            (
-                number,
-                self.task.send(self.slot_of(key), Access::ReadMaster, raw),
-            )
-        };
-        let asked: Vec<_> = self.request.tails().into_iter().map(ask).collect();
-        for (number, answer) in asked {
-            let reply = answer.await?;
-            if reply.starts_with(b"-") {
-                return Err(Failure(reply, reply::Outcome::Answered));
-            }
-            let entries = Value::of_reply(&reply).ok().flatten();
-            let id = |all: Value| {
-                Some(
-                    all.as_array()?
-                        .first()?
-                        .as_array()?
-                        .first()?
-                        .as_bytes()?
-                        .to_vec(),
-                )
+        let mut tails = BTreeMap::<Bytes, Vec<usize>>::new();
+        for number in self.request.tails() {
+            let key = self.request.keys()[number].clone();
+            tails.entry(key).or_default().push(number);
+        }
+        for streams in Vec::from_iter(tails).chunks(TAILS_AT_ONCE) {
+            let ask = |(key, _): &(Bytes, _)| {
+                let raw = encode(&[b"XREVRANGE", &key[..], b"+", b"-", b"COUNT", b"1"]);
+                self.task.send(self.slot_of(key), Access::ReadMaster, raw)
             };
-            let id = entries.and_then(id).unwrap_or_else(|| b"0-0".to_vec());
-            self.request.set_id(number, id.into());
+            let asked: Vec<_> = streams.iter().map(ask).collect();
+            for ((_, numbers), answer) in streams.iter().zip(asked) {
+                let reply = answer.await?;
+                if reply.starts_with(b"-") {
+                    return Err(Failure(reply, reply::Outcome::Answered));
+                }
+                let id = first_id(&reply).unwrap_or(Bytes::from_static(b"0-0"));
+                for number in numbers {
+                    self.request.set_id(*number, id.clone());
+                }
+            }
         }
         Ok(())
     }
 
     /// Puts back what was popped for a client that has gone. Returns false if nothing was removed.
     async fn put_back(&self, reply: &Bytes) -> bool {
-        let Some((key, undo)) = self.request.undo(reply) else {
+        let Some(mut undo) = self.request.undo(reply) else {
             return false;
         };
-        let answer = self
-            .task
-            .send(self.slot_of(&key), Access::Write, undo)
-            .await;
-        let reply = answer.unwrap_or_else(|Failure(reply, _)| reply);
+        let key = undo[1].clone();
+        let send = async |words: &[Bytes]| {
+            let answer = self
+                .task
+                .send(self.slot_of(&key), Access::Write, encode(words));
+            answer.await.unwrap_or_else(|Failure(reply, _)| reply)
+        };
+        let mut reply = send(&undo).await;
+        if Refusal::of(&reply) == Some(Refusal::Memory) {
+            undo.swap(0, 1);
+            let script = ["EVAL", DESPITE_MAXMEMORY, "1"].map(Bytes::from);
+            reply = send(&[&script[..], &undo].concat()).await;
+        }
         if reply.starts_with(b"-") {
             tracing::warn!(
                 key = %key.escape_ascii(),
@@ -223,4 +242,11 @@ impl Waiter {
         }
         true
     }
+}
+
+/// Returns the id of the first entry in a reply to `XREVRANGE`.
+fn first_id(reply: &Bytes) -> Option<Bytes> {
+    let entries = Value::of_reply(reply).ok()??;
+    let id = entries.as_array()?.first()?.as_array()?.first()?;
+    id.as_bytes().map(Bytes::copy_from_slice)
 }

@@ -63,19 +63,38 @@ impl Group {
         To::Slots(self.slots.clone())
     }
 
-    /// Sends read-only commands at once as one transaction, and returns a future for their replies.
-    pub fn read(
+    /// Runs read-only commands as one transaction. A full server before Redis 7.2 refuses that.
+    pub async fn read_atomically(
         &self,
         task: &Task,
         commands: &[Bytes],
-    ) -> impl Future<Output = Result<Vec<Value>, Stop>> + use<> {
+    ) -> Result<Vec<Value>, Stop> {
         let order = Order::transaction(self.to(), Access::ReadMaster, commands);
-        let answer = (!commands.is_empty()).then(|| task.submit(order));
+        results(&task.submit(order).await?)
+    }
+
+    /// Sends a read-only command for each source at once, and returns a future for their replies.
+    pub fn read_each<C: Fn(&[u8]) -> Bytes>(
+        &self,
+        task: &Task,
+        command: C,
+    ) -> impl Future<Output = Result<Vec<Value>, Stop>> + use<C> {
+        let send = |key: &Bytes| {
+            let to = To::master(&[SlotId::of_key(key)]);
+            task.submit(Order::new(to, Access::ReadMaster, command(key)))
+        };
+        let answers: Vec<_> = self.sources.iter().map(send).collect();
         async {
-            match answer {
-                Some(answer) => results(&answer.await?),
-                None => Ok(Vec::new()),
+            let mut replies = Vec::with_capacity(answers.len());
+            for answer in answers {
+                let reply = answer.await?;
+                if reply.starts_with(b"-") {
+                    return Err(Stop::refused_by_server(reply));
+                }
+                let value = Value::of_reply(&reply).ok().flatten();
+                replies.push(value.ok_or_else(Stop::bad_reply)?);
             }
+            Ok(replies)
         }
     }
 
@@ -84,10 +103,10 @@ impl Group {
     pub fn measure(
         &self,
         task: &Task,
-        samples: &[u8],
+        samples: &'static [u8],
     ) -> impl Future<Output = Result<u64, Stop>> + use<> {
-        let usage = |key: &Bytes| encode(&[&b"MEMORY"[..], b"USAGE", key, b"SAMPLES", samples]);
-        let replies = self.read(task, &self.sources.iter().map(usage).collect::<Vec<_>>());
+        let usage = move |key: &[u8]| encode(&[&b"MEMORY"[..], b"USAGE", key, b"SAMPLES", samples]);
+        let replies = self.read_each(task, usage);
         async {
             let replies = replies.await?;
             let sizes = replies.iter().filter_map(Value::as_int);

@@ -12,15 +12,16 @@ pub(super) struct Layout {
 
 impl Layout {
     /// `sizes` has the bytes of the sources of each group, at least two. `contended` is where the
-    /// previous attempt saw a change. Fails with the number of bytes to transfer if that exceeds
-    /// `limit`.
+    /// previous attempt saw a change. A read avoids the `unwritable` groups. Fails with the number
+    /// of bytes to transfer if that exceeds `limit`.
     pub fn choose(
         sizes: &[u64],
         destination: Option<usize>,
         contended: Option<usize>,
+        unwritable: &[usize],
         limit: u64,
     ) -> Result<Self, u64> {
-        let largest = (0..sizes.len()).max_by_key(|group| sizes[*group]);
+        let largest = (0..sizes.len()).max_by_key(|it| (!unwritable.contains(it), sizes[*it]));
         let runner = destination.or(largest).unwrap_or_default();
         let layout = |unwatched| Self {
             runner,
@@ -59,7 +60,7 @@ mod tests {
     use super::*;
 
     fn choose(destination: Option<usize>, contended: Option<usize>, limit: u64) -> String {
-        match Layout::choose(&[10, 500, 20], destination, contended, limit) {
+        match Layout::choose(&[10, 500, 20], destination, contended, &[], limit) {
             Ok(it) => {
                 let moved: Vec<usize> = (0..3).filter(|group| it.transfers(*group)).collect();
                 format!("{moved:?} to {}, unwatched {}", it.runner, it.unwatched)

@@ -7,6 +7,7 @@ use codis_core::command::Command;
 use codis_core::resp::Value;
 
 use crate::data::jobs::encode;
+use crate::data::jobs::streams::Streams;
 
 /// The prefix of keys that exist only inside one transaction.
 pub(crate) const TEMPORARY: &str = "codis:tmp:";
@@ -65,13 +66,19 @@ impl Plan {
             _ => return None,
         };
         sources.retain(|at| destination.is_none_or(|to| words[*at] != words[to]));
-        let words: Vec<Bytes> = words.iter().map(|it| Bytes::copy_from_slice(it)).collect();
+        let mut all = Bytes::from(words.concat());
+        let words: Vec<Bytes> = words.iter().map(|it| all.split_to(it.len())).collect();
         Some(Self {
             kind,
             destination: destination.map(|at| words[at].clone()),
             words,
             sources,
         })
+    }
+
+    /// Returns the number of its keys, with repetitions.
+    pub fn keys(&self) -> usize {
+        self.sources.len() + usize::from(self.destination.is_some())
     }
 
     /// Returns the request as the client sent it.
@@ -84,7 +91,7 @@ impl Plan {
         self.sources.iter().map(|at| &self.words[*at]).collect()
     }
 
-    /// Returns the commands that read `keys` at their server.
+    /// Returns the commands that read `keys` at their server in one transaction.
     pub(super) fn dump_commands(&self, keys: &[Bytes]) -> Vec<Bytes> {
         let each = |name: &'static [u8]| keys.iter().map(move |key| encode(&[name, key]));
         let mut commands: Vec<Bytes> = each(b"DUMP").collect();
@@ -126,24 +133,12 @@ impl Plan {
         commands
     }
 
-    /// Returns an `XREAD` for each stream of the request that `is_included`, with its position.
-    pub(super) fn stream_commands(
-        &self,
-        is_included: impl Fn(&Bytes) -> bool,
-    ) -> (Vec<usize>, Vec<Bytes>) {
-        let options = &self.words[..self.words.len() - 2 * self.sources.len()];
-        let read = |at: &usize| {
-            let stream = [&self.words[*at], &self.words[at + self.sources.len()]];
-            (
-                *at,
-                encode(&options.iter().chain(stream).collect::<Vec<_>>()),
-            )
-        };
-        let included = self
-            .sources
-            .iter()
-            .filter(|at| is_included(&self.words[**at]));
-        included.map(read).unzip()
+    /// Returns the parts of an `XREAD`.
+    pub(super) fn streams(&self) -> Streams<'_> {
+        let count = self.sources.len();
+        let (options, rest) = self.words.split_at(self.words.len() - 2 * count);
+        let (keys, ids) = rest.split_at(count);
+        Streams { options, keys, ids }
     }
 }
 
@@ -178,21 +173,6 @@ pub(super) fn dumps(keys: &[Bytes], replies: &[Value]) -> Option<Vec<Dump>> {
         })
     };
     keys.iter().enumerate().map(dump).collect()
-}
-
-/// Joins the replies to [`Plan::stream_commands`], which are in the order of the request.
-pub(super) fn join_streams(replies: impl IntoIterator<Item = Value>) -> Value {
-    let mut joined = Value::Array(None);
-    for reply in replies {
-        match (&mut joined, reply) {
-            (_, error @ Value::Error(_)) => return error,
-            (_, reply) if reply.is_null() => {}
-            (Value::Array(Some(all)), Value::Array(Some(more))) => all.extend(more),
-            (Value::Map(all), Value::Map(more)) => all.extend(more),
-            (_, first) => joined = first,
-        }
-    }
-    joined
 }
 
 #[cfg(test)]
@@ -263,7 +243,8 @@ mod tests {
                 let sources = plan.sources();
                 prop_assert!(plan.destination.iter().all(|key| !sources.contains(key)));
                 if plan.kind == Kind::Streams {
-                    prop_assert_eq!(plan.stream_commands(|_| true).0, plan.sources.clone());
+                    let all: Vec<usize> = (0..plan.sources.len()).collect();
+                    prop_assert_eq!(plan.streams().encode_for(&all), plan.request());
                 }
             }
         }

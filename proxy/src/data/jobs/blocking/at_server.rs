@@ -120,7 +120,8 @@ impl Waiter {
         let is_new = retry::lacks_replicas(&reply) && backends.is_new(master);
         // While this proxy was paused, a migration may have deleted the stream and its group.
         let is_stale = reply.starts_with(b"-") && !self.is_ready(master);
-        if is_new || is_stale || retry::is_not_executed(&reply) || retry::is_demoted(&reply) {
+        let is_replica = retry::is_not_executed(&reply) || retry::is_demoted(&reply);
+        if is_new || is_stale || is_replica || self.outlasts(&reply) {
             drop((connection, in_flight));
             return self.retry(reply).await;
         }

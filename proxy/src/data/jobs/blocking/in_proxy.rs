@@ -1,11 +1,11 @@
 //! Waits in the proxy for a notice that a key has changed, and then tries the command.
 //!
-//! Blocking at two servers could pop at both. Inside a transaction the command returns at once, so
-//! each attempt is an ordinary request. Clients that compete for a key form a line, and only the
-//! first one listens to that key.
+//! Blocking at two servers could pop at both. So each attempt is an ordinary request: the form of
+//! the command that does not block. A transaction would not block either, but a full server before
+//! Redis 7.2 refuses it. Clients that compete for a key form a line, and only the first one listens
+//! to that key.
 
-use std::collections::BTreeMap;
-use std::ops::Range;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,13 +15,18 @@ use codis_core::slot::SlotId;
 use super::{TOO_MANY, Waiter};
 use crate::data::backend::notices::Armed;
 use crate::data::jobs::task::is_null;
-use crate::data::jobs::{Answer, Order, elements, encode};
+use crate::data::jobs::{Answer, Order, To, elements, encode};
 use crate::data::reply::{self, Failure};
 use crate::data::routing::lines::Name;
 use crate::route::BackendId;
 
-/// The period of attempts while there are no notices: a server is down, or older than Redis 6.
+/// The period of attempts where notices do not suffice: a server is down or older than Redis 6, or
+/// the command can become ready without a write.
 const POLL: Duration = Duration::from_millis(100);
+/// The period grows by [`POLL`] for this many keys.
+const POLL_KEYS: usize = 1024;
+/// The keys of one command. Each takes memory while it waits, and a request in each attempt.
+const KEYS_MAX: usize = 16_384;
 /// How long a client with keys on several groups first waits for all of them to track its keys.
 const ARM_MIN: Duration = Duration::from_secs(1);
 /// The largest multiple of that after repeated timeouts.
@@ -61,12 +66,13 @@ impl Waiter {
                 self.task.backends().changed.notified().await;
             }
         };
-        let polls = is_first && (armed.is_none() || self.failure.is_some());
+        let may_miss = armed.is_none() || self.failure.is_some() || self.request.needs_polling();
+        let period = POLL * (1 + self.request.keys().len() / POLL_KEYS) as u32;
         tokio::select! {
             () = signal.notified() => {}
             () = self.interrupted() => {}
             () = rerouted, if is_first => {}
-            () = tokio::time::sleep(POLL), if polls => {}
+            () = tokio::time::sleep(period), if is_first && may_miss => {}
         }
         Ok(None)
     }
@@ -122,17 +128,36 @@ impl Waiter {
         armed.into_iter().map(Result::ok).collect()
     }
 
+    /// Fails if the command has too many keys to wait in the proxy.
+    pub(super) fn check_size(&self) -> Result<(), Failure> {
+        if self.request.keys().len() <= KEYS_MAX {
+            return Ok(());
+        }
+        Err(Failure::refused(reply::error(&format!(
+            "ERR too many keys: a blocking command that waits in the proxy may have {KEYS_MAX}; \
+             divide it among several clients"
+        ))))
+    }
+
     /// Runs the command without blocking. Returns `None` if there is no element, or it is unknown.
     pub(super) async fn try_once(&mut self) -> Result<Option<Bytes>, Failure> {
+        self.check_size()?;
         self.failure = None;
         let is_together = self.task.table().common_master(&self.slots).is_some();
-        let reply = if is_together || self.slots.len() == 1 || self.request.is_move() {
-            let answer = self
-                .attempt(self.slots.to_vec(), self.request.encode())
-                .await;
+        let count = self.request.keys().len();
+        let reply = if count == 0 {
+            let answer = self.attempt(&self.slots, self.request.encode()).await;
             self.element(answer)?
         } else if self.request.reads_streams() {
             self.read_all().await?
+        } else if count == 1
+            || self.request.is_move()
+            || (is_together && self.request.tries_all_keys())
+        {
+            let raw = self.request.encode_pop(0..count);
+            let answer = self.attempt(&self.slots, raw).await;
+            let reply = self.element(answer)?;
+            reply.and_then(|it| self.request.popped(0, it))
         } else {
             self.pop_first().await?
         };
@@ -140,67 +165,64 @@ impl Waiter {
         Ok(reply)
     }
 
-    fn attempt(&self, slots: Vec<SlotId>, raw: Bytes) -> impl Future<Output = Answer> + use<> {
-        self.task.submit(Order {
+    fn attempt(&self, slots: &[SlotId], raw: Bytes) -> impl Future<Output = Answer> + use<> {
+        let (to, access) = (To::master(slots), self.request.access);
+        let is_wrapped = self.request.needs_transaction();
+        let order = if is_wrapped {
+            Order::transaction(to, access, &[raw])
+        } else {
+            Order::new(to, access, raw)
+        };
+        let answer = self.task.submit(Order {
             accepts_unconfirmed: true,
-            ..Order::transaction(slots, self.request.access, &[raw])
-        })
+            ..order
+        });
+        async move {
+            let reply = answer.await?;
+            Ok(if is_wrapped { only_reply(reply) } else { reply })
+        }
     }
 
-    /// Returns the reply of an attempt for the client, unless the client has to keep waiting.
+    /// Returns the reply of an attempt, unless the client has to keep waiting.
     fn element(&mut self, answer: Answer) -> Result<Option<Bytes>, Failure> {
-        match answer {
-            Ok(reply) => Ok(match reply.strip_prefix(reply::ABORTED.as_bytes()) {
-                Some(cause) => Some([b"-", cause].concat().into()),
-                None => {
-                    let element = elements(&reply).and_then(|mut all| all.pop());
-                    Some(element.unwrap_or(reply)).filter(|it| !is_null(it))
-                }
-            }),
+        let failure = match answer {
+            Ok(reply) if self.outlasts(&reply) => Failure::failed(reply),
+            Ok(reply) => return Ok(Some(reply).filter(|it| !is_null(it))),
             Err(failure) if self.request.is_move() && failure.0 == reply::cross_group() => {
-                Err(failure)
+                return Err(failure);
             }
-            Err(failure) => {
-                self.failure = Some(failure);
-                Ok(None)
-            }
-        }
-    }
-
-    /// Returns the runs of keys that have the same slot, in the client's order.
-    fn runs(&self) -> Vec<(SlotId, Range<usize>)> {
-        let mut runs: Vec<(SlotId, Range<usize>)> = Vec::new();
-        for (index, key) in self.request.keys().iter().enumerate() {
-            let slot = self.slot_of(key);
-            match runs.last_mut().filter(|run| run.0 == slot) {
-                Some((_, keys)) => keys.end += 1,
-                None => runs.push((slot, index..index + 1)),
-            }
-        }
-        runs
+            Err(failure) => failure,
+        };
+        self.failure = Some(failure);
+        Ok(None)
     }
 
     /// Pops from the first key that exists. Only one pop is in flight at a time.
     async fn pop_first(&mut self) -> Result<Option<Bytes>, Failure> {
-        let ask = |(slot, keys): (SlotId, Range<usize>)| {
-            let mut args = vec![Bytes::from("EXISTS")];
-            args.extend_from_slice(&self.request.keys()[keys.clone()]);
-            let count = self
-                .task
-                .submit(Order::new(slot, Access::ReadMaster, encode(&args)));
-            (slot, keys, count)
+        let ask = |(number, key): (usize, &Bytes)| {
+            let (slot, raw) = (self.slot_of(key), encode(&[&b"EXISTS"[..], &key[..]]));
+            // A request for a slot would wait for a master that is loading, and delay other keys.
+            let to = match self.task.open_master(&[slot]) {
+                Ok(Some(master)) if self.was_empty => To::Server(master),
+                _ => slot.into(),
+            };
+            (number, slot, self.task.send(to, Access::ReadMaster, raw))
         };
-        let asked: Vec<_> = self.runs().into_iter().map(ask).collect();
-        for (slot, keys, count) in asked {
+        // Last key first: a key that is filled together with a later one must not seem empty.
+        let keys = self.request.keys().iter().enumerate().rev();
+        let asked: Vec<_> = keys.map(ask).collect();
+        for (number, slot, count) in asked.into_iter().rev() {
             let answer = match count.await {
                 Ok(count) if count == ":0\r\n" => continue,
+                Ok(count) if self.outlasts(&count) => Ok(count),
                 Ok(_) => {
-                    self.attempt(vec![slot], self.request.encode_for(keys))
-                        .await
+                    let raw = self.request.encode_pop(number..number + 1);
+                    self.attempt(&[slot], raw).await
                 }
                 Err(failure) => Err(failure),
             };
-            if let Some(reply) = self.element(answer)? {
+            let reply = self.element(answer)?;
+            if let Some(reply) = reply.and_then(|it| self.request.popped(number, it)) {
                 return Ok(Some(reply));
             }
         }
@@ -209,39 +231,44 @@ impl Waiter {
 
     /// Reads all streams, and joins the replies. Entries that were delivered outweigh an error.
     async fn read_all(&mut self) -> Result<Option<Bytes>, Failure> {
-        let ask = |(slot, keys)| self.attempt(vec![slot], self.request.encode_for(keys));
-        let asked: Vec<_> = self.runs().into_iter().map(ask).collect();
-        let (mut count, mut body, mut error) = (0, Vec::new(), None);
-        for answer in asked {
-            let Some(reply) = self.element(answer.await)? else {
-                continue;
-            };
-            match header(&reply) {
-                Some((streams, rest)) => {
-                    count += streams;
-                    body.extend_from_slice(rest);
-                }
-                None => error = error.or(Some(reply)),
+        let (table, options) = (self.task.table(), self.request.options());
+        let mut groups = BTreeMap::<_, (BTreeSet<SlotId>, Vec<usize>)>::new();
+        for (number, key) in self.request.keys().iter().enumerate() {
+            let slot = self.slot_of(key);
+            let (slots, numbers) = groups.entry(table.route(slot).master).or_default();
+            slots.insert(slot);
+            numbers.push(number);
+        }
+        let ask = |(slots, numbers): (BTreeSet<SlotId>, Vec<usize>)| {
+            let raw = self.request.streams(&options).encode_for(&numbers);
+            (numbers, self.attempt(&Vec::from_iter(slots), raw))
+        };
+        let mut asked: Vec<_> = groups.into_values().map(ask).collect();
+        asked.sort_by_key(|(numbers, _)| numbers[0]);
+        let (mut replies, mut error) = (Vec::new(), None);
+        for (numbers, answer) in asked {
+            match self.element(answer.await)? {
+                Some(reply) if reply.starts_with(b"-") => error = error.or(Some(reply)),
+                reply => replies.extend(reply.map(|it| (numbers, it))),
             }
         }
-        if count == 0 || (error.is_some() && self.request.access != Access::Write) {
-            return Ok(error);
-        }
-        let kind = if self.task.lane.is_resp3() { '%' } else { '*' };
-        Ok(Some(
-            [format!("{kind}{count}\r\n").into_bytes(), body]
-                .concat()
-                .into(),
-        ))
+        Ok(match &replies[..] {
+            [] => error,
+            _ if error.is_some() && self.request.access != Access::Write => error,
+            [(_, reply)] => Some(reply.clone()),
+            _ => {
+                let joined = self.request.streams(&options).join(&replies);
+                Some(joined.to_bytes_as(self.task.lane.protocol))
+            }
+        })
     }
 }
 
-/// Returns the length of an array or map reply, and its content.
-fn header(reply: &[u8]) -> Option<(usize, &[u8])> {
-    let rest = reply
-        .strip_prefix(b"*")
-        .or_else(|| reply.strip_prefix(b"%"))?;
-    let end = rest.iter().position(|byte| *byte == b'\r')?;
-    let count = std::str::from_utf8(&rest[..end]).ok()?.parse().ok()?;
-    Some((count, rest.get(end + 2..)?))
+/// Returns the reply of the only command of a transaction, or why it has not run.
+fn only_reply(reply: Bytes) -> Bytes {
+    if let Some(cause) = reply.strip_prefix(reply::ABORTED.as_bytes()) {
+        return [b"-", cause].concat().into();
+    }
+    let element = elements(&reply).and_then(|mut all| all.pop());
+    element.unwrap_or(reply)
 }

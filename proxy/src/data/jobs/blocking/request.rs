@@ -1,17 +1,22 @@
 //! The arguments of a blocking command, and the requests that are derived from them.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use codis_core::command::{Access, Blocking, Command};
+use codis_core::command::{self, Access, Blocking, Command};
 use codis_core::resp::Value;
 
 use crate::data::jobs::encode;
+use crate::data::jobs::streams::Streams;
 use crate::data::reply;
 
 /// A longer timeout counts as none.
 const TIMEOUT_MAX: Duration = Duration::from_secs(10 * 365 * 86_400);
+/// The options of a stream read with which only a write can make it ready, and their lengths.
+const PASSIVE_OPTIONS: [(&str, usize); 4] =
+    [("GROUP", 3), ("COUNT", 2), ("BLOCK", 2), ("NOACK", 1)];
 
 /// The syntax of a blocking command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,19 +91,44 @@ impl Blocked {
         matches!(self.form, Form::Streams { .. })
     }
 
-    /// Returns a name for the clients that compete with this one for an element of a key; `None`
-    /// if an element serves all of them.
+    /// Returns true if one command can try several keys without blocking.
+    pub(super) const fn tries_all_keys(&self) -> bool {
+        self.is_move() || matches!(self.form, Form::Pop(Blocking::BlmPop | Blocking::BzmPop))
+    }
+
+    /// Returns true if it may become ready without a write: it has `CLAIM`, or an unknown option.
+    pub(super) fn needs_polling(&self) -> bool {
+        let options = self.args.get(1..self.keys.start.saturating_sub(1));
+        let mut rest = options.filter(|_| self.reads_streams()).unwrap_or_default();
+        while let Some(word) = rest.first() {
+            let is_it = |it: &&(&str, usize)| word.eq_ignore_ascii_case(it.0.as_bytes());
+            let Some((_, len)) = PASSIVE_OPTIONS.iter().find(is_it) else {
+                return true;
+            };
+            rest = rest.get(*len..).unwrap_or_default();
+        }
+        false
+    }
+
+    /// Returns a short name for the clients that compete with this one for an element of a key;
+    /// `None` if an element serves all of them.
     pub(super) fn rivals(&self) -> Option<Bytes> {
         use Blocking::{BzPopMax, BzPopMin, BzmPop};
         match self.form {
             Form::Pop(BzPopMax | BzPopMin | BzmPop) => Some(Bytes::from_static(b"z")),
             Form::Pop(_) => Some(Bytes::from_static(b"l")),
             Form::Streams { .. } if self.access == Access::Write => {
-                let option = self
-                    .args
-                    .iter()
-                    .position(|it| it.eq_ignore_ascii_case(b"GROUP"))?;
-                Some([b"g", &self.args.get(option + 1)?[..]].concat().into())
+                let options = &self.args[..self.keys.start];
+                let value = |name: &[u8]| {
+                    let at = options
+                        .iter()
+                        .position(|it| it.eq_ignore_ascii_case(name))?;
+                    options.get(at + 1)
+                };
+                // An entry that one client may claim need not be idle enough for another.
+                let mut hasher = DefaultHasher::new();
+                (value(b"GROUP")?, value(b"CLAIM")).hash(&mut hasher);
+                Some(format!("g{:x}", hasher.finish()).into())
             }
             Form::Streams { .. } => None,
         }
@@ -120,25 +150,61 @@ impl Blocked {
         encode(&self.args)
     }
 
-    /// Encodes the same command for some of its keys.
-    pub(super) fn encode_for(&self, keys: Range<usize>) -> Bytes {
-        let mut args = self.args[..self.keys.start].to_vec();
-        if matches!(self.form, Form::Pop(Blocking::BlmPop | Blocking::BzmPop)) {
-            args[2] = keys.len().to_string().into();
+    /// Returns true if the requests that are derived from it might block outside of a transaction:
+    /// it is malformed, or repeats `BLOCK`.
+    pub(super) fn needs_transaction(&self) -> bool {
+        self.keys.is_empty()
+            || (self.reads_streams() && command::block_option(&self.options()[..]).is_some())
+    }
+
+    /// Returns the words before the keys, without `BLOCK` and its value.
+    pub(super) fn options(&self) -> Vec<Bytes> {
+        let block = match self.form {
+            Form::Streams { option } => option..option + 2,
+            Form::Pop(_) => 0..0,
+        };
+        let kept = (0..self.keys.start).filter(|index| !block.contains(index));
+        kept.map(|index| self.args[index].clone()).collect()
+    }
+
+    /// Returns its streams, to be read with other options.
+    pub(super) fn streams<'a>(&'a self, options: &'a [Bytes]) -> Streams<'a> {
+        Streams {
+            options,
+            keys: self.keys(),
+            ids: &self.args[self.keys.end..],
         }
-        args.extend_from_slice(&self.keys()[keys.clone()]);
-        let rest = &self.args[self.keys.end..];
-        args.extend_from_slice(if self.reads_streams() {
-            &rest[keys]
+    }
+
+    /// Encodes the command that pops from some keys without blocking. That is one key unless it
+    /// [tries all](Self::tries_all_keys). Its name lacks the `B`.
+    pub(super) fn encode_pop(&self, keys: Range<usize>) -> Bytes {
+        let (mut args, mut rest) = (vec![self.args[0].slice(1..)], &self.args[self.keys.end..]);
+        if matches!(self.form, Form::Pop(Blocking::BlmPop | Blocking::BzmPop)) {
+            args.push(keys.len().to_string().into());
         } else {
-            rest
-        });
+            rest = &rest[..rest.len().saturating_sub(1)];
+        }
+        args.extend(self.keys()[keys].iter().chain(rest).cloned());
         encode(&args)
     }
 
-    /// Returns the key and the request that puts back what `reply` has removed. `None` if the
-    /// server still has the elements: in a destination, or as pending entries.
-    pub(super) fn undo(&self, reply: &Bytes) -> Option<(Bytes, Bytes)> {
+    /// Converts a reply to [`Self::encode_pop`] that is not null. Returns `None` for no element.
+    pub(super) fn popped(&self, key: usize, reply: Bytes) -> Option<Bytes> {
+        if self.tries_all_keys() || reply.starts_with(b"-") {
+            return Some(reply);
+        }
+        let (header, values) = match self.form {
+            Form::Pop(Blocking::BlPop | Blocking::BrPop) => (b"*2\r\n", &reply[..]),
+            _ => (b"*3\r\n", reply.strip_prefix(b"*2\r\n")?),
+        };
+        let key = reply::bulk(&self.keys()[key]);
+        Some([header, &key[..], values].concat().into())
+    }
+
+    /// Returns the request that puts back what `reply` has removed; its second word is the key.
+    /// `None` if the server still has the elements: in a destination, or as pending entries.
+    pub(super) fn undo(&self, reply: &Bytes) -> Option<Vec<Bytes>> {
         let Form::Pop(kind) = self.form else {
             return None;
         };
@@ -155,10 +221,10 @@ impl Blocked {
         };
         // This restores the order of a list, and puts each score before its member.
         values.reverse();
-        let mut args = vec![Bytes::from(name), key.clone()];
+        let mut args = vec![Bytes::from(name), key];
         args.extend((name == "ZADD").then_some(Bytes::from("NX")));
         args.extend(values);
-        Some((key, encode(&args)))
+        Some(args)
     }
 }
 
@@ -206,7 +272,7 @@ fn milliseconds(text: Option<&str>) -> Result<Duration, Bytes> {
 
 #[cfg(test)]
 mod tests {
-    use codis_core::command::{self, Handling};
+    use codis_core::command::Handling;
     use codis_core::rng::SplitMix64;
 
     use super::*;
@@ -234,20 +300,27 @@ mod tests {
     }
 
     #[test]
-    fn a_command_is_narrowed_to_some_keys() {
-        for (line, narrowed) in [
-            ("BRPOP a b c 1.5", "BRPOP b c 1.5"),
+    fn a_command_has_a_form_that_does_not_block() {
+        for (line, keys, immediate) in [
+            ("BRPOP a b c 1.5", 1..2, "RPOP b"),
+            ("bzpopmin a 0", 0..1, "zpopmin a"),
+            ("BLMOVE a b LEFT RIGHT 0", 0..2, "LMOVE a b LEFT RIGHT"),
+            ("BRPOPLPUSH a b 0", 0..2, "RPOPLPUSH a b"),
             (
                 "BLMPOP 0 3 a b c LEFT COUNT 2",
-                "BLMPOP 0 2 b c LEFT COUNT 2",
-            ),
-            (
-                "XREAD BLOCK 5 STREAMS a b c 1 2 3",
-                "XREAD BLOCK 5 STREAMS b c 2 3",
+                1..3,
+                "LMPOP 2 b c LEFT COUNT 2",
             ),
         ] {
-            assert_eq!(valid(line).encode_for(1..3), request(narrowed));
+            assert_eq!(valid(line).encode_pop(keys), request(immediate));
         }
+        let read = valid("XREAD BLOCK 5 COUNT 1 STREAMS a b c 1 2 3");
+        let immediate = read.streams(&read.options()).encode_for(&[0, 2]);
+        assert_eq!(immediate, request("XREAD COUNT 1 STREAMS a c 1 3"));
+        assert!(!read.needs_transaction() && !read.needs_polling());
+        assert!(valid("XREAD BLOCK 0 BLOCK 5 STREAMS a 1").needs_transaction());
+        assert!(valid("XREADGROUP GROUP g c BLOCK 5 CLAIM 9 STREAMS a >").needs_polling());
+        assert!(!valid("XREADGROUP GROUP claim c BLOCK 5 NOACK STREAMS a >").needs_polling());
         assert_eq!(
             valid("BRPOP a 1.5").timeout,
             Some(Duration::from_millis(1500))
@@ -271,7 +344,8 @@ mod tests {
                 "LPUSH k b a",
             ),
         ] {
-            assert_eq!(valid(line).undo(&reply.into()).unwrap().1, request(undo));
+            let words = valid(line).undo(&reply.into()).unwrap();
+            assert_eq!(encode(&words), request(undo));
         }
         assert_eq!(valid("BRPOPLPUSH a b 0").undo(&"$1\r\nv\r\n".into()), None);
     }
@@ -291,11 +365,12 @@ mod tests {
                 parsed += 1;
                 assert!(blocked.tails().len() <= blocked.sources().len());
                 blocked.rivals();
-                if !blocked.keys().is_empty() {
-                    assert_eq!(
-                        blocked.encode_for(0..blocked.keys().len()),
-                        blocked.encode()
-                    );
+                blocked.needs_polling();
+                let (count, options) = (blocked.keys().len(), blocked.options());
+                if count > 0 && blocked.reads_streams() {
+                    assert_eq!(blocked.streams(&options).ids.len(), count);
+                } else if count > 0 {
+                    blocked.encode_pop(0..count);
                 }
             }
         }
