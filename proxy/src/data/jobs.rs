@@ -8,6 +8,7 @@ pub(crate) mod across;
 mod awaited;
 pub(crate) mod blocking;
 pub(crate) mod keyspace;
+pub(crate) mod messages;
 mod streams;
 mod task;
 pub(crate) mod tracking;

@@ -8,10 +8,11 @@ use codis_core::resp::{Protocol, Value};
 use codis_core::slot::SlotId;
 
 use super::call::{Action, Call, Destination};
-use crate::data::jobs::Job;
+use crate::data::jobs::{Job, messages};
 use crate::data::pubsub::queries;
 use crate::data::reply;
 use crate::data::shared::pubsub::names::{self, Notification};
+use crate::data::shared::pubsub::publication::Publication;
 
 impl Call<'_> {
     pub(super) fn pubsub(&mut self, kind: PubSub, command: Command) -> Action {
@@ -19,11 +20,8 @@ impl Call<'_> {
             return Action::answer(error);
         }
         match kind {
-            PubSub::Publish => self.publish(),
-            PubSub::ShardPublish => {
-                let slot = self.pins.slot_of(self.client.db, self.get(1));
-                Action::Send(Access::Write, Destination::Publish(slot))
-            }
+            PubSub::Publish => self.publish(false),
+            PubSub::ShardPublish => self.publish(true),
             PubSub::Query => self.barrier(|call| call.pubsub_query()),
             PubSub::Subscribe(kind) => self.barrier(|call| call.subscribe(kind)),
             PubSub::Unsubscribe(kind) => self.barrier(|call| call.unsubscribe(kind)),
@@ -88,24 +86,30 @@ impl Call<'_> {
         self.pin().unwrap_or_default()
     }
 
-    fn publish(&self) -> Action {
-        let channel = self.get(1);
-        if names::is_hidden(channel) {
-            return Action::refuse(names::refusal(channel));
+    fn publish(&mut self, is_shard: bool) -> Action {
+        let (channel, payload) = (self.get(1), self.get(2));
+        if let Err(error) = names::check(names::kind(is_shard), channel) {
+            return Action::refuse(error);
         }
-        // A message in the form of a notification is delivered only from the owner of its key.
-        let notification = Notification::parse(channel, self.get(2));
-        let slot = notification.map_or_else(|| self.home_slot(), |it| it.slot(self.pins));
+        let slot = if is_shard {
+            self.pins.slot_of(self.client.db, channel)
+        } else {
+            // A message in the form of a notification is delivered only from the owner of its key.
+            let notification = Notification::parse(channel, payload);
+            notification.map_or_else(|| self.home_slot(), |it| it.slot(self.pins))
+        };
+        let message = Publication::new(is_shard, channel, payload);
+        if self.env.shared().pubsub.are_large(&[message]) {
+            return self.run_job(move |task, raw| messages::publish(task, slot, raw));
+        }
         Action::Send(Access::Write, Destination::Publish(slot))
     }
 
     fn pubsub_query(&self) -> Action {
         let (home, request) = (self.home_slot(), self.request());
         match &self.get(1).to_ascii_lowercase()[..] {
-            part @ (b"channels" | b"shardchannels") => {
-                let is_shard = part == b"shardchannels";
-                let list = move |task| queries::channels(task, home, request, is_shard);
-                Action::Run(Job::new(list))
+            b"channels" | b"shardchannels" => {
+                Action::Run(Job::new(move |task| queries::channels(task, home, request)))
             }
             part @ (b"numsub" | b"shardnumsub") => {
                 let is_shard = part == b"shardnumsub";
@@ -121,11 +125,14 @@ impl Call<'_> {
     }
 
     fn subscribe(&mut self, kind: Channels) -> Action {
-        let names = self.channel_names();
-        let mut plain = names.iter().filter(|_| kind == Channels::Plain);
-        if let Some(hidden) = plain.find(|name| names::is_hidden(name)) {
-            return Action::refuse(names::refusal(hidden));
+        if let Err(error) = self
+            .args()
+            .skip(1)
+            .try_for_each(|it| names::check(kind, it))
+        {
+            return Action::refuse(error);
         }
+        let names = self.channel_names();
         let tally = self.client.subscriptions.get_or_insert_default().clone();
         Action::Run(Job::new(move |task| async move {
             let all = task.session.subscribe(&tally, kind, names).await?;

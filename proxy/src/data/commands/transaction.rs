@@ -238,12 +238,10 @@ impl Call<'_> {
                 ))
             })
         };
+        if let Handling::PubSub(PubSub::Publish | PubSub::ShardPublish) = command.handling() {
+            names::check(command::Channels::Plain, self.get(1))?;
+        }
         match command.handling() {
-            Handling::PubSub(PubSub::Publish | PubSub::ShardPublish)
-                if names::is_hidden(self.get(1)) =>
-            {
-                Err(names::refusal(self.get(1)))
-            }
             Handling::Forward
             | Handling::Unblocked
             | Handling::Blocking(_)

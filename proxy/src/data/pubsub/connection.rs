@@ -16,15 +16,12 @@ use tokio::task::AbortHandle;
 use super::links::LinkId;
 use crate::data::backend::dial::{connect, read_reply};
 use crate::data::backend::rights;
-use crate::data::shared::pubsub::TOPICS_BYTES_MAX;
 use crate::data::shared::pubsub::message::Frame;
 use crate::settings::Settings;
 
 /// How long the connect and the handshake may take.
 const OPEN_MAX: Duration = Duration::from_secs(5);
 const READ_BYTES: usize = 32 * 1024;
-/// The commands that may wait for a server that does not read.
-const UNSENT_BYTES_MAX: usize = TOPICS_BYTES_MAX + 1024 * 1024;
 
 /// What a connection reports to the hub.
 #[derive(Debug)]
@@ -82,12 +79,10 @@ impl Connection {
         }
     }
 
-    /// Queues commands. Returns false if too many are waiting.
-    pub fn send(&self, commands: &[u8]) -> bool {
-        let mut unsent = self.outbox.unsent.borrow_mut();
-        unsent.extend_from_slice(commands);
+    /// Queues commands. The link limits their amount.
+    pub fn send(&self, commands: &[u8]) {
+        self.outbox.unsent.borrow_mut().extend_from_slice(commands);
         self.outbox.filled.notify_one();
-        unsent.len() <= UNSENT_BYTES_MAX
     }
 }
 
@@ -167,10 +162,10 @@ async fn read(
         while let Some(len) = scanner.scan(&buf).map_err(|error| error.to_string())? {
             scanner.reset();
             let frame = Frame::parse(buf.split_to(len).freeze());
-            if let Some(Frame::Error(error)) = &frame {
+            if let Frame::Reply(Some(error)) = &frame {
                 on_error(error);
             }
-            frames.extend(frame);
+            frames.push(frame);
         }
         if buf.is_empty() && buf.capacity() > 4 * READ_BYTES {
             buf = BytesMut::new();

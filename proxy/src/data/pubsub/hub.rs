@@ -11,13 +11,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use codis_core::resp::encode_command;
+use codis_core::command::Channels;
 use codis_core::topology::PROMOTED_CHANNEL;
 use tokio::sync::{mpsc, oneshot};
 
 use super::connection::{Connection, Event, Reporter};
-use super::links::{Effect, LinkId, Links};
+use super::links::{Change, Commands, Effect, LinkId, Links};
 use super::peers::Peers;
+use crate::data::backend::retry;
+use crate::data::reply;
 use crate::data::routing::dispatch::Router;
 use crate::data::shared::Shared;
 use crate::data::shared::pubsub::message::{Frame, Message};
@@ -27,12 +29,17 @@ use crate::data::stats::seldom::Seldom;
 
 /// Reads of all links that may wait for the hub.
 const EVENTS_MAX: usize = 16;
+/// The different patterns of a proxy. Before Redis 7.2, each new pattern of a connection is
+/// compared with all of its others.
+const PATTERNS_MAX: usize = 16_384;
+/// The pause before a refused end of subscriptions is repeated, in microseconds.
+const LEFTOVER_PAUSE: u64 = 250_000;
 
 /// What waits for the answers of the servers.
 #[derive(Debug)]
 enum Waiter {
     /// With the topics that have lost their last client.
-    Change(Vec<Topic>, Option<Receipt>),
+    Change(Rc<[Topic]>, Option<Receipt>),
     Connect(oneshot::Sender<()>),
 }
 
@@ -52,6 +59,8 @@ pub(crate) struct Hub {
     refusals: Seldom,
     /// When idle links are probed next.
     probe_at: u64,
+    /// When to unsubscribe again from the topics that a busy server has kept.
+    leftovers: Option<(u64, HashSet<Topic>)>,
 }
 
 impl Drop for Hub {
@@ -76,6 +85,7 @@ impl Hub {
             failed: HashSet::new(),
             refusals: Seldom::default(),
             probe_at: 0,
+            leftovers: None,
         };
         loop {
             let orders = shared.pubsub.take_orders();
@@ -122,7 +132,8 @@ impl Hub {
     fn poll_timeout(&self) -> Option<u64> {
         let probe = self.probe_period().map(|_| self.probe_at);
         let links = self.links.poll_timeout(self.hold());
-        links.into_iter().chain(probe).min()
+        let leftovers = self.leftovers.as_ref().map(|it| it.0);
+        links.into_iter().chain(probe).chain(leftovers).min()
     }
 
     fn handle_timeout(&mut self) {
@@ -131,7 +142,14 @@ impl Hub {
         if let Some(period) = self.probe_period().filter(|_| now >= self.probe_at) {
             // A host that has restarted resets the connection only when it receives something.
             self.probe_at = now + period;
-            self.links.change(now, &Bytes::new());
+            self.unsubscribe(Vec::new(), None);
+        }
+        if let Some((_, topics)) = self.leftovers.take_if(|it| now >= it.0) {
+            let counts = self.shared.pubsub.counts();
+            let is_unused = |(kind, name): &Topic| counts.of(*kind, name).unwrap_or(0) == 0;
+            let unused = topics.into_iter().filter(is_unused).collect();
+            drop(counts);
+            self.unsubscribe(unused, None);
         }
     }
 
@@ -145,20 +163,15 @@ impl Hub {
     fn handle_order(&mut self, order: Order) {
         let now = self.now();
         match order {
-            Order::Change {
-                add,
-                remove,
+            Order::Subscribe {
+                client,
+                topics,
                 receipt,
-            } => {
-                if let Some(Receipt { inbox, .. }) = &receipt
-                    && !self.inboxes.iter().any(|it| it.same_channel(inbox))
-                {
-                    self.inboxes.push(inbox.clone());
-                }
-                let (commands, unused) = self.count(add, remove);
-                if receipt.is_some() || !commands.is_empty() {
-                    let number = self.links.change(now, &commands);
-                    self.waiters.insert(number, Waiter::Change(unused, receipt));
+            } => self.subscribe(client, topics, receipt),
+            Order::Unsubscribe { topics, receipt } => {
+                let unused = self.uncount(topics);
+                if receipt.is_some() || !unused.is_empty() {
+                    self.unsubscribe(unused, receipt);
                 }
             }
             Order::Connect { candidates, done } => {
@@ -172,46 +185,59 @@ impl Hub {
         }
     }
 
-    /// Updates the counts. Returns the commands for the servers, and the topics without clients.
-    fn count(&self, add: Vec<Topic>, mut remove: Vec<Topic>) -> (Bytes, Vec<Topic>) {
-        let (mut counts, mut out) = (self.shared.pubsub.counts(), Vec::new());
-        for (kind, name) in add {
-            // Also for a known topic, so that each client receives a server's refusal.
-            encode_command(&mut out, &[names::subscribe(kind).as_bytes(), &name]);
+    fn subscribe(&mut self, client: u64, topics: Vec<Topic>, receipt: Receipt) {
+        let mut counts = self.shared.pubsub.counts();
+        let patterns = &counts.0[Channels::Pattern as usize];
+        let is_new = |it: &&Topic| it.0 == Channels::Pattern && !patterns.contains_key(&it.1);
+        if patterns.len() + topics.iter().filter(is_new).count() > PATTERNS_MAX {
+            let refusal = reply::error(&format!(
+                "ERR too many patterns: this proxy would have more than {PATTERNS_MAX} different \
+                 ones; subscribe to channels, or use another proxy"
+            ));
+            return drop(receipt.done.send(Confirmation::Rejected(refusal)));
+        }
+        // Also for a known topic, so that each client receives a server's refusal.
+        let commands = topics.iter().map(|it| (names::subscribe(it.0), &it.1[..]));
+        let commands = Commands::new(commands);
+        for (kind, name) in topics {
             *counts.0[kind as usize].entry(name).or_default() += 1;
         }
-        remove.retain(|(kind, name)| {
+        drop(counts);
+        if !self
+            .inboxes
+            .iter()
+            .any(|it| it.same_channel(&receipt.inbox))
+        {
+            self.inboxes.push(receipt.inbox.clone());
+        }
+        let change = Change::Subscribe(client);
+        let number = self.links.change(self.now(), &commands, change);
+        let waiter = Waiter::Change(Rc::default(), Some(receipt));
+        self.waiters.insert(number, waiter);
+    }
+
+    /// Counts one client less for each topic, and returns those without clients.
+    fn uncount(&self, mut topics: Vec<Topic>) -> Vec<Topic> {
+        let mut counts = self.shared.pubsub.counts();
+        topics.retain(|(kind, name)| {
             let Some(count) = counts.0[*kind as usize].get_mut(name) else {
                 return false;
             };
             *count = count.saturating_sub(1);
-            if *count == 0 {
-                encode_command(&mut out, &[names::unsubscribe(*kind).as_bytes(), name]);
-            }
             *count == 0
         });
-        (out.into(), remove)
+        topics
     }
 
-    /// Returns the commands that subscribe a new connection. The marker of a promotion is last, so
-    /// a link that receives it has all other subscriptions.
-    fn subscriptions(&self) -> Vec<u8> {
-        let (counts, mut out) = (self.shared.pubsub.counts(), Vec::new());
-        for kind in names::KINDS {
-            for (name, _) in counts.0[kind as usize].iter().filter(|(_, n)| **n > 0) {
-                encode_command(&mut out, &[names::subscribe(kind).as_bytes(), name]);
-            }
-        }
-        let own = [
-            names::SLOTS,
-            self.peers.channel(),
-            names::ASK,
-            PROMOTED_CHANNEL,
-        ];
-        for channel in own {
-            encode_command(&mut out, &["SUBSCRIBE", channel]);
-        }
-        out
+    /// Without topics, this only waits for an answer of each server.
+    fn unsubscribe(&mut self, unused: Vec<Topic>, receipt: Option<Receipt>) {
+        let unused = Rc::<[Topic]>::from(unused);
+        let commands = unused
+            .iter()
+            .map(|it| (names::unsubscribe(it.0), &it.1[..]));
+        let (commands, change) = (Commands::new(commands), Change::Unsubscribe(unused.clone()));
+        let number = self.links.change(self.now(), &commands, change);
+        self.waiters.insert(number, Waiter::Change(unused, receipt));
     }
 
     fn handle_event(&mut self, id: LinkId, event: Event) {
@@ -222,14 +248,18 @@ impl Hub {
         match event {
             Event::Opened { is_master } => {
                 self.failed.remove(backend);
-                self.links.opened(now, id, is_master);
+                let subscribe = || subscriptions(&self.shared, self.peers.channel());
+                self.links.opened(now, id, is_master, subscribe);
             }
             Event::Frames(frames) => {
-                if let Some(Frame::Error(error)) =
-                    frames.iter().find(|it| matches!(it, Frame::Error(_)))
+                let lasting = |frame: &Frame| match frame {
+                    Frame::Reply(error) => error.clone().filter(|it| retry::is_unsupported(it)),
+                    Frame::Message(_) => None,
+                };
+                if let Some(error) = frames.iter().find_map(lasting)
                     && self.refusals.is_due()
                 {
-                    let error = String::from_utf8_lossy(error);
+                    let error = String::from_utf8_lossy(&error);
                     let error = error.trim_end();
                     tracing::warn!(backend, error, "a server refuses a subscription");
                 }
@@ -255,8 +285,9 @@ impl Hub {
                     self.connections.insert(id, connection);
                 }
                 Effect::Close(id) => drop(self.connections.remove(&id)),
-                Effect::Subscribe(id) => self.send(id, &self.subscriptions()),
-                Effect::Send(id, commands) => self.send(id, &commands),
+                Effect::Send(id, commands) => {
+                    self.connections.get(&id).inspect(|it| it.send(&commands));
+                }
                 Effect::Deliver(message) if self.peers.receive(&message) => {}
                 Effect::Deliver(message) => messages.push(message),
                 Effect::Gap(address, reason) => {
@@ -267,16 +298,20 @@ impl Hub {
                     self.deliver(&mut messages).await;
                     self.finish(number, refusal).await;
                 }
+                Effect::Refused(Change::Subscribe(client)) => {
+                    tracing::warn!(client, "a server refuses a confirmed subscription: closing");
+                    for inbox in &self.inboxes {
+                        let _ = inbox.send(Delivery::Revoked(client)).await;
+                    }
+                }
+                Effect::Refused(Change::Unsubscribe(topics)) => {
+                    let none = (self.now() + LEFTOVER_PAUSE, HashSet::new());
+                    let (_, leftovers) = self.leftovers.get_or_insert(none);
+                    leftovers.extend(topics.iter().cloned());
+                }
             }
         }
         self.deliver(&mut messages).await;
-    }
-
-    fn send(&mut self, id: LinkId, commands: &[u8]) {
-        let connection = self.connections.get(&id);
-        if connection.is_some_and(|connection| !connection.send(commands)) {
-            self.links.lost(self.now(), id);
-        }
     }
 
     async fn deliver(&self, messages: &mut Vec<Message>) {
@@ -310,10 +345,10 @@ impl Hub {
     async fn finish(&mut self, number: u64, refusal: Option<Bytes>) {
         match self.waiters.remove(&number) {
             Some(Waiter::Change(unused, receipt)) => {
-                self.forget(unused);
+                self.forget(&unused);
                 if let Some(Receipt { inbox, done }) = receipt {
                     let gaps = self.shared.pubsub.gaps.load(Ordering::Relaxed);
-                    let confirmation = Confirmation { refusal, gaps };
+                    let confirmation = Confirmation::Answered { refusal, gaps };
                     let _ = inbox.send(Delivery::Done(done, confirmation)).await;
                 }
             }
@@ -323,12 +358,24 @@ impl Hub {
     }
 
     /// Removes the topics that still have no client.
-    fn forget(&self, unused: Vec<Topic>) {
+    fn forget(&self, unused: &[Topic]) {
         let mut counts = self.shared.pubsub.counts();
         for (kind, name) in unused {
-            if counts.of(kind, &name) == Some(0) {
-                counts.0[kind as usize].remove(&name);
+            if counts.of(*kind, name) == Some(0) {
+                counts.0[*kind as usize].remove(name);
             }
         }
     }
+}
+
+/// Returns the commands that subscribe a new connection. The marker of a promotion is last, so a
+/// link that receives it has all other subscriptions.
+fn subscriptions(shared: &Shared, answers: &str) -> Commands {
+    let counts = shared.pubsub.counts();
+    let of_clients = names::KINDS.into_iter().flat_map(|kind| {
+        let used = counts.0[kind as usize].iter().filter(|(_, n)| **n > 0);
+        used.map(move |(name, _)| (names::subscribe(kind), &name[..]))
+    });
+    let own = [names::SLOTS, answers, names::ASK, PROMOTED_CHANNEL];
+    Commands::new(of_clients.chain(own.map(|channel| ("SUBSCRIBE", channel.as_bytes()))))
 }

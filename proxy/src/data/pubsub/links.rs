@@ -1,8 +1,10 @@
 //! Decides which servers the hub is subscribed at, and which of their messages count. No I/O.
 //!
 //! Each command on a link is followed by a numbered `PING`. Its answer proves that the server has
-//! run the command, and that all earlier messages have been received. Times are microseconds.
+//! handled the command, and that all earlier messages have been received. An error proves that too:
+//! a server that cannot save, or is loading, stale or busy, refuses `PING`. Times are microseconds.
 
+mod pipeline;
 mod receive;
 #[cfg(test)]
 mod tests;
@@ -11,8 +13,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use codis_core::resp::encode_command;
 
+pub(super) use self::pipeline::{Change, Commands};
+use self::pipeline::{Pipeline, Purpose};
 use crate::data::shared::pubsub::message::Message;
 use crate::route::{SlotSet, Table};
 
@@ -34,14 +37,15 @@ pub(super) enum Effect {
     /// Connects after a pause.
     Connect(LinkId, Arc<str>, u64),
     Close(LinkId),
-    /// Subscribes a new connection to all topics.
-    Subscribe(LinkId),
     Send(LinkId, Bytes),
     Deliver(Message),
     /// Messages of this server may be missing.
     Gap(Arc<str>, &'static str),
     /// The wait with this number is over, perhaps with a server's error reply.
     Done(u64, Option<Bytes>),
+    /// A server has refused a subscription that was confirmed while the server was silent, or the
+    /// end of subscriptions that it can end later.
+    Refused(Change),
 }
 
 /// Why the hub is subscribed at a server.
@@ -90,6 +94,9 @@ struct Link {
     /// The numbers of the last `PING` that was sent, and of the last that was answered.
     pinged: u64,
     ponged: u64,
+    pipeline: Pipeline,
+    /// The number of the last change that it has refused.
+    refused: u64,
     /// When it last sent something, or began to owe an answer.
     active_at: u64,
     is_silent: bool,
@@ -281,6 +288,8 @@ impl Links {
             changes: VecDeque::new(),
             pinged: 0,
             ponged: 0,
+            pipeline: Pipeline::default(),
+            refused: 0,
             active_at: now,
             is_silent: false,
             gap,
@@ -306,23 +315,29 @@ impl Links {
         }
         self.counter += 1;
         link.pinged = self.counter;
-        let mut ping = Vec::new();
-        encode_command(&mut ping, &["PING", &link.pinged.to_string()]);
-        self.effects.push_back(Effect::Send(id, ping.into()));
+        let number = link.pinged.to_string();
+        let ping = Commands::new([("PING", number.as_bytes())]);
+        link.pipeline.push(&ping, &Purpose::Ping(link.pinged));
     }
 
     /// Sends commands to all servers. Returns the number of the wait for their answers.
-    pub fn change(&mut self, now: u64, commands: &Bytes) -> u64 {
+    pub fn change(&mut self, now: u64, commands: &Commands, change: Change) -> u64 {
         self.counter += 1;
         let number = self.counter;
+        let purpose = Purpose::Change(number, change);
         // A retiring link delays the change until it ends, which further PINGs would postpone.
         let is_used = |link: &Link| link.state == State::Up && link.role != Role::Retiring;
-        let up = self.all.iter().filter(|(_, link)| is_used(link));
-        for id in up.map(|(id, _)| *id).collect::<Vec<_>>() {
-            if !commands.is_empty() {
-                self.effects.push_back(Effect::Send(id, commands.clone()));
+        let mut used = Vec::new();
+        for (id, link) in self.all.iter_mut().filter(|(_, link)| is_used(link)) {
+            link.pipeline.push(commands, &purpose);
+            used.push((*id, link.pipeline.is_overfull()));
+        }
+        for (id, is_overfull) in used {
+            if is_overfull {
+                self.lost(now, id);
+            } else {
+                self.ping(now, id);
             }
-            self.ping(now, id);
         }
         self.changes.push_back((number, None));
         self.settle(now);
@@ -389,7 +404,8 @@ impl Links {
         Some(link)
     }
 
-    /// Closes the links that have done their job, completes failovers, and ends waits.
+    /// Closes the links that have done their job, completes failovers, sends commands, and ends
+    /// waits.
     fn settle(&mut self, now: u64) {
         let is_done = |link: &Link| match link.role {
             Role::Master | Role::Successor { .. } => false,
@@ -401,7 +417,9 @@ impl Links {
         }
         let retiring = self.all.values().filter(|it| it.role == Role::Retiring);
         let retiring: Vec<u32> = retiring.map(|link| link.share.group).collect();
-        for link in self.all.values_mut() {
+        for (id, link) in &mut self.all {
+            let sent = std::iter::from_fn(|| link.pipeline.poll_send());
+            self.effects.extend(sent.map(|raw| Effect::Send(*id, raw)));
             if matches!(link.role, Role::Successor { .. })
                 && !retiring.contains(&link.share.group)
                 && let Some((kept, _)) = link.kept.take()

@@ -20,6 +20,7 @@ use crate::data::request::{Lane, Origin, ReplyHandler, Request};
 use crate::data::routing::dispatch::{Head, Router};
 use crate::data::shared::pubsub::message::Message;
 use crate::data::shared::pubsub::names;
+use crate::data::shared::pubsub::publication::Publication;
 use crate::data::shared::pubsub::{Answers, Order, Question};
 
 /// How long a question waits for a proxy that is paused or cut off.
@@ -48,6 +49,13 @@ impl Question {
             Self::Subscribers { names, .. } => ("numsub", &names[..]),
             Self::Script(hash) => ("script", std::slice::from_ref(hash)),
             Self::FlushScripts => ("script-flush", &[][..]),
+            Self::Load(messages) => {
+                let words = messages.iter().flat_map(|it| {
+                    let verb = if it.is_shard { "spublish" } else { "publish" };
+                    [verb.into(), it.channel.clone(), it.bytes.to_string().into()]
+                });
+                return std::iter::once("load".into()).chain(words).collect();
+            }
         };
         [&[Bytes::from(verb)], arguments].concat()
     }
@@ -61,6 +69,17 @@ impl Question {
             }),
             (b"script", [hash]) => Some(Self::Script(hash.clone())),
             (b"script-flush", []) => Some(Self::FlushScripts),
+            (b"load", words) => {
+                let message = |[verb, channel, bytes]: &[Bytes; 3]| {
+                    Some(Publication {
+                        is_shard: verb == "spublish",
+                        channel: channel.clone(),
+                        bytes: std::str::from_utf8(bytes).ok()?.parse().ok()?,
+                    })
+                };
+                let messages = words.as_chunks().0.iter().map(message);
+                messages.collect::<Option<_>>().map(Self::Load)
+            }
             _ => None,
         }
     }
@@ -193,11 +212,7 @@ impl Peers {
         let shared = &self.router.local.shared;
         match question {
             Question::Subscribers { is_shard, names } => {
-                let kind = if is_shard {
-                    Channels::Shard
-                } else {
-                    Channels::Plain
-                };
+                let kind = names::kind(is_shard);
                 let counts = shared.pubsub.counts();
                 let count = |name: &Bytes| counts.of(kind, name).unwrap_or(0).to_string().into();
                 names.iter().map(count).collect()
@@ -206,6 +221,9 @@ impl Peers {
             Question::FlushScripts => {
                 shared.scripts.clear();
                 Vec::new()
+            }
+            Question::Load(messages) => {
+                vec![shared.pubsub.counts().load(&messages).to_string().into()]
             }
         }
     }
@@ -266,7 +284,9 @@ mod tests {
         fn a_question_survives_its_encoding(is_shard: bool, names: Vec<Vec<u8>>, hash: Vec<u8>) {
             let names = names.into_iter().map(Bytes::from).collect();
             let subscribers = Question::Subscribers { is_shard, names };
-            for question in [subscribers, Question::Script(hash.into()), Question::FlushScripts] {
+            let load = Question::Load(vec![Publication::new(is_shard, &hash, b"m").owned(); 2]);
+            let script = Question::Script(hash.into());
+            for question in [subscribers, load, script, Question::FlushScripts] {
                 let mut payload = Vec::new();
                 encode_command(&mut payload, &question.words());
                 let words = decode(&payload.into()).unwrap();

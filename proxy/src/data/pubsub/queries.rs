@@ -2,13 +2,13 @@
 //! subscriber.
 
 use bytes::Bytes;
-use codis_core::command::{Access, Channels};
+use codis_core::command::Access;
 use codis_core::resp::Value;
 use codis_core::slot::SlotId;
 
 use crate::data::jobs::{Answer, Task};
 use crate::data::reply::Failure;
-use crate::data::shared::pubsub::{Answers, Question, names};
+use crate::data::shared::pubsub::{Answers, Question, names, portions};
 
 /// Sends `request`, and returns its reply together with its elements if it is an array.
 async fn list(task: &Task, home: SlotId, request: Bytes) -> Result<(Bytes, Vec<Value>), Failure> {
@@ -20,17 +20,17 @@ async fn list(task: &Task, home: SlotId, request: Bytes) -> Result<(Bytes, Vec<V
 }
 
 /// Returns true if the client may learn about a channel.
-fn is_visible(task: &Task, channel: &[u8], is_shard: bool) -> bool {
-    (is_shard || !names::is_hidden(channel)) && task.session.sees_channel(channel)
+fn is_visible(task: &Task, channel: &[u8]) -> bool {
+    !names::is_hidden(channel) && task.session.sees_channel(channel)
 }
 
 /// Runs `PUBSUB CHANNELS` or `SHARDCHANNELS`.
-pub(crate) async fn channels(task: Task, home: SlotId, request: Bytes, is_shard: bool) -> Answer {
+pub(crate) async fn channels(task: Task, home: SlotId, request: Bytes) -> Answer {
     let (reply, mut channels) = list(&task, home, request).await?;
     if channels.is_empty() {
         return Ok(reply);
     }
-    channels.retain(|channel| is_visible(&task, channel.as_bytes().unwrap_or_default(), is_shard));
+    channels.retain(|channel| is_visible(&task, channel.as_bytes().unwrap_or_default()));
     Ok(Value::array(channels).to_bytes())
 }
 
@@ -46,36 +46,30 @@ pub(crate) async fn subscribers(
         return Ok(reply);
     }
     let pubsub = &task.router.local.shared.pubsub;
-    let kind = if is_shard {
-        Channels::Shard
-    } else {
-        Channels::Plain
-    };
-    let (mut channels, mut own, mut others) = (Vec::new(), Vec::new(), Vec::new());
+    // Each channel with its subscribers, and the indexes of those that other proxies have.
+    let (mut counts, mut shared) = (Vec::new(), Vec::new());
     for [channel, count] in pairs.as_chunks().0 {
         let channel = Bytes::copy_from_slice(channel.as_bytes().unwrap_or_default());
-        let is_visible = is_visible(&task, &channel, is_shard);
-        let count = count.as_int().filter(|_| is_visible).unwrap_or(0) as usize;
-        let clients = pubsub.counts().of(kind, &channel);
-        own.push(clients.unwrap_or(0));
-        others.push(count.saturating_sub(usize::from(clients.is_some())));
-        channels.push(channel);
+        let mut clients = None;
+        if is_visible(&task, &channel) {
+            clients = pubsub.counts().of(names::kind(is_shard), &channel);
+            let proxies = count.as_int().unwrap_or(0) as usize;
+            let others = proxies.saturating_sub(usize::from(clients.is_some()));
+            shared.extend((others > 0).then(|| (counts.len(), channel.clone(), others)));
+        }
+        counts.push((channel, clients.unwrap_or(0)));
     }
-    let mut answers = Answers::default();
-    if others.iter().any(|proxies| *proxies > 0) {
-        let names = channels.clone();
-        let asked = pubsub.ask(Question::Subscribers { is_shard, names }).await;
-        answers = asked.map_err(Failure::failed)?;
+    for part in portions(&shared, |it| it.1.len()) {
+        let names = part.iter().map(|it| it.1.clone()).collect();
+        let answers = pubsub.ask(Question::Subscribers { is_shard, names }).await;
+        let answers = answers.map_err(Failure::failed)?;
+        for (number, (index, _, others)) in part.iter().enumerate() {
+            counts[*index].1 += elsewhere(&answers, number, *others);
+        }
     }
-    let pairs = channels
-        .into_iter()
-        .enumerate()
-        .flat_map(|(index, channel)| {
-            let count = own[index] + elsewhere(&answers, index, others[index]);
-            let count = count * usize::from(is_visible(&task, &channel, is_shard));
-            [Value::bulk(channel), Value::Integer(count as i64)]
-        });
-    Ok(Value::array(pairs).to_bytes())
+    let pair =
+        |(channel, count): (Bytes, usize)| [Value::bulk(channel), Value::Integer(count as i64)];
+    Ok(Value::array(counts.into_iter().flat_map(pair)).to_bytes())
 }
 
 /// Returns the subscribers of channel number `index` at other proxies, of which `proxies` are

@@ -86,13 +86,10 @@ impl Subscriptions {
         count
     }
 
-    /// Closes the subscribers once they have read what was delivered. `all` includes those that
-    /// wait for their first confirmation.
-    fn close(&self, all: bool) {
+    /// Closes some subscribers once they have read what was delivered.
+    fn close(&self, is_closed: impl Fn(&Subscriber) -> bool) {
         let subscribers = self.subscribers.borrow();
-        let closed = subscribers
-            .values()
-            .filter(|it| all || !it.tally.is_empty());
+        let closed = subscribers.values().filter(|it| is_closed(it));
         let closed: Vec<_> = closed.map(|it| it.session.clone()).collect();
         drop(subscribers);
         for session in closed {
@@ -105,7 +102,7 @@ impl Subscriptions {
 impl Local {
     /// Closes all subscribers, because the proxy stops.
     pub(crate) fn close_subscribers(&self) {
-        self.subscriptions.close(true);
+        self.subscriptions.close(|_| true);
     }
 }
 
@@ -124,8 +121,9 @@ async fn receive(local: Rc<Local>, mut inbox: mpsc::Receiver<Delivery>) {
             Delivery::Done(done, confirmation) => drop(done.send(confirmation)),
             Delivery::Gap(number) => {
                 subscriptions.gaps.set(number);
-                subscriptions.close(false);
+                subscriptions.close(|it| !it.tally.is_empty());
             }
+            Delivery::Revoked(id) => subscriptions.close(|it| it.session.id == id),
         }
     }
 }
@@ -148,11 +146,20 @@ impl Session {
             return Err(Failure::refused(reply::error(TOO_MANY_NAMES)));
         }
         pubsub.activate();
-        let confirmation = self.change(new.clone(), Vec::new()).await;
-        let is_intact = confirmation
-            .as_ref()
-            .is_some_and(|it| it.gaps >= all.gaps.get());
-        let refusal = confirmation.and_then(|it| it.refusal);
+        let order = |receipt| Order::Subscribe {
+            client: self.id,
+            topics: new.clone(),
+            receipt,
+        };
+        let (is_intact, refusal) = match self.change(order).await {
+            Some(Confirmation::Answered { refusal, gaps }) => (gaps >= all.gaps.get(), refusal),
+            Some(Confirmation::Rejected(error)) => {
+                pubsub.release(&new);
+                self.unregister_if_idle();
+                return Err(Failure::refused(error));
+            }
+            None => (false, None),
+        };
         let mut subscribers = all.subscribers.borrow_mut();
         let subscriber = subscribers.get_mut(&self.id);
         let Some(subscriber) = subscriber.filter(|_| is_intact && refusal.is_none()) else {
@@ -187,7 +194,7 @@ impl Session {
         let (confirmations, removed) = self.take_topics(tally, kind, names);
         if self.is_subscriber() {
             self.local.shared.pubsub.release(&removed);
-            self.change(Vec::new(), removed.clone()).await;
+            self.remove_and_wait(removed.clone()).await;
             self.local.subscriptions.stop_receiving(self.id, &removed);
             self.unregister_if_idle();
         }
@@ -196,7 +203,15 @@ impl Session {
 
     /// Waits until the messages that were published so far have been delivered.
     pub(crate) async fn await_messages(&self) {
-        self.change(Vec::new(), Vec::new()).await;
+        self.remove_and_wait(Vec::new()).await;
+    }
+
+    async fn remove_and_wait(&self, topics: Vec<Topic>) {
+        let order = |receipt| Order::Unsubscribe {
+            topics,
+            receipt: Some(receipt),
+        };
+        self.change(order).await;
     }
 
     /// Ends all subscriptions at once.
@@ -309,14 +324,10 @@ impl Session {
     }
 
     /// Removes the client from the hub's counts, without waiting.
-    fn release(&self, remove: Vec<Topic>) {
-        let pubsub = &self.local.shared.pubsub;
-        pubsub.release(&remove);
-        pubsub.send(Order::Change {
-            add: Vec::new(),
-            remove,
-            receipt: None,
-        });
+    fn release(&self, topics: Vec<Topic>) {
+        let (pubsub, receipt) = (&self.local.shared.pubsub, None);
+        pubsub.release(&topics);
+        pubsub.send(Order::Unsubscribe { topics, receipt });
     }
 
     /// Closes a client whose subscription cannot be confirmed. Like any subscriber after a gap, it
@@ -327,7 +338,7 @@ impl Session {
     }
 
     /// Sends a change to the hub, and waits for it. Returns `None` if the hub has ended.
-    async fn change(&self, add: Vec<Topic>, remove: Vec<Topic>) -> Option<Confirmation> {
+    async fn change(&self, order: impl FnOnce(Receipt) -> Order) -> Option<Confirmation> {
         let inbox = self.local.subscriptions.inbox.get_or_init(|| {
             let (sender, inbox) = mpsc::channel(INBOX_LEN);
             tokio::task::spawn_local(receive(self.local.clone(), inbox));
@@ -335,11 +346,10 @@ impl Session {
         });
         let (done, confirmation) = oneshot::channel();
         let inbox = inbox.clone();
-        self.local.shared.pubsub.send(Order::Change {
-            add,
-            remove,
-            receipt: Some(Receipt { inbox, done }),
-        });
+        self.local
+            .shared
+            .pubsub
+            .send(order(Receipt { inbox, done }));
         confirmation.await.ok()
     }
 }

@@ -6,6 +6,7 @@
 
 pub(crate) mod message;
 pub(crate) mod names;
+pub(crate) mod publication;
 
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -15,17 +16,19 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use codis_core::command::Channels;
 use codis_core::glob;
-use codis_core::resp::{Limits, RequestScanner};
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use self::message::Message;
 use self::names::Topic;
+use self::publication::Publication;
 use crate::data::reply;
 
 /// The memory that the names of all subscriptions of a proxy may take.
 pub(crate) const TOPICS_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// What a subscription takes beside its name.
 const TOPIC_OVERHEAD_BYTES: usize = 128;
+/// A question is a message too, so a longer list is divided: see [`portions`].
+const QUESTION_BYTES: usize = 256 * 1024;
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -42,6 +45,8 @@ pub struct PubSub {
     pub(crate) delivered: AtomicU64,
     /// How often subscribers were closed because messages may be missing.
     pub(crate) gaps: AtomicU64,
+    /// Held while a very large message is published.
+    pub(crate) turn: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Debug, Default)]
@@ -53,11 +58,15 @@ struct Orders {
 /// Something for the hub to do.
 #[derive(Debug)]
 pub(crate) enum Order {
-    /// One more client for each of `add`, and one less for each of `remove`. The receipt is sent
-    /// when the masters have the change.
-    Change {
-        add: Vec<Topic>,
-        remove: Vec<Topic>,
+    /// One more client for each topic. The receipt is sent when the masters have the change.
+    Subscribe {
+        client: u64,
+        topics: Vec<Topic>,
+        receipt: Receipt,
+    },
+    /// One client less for each topic.
+    Unsubscribe {
+        topics: Vec<Topic>,
         receipt: Option<Receipt>,
     },
     /// Subscribes at the masters of the current table, and at these replicas of a group.
@@ -81,11 +90,16 @@ pub(crate) struct Receipt {
 
 /// The outcome of a change.
 #[derive(Debug)]
-pub(crate) struct Confirmation {
-    /// A server's error reply.
-    pub refusal: Option<Bytes>,
-    /// [`Totals::gaps`] at that moment.
-    pub gaps: u64,
+pub(crate) enum Confirmation {
+    /// The hub has counted the change.
+    Answered {
+        /// A server's error reply.
+        refusal: Option<Bytes>,
+        /// [`Totals::gaps`] at that moment.
+        gaps: u64,
+    },
+    /// It exceeds a limit, and has not been counted.
+    Rejected(Bytes),
 }
 
 /// What the hub sends to a worker.
@@ -95,6 +109,8 @@ pub(crate) enum Delivery {
     Done(oneshot::Sender<Confirmation>, Confirmation),
     /// Messages may be missing. The number is [`Totals::gaps`].
     Gap(u64),
+    /// A server lacks a confirmed subscription of the client with this id.
+    Revoked(u64),
 }
 
 /// What one proxy asks the others.
@@ -106,6 +122,8 @@ pub(crate) enum Question {
     Script(Bytes),
     /// An order to forget all scripts.
     FlushScripts,
+    /// The bytes that a server would queue for the proxy: see [`Counts::load`].
+    Load(Vec<Publication>),
 }
 
 /// What the other proxies have answered.
@@ -145,11 +163,7 @@ impl Counts {
 
     /// Replaces this proxy's share in a server's count by the number of its clients.
     fn receivers(&self, is_shard: bool, channel: &[u8], counted: u64) -> u64 {
-        let kind = if is_shard {
-            Channels::Shard
-        } else {
-            Channels::Plain
-        };
+        let kind = names::kind(is_shard);
         let patterns = self.0[Channels::Pattern as usize]
             .iter()
             .filter(|_| !is_shard);
@@ -192,6 +206,17 @@ impl Tally {
     }
 }
 
+/// Divides a list into parts that fit into one question each. `len` returns the size of a name.
+pub(crate) fn portions<T>(all: &[T], len: impl Fn(&T) -> usize) -> impl Iterator<Item = &[T]> {
+    let mut bytes = 0;
+    all.chunk_by(move |last, _| {
+        bytes += len(last) + TOPIC_OVERHEAD_BYTES;
+        let has_room = bytes < QUESTION_BYTES;
+        bytes *= usize::from(has_room);
+        has_room
+    })
+}
+
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -220,15 +245,10 @@ impl PubSub {
     pub(crate) fn count_receivers(&self, request: &[u8], reply: &[u8]) -> Option<Bytes> {
         let digits = std::str::from_utf8(reply.strip_prefix(b":")?).ok()?;
         let counted = digits.trim_end().parse().ok().filter(|count| *count > 0)?;
-        let mut scanner = RequestScanner::new(Limits::default());
-        scanner.scan(request).ok()??;
-        let [name, channel, _] = scanner.args() else {
-            return None;
-        };
-        let (name, channel) = (&request[name.clone()], &request[channel.clone()]);
-        let is_shard = name.eq_ignore_ascii_case(b"SPUBLISH");
-        let is_message = is_shard || name.eq_ignore_ascii_case(b"PUBLISH");
-        is_message.then(|| reply::integer(self.counts().receivers(is_shard, channel, counted)))
+        let message = Publication::of(request)?;
+        let counts = self.counts();
+        let receivers = counts.receivers(message.is_shard, message.channel, counted);
+        Some(reply::integer(receivers))
     }
 
     pub(crate) fn counts(&self) -> MutexGuard<'_, Counts> {

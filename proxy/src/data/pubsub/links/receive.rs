@@ -4,7 +4,8 @@ use bytes::Bytes;
 use codis_core::command::Channels;
 use codis_core::topology::PROMOTED_CHANNEL;
 
-use super::{Effect, Link, LinkId, Links, RETRY, Role, State};
+use super::pipeline::{Pipeline, Purpose};
+use super::{Change, Commands, Effect, Link, LinkId, Links, RETRY, Role, State};
 use crate::data::backend::retry;
 use crate::data::shared::pubsub::message::{Frame, Message};
 use crate::data::shared::pubsub::names::{self, Notification};
@@ -52,8 +53,14 @@ impl Link {
 }
 
 impl Links {
-    /// Handles a new connection.
-    pub fn opened(&mut self, now: u64, id: LinkId, is_master: bool) {
+    /// Handles a new connection. `subscribe` returns the commands that subscribe it to all topics.
+    pub fn opened(
+        &mut self,
+        now: u64,
+        id: LinkId,
+        is_master: bool,
+        subscribe: impl FnOnce() -> Commands,
+    ) {
         let Some(link) = self.all.get_mut(&id) else {
             return;
         };
@@ -68,8 +75,9 @@ impl Links {
         }
         (link.state, link.is_silent, link.gap) = (State::Up, false, None);
         link.passing = link.share.owned;
-        self.effects.push_back(Effect::Subscribe(id));
+        link.pipeline.push(&subscribe(), &Purpose::Opening);
         self.ping(now, id);
+        self.settle(now);
     }
 
     /// Handles the end of a connection, or a failed attempt to open one.
@@ -84,6 +92,7 @@ impl Links {
             (link.pinged, link.ponged, link.kept) = (0, 0, None);
             link.gap = link.gap.or(Some(RECONNECTED));
             link.changes.clear();
+            link.pipeline = Pipeline::default();
             let pause = link.retry;
             link.retry = (pause * 2).min(RETRY.1);
             self.connect(link, pause);
@@ -99,16 +108,7 @@ impl Links {
             };
             (link.active_at, link.is_silent) = (now, false);
             let is_intact = match frame {
-                Frame::Pong(number) => {
-                    link.pong(number);
-                    // A retiring link ends here, and a confirmation precedes later messages.
-                    self.settle(now);
-                    true
-                }
-                Frame::Error(error) => {
-                    let ponged = link.ponged;
-                    self.refuse(ponged, error)
-                }
+                Frame::Reply(error) => self.answered(now, id, error),
                 Frame::Message(message) => self.take(id, message),
             };
             if !is_intact {
@@ -118,15 +118,47 @@ impl Links {
         self.settle(now);
     }
 
-    /// Assigns an error to the first change after `ponged`. Returns false if the link is broken.
-    fn refuse(&mut self, ponged: u64, error: Bytes) -> bool {
-        if !retry::is_unsupported(&error) {
-            return false;
-        }
-        if let Some((_, refusal)) = self.changes.iter_mut().find(|it| it.0 > ponged) {
-            refusal.get_or_insert(error);
+    /// Handles the reply to the oldest command of a link. Returns false if the link is unusable.
+    fn answered(&mut self, now: u64, id: LinkId, error: Option<Bytes>) -> bool {
+        let Some(link) = self.all.get_mut(&id) else {
+            return true;
+        };
+        match (link.pipeline.handle_reply(), error) {
+            (None, _) => return false,
+            (Some(Purpose::Ping(number)), _) => {
+                link.pong(number);
+                // A retiring link ends here, and a confirmation precedes later messages.
+                self.settle(now);
+            }
+            (Some(Purpose::Opening | Purpose::Change(..)), None) => {}
+            (Some(Purpose::Opening), Some(error)) => {
+                if !retry::is_unsupported(&error) {
+                    return false;
+                }
+                // The first change may have arrived while the link was connecting.
+                if let Some((_, refusal)) = self.changes.front_mut() {
+                    refusal.get_or_insert(error);
+                }
+            }
+            (Some(Purpose::Change(number, change)), Some(error)) => {
+                if std::mem::replace(&mut link.refused, number) != number {
+                    self.refuse(number, change, error);
+                }
+            }
         }
         true
+    }
+
+    /// Handles a server's first error reply to a change.
+    fn refuse(&mut self, number: u64, change: Change, error: Bytes) {
+        let waiting = self.changes.binary_search_by_key(&number, |it| it.0);
+        match (&change, waiting) {
+            (Change::Subscribe(_), Ok(index)) => self.changes[index].1 = Some(error),
+            (Change::Unsubscribe(_), _) if retry::is_final(&error) => {}
+            (Change::Subscribe(_) | Change::Unsubscribe(_), _) => {
+                self.effects.push_back(Effect::Refused(change));
+            }
+        }
     }
 
     /// Delivers, keeps or drops a message. Returns false if the link must not be read further.

@@ -66,7 +66,9 @@ impl World {
     }
 
     fn open(&mut self, address: &str, is_master: bool) {
-        self.links.opened(self.now, self.id(address), is_master);
+        let id = self.id(address);
+        self.links
+            .opened(self.now, id, is_master, Commands::default);
         self.pong(address);
     }
 
@@ -74,16 +76,26 @@ impl World {
         self.links.received(self.now, self.id(address), vec![frame]);
     }
 
+    /// Answers all commands.
     fn pong(&mut self, address: &str) {
-        self.receive(
-            address,
-            Frame::Pong(self.links.all[&self.id(address)].pinged),
-        );
+        let id = self.id(address);
+        while self.links.all.get(&id).is_some_and(Link::owes_answer) {
+            self.receive(address, Frame::Reply(None));
+        }
+    }
+
+    fn refuse(&mut self, address: &str, error: &'static str) {
+        self.receive(address, Frame::Reply(Some(error.into())));
+    }
+
+    fn change(&mut self, change: Change) {
+        let commands = Commands::new([("verb", &b"c"[..])]);
+        self.links.change(self.now, &commands, change);
     }
 
     fn publish(&mut self, address: &str, channel: &str, payload: &str) {
         let frame = crate::data::request::raw::encode(&["message", channel, payload]);
-        self.receive(address, Frame::parse(frame).unwrap());
+        self.receive(address, Frame::parse(frame));
     }
 
     fn pass(&mut self, micros: u64) {
@@ -104,6 +116,8 @@ impl World {
                 Effect::Gap(..) => "gap".to_owned(),
                 Effect::Done(_, None) => "done".to_owned(),
                 Effect::Done(_, Some(_)) => "refused".to_owned(),
+                Effect::Refused(Change::Subscribe(client)) => format!("close {client}"),
+                Effect::Refused(Change::Unsubscribe(_)) => "repeat".to_owned(),
                 _ => continue,
             });
         }
@@ -115,17 +129,56 @@ impl World {
 fn a_change_waits_for_all_masters_that_respond() {
     let mut world = World::new();
     world.fill(slot(1, 2, "b", 1));
-    world.links.change(0, &Bytes::new());
+    world.change(Change::Subscribe(1));
     world.pong("a");
     assert_eq!(world.seen(), "");
     world.open("b", true);
     assert_eq!(world.seen(), "done");
-    world.links.change(0, &Bytes::new());
-    world.receive("a", Frame::Error("-NOPERM no\r\n".into()));
+    world.change(Change::Subscribe(1));
+    world.refuse("a", "-NOPERM no\r\n");
     world.pong("a");
     assert_eq!(world.seen(), "");
     world.pass(SILENCE_MAX);
     assert_eq!(world.seen(), "refused");
+}
+
+#[test]
+fn an_error_concerns_only_the_command_that_it_answers() {
+    const BUSY: &str = "-BUSY script\r\n";
+    let mut world = World::new();
+    let id = world.id("a");
+    world.change(Change::Subscribe(1));
+    world.receive("a", Frame::Reply(None));
+    world.refuse("a", "-MISCONF disk\r\n");
+    assert_eq!(world.seen(), "done");
+    world.change(Change::Subscribe(2));
+    world.pass(SILENCE_MAX);
+    assert_eq!(world.seen(), "done");
+    world.refuse("a", BUSY);
+    world.change(Change::Subscribe(3));
+    world.change(Change::Unsubscribe([].into()));
+    (0..5).for_each(|_| world.refuse("a", BUSY));
+    assert_eq!(world.seen(), "close 2 refused repeat done");
+    assert_eq!(world.id("a"), id, "the connection is the same");
+}
+
+#[test]
+fn only_a_window_of_commands_is_in_flight() {
+    let mut world = World::new();
+    world.seen();
+    let name = [b'c'; 1000];
+    let commands = Commands::new([("subscribe", &name[..]); 4000]);
+    world.links.change(0, &commands, Change::Subscribe(1));
+    let sent = |world: &mut World| {
+        let effects = std::iter::from_fn(|| world.links.poll_effect());
+        effects.fold(0, |sum, effect| match effect {
+            Effect::Send(_, raw) => sum + raw.len(),
+            _ => sum,
+        })
+    };
+    assert!((1..400_000).contains(&sent(&mut world)));
+    world.pong("a");
+    assert!(sent(&mut world) > 3_600_000);
 }
 
 #[test]
@@ -152,10 +205,11 @@ fn an_old_master_is_not_read_beyond_the_replicated_marker() {
     let marker = crate::data::request::raw::encode(&["message", PROMOTED_CHANNEL, ""]);
     let copy = crate::data::request::raw::encode(&["message", "c", "1"]);
     for server in ["b", "a"] {
-        let frames = [&marker, &copy].map(|it| Frame::parse(it.clone()).unwrap());
+        let frames = [&marker, &copy].map(|it| Frame::parse(it.clone()));
         world.links.received(0, world.id(server), frames.into());
     }
-    world.links.opened(0, world.id("a"), false);
+    let id = world.id("a");
+    world.links.opened(0, id, false, Commands::default);
     world.fill(slot(0, 1, "b", 2));
     assert_eq!(world.seen(), "1");
 }
@@ -187,7 +241,7 @@ fn a_promotion_without_its_marker_is_a_gap() {
 fn a_lost_link_is_a_gap_after_the_hold_and_when_it_returns() {
     let mut world = World::new();
     world.links.lost(0, world.id("a"));
-    world.links.change(0, &Bytes::new());
+    world.change(Change::Subscribe(1));
     assert_eq!(world.seen(), "done");
     world.pass(HOLD);
     world.links.lost(HOLD, world.id("a"));

@@ -21,18 +21,22 @@ pub(crate) struct Message {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Frame {
     Message(Message),
-    /// The answer to the `PING` with this number.
-    Pong(u64),
-    /// An error reply, in its wire form.
-    Error(Bytes),
+    /// The reply to a command, with its wire form if it is an error.
+    Reply(Option<Bytes>),
 }
 
 impl Frame {
-    /// Parses one complete reply. Returns `None` for a confirmation.
-    pub fn parse(frame: Bytes) -> Option<Self> {
+    /// Parses one complete frame.
+    pub fn parse(frame: Bytes) -> Self {
         if frame.starts_with(b"-") {
-            return Some(Self::Error(frame));
+            return Self::Reply(Some(frame));
         }
+        Message::parse(frame).map_or(Self::Reply(None), Self::Message)
+    }
+}
+
+impl Message {
+    fn parse(frame: Bytes) -> Option<Self> {
         let value = Value::of_reply(&frame).ok()??;
         let words = value.as_array()?;
         let word = |index: usize| match words.get(index) {
@@ -43,15 +47,14 @@ impl Frame {
             b"message" => (Channels::Plain, 1),
             b"pmessage" => (Channels::Pattern, 2),
             b"smessage" => (Channels::Shard, 1),
-            b"pong" => return words.get(1)?.as_str()?.parse().ok().map(Self::Pong),
             _ => return None,
         };
-        Some(Self::Message(Message {
+        Some(Self {
             topic: (kind, word(1)?),
             channel: word(channel)?,
             payload: word(channel + 1)?,
             frame,
-        }))
+        })
     }
 }
 
@@ -75,12 +78,12 @@ mod tests {
                 payload: payload.into(),
                 frame: frame.clone(),
             };
-            prop_assert_eq!(Frame::parse(frame), Some(Frame::Message(expected)));
+            prop_assert_eq!(Frame::parse(frame), Frame::Message(expected));
         }
 
         #[test]
-        fn a_short_or_unknown_frame_is_skipped(name in "[ps]?message|subscribe", word: Vec<u8>) {
-            prop_assert_eq!(Frame::parse(frame(&[name.as_bytes(), &word])), None);
+        fn any_other_frame_is_a_reply(name in "[ps]?message|subscribe", word: Vec<u8>) {
+            prop_assert_eq!(Frame::parse(frame(&[name.as_bytes(), &word])), Frame::Reply(None));
         }
     }
 }

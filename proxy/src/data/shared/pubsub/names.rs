@@ -27,6 +27,18 @@ const TEMPORARY_KEYS: &[u8] = b"codis:tmp:";
 /// All kinds of subscriptions, in the order of their discriminants.
 pub(crate) const KINDS: [Channels; 3] = [Channels::Plain, Channels::Pattern, Channels::Shard];
 
+/// The longest name of a channel or pattern.
+const NAME_BYTES_MAX: usize = 64 * 1024;
+
+/// Returns the kind of a channel.
+pub(crate) const fn kind(is_shard: bool) -> Channels {
+    if is_shard {
+        Channels::Shard
+    } else {
+        Channels::Plain
+    }
+}
+
 /// Returns the command that subscribes, as its confirmation spells it.
 pub(crate) const fn subscribe(kind: Channels) -> &'static str {
     ["subscribe", "psubscribe", "ssubscribe"][kind as usize]
@@ -46,12 +58,20 @@ pub(crate) fn is_hidden(channel: &[u8]) -> bool {
     channel == b"codis:ack" || HIDDEN_PREFIXES.iter().any(has)
 }
 
-/// Returns the error for a client that names a hidden channel.
-pub(crate) fn refusal(channel: &[u8]) -> Bytes {
-    let channel = String::from_utf8_lossy(&channel[..channel.len().min(128)]);
-    reply::error(&format!(
+/// Returns the error for a name that clients may not publish on or subscribe to.
+pub(crate) fn check(kind: Channels, name: &[u8]) -> Result<(), Bytes> {
+    if name.len() > NAME_BYTES_MAX {
+        return Err(reply::error(
+            "ERR the name of a channel or pattern exceeds 64 KiB: use a shorter one",
+        ));
+    }
+    if kind == Channels::Pattern || !is_hidden(name) {
+        return Ok(());
+    }
+    let channel = String::from_utf8_lossy(&name[..name.len().min(128)]);
+    Err(reply::error(&format!(
         "NOPERM the channel '{channel}' is reserved for the cluster: use another name"
-    ))
+    )))
 }
 
 /// The key that a keyspace notification is about.
