@@ -15,7 +15,7 @@ use codis_core::slot::SlotId;
 use self::block::{Block, Piece};
 pub(crate) use self::watch::Watch;
 use super::keyspace::visible::Listing;
-use super::{Answer, Task, encode};
+use super::{Answer, Task, encode, messages};
 use crate::data::reply::{self, Failure};
 use crate::data::routing::split::{Kind, Split};
 
@@ -101,6 +101,14 @@ impl Transaction {
         let is_split = self.may_split && watch.is_none();
         let (pieces, mut replies) = self.take_pieces(&task, is_split);
         check_databases(&task, &pieces, self.home).await?;
+        let commands = || pieces.iter().map(|piece| &piece.command);
+        let slot = commands().find_map(|it| it.slots.first().copied());
+        let admitted = messages::admit(
+            &task,
+            slot.unwrap_or(self.home),
+            commands().map(|it| &it.raw),
+        );
+        let _turn = admitted.await.map_err(not_executed)?;
         if is_split {
             run_split(&task.collecting(), pieces, self.home, &mut replies).await?;
         } else if watch.is_some() || !pieces.is_empty() {
