@@ -21,7 +21,7 @@ use super::dial::Endpoint;
 use super::lease::Permit;
 use super::plain::Plain;
 use super::pool::Backends;
-use super::rights;
+use super::{retry, rights};
 use crate::data::reply::{Outcome, Reply};
 use crate::data::request::{Lane, Origin, ReplyHandler, Request, raw};
 use crate::route::BackendId;
@@ -125,9 +125,10 @@ impl Reservation {
         let mut plain = Plain::open(&self.backends, to).await?;
         let named = plain.call(&["CLIENT", "SETNAME", NAME]).await?;
         let id = plain.call(&["CLIENT", "ID"]).await?;
-        // A missing right is not an old server: neither proxy nor copier could recall the client.
+        // A missing right or a busy server is not an old server: neither proxy nor copier could
+        // recall the client.
         for (command, reply) in [("client|setname", &named), ("client|id", &id)] {
-            if rights::is_denial(reply) {
+            if rights::is_denial(reply) || !retry::is_final(reply) {
                 let settings = self.backends.settings();
                 return Err(rights::explain(settings, &address, command, reply));
             }
