@@ -456,7 +456,7 @@ fn without_the_setting_nothing_waits() {
     let stats = master.run(&["INFO", "commandstats"]).text();
     assert!(stats.contains("cmdstat_set:calls=1"), "{stats}");
     assert!(
-        !stats.contains("cmdstat_wait") && !stats.contains("cmdstat_publish"),
+        !stats.contains("cmdstat_wait") && !stats.contains("publish:"),
         "{stats}"
     );
     assert_eq!(metric(&fixture, "codis_proxy_write_ack_replicas"), 0.0);

@@ -5,6 +5,9 @@
 //! number of bytes that it has sent. A member delivers the mark to its subscriber only after it has
 //! applied those writes. A reply is released when all members have delivered a mark behind it, and
 //! only while a lease lasts. So a write that waits through an election is judged by the next set.
+//!
+//! A server matches each `PUBLISH` against all patterns of its subscribers. So a mark is a
+//! `SPUBLISH` once one of those has reached each member, which takes Redis 7 and the right to it.
 
 mod subscriber;
 
@@ -29,8 +32,10 @@ use crate::route::{Table, WriteLease};
 /// Writes wait at least this long, however short `ha_hold` is: by then a hung member has been
 /// removed from the set.
 const WAIT_MIN: Duration = Duration::from_secs(2);
-/// A mark: a position of 16 hex digits on a channel of 26 bytes.
-pub(super) type Mark = [u8; 73];
+/// A write that has waited this long gets another mark at each sweep.
+const REPEAT_AFTER: Duration = Duration::from_millis(100);
+/// A mark: a position in hex digits on a channel of 26 bytes.
+pub(super) type Mark = [u8; 74];
 
 const OTHER_MASTER: &str = "the master restarted or was replaced";
 const TIMED_OUT: &str = "the in-sync set has not confirmed it, and the sentinels have not replaced \
@@ -138,10 +143,22 @@ impl Marks {
         }
         state.marked = state.base + taken;
         let (mut mark, channel, position) = ([0; _], &self.channel, state.marked);
-        let encoded = write!(
-            &mut mark[..],
-            "*3\r\n$7\r\nPUBLISH\r\n$26\r\n{channel}\r\n$16\r\n{position:016x}\r\n"
-        );
+        // A leading zero makes both forms equally long.
+        let encoded = if state
+            .subscribers
+            .iter()
+            .all(Subscriber::receives_shard_marks)
+        {
+            write!(
+                &mut mark[..],
+                "*3\r\n$8\r\nSPUBLISH\r\n$26\r\n{channel}\r\n$16\r\n{position:016x}\r\n"
+            )
+        } else {
+            write!(
+                &mut mark[..],
+                "*3\r\n$7\r\nPUBLISH\r\n$26\r\n{channel}\r\n$17\r\n{position:017x}\r\n"
+            )
+        };
         encoded.ok().map(|()| mark)
     }
 }
@@ -291,6 +308,11 @@ impl Conn {
             return;
         };
         let waited = now.saturating_sub(oldest.max(state.stalled_at));
+        // A master that was busy has refused the mark.
+        if waited > REPEAT_AFTER.as_micros() as u64 && !state.subscribers.is_empty() {
+            state.is_due = true;
+            self.state.borrow_mut().wake();
+        }
         drop(state);
         if waited > LATE_AFTER.as_micros() as u64 && self.follow_set(backends) {
             self.report_members(backends, true);

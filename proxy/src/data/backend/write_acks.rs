@@ -24,14 +24,17 @@ use tokio::sync::Notify;
 use super::answered::{self, Answered};
 use super::conn::Conn;
 use super::pool::Backends;
+use super::retry;
 use crate::data::reply::{self, Reply};
 use crate::data::request::raw::{self, Raw};
 use crate::data::request::{Origin, Outcome, ReplyHandler, Request};
 use crate::data::session::local::Local;
 use crate::route::{BackendId, Table};
 
-/// A write that only replicas get: no key changes, and the append-only file has no entry.
-const MARK: [&str; 3] = ["PUBLISH", "codis:ack", ""];
+/// Writes that only replicas get: no key changes, and the append-only file has no entry. The second
+/// is for a server that lacks or forbids the first, since it is matched against all patterns.
+pub(crate) const MARKS: [[&str; 3]; 2] =
+    [["SPUBLISH", "codis:ack", ""], ["PUBLISH", "codis:ack", ""]];
 
 /// A request of a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +64,8 @@ struct State {
     in_round: bool,
     /// The error of a failed `PUBLISH`, after which `WAIT` covers nothing.
     unmarked: Option<String>,
+    /// The index in [`MARKS`] for the present connection.
+    mark: usize,
     /// A round starts at the end of this loop iteration.
     is_due: bool,
 }
@@ -71,7 +76,7 @@ pub struct WriteAcks {
     backend: BackendId,
     address: Rc<str>,
     local: Rc<Local>,
-    mark: Raw,
+    marks: [Raw; 2],
     /// The number of replicas, and the `WAIT` for them. It changes only between rounds.
     wait: RefCell<(u16, Raw)>,
     is_open: Cell<bool>,
@@ -90,7 +95,7 @@ impl WriteAcks {
         Self {
             backend,
             address: Rc::from(address),
-            mark: encode(&MARK),
+            marks: MARKS.map(|words| encode(&words)),
             wait: RefCell::new((needed, wait_for(needed, &local))),
             local,
             is_open: Cell::new(false),
@@ -153,7 +158,8 @@ impl WriteAcks {
             self.wait.replace((needed, wait_for(needed, &self.local)));
         }
         let wait = self.wait.borrow().1.clone();
-        for (step, raw) in [(Step::Mark, self.mark.clone()), (Step::Wait, wait)] {
+        let mark = self.marks[self.state.borrow().mark].clone();
+        for (step, raw) in [(Step::Mark, mark), (Step::Wait, wait)] {
             let request = Request {
                 raw,
                 origin: Origin::Internal(Some(Rc::new(RoundStep(self.clone(), step)))),
@@ -173,8 +179,12 @@ impl WriteAcks {
         }
         let count = number(reply);
         if step == Step::Mark {
-            if count.is_none() {
-                self.state.borrow_mut().unmarked = Some(format!("PUBLISH: {}", text().trim_end()));
+            let mut state = self.state.borrow_mut();
+            if state.mark == 0 && retry::is_unsupported(reply) {
+                // This round covers nothing, and the next one covers its writes.
+                (state.mark, state.asked) = (1, 0);
+            } else if count.is_none() {
+                state.unmarked = Some(format!("PUBLISH: {}", text().trim_end()));
             }
             return;
         }
@@ -349,7 +359,7 @@ impl WriteAcks {
         {
             let mut state = self.state.borrow_mut();
             state.in_round = false;
-            state.asked = 0;
+            (state.asked, state.mark) = (0, 0);
         }
         self.give_up(|_| true, reason);
         self.changed.notify_waiters();

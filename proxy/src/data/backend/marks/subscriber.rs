@@ -15,11 +15,16 @@ use crate::data::backend::conn::Conn;
 use crate::data::backend::dial::{connect, read_reply};
 use crate::data::backend::pool::Backends;
 use crate::data::backend::rights;
+use crate::data::request::{Request, raw};
 
 /// How long a subscription may take to open.
 const OPEN_MAX: Duration = Duration::from_secs(2);
 /// The pause after one has failed.
 const RETRY: Duration = Duration::from_millis(100);
+/// The pause between two trials of `SPUBLISH`, in microseconds.
+const TRIAL_PAUSE: u64 = 10_000_000;
+/// The position in a trial, which confirms nothing.
+const TRIAL_POSITION: &str = "0000000000000000";
 const READ_BYTES: usize = 4096;
 
 /// The task ends when this value is dropped.
@@ -33,6 +38,7 @@ pub(super) struct Subscriber {
 struct Shared {
     member: Member,
     position: Cell<u64>,
+    receives_shard_marks: Cell<bool>,
     has_failed: Cell<bool>,
     was_reported: Cell<bool>,
 }
@@ -42,6 +48,7 @@ impl Subscriber {
         let shared = Rc::new(Shared {
             member: member.clone(),
             position: Cell::new(0),
+            receives_shard_marks: Cell::new(false),
             has_failed: Cell::new(false),
             was_reported: Cell::new(false),
         });
@@ -61,6 +68,11 @@ impl Subscriber {
     /// Returns the last mark that the member has delivered.
     pub fn position(&self) -> u64 {
         self.shared.position.get()
+    }
+
+    /// Returns true if a `SPUBLISH` at the master has arrived on the present connection.
+    pub fn receives_shard_marks(&self) -> bool {
+        self.shared.receives_shard_marks.get()
     }
 
     /// Returns true if the last attempt to subscribe has failed.
@@ -98,6 +110,7 @@ async fn run(backends: Rc<Backends>, conn: Rc<Conn>, shared: Rc<Shared>) {
                 conn.state.borrow_mut().wake();
                 // A closed connection alone is no fault: `CLIENT KILL` does that too.
                 let Err(_closed) = receive(&backends, &conn, &shared, stream, buf).await;
+                shared.receives_shard_marks.set(false);
             }
             Err(reason) => {
                 if !shared.has_failed.replace(true) {
@@ -151,21 +164,37 @@ async fn receive(
     mut stream: tls::Stream,
     mut buf: BytesMut,
 ) -> Result<Infallible, String> {
+    let channel = conn.marks.channel.as_str();
+    let written = stream.send(&raw::encode(&["SSUBSCRIBE", channel])).await;
+    written.map_err(|error| error.to_string())?;
+    // There is no trial unless the member confirms that subscription.
+    let mut trial_at = u64::MAX;
     loop {
         if buf.capacity() < READ_BYTES / 4 {
             buf.reserve(READ_BYTES);
         }
-        let message = read_reply(&mut stream, &mut buf).await?;
-        let position = position(&message).unwrap_or(0);
-        shared.position.set(position.max(shared.position.get()));
+        let frame = read_reply(&mut stream, &mut buf).await?;
+        let is_shard = frame.starts_with(b"*3\r\n$8\r\nsmessage\r\n");
+        if is_shard || frame.starts_with(b"*3\r\n$7\r\nmessage\r\n") {
+            let position = position(&frame).unwrap_or(0);
+            shared.position.set(position.max(shared.position.get()));
+            shared.receives_shard_marks.update(|it| it || is_shard);
+        } else if frame.starts_with(b"*3\r\n$10\r\nssubscribe\r\n") {
+            trial_at = 0;
+        }
         backends.local.tick();
+        let now = backends.local.now();
+        if now >= trial_at && !shared.receives_shard_marks.get() {
+            trial_at = now + TRIAL_PAUSE;
+            let trial = raw::encode(&["SPUBLISH", channel, TRIAL_POSITION]);
+            conn.push(backends, Request::internal(trial, now));
+        }
         conn.confirm_marked(backends);
     }
 }
 
 /// Returns the position in a message: its last 16 hex digits.
 fn position(message: &[u8]) -> Option<u64> {
-    let rest = message.strip_prefix(b"*3\r\n$7\r\nmessage\r\n")?;
-    let digits = rest.strip_suffix(b"\r\n")?.last_chunk::<16>()?;
+    let digits = message.strip_suffix(b"\r\n")?.last_chunk::<16>()?;
     u64::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
 }
