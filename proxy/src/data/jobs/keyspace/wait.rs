@@ -15,13 +15,12 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::survey::masters;
 use super::{accepted, bad_reply, owners, parse, parse_number};
 use crate::data::backend::exclusive::{Exclusive, Share};
+use crate::data::backend::write_acks::MARKS;
 use crate::data::jobs::{Answer, Task, encode};
 use crate::data::reply::{self, Failure};
 use crate::route::BackendId;
 
-/// Reaches the replicas, and changes no key.
-const MARK: &[&[&str]] = &[&["PUBLISH", "codis:ack", ""]];
-/// Reaches the append-only file too.
+/// Reaches the append-only file, and not only the replicas.
 const MARK_FOR_AOF: &[&[&str]] = &[
     &["MULTI"],
     &["SET", "codis:tmp:wait", ""],
@@ -121,13 +120,8 @@ impl Wait {
         deadline: Option<Instant>,
     ) -> Result<Vec<i64>, Failure> {
         let mut connection = connect(task, master).await?;
-        let mark = match self.wanted().count() {
-            _ if !self.has_written => &[],
-            1 => MARK,
-            _ => MARK_FOR_AOF,
-        };
-        for words in mark {
-            accepted(connection.call(words).await.map_err(lost))?;
+        if self.has_written {
+            mark(&mut connection, self.wanted().count() > 1).await?;
         }
         let mut args = self.args.clone();
         loop {
@@ -150,6 +144,21 @@ impl Wait {
             }
         }
     }
+}
+
+/// Sends the first mark that the server accepts. One that is full or cannot save refuses the mark
+/// for the append-only file; it then confirms a later offset, which proves no less.
+async fn mark(connection: &mut Exclusive, is_for_aof: bool) -> Answer {
+    let mut last = None;
+    for words in MARK_FOR_AOF.iter().filter(|_| is_for_aof) {
+        last = Some(connection.call(words).await.map_err(lost)?);
+    }
+    for words in MARKS {
+        if last.as_ref().is_none_or(|reply| reply.starts_with(b"-")) {
+            last = Some(connection.call(&words).await.map_err(lost)?);
+        }
+    }
+    accepted(last.ok_or_else(bad_reply))
 }
 
 async fn connect(task: &Task, master: BackendId) -> Result<Exclusive, Failure> {
