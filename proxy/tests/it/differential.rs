@@ -4,6 +4,8 @@
 //! sides and is complete before the next one starts, so no reply depends on timing. Unlike in
 //! [`model`](super::model), the reference is a real server and the connections share their keys.
 //!
+//! The same runs with all servers full, or unable to save, for most of a session.
+//!
 //! `CODIS_TEST_SEEDS=1-500` runs more seeds, and `CODIS_TEST_SEEDS=7` one of them.
 
 mod compare;
@@ -16,9 +18,12 @@ use std::ops::RangeInclusive;
 use codis_proxy::settings::Settings;
 
 use super::harness::{Fixture, Server, patient, spread};
+use super::unwell::State;
 use player::Player;
 
 const SEEDS: RangeInclusive<u64> = 1..=5;
+/// For each kind of database, with servers in an unusual state.
+const SEEDS_UNWELL: RangeInclusive<u64> = 1..=2;
 const GROUPS: usize = 3;
 /// A high `hz` makes blocking reads time out promptly.
 const SERVER_ARGS: [&str; 2] = ["--hz", "200"];
@@ -80,19 +85,35 @@ impl Sides {
 
 #[test]
 fn a_pinned_database_replies_like_one_server() {
-    run(Kind::Pinned);
+    run(&Sides::start(), Kind::Pinned, None, seeds());
 }
 
 #[test]
 fn a_sharded_database_replies_like_one_server_or_refuses() {
-    run(Kind::Sharded);
+    run(&Sides::start(), Kind::Sharded, None, seeds());
 }
 
-fn run(kind: Kind) {
+#[test]
+fn full_servers_accept_what_one_full_server_accepts() {
+    run_unwell(State::Full);
+}
+
+#[test]
+fn unsavable_servers_accept_what_one_unsavable_server_accepts() {
+    run_unwell(State::Unsavable);
+}
+
+fn run_unwell(state: State) {
     let sides = Sides::start();
-    for seed in seeds() {
-        let mut player = Player::new(&sides, kind);
-        let steps = sessions::draw(seed, kind);
+    for kind in [Kind::Pinned, Kind::Sharded] {
+        run(&sides, kind, Some(state), seeds_or(SEEDS_UNWELL));
+    }
+}
+
+fn run(sides: &Sides, kind: Kind, state: Option<State>, seeds: RangeInclusive<u64>) {
+    for seed in seeds {
+        let mut player = Player::new(sides, kind);
+        let steps = sessions::draw(seed, kind, state);
         if let Err(difference) = steps.iter().try_for_each(|step| player.play(step)) {
             panic!(
                 "{}\nCODIS_TEST_SEEDS={seed}: {difference}",
@@ -103,8 +124,12 @@ fn run(kind: Kind) {
 }
 
 pub fn seeds() -> RangeInclusive<u64> {
+    seeds_or(SEEDS)
+}
+
+fn seeds_or(usual: RangeInclusive<u64>) -> RangeInclusive<u64> {
     let Ok(text) = std::env::var("CODIS_TEST_SEEDS") else {
-        return SEEDS;
+        return usual;
     };
     let (first, last) = text.split_once('-').unwrap_or((&text, &text));
     let number = |text: &str| text.parse().expect("CODIS_TEST_SEEDS is N or N-M");

@@ -41,6 +41,7 @@ mod limits;
 mod loads;
 mod locks;
 mod logs;
+mod marks;
 mod metrics;
 mod migrating;
 mod migrating_failover;

@@ -1,6 +1,7 @@
 //! Pub/sub through one and two proxies, compared with one server.
 
 mod changes;
+mod sizes;
 
 use codis_bed::fake::Fake;
 use codis_core::units::{ByteSize, TimeSpan};
@@ -8,7 +9,7 @@ use codis_core::units::{ByteSize, TimeSpan};
 use super::harness::{Client, Fixture, Server, Text, key_on, patient, settings, wait_for};
 use super::locks::metric;
 
-fn subscriber(fixture: &Fixture, request: &str) -> Client {
+pub fn subscriber(fixture: &Fixture, request: &str) -> Client {
     let mut client = fixture.client();
     let words: Vec<&str> = request.split(' ').collect();
     client.send(&words);
@@ -20,7 +21,7 @@ fn subscriber(fixture: &Fixture, request: &str) -> Client {
 }
 
 /// Returns the messages that have been published for a subscriber in RESP2.
-fn messages(client: &mut Client) -> Vec<String> {
+pub fn messages(client: &mut Client) -> Vec<String> {
     client.send(&["PING"]);
     let all = std::iter::repeat_with(|| client.read().text());
     all.take_while(|text| text != "pong ").collect()
@@ -219,7 +220,12 @@ fn the_channels_of_the_cluster_are_hidden() {
         "codis:pubsub:ask",
     ] {
         server.run(&["PUBLISH", channel, "x"]);
-        for request in [&["PUBLISH", channel, "x"][..], &["SUBSCRIBE", "c", channel]] {
+        for request in [
+            &["PUBLISH", channel, "x"],
+            &["SPUBLISH", channel, "x"],
+            &["SUBSCRIBE", "c", channel],
+            &["SSUBSCRIBE", "c", channel],
+        ] {
             assert!(client.text(request).starts_with("-NOPERM the channel"));
         }
         assert_eq!(

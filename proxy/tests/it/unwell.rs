@@ -1,10 +1,14 @@
 //! Servers that answer, but not as they should: full, busy, slow.
 
+mod connections;
+mod state;
+
 use std::sync::mpsc::{Sender, channel};
 use std::time::{Duration, Instant};
 
 use codis_core::units::TimeSpan;
 
+pub use self::state::{Entered, State};
 use super::harness::{Fixture, Server, Text, settings, slot, spread, wait_for};
 use codis_bed::double::Double;
 use codis_bed::fake::Fake;
@@ -13,16 +17,9 @@ use codis_bed::fake::Fake;
 /// over connections that are opened then.
 #[test]
 fn a_server_that_cannot_save_is_read() {
-    let server = Server::start(&["--save", "3600 1"]);
+    let server = Server::start(&[]);
     server.run(&["SET", "k", "v"]);
-    let dir = server.run(&["CONFIG", "GET", "dir"]).text();
-    let dir = dir.strip_prefix("dir ").unwrap();
-    // The snapshot cannot take this name.
-    std::fs::create_dir_all(format!("{dir}/dump.rdb/x")).unwrap();
-    server.run(&["BGSAVE"]);
-    wait_for("it cannot save", || {
-        server.run(&["PING"]).text().starts_with("-MISCONF")
-    });
+    let _unsavable = State::Unsavable.enter(&server);
     let fixture = Fixture::online(settings(), &[&server]);
     let mut client = fixture.client();
     assert_eq!(client.text(&["GET", "k"]), "v");

@@ -4,6 +4,7 @@ use codis_core::resp::Value;
 
 use super::Kind;
 use super::sessions::Command;
+use crate::harness::Text;
 
 const TROUBLESHOOTING: &str = include_str!("../../../../docs/troubleshooting.md");
 /// The parts of errors by which that page lists the refusals of a sharded database.
@@ -11,6 +12,20 @@ const REFUSALS: [&str; 2] = [
     "CROSSSLOT Keys in request don't hash to the same slot",
     "concerns all groups: send it outside of the transaction",
 ];
+
+/// The commands of the sessions that store temporary keys if their keys are on several groups.
+const TRANSFERS: &str = "SUNION SINTER SDIFF SINTERCARD ZUNION ZDIFF PFCOUNT LCS";
+
+/// Returns true for the error of a server that is full or cannot save.
+fn is_unwell(reply: &Value) -> bool {
+    let text = reply.as_error().unwrap_or_default();
+    text.starts_with("OOM ") || text.starts_with("MISCONF ")
+}
+
+/// Returns true if a read has failed because no group accepts its temporary keys.
+pub fn is_refused_transfer(command: &Command, reply: &Value) -> bool {
+    is_unwell(reply) && TRANSFERS.split(' ').any(|name| name == command.name())
+}
 
 /// Returns true for a documented refusal that names the remedy.
 pub fn is_refusal(reply: &Value) -> bool {
@@ -24,7 +39,20 @@ pub fn is_same(command: &Command, queued: &[Command], got: &Value, expected: &Va
     if got == expected {
         return true;
     }
+    if is_unwell(expected) {
+        // The proxy queues a transaction and answers `PING` by itself, finds some mistakes first,
+        // and sends no pop for empty keys on several groups.
+        let is_own = matches!(got.text().as_str(), "QUEUED" | "PONG");
+        let is_empty_pop = got.is_null() && command.groups().count_ones() > 1;
+        return is_own || is_empty_pop || got.as_error().is_some();
+    }
     match (command.name(), got, expected) {
+        // The proxy names the error that a server has returned in place of `QUEUED`.
+        ("EXEC", Value::Error(got), Value::Error(expected)) => {
+            let cause = got.strip_prefix(b"EXECABORT Transaction discarded because of: ");
+            expected.starts_with(b"EXECABORT ")
+                && cause.is_some_and(|it| it.starts_with(b"OOM ") || it.starts_with(b"MISCONF "))
+        }
         ("EXEC", Value::Array(Some(got)), Value::Array(Some(expected))) => {
             let mut parts = queued.iter().zip(got.iter().zip(expected));
             got.len() == expected.len() && parts.all(|(it, (a, b))| is_same(it, &[], a, b))

@@ -8,6 +8,7 @@ use codis_core::resp::{Value, encode_command};
 use super::sessions::{CONNECTIONS, Command, Step, WORKERS};
 use super::{Kind, Sides, compare};
 use crate::harness::{Client, SOON, Server, Text};
+use crate::unwell::{Entered, State};
 
 /// The argument of the `PING` whose reply follows all that a subscriber has to receive.
 const MARKER: &str = "marker";
@@ -24,6 +25,8 @@ pub struct Player<'a> {
     /// Connections for `INFO` and `CLIENT LIST`: to the reference, and to each group.
     observer: Client,
     groups: Vec<Client>,
+    state: Option<State>,
+    entered: Vec<Entered>,
     /// The requests so far, with the replies of the proxies.
     pub transcript: String,
 }
@@ -64,6 +67,8 @@ impl<'a> Player<'a> {
             connections: (0..CONNECTIONS).map(connect).collect(),
             observer: sides.reference.client(),
             groups: sides.groups.iter().map(Server::client).collect(),
+            state: None,
+            entered: Vec::new(),
             transcript: String::new(),
         }
     }
@@ -80,6 +85,15 @@ impl<'a> Player<'a> {
             }
             Step::Subscriber(index, command) => self.subscriber(*index, Some(command)),
             Step::Scan(index, options) => self.scan(*index, options),
+            Step::State(state) => {
+                self.transcript += &format!("the servers are {state:?}\n");
+                self.state = *state;
+                self.entered.clear();
+                for server in self.sides.groups.iter().chain([&self.sides.reference]) {
+                    self.entered.extend(state.map(|it| it.enter(server)));
+                }
+                Ok(())
+            }
         }
     }
 
@@ -163,7 +177,16 @@ impl<'a> Player<'a> {
         };
         let connection = &mut self.connections[index];
         let got = exchange(&mut connection.proxy)?;
+        // The reference has to answer the marker.
+        let mut stop_writes = |answer: &str| {
+            if self.state == Some(State::Unsavable) {
+                let name = "stop-writes-on-bgsave-error";
+                self.observer.run(&["CONFIG", "SET", name, answer]);
+            }
+        };
+        stop_writes("no");
         let expected = exchange(&mut connection.reference)?;
+        stop_writes("yes");
         if command.is_some() || got.as_array().unwrap().len() > 1 {
             self.note(index, &format!("{} -> {}", commands[0], got.text()));
         }
@@ -237,7 +260,10 @@ impl Connection {
                 command.needs_one_group && groups.count_ones() > 1
             };
         let is_aborted = self.has_failed_watch && got.text().starts_with("-EXECABORT");
-        let is_refused = is_aborted || (may_be_refused && compare::is_refusal(got));
+        let is_across = kind == Kind::Sharded && groups.count_ones() > 1 && self.queued.is_none();
+        let is_refused = is_aborted
+            || (may_be_refused && compare::is_refusal(got))
+            || (is_across && compare::is_refused_transfer(command, got));
         let substitute = match (is_refused, name, &self.queued) {
             (false, ..) => command.clone(),
             (true, "EXEC", _) => Command::new("DISCARD"),

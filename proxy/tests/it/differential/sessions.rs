@@ -7,6 +7,7 @@ use codis_core::slot::SlotId;
 
 use super::templates::{self, CONTENTS, WAITS};
 use super::{GROUPS, Kind};
+use crate::unwell::State;
 
 /// Connections that run commands; the subscribers follow them. Even ones use the first proxy.
 pub const WORKERS: usize = 4;
@@ -36,6 +37,8 @@ pub enum Step {
     Subscriber(usize, Command),
     /// `SCAN` with these options, to its end.
     Scan(usize, Command),
+    /// All servers enter this state, or return to normal.
+    State(Option<State>),
 }
 
 impl Command {
@@ -65,17 +68,20 @@ impl fmt::Display for Command {
 }
 
 /// Returns a session that starts by emptying the product and ends without subscriptions.
-pub fn draw(seed: u64, kind: Kind) -> Vec<Step> {
+pub fn draw(seed: u64, kind: Kind, state: Option<State>) -> Vec<Step> {
     let mut draw = Draw {
         rng: SplitMix64::new(seed),
         kind,
+        state: None,
         tags: &TAGS,
         keys: Default::default(),
         words: 0,
         steps: Vec::new(),
     };
     draw.begin();
-    for _ in 0..SCENES {
+    for scene in 0..SCENES {
+        // The normal scenes replenish the data.
+        draw.enter(state.filter(|_| scene % 10 >= 3));
         // Half of the scenes keep to one group, where a sharded database refuses nothing.
         draw.tags = draw.one_of(&[&TAGS[..], &TAGS, &TAGS, &TAGS[..2], &TAGS[2..3], &TAGS[3..]]);
         match draw.rng.below(22) {
@@ -87,6 +93,7 @@ pub fn draw(seed: u64, kind: Kind) -> Vec<Step> {
             _ => draw.scan(),
         }
     }
+    draw.enter(None);
     draw.end();
     draw.steps
 }
@@ -94,6 +101,7 @@ pub fn draw(seed: u64, kind: Kind) -> Vec<Step> {
 struct Draw {
     rng: SplitMix64,
     kind: Kind,
+    state: Option<State>,
     /// The tags of the current scene.
     tags: &'static [char],
     /// The values of `$1` and `$2`.
@@ -104,6 +112,12 @@ struct Draw {
 }
 
 impl Draw {
+    fn enter(&mut self, state: Option<State>) {
+        if std::mem::replace(&mut self.state, state) != state {
+            self.steps.push(Step::State(state));
+        }
+    }
+
     fn begin(&mut self) {
         self.send(0, &["FLUSHALL", "SCRIPT FLUSH", "FUNCTION FLUSH"]);
         for connection in 0..CONNECTIONS {
@@ -171,6 +185,10 @@ impl Draw {
             }
         }
         commands.push(Command::new("MULTI"));
+        // A full server refuses even the commands that the proxy would answer by itself.
+        if self.state == Some(State::Full) {
+            commands.push(self.fill("GET $1"));
+        }
         for _ in 0..self.rng.below(5) {
             commands.push(match self.rng.below(20) {
                 0 => self.fill_one(templates::NESTED),
@@ -194,6 +212,9 @@ impl Draw {
 
     /// Up to three connections wait for the same keys, and the fourth one serves them.
     fn waits(&mut self) {
+        // Only a full server lets a pop wait, and none accepts the elements.
+        let state = self.state.filter(|it| *it == State::Full);
+        self.enter(None);
         let waits = &WAITS[self.one_of(&[0, 0, 1, 2])];
         let mut connections: Vec<_> = (0..WORKERS).collect();
         self.rng.shuffle(&mut connections);
@@ -217,10 +238,12 @@ impl Draw {
         if waits.kind == 'x' {
             self.send(feeder, &["XGROUP CREATE $1 g 0 MKSTREAM"]);
         }
+        self.enter(state);
         for &connection in &connections[..count] {
             let read = self.fill_one(&reads);
             self.steps.push(Step::Wait(connection, read));
         }
+        self.enter(None);
         match self.rng.below(3) {
             0 => self.send(feeder, &["MULTI", waits.feed, "EXEC"]),
             1 => self.send(feeder, &[&waits.feed.replace("$1", "$2")]),
