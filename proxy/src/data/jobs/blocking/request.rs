@@ -119,15 +119,12 @@ impl Blocked {
             Form::Pop(_) => Some(Bytes::from_static(b"l")),
             Form::Streams { .. } if self.access == Access::Write => {
                 let options = &self.args[..self.keys.start];
-                let value = |name: &[u8]| {
-                    let at = options
-                        .iter()
-                        .position(|it| it.eq_ignore_ascii_case(name))?;
-                    options.get(at + 1)
-                };
+                let group = options.get(codis_core::command::group_option(&self.args[..])? + 1)?;
+                let is_claim = |word: &Bytes| word.eq_ignore_ascii_case(b"CLAIM");
+                let claim = options.iter().rposition(is_claim);
                 // An entry that one client may claim need not be idle enough for another.
                 let mut hasher = DefaultHasher::new();
-                (value(b"GROUP")?, value(b"CLAIM")).hash(&mut hasher);
+                (group, claim.and_then(|at| options.get(at + 1))).hash(&mut hasher);
                 Some(format!("g{:x}", hasher.finish()).into())
             }
             Form::Streams { .. } => None,
@@ -246,9 +243,15 @@ fn leaves(values: &[Value]) -> Vec<Bytes> {
 }
 
 fn seconds(text: Option<&str>) -> Result<Duration, Bytes> {
-    let number = text.and_then(|text| text.parse::<f64>().ok());
+    // A server has more precision, so a number that is rounded to 0 here does not mean "forever".
+    let is_zero = |text: &str| {
+        text.split(['e', 'E'])
+            .take(1)
+            .all(|it| !it.contains(|c| c > '0'))
+    };
+    let number = text.and_then(|text| text.parse().ok().filter(|it| *it != 0.0 || is_zero(text)));
     match number
-        .filter(|it| !it.is_nan())
+        .filter(|it: &f64| !it.is_nan())
         .map(|it| (it * 1000.0).ceil())
     {
         None => Err(reply::error("ERR timeout is not a float or out of range")),
@@ -327,6 +330,11 @@ mod tests {
         );
         assert_eq!(valid("BRPOP a 1e18").timeout, None);
         assert!(parse("BRPOP a -1").unwrap().is_err());
+        assert!(parse("BRPOP a 1e-400").unwrap().is_err());
+        assert_eq!(valid("BRPOP a +0.0e5").timeout, None);
+        let twice = valid("XREADGROUP GROUP a c GROUP b GROUP BLOCK 0 STREAMS k >");
+        let once = valid("XREADGROUP GROUP b c BLOCK 0 STREAMS k >");
+        assert_eq!(twice.rivals(), once.rivals());
     }
 
     #[test]
