@@ -1,6 +1,15 @@
 //! Glob patterns as Redis matches them: `*`, `?`, `[a-c]`, `[^x]` and `\` to take the next
 //! character as it is.
 
+/// The most bytes behind the first `*` of a pattern that a client may subscribe to.
+pub const TAIL_BYTES_MAX: usize = 1024;
+
+/// Returns true if matching takes at most [`TAIL_BYTES_MAX`] steps for each byte of a text. What
+/// precedes the first `*` is compared only once.
+pub fn is_bounded(pattern: &[u8]) -> bool {
+    memchr::memchr(b'*', pattern).is_none_or(|star| pattern.len() - star - 1 <= TAIL_BYTES_MAX)
+}
+
 /// Whether the whole of `text` matches.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     // Only the last star needs to be tried again with one more byte: a match before an earlier one

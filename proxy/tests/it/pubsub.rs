@@ -209,6 +209,23 @@ fn proxies_share_and_flush_their_scripts() {
 }
 
 #[test]
+fn a_pattern_is_limited_behind_its_first_star() {
+    let server = Server::start(&[]);
+    let fixture = Fixture::online(patient(), &[&server]);
+    let mut client = fixture.client();
+    let pattern = |tail| format!("{}*{}", "a".repeat(5000), "b".repeat(tail));
+    assert_eq!(
+        client.text(&["PSUBSCRIBE", "c*", &pattern(1025)]),
+        "-ERR the pattern is too long: use at most 1024 bytes after its first *"
+    );
+    assert!(
+        client
+            .text(&["PSUBSCRIBE", &pattern(1024)])
+            .ends_with("b 1")
+    );
+}
+
+#[test]
 fn the_channels_of_the_cluster_are_hidden() {
     let server = Server::start(&[]);
     let fixture = Fixture::online(patient(), &[&server]);

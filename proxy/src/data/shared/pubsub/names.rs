@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use codis_core::command::Channels;
+use codis_core::glob;
 use codis_core::pins::Pins;
 use codis_core::slot::SlotId;
 
@@ -64,6 +65,12 @@ pub(crate) fn check(kind: Channels, name: &[u8]) -> Result<(), Bytes> {
         return Err(reply::error(
             "ERR the name of a channel or pattern exceeds 64 KiB: use a shorter one",
         ));
+    }
+    if kind == Channels::Pattern && !glob::is_bounded(name) {
+        return Err(reply::error(&format!(
+            "ERR the pattern is too long: use at most {} bytes after its first *",
+            glob::TAIL_BYTES_MAX
+        )));
     }
     if kind == Channels::Pattern || !is_hidden(name) {
         return Ok(());
