@@ -14,6 +14,7 @@ fn main() -> ExitCode {
         eprintln!("codis-admin: {error:#}");
         return ExitCode::FAILURE;
     }
+    codis_runtime::signals::exit_as_init();
     let dashboard = std::env::var(DASHBOARD_VARIABLE).ok();
     // `std::env::args` panics with a copy of the argument, which may be a password.
     let words: Result<Vec<_>, _> = std::env::args_os().map(OsString::into_string).collect();

@@ -13,7 +13,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::config::{Document, Problems, Warnings};
 use crate::pidfile::PidFile;
-use crate::{build, host, secret, telemetry, watchdog};
+use crate::{build, host, secret, signals, telemetry, watchdog};
 
 /// The maximum number of worker threads; more would only cost memory.
 const THREADS_MAX: usize = 1024;
@@ -106,6 +106,7 @@ pub fn main_of<F: Parser>(
     version: impl FnOnce(&F) -> bool,
     start: impl FnOnce(&F) -> anyhow::Result<()>,
 ) -> ExitCode {
+    signals::exit_as_init();
     host::start_time_text();
     let flags = match F::try_parse() {
         Ok(flags) => flags,

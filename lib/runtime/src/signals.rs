@@ -3,9 +3,30 @@
 use std::fmt;
 use std::future;
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 
 use futures_util::StreamExt as _;
 pub use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+
+/// The signals that ask a process to stop.
+const STOPS: [i32; 2] = [SIGTERM, SIGINT];
+
+/// For each of [`STOPS`], true until the process listens for it.
+static IS_UNHANDLED: LazyLock<[Arc<AtomicBool>; 2]> =
+    LazyLock::new(|| STOPS.map(|_| Arc::new(AtomicBool::new(true))));
+
+/// Makes SIGTERM and SIGINT end process 1 as they end any other process, until it listens for them
+/// or executes another program. The kernel drops a signal for which process 1 has no handler.
+pub fn exit_as_init() {
+    if std::process::id() != 1 {
+        return;
+    }
+    for (signal, is_unhandled) in STOPS.into_iter().zip(IS_UNHANDLED.clone()) {
+        signal_hook::flag::register_conditional_shutdown(signal, 128 + signal, is_unhandled)
+            .expect("SIGTERM and SIGINT can be caught");
+    }
+}
 
 /// Signals that are waited for.
 pub struct Signals(signal_hook_tokio::Signals);
@@ -17,7 +38,11 @@ impl Signals {
     /// # Errors
     /// The system refuses.
     pub fn listen(signals: &[i32]) -> io::Result<Self> {
-        signal_hook_tokio::Signals::new(signals).map(Self)
+        let listener = signal_hook_tokio::Signals::new(signals)?;
+        for (signal, is_unhandled) in STOPS.iter().zip(&*IS_UNHANDLED) {
+            is_unhandled.fetch_and(!signals.contains(signal), Ordering::SeqCst);
+        }
+        Ok(Self(listener))
     }
 
     /// The next signal. A call that is dropped loses none.
