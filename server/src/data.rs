@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 
-use crate::operator::Operator;
+use crate::operator::{Operator, SNAPSHOT_DEFAULT};
 
 /// The directory, beside the data, with one numbered directory for each set of files.
 const ASIDE: &str = "set-aside";
@@ -31,6 +31,8 @@ pub struct DataFiles {
     files: Vec<PathBuf>,
     /// They are append-only files, not a snapshot.
     is_appended: bool,
+    /// The name of the snapshot, which distinguishes servers that share `dir`.
+    snapshot: String,
 }
 
 impl DataFiles {
@@ -62,7 +64,7 @@ impl DataFiles {
             let own = found.iter().filter(|part| part.starts_with(name));
             files.extend(own.map(|part| parts.join(part)));
         } else {
-            files.push(value("dbfilename", "dump.rdb").into());
+            files.push(operator.snapshot_name().into());
         }
         files.retain(|file| dir.join(file).is_file());
         let dir = dir.to_owned();
@@ -70,6 +72,7 @@ impl DataFiles {
             dir,
             files,
             is_appended,
+            snapshot: operator.snapshot_name().to_owned(),
         })
     }
 
@@ -133,7 +136,7 @@ impl DataFiles {
     /// The file system refuses.
     pub fn set_aside(&self) -> io::Result<PathBuf> {
         // A server that restarts again and again must not push the older set out.
-        if let Some(last) = self.sets()?.last().map(|last| self.set_path(*last))
+        if let Some(last) = self.own_sets()?.pop()
             && self.is_linked_in(&last)
         {
             return Ok(last);
@@ -147,11 +150,11 @@ impl DataFiles {
     /// # Errors
     /// The file system refuses.
     pub fn hold(&self, is_master: impl Fn() -> bool) -> io::Result<Option<PathBuf>> {
-        let held = self.dir.join(HELD);
+        let held = self.held();
         if self.is_linked_in(&held) || !(held.exists() || self.has_data() && is_master()) {
             return Ok(None);
         }
-        let next = held.with_extension("new");
+        let next = held.with_added_extension("new");
         remove_tree(&next)?;
         // The role is read after linking: a server saves a new role before it syncs.
         self.link_into(&next)?;
@@ -169,7 +172,32 @@ impl DataFiles {
     /// # Errors
     /// The file system refuses.
     pub fn release(&self) -> io::Result<()> {
-        remove_tree(&self.dir.join(HELD))
+        // It may have this server's links even if the server has another directory for them now.
+        let usual = self.dir.join(HELD);
+        if self.is_own(&usual) {
+            remove_tree(&usual)?;
+        }
+        remove_tree(&self.held())
+    }
+
+    /// Returns the directory for the links of [`Self::hold`].
+    fn held(&self) -> PathBuf {
+        match self.snapshot.as_str() {
+            SNAPSHOT_DEFAULT => self.dir.join(HELD),
+            name => self.dir.join(format!("{HELD}-{name}")),
+        }
+    }
+
+    /// Returns true if a directory of links has files with the names of this server's.
+    fn is_own(&self, set: &Path) -> bool {
+        let mut names = self.files.iter().map(PathBuf::as_path);
+        set.join(&self.snapshot).exists() || names.any(|name| set.join(name).exists())
+    }
+
+    /// Returns the directories of this server's sets, oldest first.
+    fn own_sets(&self) -> io::Result<Vec<PathBuf>> {
+        let sets = self.sets()?.into_iter().map(|set| self.set_path(set));
+        Ok(sets.filter(|set| self.is_own(set)).collect())
     }
 
     /// The numbers of the sets, oldest first.
@@ -186,12 +214,12 @@ impl DataFiles {
 
     /// Has `create` make the directory of the next set, and removes the oldest sets.
     fn add_set(&self, create: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<PathBuf> {
-        let sets = self.sets()?;
+        let (sets, own) = (self.sets()?, self.own_sets()?);
         let set = self.set_path(sets.last().map_or(1, |last| last.saturating_add(1)));
         fs::create_dir_all(self.dir.join(ASIDE))?;
         create(&set)?;
-        for old in sets.iter().rev().skip(SETS_MAX - 1) {
-            fs::remove_dir_all(self.set_path(*old))?;
+        for old in own.iter().rev().skip(SETS_MAX - 1) {
+            fs::remove_dir_all(old)?;
         }
         Ok(set)
     }

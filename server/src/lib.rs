@@ -17,6 +17,7 @@ mod default_user;
 pub mod endpoint;
 mod followers;
 pub mod operator;
+mod owner;
 mod preserver;
 pub mod start;
 pub mod state;

@@ -28,6 +28,8 @@ const PASSWORDS: [&str; 5] = [
     "tls-client-key-file-pass",
     "tls-key-file-pass",
 ];
+/// The default of `dbfilename`.
+pub(crate) const SNAPSHOT_DEFAULT: &str = "dump.rdb";
 /// What stands for the options of the command line in errors.
 const COMMAND_LINE: &str = "command line";
 
@@ -232,6 +234,11 @@ impl Operator {
     /// Whether the file has a role, which that of this start must replace.
     pub fn has_role(&self) -> bool {
         self.line(&ROLE).is_some()
+    }
+
+    /// Returns the name of the snapshot file.
+    pub(crate) fn snapshot_name(&self) -> &str {
+        self.value(&["dbfilename"]).unwrap_or(SNAPSHOT_DEFAULT)
     }
 
     /// `dir`, and where it is set.

@@ -4,6 +4,7 @@
 //! replaces files that may be the only copy of acknowledged writes.
 
 use std::convert::Infallible;
+use std::fs::File;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -24,12 +25,15 @@ pub(crate) const FLAG: &str = "--keep-files-of";
 const PERIOD: Duration = Duration::from_secs(1);
 
 /// Starts the helper for the server that this process is about to execute.
-pub(crate) fn spawn(state_dir: &Path) -> anyhow::Result<()> {
+///
+/// The helper holds `lock` while the server runs. If the server held it, a child that is still
+/// saving after the server has crashed would prevent the restart.
+pub(crate) fn spawn(state_dir: &Path, lock: File) -> anyhow::Result<()> {
     let start = || {
         let mut command = Command::new(env::current_exe()?);
         command.arg(FLAG).arg(std::process::id().to_string());
         command.arg(state_dir).env_clear();
-        command.stdin(Stdio::null()).stdout(Stdio::null()).spawn()
+        command.stdin(lock).stdout(Stdio::null()).spawn()
     };
     let preserver = start().context("start the process that preserves the data files")?;
     // The helper exits with this process.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::env;
+use std::fs::File;
 use std::io::Write as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Component, Path, PathBuf};
@@ -13,7 +14,7 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use codis_core::addr::Addr;
 use codis_runtime::peer::Login;
 use codis_runtime::secret::Secret;
-use codis_runtime::{build, telemetry, tls};
+use codis_runtime::{build, signals, telemetry, tls};
 use rustix::fs::Mode;
 use rustix::process::umask;
 use tokio::runtime::Builder;
@@ -24,9 +25,9 @@ use crate::ask::{Question, Starting, probe, settle};
 use crate::data::DataFiles;
 use crate::decide::Role;
 use crate::operator::{Operator, WILDCARDS};
-use crate::preserver;
 use crate::state::State;
 use crate::tls::Directives;
+use crate::{owner, preserver};
 
 const SENTINELS: &str = "CODIS_SENTINELS";
 const SENTINEL_AUTH: &str = "CODIS_SENTINEL_AUTH";
@@ -47,6 +48,7 @@ const WAIT_SECONDS_MAX: u64 = 3600;
 
 /// Runs the command line. It ends only when no server could be started.
 pub fn main() -> ExitCode {
+    signals::exit_as_init();
     let words: Vec<String> = env::args_os()
         .skip(1)
         .map(|word| word.to_string_lossy().into_owned())
@@ -82,7 +84,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let question = question()?;
     let dir = state_dir(arguments.state_dir.as_deref(), &operator)?;
     crate::default_user::check_not_open(&operator, &dir)?;
-    let state = open_state(&dir, &operator)?;
+    let (state, lock) = open_state(&dir, &operator)?;
     if state.drops_tls_port(&operator) {
         let file = operator.file.display();
         tracing::warn!("the server last ran with TLS, and starts without: {file} has no tls-port");
@@ -137,7 +139,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     log.flush();
     // The server rewrites the file for everybody to read, and it may hold passwords.
     umask(umask(Mode::empty()) | Mode::RWXO);
-    preserver::spawn(&dir)?;
+    preserver::spawn(&dir, lock)?;
     let mut command = Command::new(&program);
     command.env_remove(SENTINEL_AUTH).env_remove(TLS_KEY_PASS);
     let error = command.arg(state.file()).exec();
@@ -154,8 +156,8 @@ fn install_tls(directives: &Directives<'_>) -> anyhow::Result<tls::Settings> {
     Ok(directives.port(&options))
 }
 
-/// Opens the state directory, if the server can safely read its settings from there.
-fn open_state(dir: &Path, operator: &Operator) -> anyhow::Result<State> {
+/// Locks and opens the state directory, if it is this server's and can hold its settings.
+fn open_state(dir: &Path, operator: &Operator) -> anyhow::Result<(State, File)> {
     ensure!(
         !std::path::absolute(dir)?
             .to_string_lossy()
@@ -164,6 +166,7 @@ fn open_state(dir: &Path, operator: &Operator) -> anyhow::Result<State> {
          directory without `*`, `?` and `[` with --state-dir",
         dir.display()
     );
+    let lock = owner::lock(dir)?;
     let state = State::open(dir)?;
     let is_generated = state.file().canonicalize().ok() == operator.file.canonicalize().ok();
     ensure!(
@@ -171,7 +174,8 @@ fn open_state(dir: &Path, operator: &Operator) -> anyhow::Result<State> {
         "{} is written at each start: name your own settings file instead",
         operator.file.display()
     );
-    Ok(state)
+    owner::check(&state, operator)?;
+    Ok((state, lock))
 }
 
 /// Sets the files aside if a master that may lack some of their data is about to replace them.

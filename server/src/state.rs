@@ -24,6 +24,8 @@ const FILE: &str = "redis.conf";
 const FILE_BESIDE: &str = "codis-redis.conf";
 /// The start of the file's first line; Redis preserves comments.
 const HEADER: &str = "# codis-server-start writes this file";
+/// The text around the path of the operator's file, in the second line.
+const EDIT: [&str; 2] = ["# To change a setting, edit ", " and restart the server."];
 /// The prefix of a comment with a note for the next start; Redis preserves comments.
 const NOTE: &str = "#: ";
 /// The note that names the group whose master the server was.
@@ -82,9 +84,7 @@ impl State {
     /// # Errors
     /// The directory cannot be created, or its `redis.conf` cannot be read.
     pub fn open(dir: &Path) -> anyhow::Result<Self> {
-        let mut builder = DirBuilder::new();
-        let made = builder.recursive(true).mode(0o750).create(dir);
-        made.with_context(|| format!("create the state directory {}", dir.display()))?;
+        create_dir(dir)?;
         let file = choose_file(dir)?;
         let last = match fs::exists(&file) {
             Ok(false) => None,
@@ -116,6 +116,16 @@ impl State {
     /// Returns the path of the file that the server reads.
     pub fn file(&self) -> PathBuf {
         self.file.clone()
+    }
+
+    /// Returns the settings of the last run, if they can be read, under the name of its file.
+    pub(crate) fn last_settings(&self) -> Option<Operator> {
+        let (text, [edit, restart]) = (read_text(&self.file).ok()?, EDIT);
+        let mut lines = text.lines();
+        let file = lines.find_map(|line| line.strip_prefix(edit)?.strip_suffix(restart))?;
+        let mut settings = Operator::read(&self.file, "").ok()?;
+        settings.file = file.into();
+        Some(settings)
     }
 
     /// Returns the arguments of the last line whose directive is one of `names`.
@@ -200,10 +210,9 @@ impl State {
         group: Option<&str>,
         is_notified: bool,
     ) -> String {
-        let file = operator.file.display();
+        let (file, [edit, restart]) = (operator.file.display(), EDIT);
         let mut text = format!(
-            "{HEADER} at each start, and the server while it runs.\n\
-             # To change a setting, edit {file} and restart the server.\n"
+            "{HEADER} at each start, and the server while it runs.\n{edit}{file}{restart}\n"
         );
         let mut settings = String::new();
         for kept in &KEPT {
@@ -262,6 +271,12 @@ impl State {
             format!("write {file}: its directory must belong to the user of the server")
         })
     }
+}
+
+/// Creates a state directory, unless it exists.
+pub(crate) fn create_dir(dir: &Path) -> anyhow::Result<()> {
+    let made = DirBuilder::new().recursive(true).mode(0o750).create(dir);
+    made.with_context(|| format!("create the state directory {}", dir.display()))
 }
 
 /// Returns the path of the generated file. It never replaces a file of the operator.

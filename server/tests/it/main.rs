@@ -5,7 +5,9 @@
 mod bed;
 mod failovers;
 mod files;
+mod init;
 mod last_copy;
 mod settings;
+mod sharing;
 mod systemd;
 mod usage;
