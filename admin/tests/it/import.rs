@@ -1,5 +1,6 @@
 //! Data of other servers comes into a product while their clients write.
 
+mod conditions;
 mod cut_over;
 mod files;
 mod moves;

@@ -13,6 +13,7 @@
 
 pub mod again;
 pub mod certs;
+pub mod condition;
 pub mod double;
 pub mod ensemble;
 pub mod http;

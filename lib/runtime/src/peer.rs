@@ -88,6 +88,11 @@ impl Error {
         matches!(self, Self::Refused(reply) if is_denial(reply))
     }
 
+    /// Returns true if the peer refused because of its present state: see [`is_state`].
+    pub fn is_state(&self) -> bool {
+        matches!(self, Self::Refused(reply) if is_state(reply))
+    }
+
     /// Adds a hint to the error of the first request on a plaintext connection, if the peer closed
     /// it. A TLS port does that.
     #[must_use]
@@ -132,6 +137,15 @@ impl Error {
             },
         }
     }
+}
+
+/// Returns true if an error reply, without its `-`, reports a state of the server. Such a reply
+/// says nothing about the command, the connection or the kind of server.
+pub fn is_state(reply: &str) -> bool {
+    matches!(
+        reply.split(' ').next().unwrap_or_default(),
+        "BUSY" | "LOADING" | "MASTERDOWN" | "MISCONF" | "NOREPLICAS" | "OOM" | "READONLY"
+    )
 }
 
 /// As whom we speak to a peer. All empty: as nobody.
@@ -253,6 +267,17 @@ impl Peer {
     pub async fn call<T: FromRedisValue>(&mut self, command: &Cmd) -> Result<T, Error> {
         let outcome = command.query_async(&mut self.connection).await;
         outcome.map_err(|error| self.explain(command, &error))
+    }
+
+    /// Waits for the reply to a `PING`. A server that reports its state has answered too.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn ping(&mut self) -> Result<(), Error> {
+        match self.call(&redis::cmd("PING")).await {
+            Err(error) if error.is_state() => Ok(()),
+            outcome => outcome,
+        }
     }
 
     /// `INFO`, as fields.

@@ -103,12 +103,14 @@ impl Copier {
     ) -> Result<Self, Error> {
         let read = route.replica.as_deref().unwrap_or(&route.master);
         let mut source = Link::open(read, &route.login).await?;
-        // Reads must not change the LRU and LFU data of the keys. Refused before Redis 7.2.
-        match source.call(&["CLIENT", "NO-TOUCH", "ON"]).await {
-            Ok(_) | Err(Error::Refused { .. }) => {}
-            Err(error) => return Err(error),
-        }
         let features = Features::of(&source.info("default").await?);
+        // Reads should not change the LRU and LFU data of the keys.
+        if features.has_no_touch() {
+            match source.call(&["CLIENT", "NO-TOUCH", "ON"]).await {
+                Ok(_) | Err(Error::Refused { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
         let mut master = Link::open(&route.master, &route.login).await?;
         if features.is_cluster
             && let Some((db @ 1.., _)) = sweep::databases(&mut master).await?.pop()
@@ -261,12 +263,12 @@ impl Copier {
             stream.keep_alive().await?;
         }
         // A server may close idle connections.
-        self.master.call(&["PING"]).await?;
+        self.master.ping().await?;
         if self.pending.is_empty() {
-            self.source.call(&["PING"]).await?;
+            self.source.ping().await?;
         }
         for number in 0..self.targets.len() {
-            self.targets[number].check_memory().await;
+            self.targets[number].poll_memory().await;
             self.machine.ledger.confirm(self.now(), number);
         }
         let outcome = self.machine.handle_tick();

@@ -170,7 +170,9 @@ pub enum Refusal {
     Replaced,
     /// Any other `ERR`.
     Invalid,
-    /// Any other code, such as `LOADING` or `BUSY`.
+    /// The server is in another state that the code names, such as `LOADING` or `BUSY`.
+    State,
+    /// Any other code.
     Other,
 }
 
@@ -193,6 +195,7 @@ impl Refusal {
             "ERR" if has("Bad data format") => Self::DumpValue,
             "ERR" if has("no such key") => Self::Replaced,
             "ERR" => Self::Invalid,
+            _ if peer::is_state(reply) => Self::State,
             _ => Self::Other,
         }
     }

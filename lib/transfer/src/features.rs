@@ -46,6 +46,11 @@ impl Features {
         self.redis >= (7, 0)
     }
 
+    /// Returns true if it has `CLIENT NO-TOUCH`.
+    pub fn has_no_touch(self) -> bool {
+        self.redis >= (7, 2)
+    }
+
     /// Returns true if streams have settings for idempotent producers.
     pub fn has_stream_settings(self) -> bool {
         self.redis >= (8, 6)

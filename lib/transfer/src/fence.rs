@@ -110,8 +110,12 @@ impl Name {
         let list = list.ok_or_else(|| broken(link.addr(), &"unexpected reply to CLIENT LIST"))?;
         for id in self.unused(&list) {
             match link.call(&["CLIENT", "KILL", "ID", id]).await {
-                // Without the right, an earlier copier could still write.
-                Err(error) if error.refusal() == Some(Refusal::Forbidden) => return Err(error),
+                // The connection stays open, so an earlier copier could still write.
+                Err(error)
+                    if matches!(error.refusal(), Some(Refusal::Forbidden | Refusal::State)) =>
+                {
+                    return Err(error);
+                }
                 Ok(_) | Err(Error::Refused { .. }) => {}
                 Err(error) => return Err(error),
             }

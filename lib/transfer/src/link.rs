@@ -8,7 +8,7 @@ use codis_runtime::peer::{CONNECT_MAX, Login, explain_denial};
 use codis_runtime::tls::{self, Stream};
 use tokio::io::AsyncReadExt as _;
 
-use crate::error::Error;
+use crate::error::{Error, Refusal};
 
 /// How long a server may take for a reply.
 pub const ANSWER_MAX: Duration = Duration::from_secs(10);
@@ -154,6 +154,14 @@ impl Link {
         let command = args.first().map_or(&[][..], AsRef::as_ref);
         self.flush().await?;
         self.reply_to(command).await
+    }
+
+    /// Waits for the reply to a `PING`. A server that reports its state has answered too.
+    pub async fn ping(&mut self) -> Result<(), Error> {
+        match self.call(&["PING"]).await {
+            Err(error) if error.refusal() == Some(Refusal::State) => Ok(()),
+            outcome => outcome.map(drop),
+        }
     }
 
     /// A section of `INFO`.

@@ -17,7 +17,7 @@ pub async fn publish<'a>(
     let slots: Vec<String> = slots.into_iter().map(SlotId::to_string).collect();
     let message = format!("{change} {}", slots.join(","));
     match link.call(&["PUBLISH", CHANNEL, &message]).await {
-        Ok(_) | Err(Error::Refused { .. }) => Ok(()),
-        Err(error) => Err(error),
+        Err(error) if error.is_unsupported() => Ok(()),
+        outcome => outcome.map(drop),
     }
 }

@@ -52,6 +52,14 @@ pub enum Obstacle {
     /// A target has fewer replicas than its `min-replicas-to-write`.
     #[error("{0} refuses writes for lack of replicas (NOREPLICAS): start or add its replicas")]
     NoReplicas(String),
+    /// A server is in a state in which it refuses the reads or writes of a copy.
+    #[error("{server} refuses what the copy needs ({code}): {}", advice(.code))]
+    State {
+        /// The address of the server.
+        server: String,
+        /// The first word of its error reply.
+        code: String,
+    },
     /// A target accepts the version of a dump, but cannot decode its value.
     #[error(
         "{0} cannot restore a value of the source: load the source's modules there, or run the \
@@ -153,7 +161,27 @@ pub enum Unsupported {
     StreamState,
 }
 
+/// Returns how a state of a server is ended, by the code of its error replies.
+fn advice(code: &str) -> &'static str {
+    match code {
+        "MISCONF" => "it cannot write to its disk; see its log, and fix the cause",
+        "READONLY" | "MASTERDOWN" => "it is a replica; see codis-admin status",
+        "LOADING" => "wait until it has loaded its data",
+        _ => "wait until its script or command has ended",
+    }
+}
+
 impl Obstacle {
+    /// Returns the obstacle of a server whose error replies begin with the `code` of a state.
+    pub(crate) fn of_state(server: &str, code: &str) -> Self {
+        let (server, code) = (server.to_owned(), code.to_owned());
+        match code.as_str() {
+            "OOM" => Self::Full(server),
+            "NOREPLICAS" => Self::NoReplicas(server),
+            _ => Self::State { server, code },
+        }
+    }
+
     /// Returns the obstacle behind the error of a target's reply to a write.
     pub(crate) fn of_write(target: &str, error: &Error) -> Option<Self> {
         match error.refusal()? {

@@ -1,7 +1,7 @@
 //! Checks the servers of a copy before its first write.
 //!
-//! Nothing here changes a server. Permissions are tested by queueing commands in a transaction that
-//! is discarded, and sizes are estimated from a sample of the keys.
+//! Nothing here changes a server. Permissions and states are tested by queueing commands in a
+//! transaction that is discarded, and sizes are estimated from a sample of the keys.
 
 mod migration;
 mod sentinels;
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use codis_runtime::peer::Login;
+use codis_runtime::peer::{Login, is_state};
 
 use crate::error::{Error, Refusal};
 use crate::link::{Link, field};
@@ -102,6 +102,17 @@ pub struct Survey {
     pub denied_to_follow: Vec<&'static str>,
     /// Whether writes are paused at a source.
     pub is_paused: bool,
+    /// The code with which the server refuses the copy in its present state, such as `LOADING`.
+    pub state: Option<String>,
+}
+
+/// What a server refuses of a list of commands.
+#[derive(Default)]
+struct Refused {
+    /// The commands that are disabled or forbidden.
+    denied: Vec<&'static str>,
+    /// The code of the first reply that reports a state.
+    state: Option<String>,
 }
 
 impl Survey {
@@ -115,16 +126,18 @@ impl Survey {
             Link::open(addr, login).await?,
         );
         let mut survey = Self::read(&mut link, READS).await?;
-        let follows = denied(&mut link, FOLLOWS);
+        // A full server refuses to queue a read, but runs it outside of a transaction.
+        survey.state.take_if(|code| code == "OOM");
+        let follows = refused(&mut link, FOLLOWS);
         let paused = async {
             tokio::time::sleep(PAUSED_AFTER).await;
-            other.call(&["PING"]).await?;
+            other.ping().await?;
             tokio::time::sleep(PAUSED_AFTER).await;
             Ok::<(), Error>(())
         };
         tokio::select! {
             biased;
-            denied = follows => survey.denied_to_follow = denied?,
+            refused = follows => survey.denied_to_follow = refused?.denied,
             paused = paused => survey.is_paused = paused.map(|()| true)?,
         }
         Ok(survey)
@@ -141,8 +154,12 @@ impl Survey {
     async fn read(link: &mut Link, commands: &[&[&'static str]]) -> Result<Self, Error> {
         let info = link.info("default").await?;
         let databases = count_databases(link).await?;
+        let Refused { denied, state } = refused(link, commands).await?;
+        let is_loading = field(&info, "loading") == Some("1");
         Ok(Self {
-            denied: denied(link, commands).await?,
+            denied,
+            // The figures of `INFO` are incomplete even if loading has ended since.
+            state: is_loading.then(|| "LOADING".to_owned()).or(state),
             user: link.user().to_owned(),
             ..Self::of_info(link.addr(), &info, databases)
         })
@@ -164,6 +181,7 @@ impl Survey {
             denied: Vec::new(),
             denied_to_follow: Vec::new(),
             is_paused: false,
+            state: None,
         }
     }
 
@@ -178,6 +196,11 @@ impl Survey {
         });
         let paused = self.is_paused.then(|| Obstacle::Paused(self.addr.clone()));
         denied.into_iter().chain(paused).collect()
+    }
+
+    /// Returns the obstacle that the present state of the server is. It may end by itself.
+    pub fn state_obstacle(&self) -> Option<Obstacle> {
+        Some(Obstacle::of_state(&self.addr, self.state.as_deref()?))
     }
 
     /// Returns the obstacles to copying `needed` bytes into databases up to `last_db` here.
@@ -223,26 +246,34 @@ impl fmt::Display for Survey {
     }
 }
 
-/// Returns the names of the commands that a server refuses. None of them is executed.
-async fn denied(link: &mut Link, commands: &[&[&'static str]]) -> Result<Vec<&'static str>, Error> {
+/// Returns what a server refuses of these commands. None of them is executed.
+async fn refused(link: &mut Link, commands: &[&[&'static str]]) -> Result<Refused, Error> {
+    let mut refused = Refused::default();
     match link.call(&["MULTI"]).await {
-        Err(Error::Refused { .. }) => return denied_without_transaction(link, commands).await,
+        Err(Error::Refused { .. }) => {
+            refused.denied = denied_without_transaction(link, commands).await?;
+            return Ok(refused);
+        }
         outcome => outcome?,
     };
     commands.iter().for_each(|command| link.push(command));
     link.push(&["DISCARD"]);
     link.flush().await?;
-    let mut denied = Vec::new();
     for command in commands {
         let reply = link.receive().await?;
+        let Some(text) = reply.as_error() else {
+            continue;
+        };
         // A user may be limited to keys that the probe does not match.
-        let refusal = reply.as_error().map(|text| Refusal::of(&text));
-        if refusal.is_some_and(|it| it.is_denial() && it != Refusal::ForbiddenKey) {
-            denied.push(command[0]);
+        let refusal = Refusal::of(&text);
+        if refusal.is_denial() && refusal != Refusal::ForbiddenKey {
+            refused.denied.push(command[0]);
+        } else if is_state(&text) && refused.state.is_none() {
+            refused.state = text.split(' ').next().map(str::to_owned);
         }
     }
     link.receive().await?;
-    Ok(denied)
+    Ok(refused)
 }
 
 /// Tries only `REPLCONF`, which changes nothing and decides how a source is copied. The refusal of

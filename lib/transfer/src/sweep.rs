@@ -84,6 +84,8 @@ pub async fn sweep_pinned(
     let (swept, slots) = (slots, Slots::new(&pins, slots.iter().copied()));
     let mut link = Link::open(addr, login).await?;
     name.take(&mut link).await?;
+    // A server that is loading refuses this. Its `INFO` would lack the databases that come later.
+    link.call(&["DBSIZE"]).await?;
     let mut found = BTreeMap::new();
     for (db, _) in databases(&mut link).await? {
         if !slots.has_database(db) {

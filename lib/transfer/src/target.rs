@@ -133,7 +133,7 @@ impl Target {
         match outcome.as_ref().err().and_then(Error::refusal) {
             None => self.note(outcome),
             // The server did not look at the dump.
-            Some(Refusal::OutOfMemory | Refusal::Other) => {}
+            Some(Refusal::OutOfMemory | Refusal::State | Refusal::Other) => {}
             Some(refusal) => {
                 let is_read = refusal != Refusal::DumpVersion;
                 if !is_read {
@@ -346,17 +346,30 @@ impl Target {
 
     /// Waits until the server has executed all commands, and checks that it has dropped no keys.
     pub async fn check_memory(&mut self) {
-        self.settle().await;
-        if self.failure.is_none() {
-            let checked = self.compare_evicted().await;
-            self.note(checked);
-        }
+        self.inspect(false).await;
     }
 
-    async fn compare_evicted(&mut self) -> Result<(), Error> {
-        let info = self.link.info("default").await?;
-        self.unchecked = unchecked(&info);
-        let now = evicted(self.addr(), &info)?;
+    /// The same, but skips a server that is busy. The next check covers that time too.
+    pub async fn poll_memory(&mut self) {
+        self.inspect(true).await;
+    }
+
+    async fn inspect(&mut self, may_skip: bool) {
+        self.settle().await;
+        if self.failure.is_some() {
+            return;
+        }
+        let checked = match self.link.info("default").await {
+            Ok(info) => self.compare_evicted(&info).await,
+            Err(error) if may_skip && error.refusal() == Some(Refusal::State) => Ok(()),
+            Err(error) => Err(error),
+        };
+        self.note(checked);
+    }
+
+    async fn compare_evicted(&mut self, info: &str) -> Result<(), Error> {
+        self.unchecked = unchecked(info);
+        let now = evicted(self.addr(), info)?;
         if self.evicted.is_some_and(|before| now > before) {
             let obstacle = Obstacle::Evicted(self.addr().to_owned());
             self.fail(Failure::Stopped(obstacle));

@@ -49,7 +49,7 @@ impl Claim {
                 return Err(Taken { server, client }.into());
             }
             held.spawn(async move {
-                while peer.call::<Value>(&redis::cmd("PING")).await.is_ok() {
+                while peer.ping().await.is_ok() {
                     tokio::time::sleep(PING_EVERY).await;
                 }
             });

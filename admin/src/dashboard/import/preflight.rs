@@ -98,6 +98,7 @@ pub async fn run(
         }
         report.add("source", &source.name, &survey, &note)["sentinels"] = json!(sentinels);
         report.refuse(survey.obstacles());
+        report.refuse(survey.state_obstacle());
         report.refuse(source.watched_by(sentinels.unwrap_or_default()));
     }
     let is_readable = report.obstacles.is_empty();
@@ -113,22 +114,12 @@ pub async fn run(
         }
         report.add("target", addr, &survey, &note);
         report.refuse(survey.obstacles_as_target(last_db, needed));
-        report.refuse(lack_of_replicas(addr, product).await?);
+        report.refuse(survey.state_obstacle());
     }
     if is_readable {
         report.obstacles.extend(collisions(sources).await?);
     }
     Ok(report)
-}
-
-/// Returns the obstacle if a master refuses writes by its `min-replicas-to-write`.
-async fn lack_of_replicas(addr: &str, login: &Login) -> anyhow::Result<Option<Obstacle>> {
-    let info = sources::info(addr, login).await?;
-    // A server reports this field only while it has such a minimum.
-    let has_none = info
-        .get("min_slaves_good_slaves")
-        .is_some_and(|it| it == "0");
-    Ok(has_none.then(|| Obstacle::NoReplicas(addr.to_owned())))
 }
 
 /// Describes the keys that several sources have, if there are any.

@@ -21,7 +21,7 @@ pub fn import(board: &Dashboard, from: &str, flags: &[&str]) -> Output {
 }
 
 /// Returns the error of an import that must fail at its first try.
-fn refused(board: &Dashboard, from: &str) -> String {
+pub fn refused(board: &Dashboard, from: &str) -> String {
     let message = refusal(&import(board, from, &["--cut-over"]));
     assert!(!message.contains("; retrying"), "{message}");
     message

@@ -22,8 +22,8 @@ const LINE_END: &str = "\r\n";
 const INFO: &[u8] = b"*1\r\n$4\r\nINFO\r\n";
 const MAXMEMORY: &[u8] = b"*3\r\n$6\r\nCONFIG\r\n$3\r\nGET\r\n$9\r\nmaxmemory\r\n";
 
-/// A connection of one who asks. After an error, or a question that was given up, it is of no use
-/// any more: an answer that comes late would be taken for that to the next question.
+/// A connection of one who asks. After any error but a refusal, or a cancelled request, it must not
+/// be used: a late reply would be taken for the reply to the next request.
 #[derive(Debug)]
 pub struct Connection {
     addr: String,

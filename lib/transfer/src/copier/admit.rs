@@ -2,7 +2,6 @@
 
 use super::Copier;
 use crate::error::Error;
-use crate::obstacle::Obstacle;
 use crate::preflight::{Survey, needed_memory};
 use crate::request::Failure;
 use crate::slots::Slots;
@@ -14,9 +13,9 @@ impl Copier {
         let by_target = self.machine.by_target(self.machine.requested().iter());
         for (number, slots) in by_target {
             let own = self.machine.ledger.routes.slots(slots.iter().copied());
-            let failure = match self.obstacle_at(number, &own, info).await {
+            let failure = match self.failure_at(number, &own, info).await {
                 Ok(None) => continue,
-                Ok(Some(obstacle)) => Failure::Stopped(obstacle),
+                Ok(Some(failure)) => failure,
                 Err(error) => Failure::of(&error),
             };
             self.machine.fail(&slots, &failure);
@@ -24,12 +23,12 @@ impl Copier {
         }
     }
 
-    async fn obstacle_at(
+    async fn failure_at(
         &self,
         number: usize,
         slots: &Slots,
         info: &str,
-    ) -> Result<Option<Obstacle>, Error> {
+    ) -> Result<Option<Failure>, Error> {
         let target = (self.targets[number].addr(), &self.route.target_login);
         let survey = Survey::of_target(target.0, target.1).await?;
         let may_overflow = self.may_evict && survey.memory.evicts();
@@ -43,6 +42,9 @@ impl Copier {
         let used = used.filter(|db| slots.has_database(*db));
         let last_db = used.chain(slots.last_pinned()).max().unwrap_or(0);
         let obstacles = survey.obstacles_as_target(last_db, needed);
-        Ok(obstacles.into_iter().next())
+        let stop = obstacles.into_iter().next().map(Failure::Stopped);
+        // A state may end by itself, as in a failover, so the copy is retried.
+        let state = survey.state_obstacle().filter(|_| sweep::keys(info) > 0);
+        Ok(stop.or(state.map(|it| Failure::Lost(it.to_string()))))
     }
 }

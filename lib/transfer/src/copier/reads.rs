@@ -110,7 +110,7 @@ impl Copier {
     pub(super) async fn throttle(&mut self, copied: Copied) -> Result<(), Error> {
         if self.probed.elapsed() >= PROBE {
             self.probed = Instant::now();
-            self.master.call(&["PING"]).await?;
+            self.master.ping().await?;
             self.pace.answered(self.probed.elapsed());
         }
         self.pace.rest(copied).await;

@@ -3,6 +3,7 @@
 #![allow(missing_docs, clippy::unwrap_used, reason = "tests")]
 
 mod comparison;
+mod conditions;
 mod faults;
 mod flushes;
 mod follow;
