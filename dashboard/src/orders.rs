@@ -48,19 +48,8 @@ pub async fn follow(
         may_order(context)?;
         match peer.follow_as(master, &login).await {
             Err(Error::Refused(why)) if is_discarded(&why) => {
-                tracing::warn!(
-                    server,
-                    why,
-                    "the server refuses a command that is sent together with SLAVEOF; sending \
-                     SLAVEOF alone: the server does not save it to its configuration file, and \
-                     its clients stay connected"
-                );
-                match peer.call(&slaveof("SLAVEOF", master)?).await {
-                    Err(Error::Refused(why)) if is_discarded(&why) => {
-                        peer.call(&slaveof("REPLICAOF", master)?).await
-                    }
-                    outcome => outcome,
-                }
+                tracing::info!(server, why, "changing the role without a transaction");
+                follow_singly(&mut peer, master, login.masterauth()).await
             }
             outcome => outcome,
         }
@@ -68,8 +57,40 @@ pub async fn follow(
     context.audit.ordered(audit, server, words, work).await
 }
 
-/// Whether a transaction was not carried out because the server refused a part of it: a command
-/// that was renamed, or that the user may not give.
+/// Sends the parts of a change of role one by one. Only `SLAVEOF` must succeed.
+async fn follow_singly(
+    peer: &mut Peer,
+    master: Option<&str>,
+    masterauth: Option<&str>,
+) -> Result<(), Error> {
+    if let Some(password) = masterauth {
+        let words = ["CONFIG", "SET", "masterauth", password];
+        try_part(peer, &words, "the server keeps its old masterauth").await;
+    }
+    let () = match peer.call(&slaveof("SLAVEOF", master)?).await {
+        Err(Error::Refused(why)) if is_discarded(&why) => {
+            peer.call(&slaveof("REPLICAOF", master)?).await?
+        }
+        outcome => outcome?,
+    };
+    try_part(peer, &["CONFIG", "REWRITE"], "the new role is not saved").await;
+    let kill = ["CLIENT", "KILL", "TYPE", "normal"];
+    try_part(peer, &kill, "the server's clients stay connected").await;
+    Ok(())
+}
+
+/// Sends an optional part of a change of role, and logs `effect` if it fails.
+async fn try_part(peer: &mut Peer, words: &[&str], effect: &str) {
+    if let Err(error) = peer.call::<redis::Value>(Cmd::new().arg(words)).await {
+        // The reply to an unknown command quotes its arguments, which may include the password.
+        let error = error.to_string();
+        let error = error.split(", with args").next().unwrap_or_default();
+        tracing::warn!(server = peer.addr(), error, "{effect}");
+    }
+}
+
+/// Returns true if a transaction did not run because the server refused a part of it. The command
+/// may be renamed or forbidden, and a master above `maxmemory` refuses to queue any command.
 fn is_discarded(why: &str) -> bool {
     why.contains("EXECABORT") || why.to_lowercase().contains("unknown command")
 }

@@ -128,10 +128,10 @@ async fn problem_of(
     }))
 }
 
-/// Turns an error reply into `None`, unless a right is missing: that says nothing about the server.
+/// Turns an error reply into `None`, unless it reports a missing right or a passing state.
 fn unless_refused<T>(reply: Result<T, Error>) -> Result<Option<T>, Error> {
     match reply {
-        Err(error) if error.is_refusal() && !error.is_denial() => Ok(None),
+        Err(error) if error.is_refusal() && !error.is_denial() && !error.is_state() => Ok(None),
         reply => reply.map(Some),
     }
 }

@@ -212,7 +212,9 @@ async fn count(addr: &str, login: &peer::Login) -> Result<Counted, peer::Error> 
                 }
             }
             // A stock server does not know its slots.
-            Err(error) if error.is_refusal() => return Ok(Counted::ByDatabase(dbs)),
+            Err(error) if error.is_refusal() && !error.is_state() => {
+                return Ok(Counted::ByDatabase(dbs));
+            }
             Err(error) => return Err(error),
         }
     }

@@ -5,6 +5,7 @@
 
 mod advice;
 mod calls;
+mod conditions;
 mod dumps;
 mod import;
 mod legacy;

@@ -101,7 +101,7 @@ impl Connections {
     /// The source does not answer.
     pub async fn quiesce(&self, source: &str) -> Result<(), Error> {
         let mut peer = Peer::connect_as(source, &self.login, ANSWER_MAX).await?;
-        let () = peer.call(&redis::cmd("PING")).await?;
+        peer.ping().await?;
         if self.method == MigrationMethod::Sync {
             return Ok(());
         }

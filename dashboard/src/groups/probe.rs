@@ -274,6 +274,10 @@ async fn ask(context: &Context, addr: &str) -> Result<Asked, Failure> {
         }
         Err(Error::TimedOut { addr }) => return Err(Error::TimedOut { addr }.into()),
         Err(error) if is_tls_failure(&error.to_string()) => return Err(error.into()),
+        Err(error) if error.is_state() => {
+            let text = format!("server-[{addr}] can't be added now ({error}): try again later");
+            return Err(Failure::new(text));
+        }
         Err(error) => {
             return Ok(Asked::Wrong(Finding::NotRedis {
                 why: error.to_string(),

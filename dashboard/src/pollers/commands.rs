@@ -1,6 +1,5 @@
 //! Asks servers whether they have the commands that a promotion takes.
 
-use codis_runtime::peer::Error;
 use redis::Value;
 
 use super::ANSWER_MAX;
@@ -29,7 +28,7 @@ pub async fn ask(context: &Context, addr: &str, run_id: &str) {
             lacks.map(|(name, _)| (*name).to_owned()).collect()
         }
         // One that does not say which commands it has may have all of them.
-        Err(Error::Refused(_)) => Vec::new(),
+        Err(error) if error.is_refusal() && !error.is_state() => Vec::new(),
         Err(_) => return,
     };
     let run_id = run_id.to_owned();

@@ -91,10 +91,10 @@ async fn ask(
         match open.full_info().await {
             // A promotion cuts all connections of a server, so a lost one says nothing about it.
             Err(Error::Broken { .. }) => {}
-            Err(error) => return Err(error),
-            Ok(info) => {
+            Err(error) if !error.is_state() => return Err(error),
+            answer => {
                 *connection = Some(open);
-                return Ok(info);
+                return answer;
             }
         }
     }
