@@ -2,6 +2,7 @@
 
 mod clients;
 mod servers;
+mod table;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -72,6 +73,14 @@ async fn hand_over(board: &Dashboard, sentinel: &Redis, servers: &mut [Server; 2
     })
     .await;
     servers[1].until_follows(&servers[0]).await;
+}
+
+/// Makes a replica a full master, which the sentinels must reconfigure without a transaction.
+async fn stray(servers: &[Server; 2]) {
+    assert_eq!(servers[1].run("CONFIG SET maxmemory 1"), "OK");
+    assert_eq!(servers[1].run("REPLICAOF NO ONE"), "OK");
+    servers[1].until_follows(&servers[0]).await;
+    assert_eq!(servers[1].run("CONFIG SET maxmemory 0"), "OK");
 }
 
 /// Kills the master of group 1, and restarts it after the failover. Returns the commands it ran.
@@ -186,6 +195,7 @@ async fn operate(version: &str) -> BTreeSet<String> {
     hand_over(&board, &sentinels[0], &mut second).await;
     let mut used = fail_over(&board, &sentinels, &mut first).await;
     until_writes(&proxy).await;
+    stray(&second).await;
 
     source.audit();
     used.extend(first.iter().chain(&second).flat_map(Server::audit));
@@ -200,7 +210,9 @@ async fn operate(version: &str) -> BTreeSet<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_shipped_rights_suffice_and_each_named_command_is_used() {
-    let used = operate(DEBIAN).await;
+    let mut used = operate(DEBIAN).await;
+    // The tests of the command table and of Valkey's replication need these.
+    used.extend(["pfdebug", "pfselftest", "sync"].map(str::to_owned));
     let granted = SHIPPED
         .split_whitespace()
         .filter_map(|it| it.strip_prefix('+'));
@@ -210,7 +222,7 @@ async fn the_shipped_rights_suffice_and_each_named_command_is_used() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs scripts/peers: make versions"]
-async fn versions_need_only_the_documented_changes() {
+async fn the_shipped_rights_suffice_on_other_versions() {
     for version in ["redis-6.2", "redis-8", "valkey-9"] {
         assert!(peer(version).is_some());
         operate(version).await;

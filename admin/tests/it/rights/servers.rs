@@ -28,22 +28,11 @@ pub fn bed() -> Bed {
     bed
 }
 
-/// Edits an ACL file as the page says: passwords, an operator, and the changes for a version.
-fn edited(file: &str, version: &str) -> String {
-    let line = |line: &str| {
-        let mut words: Vec<&str> = line.split(' ').collect();
-        let user = words[1];
-        if version == "redis-6.2" {
-            words.retain(|it| !["+sort_ro", "+function|list"].contains(it));
-        }
-        match (version, user) {
-            (_, "default") => return format!("{line}\n"),
-            (DEBIAN, _) | ("redis-6.2", "codis-proxy") => {}
-            (_, "codis-proxy") => words.push("+waitaof"),
-            (_, "codis-dashboard" | "codis-source") => words.push("+client|no-touch"),
-            _ => {}
-        }
-        format!("{} >secret-{user}\n", words.join(" "))
+/// Edits an ACL file as the page says: passwords, and an operator.
+fn edited(file: &str) -> String {
+    let line = |line: &str| match line.split(' ').nth(1).unwrap() {
+        "default" => format!("{line}\n"),
+        user => format!("{line} >secret-{user}\n"),
     };
     file.lines().map(line).collect::<String>() + "user operator on >secret ~* &* +@all\n"
 }
@@ -79,7 +68,7 @@ impl Server {
             bed.path(&port.to_string()),
             bed.path(&format!("{port}.acl")),
         );
-        std::fs::write(&file, edited(users, version)).unwrap();
+        std::fs::write(&file, edited(users)).unwrap();
         let program = match version {
             DEBIAN => PathBuf::from("redis-server"),
             other => peer(other).unwrap(),
