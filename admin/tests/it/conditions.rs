@@ -1,7 +1,7 @@
 //! The dashboard and servers that refuse commands because of their state.
 
 use codis_bed::condition::Condition;
-use codis_bed::plain::{Client, Text as _};
+use codis_bed::plain::Client;
 use codis_bed::product::{Bed, until};
 
 /// Returns the ids of the connections whose last command was `INFO`.

@@ -196,7 +196,10 @@ pub async fn info(addr: &str, login: &Login) -> anyhow::Result<Fields> {
             .info()
             .await
     };
-    Ok(diagnose(ask.await).await?)
+    match diagnose(ask.await).await {
+        Err(error) if error.is_state() => Err(codis_transfer::Error::of_peer(addr, error).into()),
+        outcome => Ok(outcome?),
+    }
 }
 
 /// The run id and the role of a server, and its slots if it is a node of a cluster.
