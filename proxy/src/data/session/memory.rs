@@ -125,7 +125,7 @@ mod tests {
     use crate::settings::Settings;
 
     /// Returns shares of four sessions, with a limit of `steps`.
-    fn shares(steps: u64) -> (Arc<Shared>, [Share; 4]) {
+    fn shares(steps: i64) -> (Arc<Shared>, [Share; 4]) {
         let settings = Settings {
             session_max_buffered: ByteSize::from_kib(64 * steps),
             ..Settings::default()
@@ -148,7 +148,7 @@ mod tests {
         assert!(large.is_evicted() && !small.is_evicted());
         drop(large);
         assert_eq!(counted(), 0);
-        assert_eq!(shared.largest_sessions(), []);
+        assert!(shared.largest_sessions().is_empty());
     }
 
     #[test]
