@@ -198,12 +198,12 @@ impl Attempt<'_> {
         if is_watched {
             watches = Watch::begin(self.task, self.groups, self.contended.unwrap_or(0)).await?;
         }
-        let streams = self.plan.streams();
+        let (streams, task) = (self.plan.streams(), self.task.collecting());
         let read = |group: &Group| {
             let is_here = |it: &usize| group.sources.binary_search(&streams.keys[*it]).is_ok();
             let numbers: Vec<usize> = (0..streams.keys.len()).filter(is_here).collect();
             let (to, raw) = (To::master(&group.slots), streams.encode_for(&numbers));
-            (numbers, self.task.send(to, Access::ReadMaster, raw))
+            (numbers, task.send(to, Access::ReadMaster, raw))
         };
         let mut replies = Vec::new();
         for (numbers, answer) in self.groups.iter().map(read).collect::<Vec<_>>() {

@@ -80,6 +80,15 @@ fn every_kind_of_command_has_the_limit_of_a_reply() {
         client.send(&["EXEC"]);
         expect_too_large(&mut scene, &mut client, 100);
     }
+    let streams = [&big, &other].map(|key| format!("{{{key}}}stream"));
+    for stream in streams.iter().cycle().take(6) {
+        client.run(&["XADD", stream, "*", "field", &value]);
+    }
+    for options in [["COUNT", "9"], ["BLOCK", "1"]] {
+        let rest = ["STREAMS", &streams[0], &streams[1], "0", "0"];
+        client.send(&[&["XREAD"][..], &options, &rest].concat());
+        expect_too_large(&mut scene, &mut client, 100);
+    }
     for (key, n) in [&big, &other]
         .into_iter()
         .flat_map(|it| [(it, 1), (it, 2), (it, 3)])

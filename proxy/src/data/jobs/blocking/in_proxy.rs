@@ -15,7 +15,7 @@ use codis_core::slot::SlotId;
 use super::{TOO_MANY, Waiter};
 use crate::data::backend::notices::Armed;
 use crate::data::jobs::task::is_null;
-use crate::data::jobs::{Answer, Order, To, elements, encode};
+use crate::data::jobs::{Answer, Order, Task, To, elements, encode};
 use crate::data::reply::{self, Failure};
 use crate::data::routing::lines::Name;
 use crate::route::BackendId;
@@ -166,6 +166,15 @@ impl Waiter {
     }
 
     fn attempt(&self, slots: &[SlotId], raw: Bytes) -> impl Future<Output = Answer> + use<> {
+        self.attempt_with(&self.task, slots, raw)
+    }
+
+    fn attempt_with(
+        &self,
+        task: &Task,
+        slots: &[SlotId],
+        raw: Bytes,
+    ) -> impl Future<Output = Answer> + use<> {
         let (to, access) = (To::master(slots), self.request.access);
         let is_wrapped = self.request.needs_transaction();
         let order = if is_wrapped {
@@ -173,7 +182,7 @@ impl Waiter {
         } else {
             Order::new(to, access, raw)
         };
-        let answer = self.task.submit(Order {
+        let answer = task.submit(Order {
             accepts_unconfirmed: true,
             ..order
         });
@@ -239,9 +248,13 @@ impl Waiter {
             slots.insert(slot);
             numbers.push(number);
         }
+        let task = self.task.collecting();
         let ask = |(slots, numbers): (BTreeSet<SlotId>, Vec<usize>)| {
             let raw = self.request.streams(&options).encode_for(&numbers);
-            (numbers, self.attempt(&Vec::from_iter(slots), raw))
+            (
+                numbers,
+                self.attempt_with(&task, &Vec::from_iter(slots), raw),
+            )
         };
         let mut asked: Vec<_> = groups.into_values().map(ask).collect();
         asked.sort_by_key(|(numbers, _)| numbers[0]);
