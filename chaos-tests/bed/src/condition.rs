@@ -46,7 +46,7 @@ impl Condition {
         }
     }
 
-    /// Returns when the master at `addr` refuses writes for this reason.
+    /// Returns when the server at `addr` refuses writes for this reason. A replica may be full too.
     pub fn enter(self, addr: &str) -> Entered {
         let (mut control, mut cause) = (Client::connect(addr), Client::connect(addr));
         let mut set = |line: &str| run(&mut control, &format!("CONFIG SET {line}"));
@@ -55,7 +55,11 @@ impl Condition {
                 let _absent = std::fs::remove_file(snapshot(&mut control));
                 std::fs::create_dir_all(snapshot(&mut control)).unwrap();
                 assert_eq!(control.text(&["CONFIG", "SET", "save", "3600 1"]), "OK");
-                cause.send(&["BGSAVE", "SCHEDULE"]);
+                // The result of the last save still counts.
+                let info = control.text(&["INFO", "persistence"]);
+                if !info.contains("rdb_last_bgsave_status:err") {
+                    cause.send(&["BGSAVE", "SCHEDULE"]);
+                }
             }
             Self::Full => set("maxmemory 1"),
             Self::Loading => {
@@ -82,15 +86,18 @@ impl Condition {
         }
         let code = format!("-{}", self.code());
         wait_for("the server refuses writes", || {
-            control
-                .text(&["SETRANGE", "absent", "0", ""])
-                .starts_with(&code)
+            let reply = control.text(&["SETRANGE", "absent", "0", ""]);
+            reply.starts_with(&code) || self.is_of_replica(&reply)
         });
         Entered {
             condition: self,
             control,
             _cause: cause,
         }
+    }
+
+    fn is_of_replica(self, reply: &str) -> bool {
+        self == Self::Full && reply.starts_with("-READONLY")
     }
 }
 
@@ -117,7 +124,8 @@ impl Entered {
             Condition::NoReplicas => run(control, "CONFIG SET min-replicas-to-write 0"),
         }
         wait_for("the server accepts writes", || {
-            control.text(&["SETRANGE", "absent", "0", ""]) == "0"
+            let reply = control.text(&["SETRANGE", "absent", "0", ""]);
+            reply == "0" || self.condition.is_of_replica(&reply)
         });
     }
 }

@@ -15,10 +15,10 @@ mod templates;
 
 use std::ops::RangeInclusive;
 
+use codis_bed::condition::Condition;
 use codis_proxy::settings::Settings;
 
 use super::harness::{Fixture, Server, patient, spread};
-use super::unwell::State;
 use player::Player;
 
 const SEEDS: RangeInclusive<u64> = 1..=5;
@@ -95,22 +95,22 @@ fn a_sharded_database_replies_like_one_server_or_refuses() {
 
 #[test]
 fn full_servers_accept_what_one_full_server_accepts() {
-    run_unwell(State::Full);
+    run_unwell(Condition::Full);
 }
 
 #[test]
 fn unsavable_servers_accept_what_one_unsavable_server_accepts() {
-    run_unwell(State::Unsavable);
+    run_unwell(Condition::Unsavable);
 }
 
-fn run_unwell(state: State) {
+fn run_unwell(state: Condition) {
     let sides = Sides::start();
     for kind in [Kind::Pinned, Kind::Sharded] {
         run(&sides, kind, Some(state), seeds_or(SEEDS_UNWELL));
     }
 }
 
-fn run(sides: &Sides, kind: Kind, state: Option<State>, seeds: RangeInclusive<u64>) {
+fn run(sides: &Sides, kind: Kind, state: Option<Condition>, seeds: RangeInclusive<u64>) {
     for seed in seeds {
         let mut player = Player::new(sides, kind);
         let steps = sessions::draw(seed, kind, state);

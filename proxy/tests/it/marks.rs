@@ -1,12 +1,12 @@
 //! The marks behind writes: no pattern subscription is matched against them.
 
+use codis_bed::condition::{Condition, Entered};
 use codis_bed::process::{Signal, peer};
 
 use super::harness::{Client, Fixture, Server, Text, free_port, patient, wait_for};
 use super::leases::follow;
 use super::pubsub::messages;
 use super::sentinels::Sentinel;
-use super::unwell::State;
 use super::write_acks::{LONG, acked, group};
 
 const NAME: &str = "codis-demo-1";
@@ -51,11 +51,11 @@ fn sync_marks_match_no_pattern_and_pass_full_servers() {
         matched_marks(&mut client, &master, &replicas[0]) == 0
     });
     client.run(&["RPUSH", "q", "a", "b"]);
-    let full = [&master, &replicas[0]].map(|it| State::Full.enter(it));
+    let full = [&master, &replicas[0]].map(|it| Condition::Full.enter(&it.addr()));
     assert_eq!(client.text(&["BLPOP", "q", "0"]), "q a");
     assert_eq!(client.text(&["LPOP", "q"]), "b");
     assert_eq!(replicas[0].run(&["EXISTS", "q"]).text(), "0");
-    drop(full);
+    full.into_iter().for_each(Entered::leave);
     // The reply waits until the member has the write, or has left the set.
     replicas[0].signal(Signal::STOP);
     assert_eq!(client.text(&["SET", "k", "alone"]), "OK");

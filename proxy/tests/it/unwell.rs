@@ -1,15 +1,14 @@
 //! Servers that answer, but not as they should: full, busy, slow.
 
 mod connections;
-mod state;
 
 use std::sync::mpsc::{Sender, channel};
 use std::time::{Duration, Instant};
 
 use codis_core::units::TimeSpan;
 
-pub use self::state::{Entered, State};
 use super::harness::{Fixture, Server, Text, settings, slot, spread, wait_for};
+use codis_bed::condition::Condition;
 use codis_bed::double::Double;
 use codis_bed::fake::Fake;
 
@@ -19,7 +18,7 @@ use codis_bed::fake::Fake;
 fn a_server_that_cannot_save_is_read() {
     let server = Server::start(&[]);
     server.run(&["SET", "k", "v"]);
-    let _unsavable = State::Unsavable.enter(&server);
+    let _unsavable = Condition::Unsavable.enter(&server.addr());
     let fixture = Fixture::online(settings(), &[&server]);
     let mut client = fixture.client();
     assert_eq!(client.text(&["GET", "k"]), "v");

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use codis_bed::condition::{Condition, Entered};
 use codis_core::resp::{Value, encode_command};
 
 use super::sessions::{CONNECTIONS, Command, Step, WORKERS};
 use super::{Kind, Sides, compare};
 use crate::harness::{Client, SOON, Server, Text};
-use crate::unwell::{Entered, State};
 
 /// The argument of the `PING` whose reply follows all that a subscriber has to receive.
 const MARKER: &str = "marker";
@@ -25,7 +25,7 @@ pub struct Player<'a> {
     /// Connections for `INFO` and `CLIENT LIST`: to the reference, and to each group.
     observer: Client,
     groups: Vec<Client>,
-    state: Option<State>,
+    state: Option<Condition>,
     entered: Vec<Entered>,
     /// The requests so far, with the replies of the proxies.
     pub transcript: String,
@@ -88,13 +88,18 @@ impl<'a> Player<'a> {
             Step::State(state) => {
                 self.transcript += &format!("the servers are {state:?}\n");
                 self.state = *state;
-                self.entered.clear();
+                self.leave_state();
                 for server in self.sides.groups.iter().chain([&self.sides.reference]) {
-                    self.entered.extend(state.map(|it| it.enter(server)));
+                    self.entered
+                        .extend(state.map(|it| it.enter(&server.addr())));
                 }
                 Ok(())
             }
         }
+    }
+
+    fn leave_state(&mut self) {
+        self.entered.drain(..).for_each(Entered::leave);
     }
 
     /// The proxy goes first, because the reference must not run what the proxy refuses.
@@ -179,7 +184,7 @@ impl<'a> Player<'a> {
         let got = exchange(&mut connection.proxy)?;
         // The reference has to answer the marker.
         let mut stop_writes = |answer: &str| {
-            if self.state == Some(State::Unsavable) {
+            if self.state == Some(Condition::Unsavable) {
                 let name = "stop-writes-on-bgsave-error";
                 self.observer.run(&["CONFIG", "SET", name, answer]);
             }

@@ -2,12 +2,12 @@
 
 use std::fmt;
 
+use codis_bed::condition::Condition;
 use codis_core::rng::SplitMix64;
 use codis_core::slot::SlotId;
 
 use super::templates::{self, CONTENTS, WAITS};
 use super::{GROUPS, Kind};
-use crate::unwell::State;
 
 /// Connections that run commands; the subscribers follow them. Even ones use the first proxy.
 pub const WORKERS: usize = 4;
@@ -38,7 +38,7 @@ pub enum Step {
     /// `SCAN` with these options, to its end.
     Scan(usize, Command),
     /// All servers enter this state, or return to normal.
-    State(Option<State>),
+    State(Option<Condition>),
 }
 
 impl Command {
@@ -68,7 +68,7 @@ impl fmt::Display for Command {
 }
 
 /// Returns a session that starts by emptying the product and ends without subscriptions.
-pub fn draw(seed: u64, kind: Kind, state: Option<State>) -> Vec<Step> {
+pub fn draw(seed: u64, kind: Kind, state: Option<Condition>) -> Vec<Step> {
     let mut draw = Draw {
         rng: SplitMix64::new(seed),
         kind,
@@ -101,7 +101,7 @@ pub fn draw(seed: u64, kind: Kind, state: Option<State>) -> Vec<Step> {
 struct Draw {
     rng: SplitMix64,
     kind: Kind,
-    state: Option<State>,
+    state: Option<Condition>,
     /// The tags of the current scene.
     tags: &'static [char],
     /// The values of `$1` and `$2`.
@@ -112,7 +112,7 @@ struct Draw {
 }
 
 impl Draw {
-    fn enter(&mut self, state: Option<State>) {
+    fn enter(&mut self, state: Option<Condition>) {
         if std::mem::replace(&mut self.state, state) != state {
             self.steps.push(Step::State(state));
         }
@@ -186,7 +186,7 @@ impl Draw {
         }
         commands.push(Command::new("MULTI"));
         // A full server refuses even the commands that the proxy would answer by itself.
-        if self.state == Some(State::Full) {
+        if self.state == Some(Condition::Full) {
             commands.push(self.fill("GET $1"));
         }
         for _ in 0..self.rng.below(5) {
@@ -213,7 +213,7 @@ impl Draw {
     /// Up to three connections wait for the same keys, and the fourth one serves them.
     fn waits(&mut self) {
         // Only a full server lets a pop wait, and none accepts the elements.
-        let state = self.state.filter(|it| *it == State::Full);
+        let state = self.state.filter(|it| *it == Condition::Full);
         self.enter(None);
         let waits = &WAITS[self.one_of(&[0, 0, 1, 2])];
         let mut connections: Vec<_> = (0..WORKERS).collect();

@@ -1,9 +1,9 @@
 //! Each kind of connection to a server in an unusual state.
 
+use codis_bed::condition::{Condition, Entered};
 use codis_bed::process::Signal;
 use codis_proxy::settings::Settings;
 
-use super::State;
 use crate::harness::{Client, Fixture, Server, Text, key_on, patient, wait_for};
 use crate::locks::metric;
 use crate::pubsub::{messages, subscriber};
@@ -37,7 +37,7 @@ fn start(settings: Settings) -> ([Server; 2], Fixture) {
 
 #[test]
 fn clients_stay_subscribed_blocked_and_tracking_while_one_master_is_unwell() {
-    use State::{Busy, Full, Loading, ReadOnly, Stale, Unsavable};
+    use Condition::{Busy, Full, Loading, ReadOnly, Stale, Unsavable};
     for state in [Full, Unsavable, Busy, Loading, Stale, ReadOnly] {
         let (servers, fixture) = start(Settings {
             backend_notify_keyspace_events: "El".to_owned(),
@@ -51,7 +51,7 @@ fn clients_stay_subscribed_blocked_and_tracking_while_one_master_is_unwell() {
         send(&mut blocked, "BLPOP B A 0");
         wait_for("it waits", || metric(&fixture, "blocked_clients") == 1);
 
-        let entered = state.enter(&servers[1]);
+        let entered = state.enter(&servers[1].addr());
         assert_eq!(messages(&mut old), [""; 0], "{state:?}");
         assert_eq!(run(&mut client, "PUBLISH news 1"), "1", "{state:?}");
         assert_eq!(run(&mut client, "RPUSH A job"), "1");
@@ -61,7 +61,7 @@ fn clients_stay_subscribed_blocked_and_tracking_while_one_master_is_unwell() {
         let reply = run(&mut new, "SUBSCRIBE late");
         let expected = if state == Busy { "-BUSY " } else { "subscribe" };
         assert!(reply.starts_with(expected), "{state:?}: {reply}");
-        drop(entered);
+        entered.leave();
 
         assert_eq!(run(&mut client, "RPUSH C x"), "1", "{state:?}");
         assert!(caching.read().text().starts_with("invalidate"));
@@ -73,7 +73,7 @@ fn clients_stay_subscribed_blocked_and_tracking_while_one_master_is_unwell() {
 
 #[test]
 fn new_connections_of_each_kind_work_at_a_full_or_unsavable_master() {
-    for state in [State::Full, State::Unsavable] {
+    for state in [Condition::Full, Condition::Unsavable] {
         let (servers, fixture) = start(Settings {
             backend_notify_keyspace_events: "Ex".to_owned(),
             ..patient()
@@ -82,7 +82,7 @@ fn new_connections_of_each_kind_work_at_a_full_or_unsavable_master() {
         run(&mut first, "SADD A 1");
         run(&mut second, "SADD B 1 2 3 4 5 6 7 x");
         run(&mut second, "XADD C 1-1 f v");
-        let entered = state.enter(&servers[1]);
+        let entered = state.enter(&servers[1].addr());
         let mut listener = subscriber(&fixture, &keys("SSUBSCRIBE B"));
         let mut client = fixture.client();
         run(&mut client, "HELLO 3");
@@ -103,8 +103,8 @@ fn new_connections_of_each_kind_work_at_a_full_or_unsavable_master() {
             assert_eq!(run(&mut client, &line), keys(expected), "{state:?}: {line}");
         }
         assert_eq!(messages(&mut listener), [keys("smessage B m")]);
-        let _both = (entered, state.enter(&servers[0]));
-        assert!(run(&mut client, "SINTER A B").starts_with(state.code()));
+        let _both = (entered, state.enter(&servers[0].addr()));
+        assert!(run(&mut client, "SINTER A B").starts_with(&format!("-{} ", state.code())));
         let missing = key_on(0, 2, 1);
         assert_eq!(run(&mut client, &format!("SINTERCARD 2 {missing} B")), "0");
     }
@@ -135,10 +135,13 @@ fn full_masters_can_be_drained() {
         for line in fill.split("; ") {
             run(&mut client, line);
         }
-        let _full = servers.each_ref().map(|it| State::Full.enter(it));
+        let full = servers
+            .each_ref()
+            .map(|it| Condition::Full.enter(&it.addr()));
         for (pop, expected) in pops.split("; ").filter_map(|it| it.split_once(": ")) {
             assert_eq!(run(&mut client, pop), keys(expected), "{pop}");
         }
+        full.into_iter().for_each(Entered::leave);
     }
 }
 
@@ -147,7 +150,7 @@ fn an_element_returns_to_a_full_master_if_its_client_has_gone() {
     let (master, replicas) = group(1);
     let fixture = Fixture::online(acked(1, LONG), &[&master]);
     master.run(&["RPUSH", "q", "a", "b"]);
-    let _full = State::Full.enter(&master);
+    let _full = Condition::Full.enter(&master.addr());
     let has = |expected: &str| master.run(&["LRANGE", "q", "0", "-1"]).text() == expected;
     replicas[0].signal(Signal::STOP);
     let mut gone = fixture.client();
@@ -164,13 +167,13 @@ fn a_busy_master_ends_only_the_subscription_that_it_refuses_too_late() {
     let (servers, fixture) = start(patient());
     let mut old = subscriber(&fixture, "SUBSCRIBE news left");
     let mut control = servers[1].client();
-    let busy = State::Busy.enter(&servers[1]);
+    let busy = Condition::Busy.enter(&servers[1].addr());
     servers[1].signal(Signal::STOP);
     let mut late = subscriber(&fixture, "SUBSCRIBE late");
     servers[1].signal(Signal::CONT);
     assert!(late.try_read().is_none());
     assert_eq!(run(&mut old, "UNSUBSCRIBE left"), "unsubscribe left 1");
-    drop(busy);
+    busy.leave();
     wait_for("the master has ended the subscription", || {
         run(&mut control, "PUBSUB NUMSUB news left") == "news 1 left 0"
     });
