@@ -117,13 +117,14 @@ impl Reader {
     pub fn unreadable(&self, product: &str, error: &ClientError) -> Status {
         let mut known = self.known();
         let since = &mut known.entry(product.to_owned()).or_default().silent_since;
+        let finding = match error {
+            ClientError::Status { code: 401, .. } => findings::refused_password,
+            _ => findings::no_dashboard,
+        };
         Status {
             product: product.to_owned(),
             time: now(),
-            findings: vec![findings::no_dashboard(
-                *since.get_or_insert_with(now),
-                &error.to_string(),
-            )],
+            findings: vec![finding(*since.get_or_insert_with(now), &error.to_string())],
             ..Status::default()
         }
     }

@@ -114,16 +114,11 @@ pub async fn run(dashboard: anyhow::Result<Dashboard>, waits: bool) -> anyhow::R
 
 /// Returns the finding for a status that cannot be read. Its heading names the cause.
 fn unreadable(error: &anyhow::Error) -> Finding {
-    let mut finding = findings::no_dashboard(now(), &format!("{error:#}"));
     if error.downcast_ref().is_some_and(is_locked) {
-        finding.summary = "The password for the dashboard is missing or wrong.".into();
-        finding.advice = "Set CODIS_ADMIN_AUTH to the dashboard's admin_auth, or name a file that \
-                          has it in CODIS_ADMIN_AUTH_FILE."
-            .into();
-    } else if findings::is_tls_failure(&finding.detail) {
-        finding.summary = "TLS to the dashboard fails.".into();
+        findings::refused_password(now(), &format!("{error:#}"))
+    } else {
+        findings::no_dashboard(now(), &format!("{error:#}"))
     }
-    finding
 }
 
 fn text(report: &Report) -> String {

@@ -255,12 +255,27 @@ pub fn no_leader(since: i64) -> Finding {
 
 /// Returns the finding for a client that reaches no dashboard.
 pub fn no_dashboard(since: i64, error: &str) -> Finding {
-    let advice = match is_tls_failure(error) {
-        true => causes::TLS_ADVICE,
-        false => "Start codis-dashboard, or check its address and password.",
+    let (summary, advice) = match is_tls_failure(error) {
+        true => ("TLS to the dashboard fails.", causes::TLS_ADVICE),
+        false => (
+            "No dashboard answers.",
+            "Start codis-dashboard, or check its address and password.",
+        ),
     };
+    unreadable(since, (summary, advice), error)
+}
+
+/// Returns the finding of a client whose password the dashboard refuses.
+pub fn refused_password(since: i64, error: &str) -> Finding {
+    let summary = "The password for the dashboard is missing or wrong.";
+    let advice = "Set CODIS_ADMIN_AUTH to the dashboard's admin_auth, or name a file that has it \
+                  in CODIS_ADMIN_AUTH_FILE.";
+    unreadable(since, (summary, advice), error)
+}
+
+fn unreadable(since: i64, (summary, advice): (&str, &str), error: &str) -> Finding {
     let symptom = Symptom::new(Severity::Critical, Code::NoDashboard, "")
-        .summary("No dashboard answers.")
+        .summary(summary)
         .effect("The state of the product is unknown, and it cannot be changed.")
         .advice(advice)
         .detail(error);
