@@ -1,7 +1,7 @@
 //! What programs of a release offer to scripts, tools and dashboards of charts: flags, settings,
 //! routes, metrics and commands. A test names what is missing today.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::Command;
 
@@ -25,10 +25,13 @@ const PROGRAMS: [&str; 7] = [
 ];
 
 /// What a program prints.
-fn printed(name: &str, flag: &str) -> String {
+fn printed(name: &str, words: &str) -> String {
     let program = neighbour(&format!("codis-{name}"));
-    let done = Command::new(program).arg(flag).output().unwrap();
-    assert!(done.status.success(), "codis-{name} {flag}");
+    let done = Command::new(program)
+        .args(words.split(' '))
+        .output()
+        .unwrap();
+    assert!(done.status.success(), "codis-{name} {words}");
     String::from_utf8(done.stdout).unwrap()
 }
 
@@ -63,10 +66,23 @@ fn every_flag_is_there() {
         .flat_map(|it| PROGRAMS.map(|name| (*it, name)));
     for (release, name) in all.chain([("2", "server-start"), ("3", "server-start")]) {
         let before = recorded(release, &format!("help/{name}.txt"), Path::new(""));
-        // The first page of codis-admin lists its sub-commands, and names this page for the flags.
-        let page = if name == "admin" { "flags" } else { "--help" };
-        let gone = missing(&flags(&before), &flags(&printed(name, page)));
+        let mut now = printed(name, "--help");
+        if name == "admin" {
+            now += &printed(name, "flags");
+        }
+        let gone = missing(&flags(&before), &flags(&now));
         assert_eq!(gone, Vec::<String>::new(), "flags of codis-{name}");
+    }
+}
+
+#[test]
+fn every_sub_command_of_codis_admin_is_there() {
+    let recorded = recorded("3", "help/admin-commands.json", Path::new(""));
+    let pages: BTreeMap<String, String> = serde_json::from_str(&recorded).unwrap();
+    for (command, before) in pages {
+        let now = printed("admin", &format!("{command} --help"));
+        let gone = missing(&flags(&before), &flags(&now));
+        assert_eq!(gone, Vec::<String>::new(), "flags of {command}");
     }
 }
 

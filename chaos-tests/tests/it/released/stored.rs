@@ -75,8 +75,12 @@ async fn opens(release: &str, store: &str, addr: &str, folder: &Path) {
     assert_eq!(shown(&admin).await, expected, "{store}");
 
     let kept = codis_coordinator::open(store, addr, "").await.unwrap();
-    for (group, epoch) in [(1, 1), (2, 2)] {
+    let stored = records(release, store, folder);
+    for group in [1, 2] {
         let path = format!("/codis3/{PRODUCT}/ha/group-{group:04}");
+        let (_, before) = stored.iter().find(|it| it.0.ends_with(&path)).unwrap();
+        let before: Value = serde_json::from_str(before).unwrap();
+        let epoch = before["epoch"].as_u64().filter(|it| *it > 0).unwrap();
         let record = kept.read(&path).await.unwrap().unwrap();
         let record: Value = serde_json::from_slice(&record).unwrap();
         assert_eq!(record["epoch"], epoch, "{store}: {record}");
