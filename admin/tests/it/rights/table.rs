@@ -29,7 +29,7 @@ fn is_passed(command: Command) -> bool {
         Handling::Local(local) => matches!(local, Local::Echo | Local::Select | Local::Time),
         Handling::Refuse
         | Handling::Parts(_)
-        | Handling::Special(Special::Cluster(_))
+        | Handling::Special(Special::Cluster(_) | Special::ConfigSet)
         | Handling::Keyspace(Keyspace::FlushAll | Keyspace::FlushDb) => false,
         _ => true,
     }

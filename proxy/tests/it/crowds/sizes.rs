@@ -73,12 +73,12 @@ fn every_kind_of_command_has_the_limit_of_a_reply() {
             &["BLMPOP", "1", "1", &list, "LEFT", "COUNT", "5"],
         ] {
             client.send(words);
-            expect_too_large(&mut scene, &mut client, 100);
+            expect_too_large(&mut scene, &mut client, 150);
         }
         assert_eq!(client.text(&["WATCH", &big]), "OK");
         queue(&mut client, &["GET", &big], 5);
         client.send(&["EXEC"]);
-        expect_too_large(&mut scene, &mut client, 100);
+        expect_too_large(&mut scene, &mut client, 150);
     }
     let streams = [&big, &other].map(|key| format!("{{{key}}}stream"));
     for stream in streams.iter().cycle().take(6) {
@@ -87,7 +87,7 @@ fn every_kind_of_command_has_the_limit_of_a_reply() {
     for options in [["COUNT", "9"], ["BLOCK", "1"]] {
         let rest = ["STREAMS", &streams[0], &streams[1], "0", "0"];
         client.send(&[&["XREAD"][..], &options, &rest].concat());
-        expect_too_large(&mut scene, &mut client, 100);
+        expect_too_large(&mut scene, &mut client, 150);
     }
     for (key, n) in [&big, &other]
         .into_iter()
@@ -97,7 +97,7 @@ fn every_kind_of_command_has_the_limit_of_a_reply() {
     }
     for words in [&["KEYS", "*"][..], &["SCAN", "0", "COUNT", "1000"]] {
         client.send(words);
-        expect_too_large(&mut scene, &mut client, 100);
+        expect_too_large(&mut scene, &mut client, 150);
     }
 }
 
