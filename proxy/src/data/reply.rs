@@ -42,6 +42,15 @@ pub enum Outcome {
     Failed,
 }
 
+/// A command that changes which requests get replies, starting with itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReplyChange {
+    On,
+    Off,
+    Skip,
+    Reset,
+}
+
 /// An error of the proxy that ends a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Failure(pub Bytes, pub Outcome);

@@ -35,7 +35,6 @@ use crate::data::stats::slow::SlowRequest;
 pub(crate) use listening::Listening;
 use login::Login;
 use muted::Replies;
-pub(crate) use muted::ReplyChange;
 use unread::Reader;
 
 /// Bytes of requests of one session that may wait for replies; one request may exceed it.

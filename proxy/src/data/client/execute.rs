@@ -19,7 +19,7 @@ use crate::data::commands::{
 };
 use crate::data::jobs::Job;
 use crate::data::pubsub::Publish;
-use crate::data::reply::{self, Outcome, Reply};
+use crate::data::reply::{self, Outcome, Reply, ReplyChange};
 use crate::data::request::raw::Raw;
 use crate::data::request::{Caller, Lane, Origin, Request};
 use crate::data::routing::broadcast::Recipients;
@@ -27,7 +27,6 @@ use crate::data::routing::dispatch::{Head, Rejection};
 use crate::data::routing::split::command::SplitCommand;
 use crate::data::routing::split::{Kind, Split};
 use crate::data::routing::together::Together;
-use crate::data::session::ReplyChange;
 use crate::data::shared::Shared;
 use crate::data::shared::users::{Account, Identity};
 use crate::route::Table;

@@ -7,8 +7,7 @@ use codis_core::command::{self, Args, Channels, Client, Name};
 use codis_core::resp::Value;
 
 use super::call::Call;
-use crate::data::reply;
-use crate::data::session::ReplyChange;
+use crate::data::reply::{self, ReplyChange};
 
 /// Bytes of a name, or of the name or version of a library.
 const NAME_BYTES_MAX: usize = 1024;

@@ -12,8 +12,7 @@ use codis_core::resp::{Protocol, Value};
 
 use super::call::{Action, Call};
 use super::client;
-use crate::data::reply;
-use crate::data::session::ReplyChange;
+use crate::data::reply::{self, ReplyChange};
 use crate::data::shared::users::{Account, default_passwords};
 
 /// A connection is closed after this many failed logins.

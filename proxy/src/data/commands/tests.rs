@@ -8,7 +8,7 @@ use codis_core::resp::Protocol;
 use codis_core::slot::SlotId;
 
 use super::*;
-use crate::data::session::ReplyChange;
+use crate::data::reply::ReplyChange;
 use crate::data::shared::Shared;
 use crate::data::shared::users::{Account, Identity};
 use crate::route::Table;

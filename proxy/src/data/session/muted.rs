@@ -4,6 +4,7 @@
 //! its reply is not written. As in Redis, messages and confirmations of subscriptions always are.
 
 use super::Session;
+use crate::data::reply::ReplyChange;
 
 /// Which of the next requests get replies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -13,15 +14,6 @@ pub(super) enum Replies {
     Off,
     /// All but this many.
     Skip(u8),
-}
-
-/// A command that changes which requests get replies, starting with itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ReplyChange {
-    On,
-    Off,
-    Skip,
-    Reset,
 }
 
 impl Session {
