@@ -236,6 +236,11 @@ impl Operator {
         self.line(&ROLE).is_some()
     }
 
+    /// Returns false if `save ""` turns periodic snapshots off.
+    pub(crate) fn saves(&self) -> bool {
+        self.line(&["save"]).is_none() || self.value(&["save"]).is_some()
+    }
+
     /// Returns the name of the snapshot file.
     pub(crate) fn snapshot_name(&self) -> &str {
         self.value(&["dbfilename"]).unwrap_or(SNAPSHOT_DEFAULT)

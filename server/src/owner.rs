@@ -1,4 +1,5 @@
-//! Keeps a state directory to one server, because its `redis.conf` holds one role.
+//! Keeps a state directory to one server, because its `redis.conf` holds one role, and likewise
+//! the files that a server loads.
 
 use std::fs::{File, TryLockError};
 use std::io::ErrorKind;
@@ -21,10 +22,41 @@ const ADVICE: &str = "give each server its own directory with --state-dir";
 /// Locks the state directory until the returned file is closed.
 pub(crate) fn lock(dir: &Path) -> anyhow::Result<File> {
     create_dir(dir)?;
-    let path = dir.join(LOCK);
+    let held = format!("a running server keeps its role in {}", dir.display());
+    acquire(&dir.join(LOCK), &held, ADVICE)
+}
+
+/// Locks the name of the files that the server will load at its next start, if it writes any. Two
+/// servers would overwrite the data of each other there.
+pub(crate) fn lock_data(
+    operator: &Operator,
+    state_dir: &Path,
+    is_appending: bool,
+) -> anyhow::Result<Option<File>> {
+    let dir = state_dir.join(operator.dir().map_or(Path::new(""), |(own, _)| own));
+    let value = |name, default| operator.value(&[name]).unwrap_or(default);
+    let (name, setting) = if is_appending {
+        let parts = value("appenddirname", "appendonlydir");
+        let name = value("appendfilename", "appendonly.aof");
+        (format!("{parts}/{name}"), "appendfilename")
+    } else {
+        (operator.snapshot_name().to_owned(), "dbfilename")
+    };
+    // The server itself reports a missing directory.
+    if !dir.is_dir() || (!is_appending && !operator.saves()) {
+        return Ok(None);
+    }
+    let held = format!("a running server writes {}", dir.join(&name).display());
+    let advice = format!("give each server its own dir or {setting}");
+    let path = dir.join(format!(".codis-server.{}.lock", name.replace('/', ".")));
+    acquire(&path, &held, &advice).map(Some)
+}
+
+/// Locks a file. `held` and `advice` make the error if another server has it.
+fn acquire(path: &Path, held: &str, advice: &str) -> anyhow::Result<File> {
     // Another user may have created the file.
-    let file = match File::open(&path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => File::create(&path),
+    let file = match File::open(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => File::create(path),
         opened => opened,
     };
     let file = file.with_context(|| {
@@ -36,8 +68,7 @@ pub(crate) fn lock(dir: &Path) -> anyhow::Result<File> {
     while let Err(TryLockError::WouldBlock) = file.try_lock() {
         ensure!(
             Instant::now() < deadline,
-            "a running server keeps its role in {}: stop that server, or {ADVICE}",
-            dir.display()
+            "{held}: stop that server, or {advice}"
         );
         thread::sleep(POLL);
     }

@@ -26,14 +26,15 @@ const PERIOD: Duration = Duration::from_secs(1);
 
 /// Starts the helper for the server that this process is about to execute.
 ///
-/// The helper holds `lock` while the server runs. If the server held it, a child that is still
+/// The helper holds the locks while the server runs. If the server held them, a child that is still
 /// saving after the server has crashed would prevent the restart.
-pub(crate) fn spawn(state_dir: &Path, lock: File) -> anyhow::Result<()> {
+pub(crate) fn spawn(state_dir: &Path, lock: File, data_lock: Option<File>) -> anyhow::Result<()> {
     let start = || {
         let mut command = Command::new(env::current_exe()?);
         command.arg(FLAG).arg(std::process::id().to_string());
         command.arg(state_dir).env_clear();
-        command.stdin(lock).stdout(Stdio::null()).spawn()
+        let unused_output = data_lock.map_or_else(Stdio::null, Stdio::from);
+        command.stdin(lock).stdout(unused_output).spawn()
     };
     let preserver = start().context("start the process that preserves the data files")?;
     // The helper exits with this process.

@@ -89,6 +89,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
         let file = operator.file.display();
         tracing::warn!("the server last ran with TLS, and starts without: {file} has no tls-port");
     }
+    let data_lock = owner::lock_data(&operator, &dir, state.is_appending(&operator))?;
     let permit = dir.join(START_EMPTY);
     let mut files = DataFiles::of_form(&operator, &dir, state.is_appending(&operator))?;
     if state.is_appending(&operator) {
@@ -139,7 +140,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     log.flush();
     // The server rewrites the file for everybody to read, and it may hold passwords.
     umask(umask(Mode::empty()) | Mode::RWXO);
-    preserver::spawn(&dir, lock)?;
+    preserver::spawn(&dir, lock, data_lock)?;
     let mut command = Command::new(&program);
     command.env_remove(SENTINEL_AUTH).env_remove(TLS_KEY_PASS);
     let error = command.arg(state.file()).exec();

@@ -69,6 +69,28 @@ async fn a_second_server_does_not_take_the_role_of_the_first() {
 }
 
 #[tokio::test]
+async fn two_servers_do_not_write_the_same_files() {
+    for (lines, setting) in [
+        ("appendonly yes", "appendfilename"),
+        ("save 60 1", "dbfilename"),
+    ] {
+        let shared = tempfile::tempdir().unwrap();
+        let lines = format!("dir {}\n{lines}\n", shared.path().display());
+        let [mut first, mut second] = [(); 2].map(|()| Server::new(&lines));
+        first.start().await;
+        let mut command = without_state_dir(&second);
+        command.arg("--state-dir").arg(shared.path().join("own"));
+        let error = refused(command, &shared.path().join("log")).await;
+        assert!(
+            error.contains(&format!("its own dir or {setting}")),
+            "{error}"
+        );
+        second.edit(&format!("{lines}{setting} second\n"));
+        assert_eq!(second.start().await, "master");
+    }
+}
+
+#[tokio::test]
 async fn a_server_keeps_its_role_with_a_new_port_or_new_file_names() {
     let mut server = Server::new("");
     server.start().await;
