@@ -20,7 +20,7 @@ pub fn adopt() -> anyhow::Result<()> {
     let text = fs::read(FILE).unwrap_or_default();
     let text = String::from_utf8_lossy(&text);
     let mut variables = parse(&text);
-    variables.retain(|name, _| env::var_os(name).is_none());
+    variables.retain(|name, value| applies(name, value, |name| env::var_os(name).is_some()));
     if variables.is_empty() {
         return Ok(());
     }
@@ -31,8 +31,17 @@ pub fn adopt() -> anyhow::Result<()> {
     Err(command.envs(variables).exec()).with_context(context)
 }
 
+/// Returns false if the caller has set the variable, or the other form of the same password. A
+/// password file that only root may read is skipped, because many commands need no password.
+fn applies(name: &str, value: &str, is_set: impl Fn(&str) -> bool) -> bool {
+    let plain = name.strip_suffix("_FILE").unwrap_or(name);
+    let is_unreadable = name.ends_with("_AUTH_FILE") && fs::File::open(value).is_err();
+    !is_set(plain) && !is_set(&format!("{plain}_FILE")) && !is_unreadable
+}
+
 /// Reads lines as `pam_env` does: `#` starts a comment, and the last value of a name counts.
 fn parse(text: &str) -> BTreeMap<&str, &str> {
+    let text = text.trim_start_matches('\u{feff}');
     let assignments = text.lines().filter_map(|line| {
         let line = line.split('#').next()?.trim();
         let line = line.strip_prefix("export ").unwrap_or(line);
@@ -60,5 +69,16 @@ mod tests {
             ("CODIS_TLS_HTTP", "on"),
         ];
         assert_eq!(parse(text), expected.into());
+        assert_eq!(parse("\u{feff}CODIS_A=1"), [("CODIS_A", "1")].into());
+    }
+
+    #[test]
+    fn a_password_of_the_caller_wins_in_either_form() {
+        let (variable, file) = ("CODIS_ADMIN_AUTH", "CODIS_ADMIN_AUTH_FILE");
+        for (name, set) in [(variable, file), (file, variable), (file, file)] {
+            assert!(applies(name, "/dev/null", |_| false));
+            assert!(!applies(name, "/dev/null", |it| it == set));
+        }
+        assert!(!applies(file, "/nonexistent", |_| false));
     }
 }
