@@ -3,7 +3,7 @@
 //! An address has one check in progress at a time, and a wrong password delays its next one. Its
 //! attempts queue by name first, so many guesses at one name cost another user behind the same
 //! address a single delay. Addresses that failed recently share one thread for hashing, and all
-//! others share another.
+//! others share another, where each name has one place in the queue.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -16,8 +16,14 @@ const WRONG_PASSWORD_DELAY: Duration = Duration::from_millis(500);
 /// How long a wrong password counts as recent.
 const FAILURE_TTL: Duration = Duration::from_secs(60);
 
-/// An address, and a name if the queue is for that name only.
-type Queue = (Option<IpAddr>, Option<String>);
+/// The checks that take turns.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Queue {
+    Address(Option<IpAddr>),
+    NameAtAddress(String, Option<IpAddr>),
+    /// Those of one name, from all addresses without a recent failure.
+    Name(String),
+}
 
 #[derive(Debug)]
 pub(super) struct Throttle {
@@ -49,15 +55,19 @@ impl Throttle {
         name: &str,
         verify: impl FnOnce() -> bool + Send + 'static,
     ) -> bool {
-        let of_name = self.turn((peer, Some(name.to_owned()))).await;
-        let of_address = self.turn((peer, None)).await;
-        let this = Arc::clone(self);
+        let (this, name) = (Arc::clone(self), name.to_owned());
+        let of_name = self.turn(Queue::NameAtAddress(name.clone(), peer)).await;
+        let of_address = self.turn(Queue::Address(peer)).await;
         // In a task of its own, so that closing the connection does not end the delay.
         let check = tokio::spawn(async move {
             let _turns = (of_name, of_address);
-            let permit = this.hashing_of(peer).acquire().await;
+            let (place, hashing) = match this.has_failed(peer) {
+                true => (None, &this.hashing_after_failure),
+                false => (Some(this.turn(Queue::Name(name)).await), &this.hashing),
+            };
+            let permit = hashing.acquire().await;
             let is_correct = tokio::task::spawn_blocking(verify).await.unwrap_or(false);
-            drop(permit);
+            drop((permit, place));
             if !is_correct {
                 this.state().failures.insert(peer, Instant::now());
                 tokio::time::sleep(WRONG_PASSWORD_DELAY).await;
@@ -83,13 +93,10 @@ impl Throttle {
         queue
     }
 
-    fn hashing_of(&self, peer: Option<IpAddr>) -> &Semaphore {
+    fn has_failed(&self, peer: Option<IpAddr>) -> bool {
         let failures = &mut self.state().failures;
         failures.retain(|_, at| at.elapsed() < FAILURE_TTL);
-        match failures.contains_key(&peer) {
-            true => &self.hashing_after_failure,
-            false => &self.hashing,
-        }
+        failures.contains_key(&peer)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -99,7 +106,27 @@ impl Throttle {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
     use super::*;
+
+    #[tokio::test]
+    async fn guesses_at_one_name_from_many_addresses_do_not_delay_another_name() {
+        let (throttle, checked) = (Throttle::new(), Arc::new(AtomicUsize::new(0)));
+        let guess = |host| {
+            let checked = Arc::clone(&checked);
+            throttle.check(Some([127, 0, 1, host].into()), "ana", move || {
+                checked.fetch_add(1, Ordering::Relaxed);
+                std::thread::sleep(Duration::from_millis(5));
+                false
+            })
+        };
+        let before = Arc::clone(&checked);
+        let is_early = move || before.load(Ordering::Relaxed) == 1;
+        let guesses = futures_util::future::join_all((1..=20).map(guess));
+        let (_, was_early) = tokio::join!(biased; guesses, throttle.check(None, "bo", is_early));
+        assert!(was_early);
+    }
 
     #[tokio::test]
     async fn a_caller_that_disconnects_is_still_delayed() {
