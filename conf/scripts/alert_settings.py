@@ -128,8 +128,9 @@ def parse(text):
             import difflib
 
             near = difflib.get_close_matches(key, known, 1)
-            hint = f"; did you mean {near[0]}?" if near else ""
-            problems.append(f"line {number}: unknown key {key}{hint}")
+            # A key that resembles no setting may be a piece of a token.
+            hint = f" {key}; did you mean {near[0]}?" if near else ""
+            problems.append(f"line {number}: unknown key{hint}")
             continue
         try:
             value = unquote(match.group(2))

@@ -65,7 +65,9 @@ pub fn parse<T: Table>(
             continue;
         }
         if seen.contains(username) {
-            let line = index + 1;
+            // Without a name, the first rule takes its place, and that may be a password.
+            let is_rule = username.starts_with(['>', '<', '#', '!']);
+            let (username, line) = (if is_rule { "***" } else { username }, index + 1);
             let text = format!("WARNING: Duplicate user '{username}' found on line {line}. ");
             errors.push_str(&text);
             continue;

@@ -95,6 +95,10 @@ async fn usage_errors_have_no_password() {
             assert!(!is_success, "{flag}{rest}: {output}");
         }
     }
+    for line in ["codis-fe --make-hash §", "codis-fe --make-hash=§"] {
+        let (_, output) = place.run(line, &[]).await;
+        assert!(output.contains("from standard input"), "{output}");
+    }
 }
 
 #[tokio::test]

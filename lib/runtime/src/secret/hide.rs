@@ -7,6 +7,9 @@ use super::SecretError;
 /// Parts of the names of URL parameters that hold a secret.
 const SECRET_PARAMETERS: [&str; 7] = ["auth", "key", "pass", "pw", "secret", "sig", "token"];
 
+/// A flag of codis-fe that takes no value, and is easily given a password.
+const HASH_FLAG: &str = "--make-hash";
+
 /// The error for a path for which [`is_pem`] is true.
 pub(crate) const PEM_AS_PATH: &str =
     "expected the path of a file, found the content of a key or certificate: save it to a file";
@@ -107,7 +110,13 @@ pub fn usage_error(error: clap::Error, words: &[String]) -> clap::Error {
         error.kind(),
         ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand | ErrorKind::InvalidValue
     );
-    if !is_stray || !kinds.into_iter().any(is_secret) {
+    let has_hash_flag = words.iter().any(|word| word.starts_with(HASH_FLAG));
+    let is_stray_password = is_stray && kinds.into_iter().any(is_secret);
+    if has_hash_flag && (is_stray_password || error.kind() == ErrorKind::TooManyValues) {
+        let text = format!("{HASH_FLAG} reads the password from standard input\n");
+        return clap::Error::raw(error.kind(), text);
+    }
+    if !is_stray_password {
         return error;
     }
     let text = "unexpected argument after a password flag: write --FLAG='PASSWORD', with the \
@@ -120,7 +129,7 @@ pub fn usage_error(error: clap::Error, words: &[String]) -> clap::Error {
 fn after_password_flags(words: &[String]) -> impl Iterator<Item = &String> {
     words.iter().enumerate().flat_map(|(index, word)| {
         let name = word.split('=').next().unwrap_or_default();
-        let is_flag = name.starts_with("--") && name.ends_with("auth");
+        let is_flag = name.starts_with("--") && (name.ends_with("auth") || name == HASH_FLAG);
         let rest = if is_flag { &words[index + 1..] } else { &[] };
         let sure = usize::from(name == word).min(rest.len());
         let others = rest[sure..].iter().take_while(|it| !it.starts_with("--"));
