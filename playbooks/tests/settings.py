@@ -74,13 +74,15 @@ def status() -> None:
     expect("the heading", True, "CRITICAL  The password for the dashboard" in sudo_status("codis02"))
 
 
-def remove_default() -> None:
-    """null removes the default of appendonly, and a master without a replica keeps its keys"""
+def switch_off() -> None:
+    """appendonly needs a value to be switched off, and a master without a replica keeps its keys"""
     admin(f"--group-del --gid=2 --addr={ADDRESS['codis01']}:6380")
     ssh("codis01", "systemctl disable --now codis-server@6380 && rm /etc/codis/server/6380.conf")
     set_variables(codis_groups={1: ["codis01:6379", "codis02:6380"], 2: ["codis02:6379"]})
     value = write()
     set_server_settings(appendonly=None)
+    refused("has no value for appendonly", "site.yml")
+    set_server_settings(appendonly="no")
     play("site.yml")
     expect_appendonly("no")
     expect("keys", len(KEYS), count(value))
@@ -120,7 +122,7 @@ def switch_on() -> None:
     wait_until("all keys are back", lambda: count(value) == len(KEYS))
 
 
-STEPS = [install, status, remove_default, refuse, leave_off, switch_on, status]
+STEPS = [install, status, switch_off, refuse, leave_off, switch_on, status]
 
 if __name__ == "__main__":
     product.set_environment()

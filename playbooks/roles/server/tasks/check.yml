@@ -1,4 +1,16 @@
 # Changes nothing. With `run_once` a failure stops all hosts.
+- name: Check that no blank value switches off a protection
+  ansible.builtin.assert:
+    that: names | length == 0
+    fail_msg: "Nothing was changed. codis_server_settings has no value for {{ names | join(', ') }}: remove the line,
+      or write a value, such as `appendonly: \"yes\"`."
+    quiet: true
+  vars:
+    names: "{{ codis_server_settings | default({}, true) | dict2items | selectattr('value', 'none') | map(attribute='key')
+      | map('lower') | intersect(['appendonly', 'requirepass', 'masterauth', 'protected-mode']) }}"
+  any_errors_fatal: true
+  when: "'servers' in group_names"
+
 - name: Find the servers without an append-only file
   codis_persistence: {step: inspect, address: "{{ codis_address }}", ports: "{{ server_ports }}"}
   register: server_persistence
