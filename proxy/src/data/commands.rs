@@ -15,6 +15,7 @@ mod keyspace;
 mod local;
 mod lua;
 pub mod mapping;
+mod patterns;
 mod permit;
 mod pubsub;
 mod slowlog;

@@ -26,7 +26,7 @@ impl Call<'_> {
         if let Err(error) = self.check_arity(command) {
             return Action::answer(error);
         }
-        if let Err(error) = self.check_flush(command) {
+        if let Err(error) = self.check_flush(command).and(self.check_patterns(command)) {
             return Action::refuse(error);
         }
         match (kind, self.pin()) {

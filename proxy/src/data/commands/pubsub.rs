@@ -16,7 +16,7 @@ use crate::data::shared::pubsub::publication::Publication;
 
 impl Call<'_> {
     pub(super) fn pubsub(&mut self, kind: PubSub, command: Command) -> Action {
-        if let Err(error) = self.check_arity(command) {
+        if let Err(error) = self.check_arity(command).and(self.check_patterns(command)) {
             return Action::answer(error);
         }
         match kind {
@@ -99,7 +99,8 @@ impl Call<'_> {
             notification.map_or_else(|| self.home_slot(), |it| it.slot(self.pins))
         };
         let message = Publication::new(is_shard, channel, payload);
-        if self.env.shared().pubsub.are_large(&[message]) {
+        let pubsub = &self.env.shared().pubsub;
+        if pubsub.pace.add(message.bytes) || pubsub.are_large(&[message]) {
             return self.run_job(move |task, raw| messages::publish(task, slot, raw));
         }
         Action::Send(Access::Write, Destination::Publish(slot))

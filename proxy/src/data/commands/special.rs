@@ -40,7 +40,8 @@ impl Call<'_> {
             Special::Script(script) => self.script(script, command),
             Special::Cluster(kind) => self.cluster(kind, command),
             Special::Function(kind) => self.function(kind, command),
-            Special::ConfigGet => match self.check_arity(command) {
+            Special::ConfigGet => match self.check_arity(command).and(self.check_patterns(command))
+            {
                 Ok(()) => self.run_job(config::get),
                 Err(error) => Action::answer(error),
             },

@@ -259,7 +259,8 @@ impl Call<'_> {
                 | Keyspace::Scan,
             )
             | Handling::Special(Special::Script(Script::Exists | Script::Load)) => {
-                self.check_flush(command).and_then(|()| pinned())
+                self.check_flush(command)?;
+                self.check_patterns(command).and_then(|()| pinned())
             }
             _ => Err(reply::error(&format!(
                 "ERR {} is not allowed inside a transaction: send it before MULTI",

@@ -1,8 +1,9 @@
-//! Large pub/sub messages.
+//! Large pub/sub messages, and bursts of small ones.
 //!
 //! A server closes a subscriber whose output buffer exceeds `client-output-buffer-limit pubsub`.
 //! Its subscribers are proxies, each of which would then have to close all of its own. So a proxy
-//! refuses messages that do not fit, and publishes those that nearly fill the buffer in turn.
+//! refuses messages that do not fit, publishes those that nearly fill the buffer in turn, and pauses
+//! a burst until the proxies have received it.
 
 use std::iter::once;
 
@@ -15,7 +16,7 @@ use tokio::sync::OwnedMutexGuard;
 use super::{Answer, Order, Task, To, encode};
 use crate::data::reply::{self, Failure};
 use crate::data::shared::pubsub::publication::Publication;
-use crate::data::shared::pubsub::{self, Question};
+use crate::data::shared::pubsub::{self, Question, pace};
 
 /// The default of Redis, for a server that does not reveal its limit.
 const LIMIT_DEFAULT: usize = 32 * 1024 * 1024;
@@ -27,6 +28,7 @@ pub(super) type Turn = Option<OwnedMutexGuard<()>>;
 
 /// Runs a `PUBLISH` or `SPUBLISH` at the master of `slot`, if its message fits.
 pub(crate) async fn publish(task: Task, slot: SlotId, raw: Bytes) -> Answer {
+    await_receivers(&task).await;
     let _turn = admit(&task, slot, once(&raw)).await?;
     let order = Order {
         accepts_unconfirmed: true,
@@ -35,6 +37,20 @@ pub(crate) async fn publish(task: Task, slot: SlotId, raw: Bytes) -> Answer {
     let reply = task.submit(order).await?;
     let pubsub = &task.router.local.shared.pubsub;
     Ok(pubsub.count_receivers(&raw, &reply).unwrap_or(reply))
+}
+
+/// After a burst, waits for a round trip through the subscriptions of each proxy.
+async fn await_receivers(task: &Task) {
+    let pubsub = &task.router.local.shared.pubsub;
+    let _turn = pubsub.pace.turn.lock().await;
+    if !pubsub.pace.add(0) {
+        return;
+    }
+    let others = pubsub.ask(Question::Load(Vec::new()));
+    let both = async { tokio::join!(others, task.session.await_messages()).0 };
+    let answers = tokio::time::timeout(pace::WINDOW, both).await;
+    let has_caught_up = matches!(answers, Ok(Ok(answers)) if answers.missing == 0);
+    pubsub.pace.resume(has_caught_up);
 }
 
 /// Waits until the master of `slot` has room for the messages among `requests`, which it will run

@@ -6,6 +6,7 @@
 
 pub(crate) mod message;
 pub(crate) mod names;
+pub(crate) mod pace;
 pub(crate) mod publication;
 
 use std::cell::Cell;
@@ -47,6 +48,7 @@ pub struct PubSub {
     pub(crate) gaps: AtomicU64,
     /// Held while a very large message is published.
     pub(crate) turn: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) pace: pace::Pace,
 }
 
 #[derive(Debug, Default)]

@@ -105,3 +105,47 @@ fn many_channels_fit_through_a_small_buffer_and_patterns_have_a_limit() {
     assert_eq!(metric(&near, "pubsub_topics"), 1);
     assert_eq!(messages(&mut bystander), [""; 0]);
 }
+
+#[test]
+fn a_pipeline_of_small_messages_waits_for_the_proxies_that_receive_it() {
+    const MESSAGES: usize = 200;
+    let (server, [near, far]) = start();
+    set_limit(&server, "32mb");
+    let mut bystander = subscriber(&far, "SUBSCRIBE other");
+    // The server queues a second copy of each message for the pattern.
+    let _idle = subscriber(&far, "PSUBSCRIBE shop:*");
+    let _reader = subscriber(&far, "SUBSCRIBE shop:1");
+    let (mut publisher, message) = (near.client(), kib(200));
+    (0..MESSAGES).for_each(|_| publisher.send(&["PUBLISH", "shop:1", &message]));
+    (0..MESSAGES).for_each(|_| assert!(publisher.read().as_int().is_some()));
+    assert_eq!(messages(&mut bystander), [""; 0]);
+    assert_eq!(metric(&far, "pubsub_gaps_total"), 0);
+    let calls = server.run(&["INFO", "commandstats"]).text();
+    let plain = format!("cmdstat_publish:calls={MESSAGES},");
+    assert!(!calls.contains(&plain), "the proxies were asked: {calls}");
+}
+
+#[test]
+fn a_pattern_that_could_block_a_master_reaches_none() {
+    let (server, [proxy, _]) = start();
+    let (mut client, long) = (proxy.client(), format!("*[{}]", kib(2)));
+    let many = [vec!["CONFIG", "GET"], vec!["*m0"; 400]].concat();
+    for request in [
+        &["CONFIG", "GET", &long][..],
+        &many,
+        &["PUBSUB", "CHANNELS", &long],
+        &["pubsub", "shardchannels", &long],
+        &["KEYS", &long],
+        &["SCAN", "0", "COUNT", "5", "match", &long],
+    ] {
+        assert_refused(&mut client, request, "ERR the pattern is too long");
+    }
+    assert!(
+        !server
+            .run(&["INFO", "commandstats"])
+            .text()
+            .contains("config|get")
+    );
+    let names = [vec!["CONFIG", "GET", "h?"], vec!["appendonly"; 400]].concat();
+    assert!(client.text(&names).contains("appendonly no"));
+}

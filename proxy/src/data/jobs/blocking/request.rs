@@ -251,7 +251,7 @@ fn seconds(text: Option<&str>) -> Result<Duration, Bytes> {
     };
     let number = text.and_then(|text| text.parse().ok().filter(|it| *it != 0.0 || is_zero(text)));
     match number
-        .filter(|it: &f64| !it.is_nan())
+        .filter(|it: &f64| it.is_finite())
         .map(|it| (it * 1000.0).ceil())
     {
         None => Err(reply::error("ERR timeout is not a float or out of range")),
@@ -330,7 +330,9 @@ mod tests {
         );
         assert_eq!(valid("BRPOP a 1e18").timeout, None);
         assert!(parse("BRPOP a -1").unwrap().is_err());
-        assert!(parse("BRPOP a 1e-400").unwrap().is_err());
+        for timeout in ["1e-400", "1e400", "inf"] {
+            assert!(parse(&format!("BRPOP a {timeout}")).unwrap().is_err());
+        }
         assert_eq!(valid("BRPOP a +0.0e5").timeout, None);
         let twice = valid("XREADGROUP GROUP a c GROUP b GROUP BLOCK 0 STREAMS k >");
         let once = valid("XREADGROUP GROUP b c BLOCK 0 STREAMS k >");
