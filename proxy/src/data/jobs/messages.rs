@@ -2,8 +2,8 @@
 //!
 //! A server closes a subscriber whose output buffer exceeds `client-output-buffer-limit pubsub`.
 //! Its subscribers are proxies, each of which would then have to close all of its own. So a proxy
-//! refuses messages that do not fit, publishes those that nearly fill the buffer in turn, and pauses
-//! a burst until the proxies have received it.
+//! refuses messages that do not fit, publishes those that nearly fill the buffer in turn, and
+//! pauses a burst until the proxies have received it.
 
 use std::iter::once;
 

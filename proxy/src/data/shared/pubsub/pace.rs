@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::lock;
 
-/// Publishers wait after this many bytes within [`WINDOW`]: an eighth of the servers' default limit.
+/// Publishers wait after this many bytes within [`WINDOW`]: 1/8 of the servers' default limit.
 const BURST_BYTES: usize = 4 * 1024 * 1024;
 /// Also the longest wait.
 pub(crate) const WINDOW: Duration = Duration::from_secs(1);
