@@ -124,7 +124,8 @@ class Comparison:
         They answer, and they were started before it: otherwise the others have reported it. The
         margin may cause a duplicate message, but prevents a missing one.
         """
-        up = {self.ids[at]: getattr(peer, "uptime", float("inf"))
+        # A sentinel rounds its uptime down to whole seconds.
+        up = {self.ids[at]: getattr(peer, "uptime", float("inf")) + 1
               for at, peer in self.peers.items() if peer and at in self.ids}
         up[self.view.id] = self.view.uptime + MARGIN
         alive = sorted(one for one in ids if one in up)

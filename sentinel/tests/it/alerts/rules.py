@@ -113,6 +113,10 @@ class WhoSends(unittest.TestCase):
         site.look(same(down=[THIRD]))
         self.check(site.look(same(uptime=5)), 1, "is up again")
 
+    def test_one_if_the_incident_began_in_the_first_second_of_all(self):
+        views = same(master=NEW, master_age=7.4, down=[OLD], uptime=7)
+        self.check(Site().look(views), 1, f"{NEW} has replaced")
+
     def test_nothing_after_a_long_time_apart(self):
         site = Site()
         views = same(master=NEW, master_age=3000)
