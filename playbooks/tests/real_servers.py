@@ -205,4 +205,6 @@ class Persistence(unittest.TestCase):
 
         with self.assertRaisesRegex(AssertionError, f"appendonly is off at {server.address},"):
             check({"maxmemory": "1gb"})
-        check({"appendonly": "yes"}, {"appendonly": False}, {"appendonly": None})
+        with self.assertRaisesRegex(AssertionError, "has no value for appendonly"):
+            check({"appendonly": None})
+        check({"appendonly": "yes"}, {"appendonly": False})
