@@ -170,6 +170,7 @@ pub async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
                 options.settings.write_ack = write_ack;
                 options.settings.allows_flush = true;
                 options.settings.pins_databases = true;
+                options.settings.uses_server_start = true;
                 up::run(&options, &progress).await
             }
             Command::Run {

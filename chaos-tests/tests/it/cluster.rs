@@ -221,14 +221,14 @@ fn broken(run: &Report) -> Vec<&Limit> {
 }
 
 /// `codis-drill up` as a person would run it.
-fn start_up(net: Net, state: &Path) -> Process {
+pub fn start_up(net: Net, state: &Path) -> Process {
     let mut command = Command::new(env!("CARGO_BIN_EXE_codis-drill"));
     command.args(["up", "--net", &net.to_string(), "--state"]);
     command.arg(state);
     Process::start(command, &state.with_extension("out"))
 }
 
-async fn wait_said(up: &mut Process, words: &str) {
+pub async fn wait_said(up: &mut Process, words: &str) {
     let deadline = Instant::now() + UP_MAX;
     while !up.log().contains(words) {
         let runs = up.status().is_none();
@@ -237,7 +237,7 @@ async fn wait_said(up: &mut Process, words: &str) {
     }
 }
 
-async fn wait_end(up: &mut Process) -> Option<i32> {
+pub async fn wait_end(up: &mut Process) -> Option<i32> {
     let ended = tokio::time::timeout(DOWN_MAX, up.ended()).await;
     ended.expect("it ends in time").code()
 }
@@ -256,6 +256,14 @@ fn left_behind(state: &Path) -> Vec<String> {
     commands.collect()
 }
 
+pub async fn wait_until_none_is_left(state: &Path) {
+    let deadline = Instant::now() + DOWN_MAX;
+    while !left_behind(state).is_empty() {
+        assert!(Instant::now() < deadline, "{:?}", left_behind(state));
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
 /// What `codis-drill status` prints.
 fn status(net: Net) -> serde_json::Value {
     let asked = Command::new(env!("CARGO_BIN_EXE_codis-drill"))
@@ -272,8 +280,12 @@ async fn ctrl_c_stops_everything() {
     let (state, net) = (dir.path().join("state"), net(34));
     let mut up = start_up(net, &state);
     wait_said(&mut up, "Ctrl-C stops everything").await;
-    let members = Layout::six_hosts(net).members.len();
-    assert_eq!(left_behind(&state).len(), members, "{}", up.log());
+    // `codis-server-start` leaves a process beside each server, which exits after the server.
+    let is_beside = |command: &String| command.contains("--keep-files-of");
+    let layout = Layout::six_hosts(net);
+    let (beside, members): (Vec<_>, Vec<_>) = left_behind(&state).into_iter().partition(is_beside);
+    assert_eq!(members.len(), layout.members.len(), "{members:#?}");
+    assert_eq!(beside.len(), layout.redis().count(), "{beside:#?}");
     let status = status(net);
     let rows = status["members"].as_array().unwrap();
     let leads = |row: &&serde_json::Value| row["says"].as_str().unwrap().starts_with("leads, term");
@@ -289,8 +301,10 @@ async fn ctrl_c_stops_everything() {
     );
     up.signal(Signal::INT);
     assert_eq!(wait_end(&mut up).await, Some(0), "{}", up.log());
-    assert_eq!(left_behind(&state), Vec::<String>::new());
-    assert_eq!(ports::taken(&Layout::six_hosts(net)), []);
+    let left = left_behind(&state);
+    assert!(left.iter().all(is_beside), "{left:#?}");
+    assert_eq!(ports::taken(&layout), []);
+    wait_until_none_is_left(&state).await;
 }
 
 #[tokio::test]
@@ -302,11 +316,7 @@ async fn a_killed_harness_leaves_nothing_behind() {
     wait_said(&mut up, "Ctrl-C stops everything").await;
     up.signal(Signal::KILL);
     wait_end(&mut up).await;
-    let deadline = Instant::now() + DOWN_MAX;
-    while !left_behind(&state).is_empty() {
-        assert!(Instant::now() < deadline, "{:?}", left_behind(&state));
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    wait_until_none_is_left(&state).await;
 }
 
 #[tokio::test]

@@ -25,7 +25,7 @@ use crate::spec::Spec;
 /// The variable that names the log file of the scripts.
 pub const SCRIPT_LOG: &str = "CODIS_SCRIPT_LOG";
 
-/// What may differ between two clusters.
+/// The settings in which clusters differ.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// Time without an answer after which a server counts as down.
@@ -45,6 +45,8 @@ pub struct Settings {
     pub allows_flush: bool,
     /// Whether a new product gets the pinned databases 1 to 15.
     pub pins_databases: bool,
+    /// Whether `codis-server-start` starts the servers. On isolated hosts it always does.
+    pub uses_server_start: bool,
 }
 
 impl Default for Settings {
@@ -58,6 +60,7 @@ impl Default for Settings {
             has_read_lease: false,
             allows_flush: false,
             pins_databases: false,
+            uses_server_start: false,
         }
     }
 }
@@ -87,7 +90,7 @@ impl Planner {
         }
     }
 
-    /// The settings.
+    /// Returns the settings that all plans follow.
     pub const fn settings(&self) -> &Settings {
         &self.settings
     }
@@ -148,11 +151,7 @@ impl Planner {
         let program = self.programs.file(member.role.program());
         let is_isolated = self.layout.net.is_isolated();
         let spec = match member.role {
-            Role::Redis { .. } if is_isolated => self.started_server(member).keep_config(),
-            Role::Redis { .. } => Spec::server(program, dir, addr)
-                .announced()
-                .set("replica-announce-port", addr.port())
-                .keep_config(),
+            Role::Redis { .. } => self.server(program, member).keep_config(),
             Role::Sentinel if is_isolated => Spec::sentinel(program, dir, addr)
                 .unset("dir")
                 .state_dir(&self.data_dir(member))
@@ -173,14 +172,26 @@ impl Planner {
         spec.shipped()
     }
 
-    fn started_server(&self, member: &Member) -> Spec {
+    fn server(&self, program: PathBuf, member: &Member) -> Spec {
+        let (dir, addr) = (self.dir(member), &member.addr);
+        let starter = self.programs.file("codis-server-start");
+        let spec = if self.layout.net.is_isolated() {
+            Spec::server_start(starter, dir, addr).state_dir(&self.data_dir(member))
+        } else {
+            let plain = Spec::server(&program, &dir, addr)
+                .announced()
+                .set("replica-announce-port", addr.port());
+            if !self.settings.uses_server_start {
+                return plain;
+            }
+            // The settings and the data are where a plain server has them, so a state directory
+            // of plain servers stays usable.
+            plain.program(starter).state_dir(&dir)
+        };
         let sentinels = self.layout.sentinels();
         let sentinels: Vec<_> = sentinels.map(|it| it.addr.to_string()).collect();
-        let program = self.programs.file("codis-server-start");
-        Spec::server_start(program, self.dir(member), &member.addr)
-            .state_dir(&self.data_dir(member))
-            .env("CODIS_SENTINELS", sentinels.join(","))
-            .env("CODIS_SERVER_PROGRAM", self.programs.redis_server.display())
+        spec.env("CODIS_SENTINELS", sentinels.join(","))
+            .env("CODIS_SERVER_PROGRAM", program.display())
     }
 
     fn proxy(&self, program: PathBuf, member: &Member) -> Spec {

@@ -31,11 +31,16 @@ pub fn check(layout: &Layout, programs: &Programs, state: &Path) -> Result<state
     wrong.extend(check_redis(&programs.redis_server).err());
     let is_isolated = layout.net.is_isolated();
     let others: &[&str] = if is_isolated {
-        &["codis-server-start", "codis-admin"]
+        &["codis-admin"]
     } else {
         &["codis-fe"]
     };
-    let daemons = ["codis-sentinel", "codis-proxy", "codis-dashboard"];
+    let daemons = [
+        "codis-sentinel",
+        "codis-proxy",
+        "codis-dashboard",
+        "codis-server-start",
+    ];
     for program in daemons.iter().chain(others) {
         let file = programs.file(program);
         if !file.is_file() {
@@ -117,7 +122,7 @@ mod tests {
         let mut programs = Programs::in_dir(dir.path().join("nowhere"));
         programs.redis_server = dir.path().join("redis-server");
         let Obstacles(lines) = check(&layout, &programs, dir.path()).unwrap_err();
-        assert_eq!(lines.len(), 5, "{lines:?}");
+        assert_eq!(lines.len(), 6, "{lines:?}");
         assert!(lines[0].starts_with("redis-server is not in PATH"));
         assert!(lines[1].contains("codis-sentinel is missing"));
     }
