@@ -10,3 +10,4 @@ mod released;
 mod secrets;
 mod status;
 mod succession;
+mod tutorial;
