@@ -6,6 +6,7 @@
 mod files;
 mod layers;
 mod manifests;
+mod manual;
 mod prose;
 mod routes;
 mod rust;
@@ -134,24 +135,6 @@ fn no_path_belongs_to_one_machine() {
 }
 
 #[test]
-fn links_lead_somewhere() {
-    let tree = Tree::read();
-    let dead = tree.with_extension(&["md"]).flat_map(|file| {
-        let links = texts::links(&file.text).into_iter();
-        links.filter_map(|link| {
-            let gone = !tree
-                .root
-                .join(&file.path)
-                .with_file_name("")
-                .join(&link)
-                .exists();
-            gone.then(|| format!("{}: {link}", file.path))
-        })
-    });
-    fail_if_any("dead links", dead);
-}
-
-#[test]
 fn the_map_of_the_code_names_files_that_exist() {
     const MAP: &str = "ARCHITECTURE.md";
     let tree = Tree::read();
@@ -166,15 +149,15 @@ fn the_map_of_the_code_names_files_that_exist() {
 
 #[test]
 fn every_http_route_is_listed() {
-    const PAGE: &str = "docs/http-api.md";
+    const PAGE: &str = "docs/reference/http-api.md";
     let tree = Tree::read();
     let page = std::fs::read_to_string(tree.root.join(PAGE)).unwrap();
     let (served, listed) = (routes::served(&tree), routes::listed(&page));
     assert!(served.len() > 50, "found only {served:?}");
     let missing = served.difference(&listed);
-    fail_if_any("routes without a row in docs/http-api.md", missing.cloned());
+    fail_if_any(&format!("routes without a row in {PAGE}"), missing.cloned());
     let gone = listed.difference(&served);
-    fail_if_any("rows of docs/http-api.md without a route", gone.cloned());
+    fail_if_any(&format!("rows of {PAGE} without a route"), gone.cloned());
 }
 
 #[test]

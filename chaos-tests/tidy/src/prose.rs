@@ -15,13 +15,12 @@ pub struct Passage {
     pub text: String,
 }
 
-/// Returns the passages of `file` to which the word list applies. Comments in Rust count if they
-/// are help texts, or if the file `is_named` in ARCHITECTURE.md.
-pub fn passages(file: &File, is_named: bool) -> Vec<Passage> {
+/// Returns the passages of `file` to which the word list applies.
+pub fn passages(file: &File) -> Vec<Passage> {
     let path = file.path.as_str();
     let whole = |text| vec![Passage { line: 1, text }];
     match Path::new(path).extension().and_then(|text| text.to_str()) {
-        Some("rs") => rust(&file.text, !is_test(path), is_named),
+        Some("rs") => rust(&file.text, !is_test(path)),
         Some("md") if path.starts_with("docs/") || !path.contains('/') => {
             whole(without_code(&file.text))
         }
@@ -113,16 +112,6 @@ fn token(rest: &str) -> (Token, usize) {
     (Token::Other, quote.map_or(first, str::len))
 }
 
-/// Whether `rest` starts with the attribute of a type whose doc comments clap prints.
-fn derives_clap(rest: &str) -> bool {
-    let list = rest.strip_prefix("#[derive(");
-    let list = list.and_then(|list| list.split_once(')'));
-    list.is_some_and(|(list, _)| {
-        let mut names = list.split(|c: char| !c.is_alphanumeric());
-        names.any(|name| ["Parser", "Args", "Subcommand", "ValueEnum"].contains(&name))
-    })
-}
-
 /// Whether `rest` starts with a module of unit tests, which is the last item of its file.
 fn starts_tests(rest: &str) -> bool {
     let module = rest.strip_prefix("\n#[cfg(test)]\nmod ");
@@ -130,9 +119,9 @@ fn starts_tests(rest: &str) -> bool {
     line.is_some_and(|line| line.ends_with('{'))
 }
 
-fn rust(source: &str, mut is_product: bool, all_comments: bool) -> Vec<Passage> {
+fn rust(source: &str, mut is_product: bool) -> Vec<Passage> {
     let mut found = Vec::new();
-    let (mut at, mut line, mut in_help) = (0, 1, false);
+    let (mut at, mut line) = (0, 1);
     // Consecutive comment lines form one passage.
     let mut comment: Option<Passage> = None;
     while at < source.len() {
@@ -140,7 +129,6 @@ fn rust(source: &str, mut is_product: bool, all_comments: bool) -> Vec<Passage> 
         let (kind, length) = token(rest);
         let text = &rest[..length];
         is_product &= !starts_tests(rest);
-        in_help = derives_clap(rest) || (in_help && !rest.starts_with("\n}"));
         if kind == Token::Comment {
             let passage = comment.get_or_insert_with(|| Passage {
                 line,
@@ -148,8 +136,7 @@ fn rust(source: &str, mut is_product: bool, all_comments: bool) -> Vec<Passage> 
             });
             passage.text.push_str(text.trim_start_matches(['/', '!']));
         } else if !text.trim().is_empty() {
-            let is_wanted = all_comments || (is_product && in_help);
-            found.extend(comment.take().filter(|_| is_wanted));
+            found.extend(comment.take());
         } else if let Some(passage) = &mut comment {
             passage.text.push_str(text);
         }
@@ -162,19 +149,19 @@ fn rust(source: &str, mut is_product: bool, all_comments: bool) -> Vec<Passage> 
         line += text.matches('\n').count();
         at += length;
     }
-    found.extend(comment.filter(|_| all_comments));
+    found.extend(comment);
     for passage in &mut found {
         passage.text = without_code(&passage.text);
     }
     found
 }
 
-fn extracted(path: &str, lines: &[&str], is_named: bool) -> Vec<String> {
+fn extracted(path: &str, lines: &[&str]) -> Vec<String> {
     let file = File {
         path: path.to_owned(),
         text: lines.join("\n"),
     };
-    let found = passages(&file, is_named).into_iter().map(|passage| {
+    let found = passages(&file).into_iter().map(|passage| {
         let words = passage.text.split(|c: char| !c.is_alphanumeric());
         let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
         format!("{}: {}", passage.line, words.join(" "))
@@ -183,7 +170,7 @@ fn extracted(path: &str, lines: &[&str], is_named: bool) -> Vec<String> {
 }
 
 #[test]
-fn rust_yields_messages_and_help_and_comments_of_named_files() {
+fn rust_yields_comments_and_the_messages_of_the_product() {
     let source = [
         "// a \"b",
         "// c `d`",
@@ -203,17 +190,16 @@ fn rust_yields_messages_and_help_and_comments_of_named_files() {
         "    const A: &str = \"j k\";",
         "}",
     ];
-    let shown = ["3: e f", "3: r g h", "4: About", "7: Help"];
-    assert_eq!(extracted("a/src/b.rs", &source, false), shown);
-    assert!(extracted("a/tests/it/b.rs", &source, false).is_empty());
-    let comments = ["1: a b c", "4: About", "7: Help", "10: Private", "12: i"];
-    assert_eq!(extracted("a/tests/it/b.rs", &source, true), comments);
+    let mut shown = vec!["1: a b c", "4: About", "7: Help", "10: Private", "12: i"];
+    assert_eq!(extracted("a/tests/it/b.rs", &source), shown);
+    shown.splice(1..1, ["3: e f", "3: r g h"]);
+    assert_eq!(extracted("a/src/b.rs", &source), shown);
 }
 
 #[test]
 fn code_in_docs_and_comments_of_the_page_are_skipped() {
     let page = ["a `b", "c` [d](e.md)", "```", "f", "```", "g `h", "", "i"];
-    assert_eq!(extracted("docs/a.md", &page, false), ["1: a d g i"]);
+    assert_eq!(extracted("docs/a.md", &page), ["1: a d g i"]);
     let script = ["// a", "/** b", " * c */", "t(`d`)"];
-    assert_eq!(extracted("fe/ui/a.js", &script, false), ["1: t d"]);
+    assert_eq!(extracted("fe/ui/a.js", &script), ["1: t d"]);
 }

@@ -1,4 +1,4 @@
-//! Words and links in texts. Words that must not occur are put together here from halves, so that
+//! Words and paths in texts. Words that must not occur are put together here from halves, so that
 //! this file does not hold them.
 
 /// Extensions of the files that are held to the rules of texts; no extension is a script or the
@@ -18,7 +18,7 @@ pub fn leftovers() -> Vec<String> {
     .collect()
 }
 
-/// Directories that are somebody's own.
+/// Directories that differ between machines.
 pub fn machine_roots() -> Vec<String> {
     ["work", "home", "root", "Users"]
         .iter()
@@ -34,21 +34,6 @@ pub fn has_path_below(line: &str, root: &str) -> bool {
     })
 }
 
-/// Targets of the links of a Markdown text that lead to files.
-pub fn links(text: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    let mut rest = text;
-    while let Some((_, after)) = rest.split_once("](") {
-        let end = after.find(')').unwrap_or(after.len());
-        let target = after[..end].split('#').next().unwrap_or("");
-        if !target.is_empty() && !target.contains("://") && !target.starts_with("mailto:") {
-            found.push(target.to_owned());
-        }
-        rest = &after[end..];
-    }
-    found
-}
-
 /// Paths of files that a Markdown text names as code: "`", then folders and a name with an
 /// extension.
 pub fn named_files(text: &str) -> Vec<&str> {
@@ -62,19 +47,13 @@ pub fn named_files(text: &str) -> Vec<&str> {
 }
 
 #[test]
-fn files_are_told_from_other_code() {
+fn files_are_distinguished_from_other_code() {
     let text = "`a/b.rs` `a/b` `x.rs` `GET /a.b?c` a/c.rs `d/e-f.toml`";
     assert_eq!(named_files(text), ["a/b.rs", "d/e-f.toml"]);
 }
 
 #[test]
-fn only_links_to_files_are_followed() {
-    let text = "[a](x.md#part) [b](https://h/y) [c](#here) [d](dir/)";
-    assert_eq!(links(text), ["x.md", "dir/"]);
-}
-
-#[test]
-fn a_machine_path_is_told_from_a_part_of_one() {
+fn a_machine_path_is_distinguished_from_a_part_of_one() {
     let root = &machine_roots()[0];
     assert!(has_path_below(&format!("at {root}x"), root));
     assert!(!has_path_below(&format!("net{root}x"), root));

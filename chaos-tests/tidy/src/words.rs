@@ -1,19 +1,16 @@
-//! Words that messages and docs must not use, and the test that looks for them.
+//! Words that messages, comments and docs must not use, and the test that looks for them.
 //!
 //! The list is short on purpose: it has words for which the field has a more usual one, and
 //! synonyms of terms that have one name in this project.
 
 use crate::files::{Tree, fail_if_any};
-use crate::{prose, texts};
+use crate::prose;
 
 /// Phrases of one or two words, and what to write instead.
 const AVOIDED: &[(&[&str], &str)] = &[
     (&["gives"], "returns, provides"),
     (&["anew"], "again, restart, retry"),
-    (
-        &["is told", "are told", "was told", "were told", "be told"],
-        "is notified, receives",
-    ),
+    (&["told", "tells"], "notified, sends, reports, shows"),
     (&["hears", "heard"], "receives, received"),
     (&["under way"], "in progress, in flight"),
     (&["in step"], "in sync"),
@@ -114,11 +111,9 @@ fn hits(text: &str) -> Vec<Hit> {
 #[test]
 fn messages_and_docs_use_standard_words() {
     let tree = Tree::read();
-    let map = std::fs::read_to_string(tree.root.join("ARCHITECTURE.md")).unwrap();
-    let named = texts::named_files(&map);
     let mut found = Vec::new();
     for file in &tree.files {
-        for passage in prose::passages(file, named.contains(&file.path.as_str())) {
+        for passage in prose::passages(file) {
             found.extend(hits(&passage.text).into_iter().map(|hit| {
                 let (path, line) = (&file.path, passage.line + hit.lines_before);
                 format!("{path}:{line}: {:?}: write {}", hit.phrase, hit.replacement)
