@@ -2,6 +2,8 @@
 
 DRILL = target/release/codis-drill
 PROGRAMS = -p codis-sentinel -p codis-proxy -p codis-dashboard -p codis-fe -p codis-ha -p codis-admin -p codis-server -p codis-chaos
+# With huge pages the compiler is a few percent faster.
+HUGE_PAGES = MALLOC_CONF=thp:always,metadata_thp:always
 
 PREFIX ?= /usr/local
 SEEDS ?= $(shell seq 20)
@@ -14,7 +16,7 @@ UPGRADED ?= $(RELEASED) 8342883
 # `--version` of release builds names the commit. Test builds omit it: each commit would rebuild them.
 build bench-dashboard bench-slots: export CODIS_BUILD_COMMIT = $(shell scripts/package commit)
 
-.PHONY: help setup build packages install up drill drill-hosts bench bench-quick bench-dashboard bench-slots quorums sim check test test-long test-slow sim-long lintian upgrade versions applications drills crashes kills fmt
+.PHONY: help setup build packages release install up drill drill-hosts bench bench-quick bench-dashboard bench-slots quorums sim check test lint parts test-long test-slow sim-long lintian upgrade versions applications drills crashes kills fmt
 
 help:
 	@echo 'make up     start the six-host cluster on 127.0.10.20 - 127.0.10.25; Ctrl-C stops it'
@@ -27,7 +29,8 @@ help:
 	@echo 'make drill-hosts  run the playbooks on six systems that boot on this machine, and break them'
 	@echo 'make sim    simulate failovers and slot migrations under random faults'
 	@echo 'make check  quick checks while you edit: format, lints, unit tests, tests of the pure crates'
-	@echo 'make test   run all checks that a change must pass'
+	@echo 'make test   run rustfmt, clippy and the tests that a change must pass'
+	@echo 'make lint   check the documentation, scripts, workflows, playbooks and packages; a change must pass this too'
 	@echo 'make test-long  run the tests that take hours, some as root; PARTS="$(PARTS)"'
 	@echo 'make test-slow  run the slowest integration tests, such as the playbooks on six booted systems'
 	@echo 'make sim-long  simulate 20,000 seeds, and search for the fault without each safeguard'
@@ -39,6 +42,8 @@ help:
 	@echo 'make crashes  kill a dashboard at each store write while sentinels are added, removed and promote a replica'
 	@echo 'make kills  move all slots there and back under checked clients, and kill each kind of process, 20 times'
 	@echo 'make fmt    format the code'
+	@echo 'make build  build the optimised programs in target/release'
+	@echo 'make release TAG=v1.2.3  check the tag and the changelog, and build the files of that release'
 	@echo 'make packages  build .deb files and a tarball in target/packages'
 	@echo 'make install   install what `make build` built below DESTDIR, for PREFIX (/usr/local)'
 	@echo 'make setup  install everything for the other targets; each target also installs what it needs'
@@ -46,20 +51,31 @@ help:
 setup:
 	@scripts/setup
 
-# With huge pages the compiler is a few percent faster.
 build:
 	@scripts/setup run
-	@MALLOC_CONF=thp:always,metadata_thp:always cargo build --release --bins $(PROGRAMS)
+	@$(HUGE_PAGES) cargo build --release --bins $(PROGRAMS)
 
 packages: build
 	@scripts/setup packages
 	@scripts/package
 
+release:
+	@scripts/release-notes '$(TAG)' >/dev/null
+	@[ "v$$(scripts/package version)" = '$(TAG)' ] || \
+		{ echo 'release: check out the tag $(TAG), without uncommitted changes' >&2; exit 1; }
+	@$(MAKE) packages
+	@scripts/release-notes '$(TAG)' >target/packages/NOTES.md
+	@cd target/packages && sha256sum *.deb *.tar.gz >SHA256SUMS
+
 install:
 	@DESTDIR='$(DESTDIR)' PREFIX='$(PREFIX)' scripts/package install
 
-up: build
-	@exec $(DRILL) up
+# The profile of the tests: it builds in a fraction of the time, and they reuse its dependencies.
+up:
+	@scripts/setup run
+	@CARGO_INCREMENTAL=$${CARGO_INCREMENTAL-0} CARGO_PROFILE_DEV_DEBUG=none $(HUGE_PAGES) cargo build --bins $(PROGRAMS)
+	@echo 'These programs are not optimised and contain fault points for tests. For production, use `make build`.' >&2
+	@exec target/debug/codis-drill up
 
 drill: build
 	@exec $(DRILL) run kill-master
@@ -103,6 +119,13 @@ check:
 
 test: setup
 	@scripts/test
+
+lint: setup
+	@scripts/test-run --lint
+
+# For the nightly workflow.
+parts:
+	@echo $(PARTS)
 
 # One part at a time, because their timing depends on idle processors. A failure stops no other part.
 test-long:

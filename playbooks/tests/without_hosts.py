@@ -324,9 +324,25 @@ class Source(unittest.TestCase):
             note_version()
             (folder / "Cargo.toml").write_text(f'version = "0.1.0"\n# {number}\n')
             note_version()
-        self.assertEqual(versions[0], "0.1.0")
+        self.assertEqual(versions.pop(0), "0.1.0")
+        git("commit", "--all", "--message=release")
+        git("tag", "v0.1.0")
+        note_version()
+        self.assertEqual(versions[-1], "0.1.0")
+        (folder / "Cargo.toml").write_text('version = "0.1.0"\n')
+        note_version()
+        git("commit", "--all", "--message=after")
+        note_version()
         for index in range(1, len(versions)):
             run("dpkg", "--compare-versions", versions[index - 1], "lt", versions[index])
+
+    def test_a_release_needs_the_tag_and_the_notes_of_its_version(self):
+        version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+        notes = run(ROOT / "scripts/release-notes", f"v{version}")
+        self.assertIn(notes.strip(), (ROOT / "CHANGELOG.md").read_text())
+        self.assertNotRegex(notes, r"(?m)^## ")
+        with self.assertRaisesRegex(AssertionError, f"use the tag v{version}"):
+            run(ROOT / "scripts/release-notes", "v0.0.1")
 
     def test_the_license_is_that_of_cargo(self):
         name = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["license"]
