@@ -8,20 +8,20 @@ use codis_core::epoch::Epoch;
 use codis_core::rng::SplitMix64;
 use codis_core::time::Time;
 
+use crate::detection::link::{Link, Outbox, Pace, Purpose};
+use crate::detection::stall::Stall;
 use crate::disk::Disk;
 use crate::effect::{Auth, Command, Effect};
 use crate::event::Event;
 use crate::hello::Hello;
-use crate::history::History;
 use crate::hosts::Hosts;
 use crate::ids::{CommandId, LinkId, SentinelId};
-use crate::leases::Holders;
-use crate::link::{Link, Outbox, Pace, Purpose};
 use crate::master::Master;
+use crate::safety::leases::Holders;
 use crate::schedule::{Key, Schedule, User, Who};
 use crate::settings::{MasterSettings, Settings};
-use crate::stall::Stall;
 use crate::timing::Timing;
+use crate::views::history::History;
 
 /// Time between two lookups of a name that never resolved.
 const RESOLVE_PERIOD: Duration = Duration::from_secs(1);
@@ -39,7 +39,7 @@ pub(crate) struct Core {
     /// When this process started, and when it last saw the epoch rise.
     pub(crate) started: Time,
     pub(crate) epoch_rose: Time,
-    /// Votes of an earlier run may have been forgotten ([`crate::rejoin`]).
+    /// Votes of an earlier run may have been forgotten ([`crate::election::rejoin`]).
     pub(crate) rejoining: bool,
     /// The highest config epoch known of each name ever monitored.
     pub(crate) floors: BTreeMap<String, Epoch>,

@@ -7,12 +7,12 @@ use codis_core::addr::Addr;
 use codis_core::time::Time;
 
 use crate::core::Core;
+use crate::failover::orders::Orders;
 use crate::ids::{CommandId, LinkId};
 use crate::info::{Data, Info, Role};
 use crate::master::in_sync::Joining;
 use crate::master::lag::Lag;
-use crate::orders::Orders;
-use crate::restart::Aof;
+use crate::safety::restart::Aof;
 
 /// What all instances have.
 #[derive(Debug)]

@@ -8,55 +8,32 @@
 #![forbid(unsafe_code)]
 #![warn(clippy::wildcard_enum_match_arm)]
 
-mod blocked;
-mod candidate;
-mod catch_up;
 mod core;
-mod data_age;
-mod discovery;
+mod detection;
 mod disk;
-mod down;
 mod election;
 mod failover;
-mod forget;
-mod handover;
-mod history;
-pub mod hosts;
-mod in_sync;
 mod instance;
-mod leases;
-mod link;
-mod loss;
 mod master;
+mod membership;
 mod operator;
-mod orders;
-mod reconf;
-pub mod recorded;
-mod rejoin;
-mod report;
-mod resolve;
-mod restart;
+mod safety;
 mod schedule;
-mod stall;
-mod switch;
-mod unfit;
-mod unreplicated;
 mod views;
-mod vote;
 
-pub mod anew;
 pub mod effect;
-pub mod epochs;
-pub mod event;
-pub mod hello;
 pub mod ids;
-pub mod info;
 pub mod input;
 pub mod machine;
 pub mod persist;
 pub mod settings;
 pub mod timing;
-pub mod view;
+
+pub use detection::info;
+pub use election::epochs;
+pub use failover::refresh as anew;
+pub use membership::{hello, hosts, recorded};
+pub use views::{event, view};
 
 pub use effect::{Auth, Command, Effect, ReconfigScript};
 pub use input::{

@@ -7,7 +7,7 @@ use codis_core::time::Time;
 use crate::core::Core;
 
 /// How long a voter waits for the sentinel that it voted for. Our leaders finish within
-/// [`crate::failover::LEAD_TIME_MAX`], which is less; a stock leader needs about 1.3 s. So a
+/// [`crate::failover::steps::LEAD_TIME_MAX`], which is less; a stock leader needs about 1.3 s. So a
 /// working leader is not disturbed, and a dead one costs this long instead of twice the
 /// failover-timeout as in Redis Sentinel.
 pub(crate) const PASSIVE_AFTER_VOTE: Duration = Duration::from_secs(4);

@@ -1,4 +1,4 @@
-//! The stage of this sentinel's own failover. [`crate::failover`] has the steps between the stages.
+//! The stage of this sentinel's own failover. [`crate::failover::steps`] has the steps between the stages.
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;

@@ -1,5 +1,5 @@
 //! The stored in-sync set of one master, and the progress of replicas that want to join it.
-//! [`crate::in_sync`] has the rules.
+//! [`crate::safety::in_sync`] has the rules.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 //! A replica whose packets are dropped reports its link as up until `repl-timeout`, and a dead
 //! master cannot be asked. So while the master is up its offset is sampled, and each replica is
 //! compared with the samples. The result is stored, because after a power cut neither the master
-//! nor an append-only file has the offsets. [`crate::loss`] draws the consequences.
+//! nor an append-only file has the offsets. [`crate::safety::loss`] draws the consequences.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;

@@ -10,7 +10,7 @@ use crate::core::Core;
 use crate::info::{Info, Role};
 use crate::instance::{Reconf, Replica};
 use crate::master::config::Config;
-use crate::restart::linked_at;
+use crate::safety::restart::linked_at;
 
 /// How long a replica is skipped after its promotion has failed.
 const SKIP_AFTER_FAILURE: Duration = Duration::from_secs(5);

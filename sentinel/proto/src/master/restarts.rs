@@ -1,4 +1,4 @@
-//! What is known about restarts of a master. [`crate::restart`] compares its data with that of the
+//! What is known about restarts of a master. [`crate::safety::restart`] compares its data with that of the
 //! replicas.
 
 use std::collections::BTreeSet;

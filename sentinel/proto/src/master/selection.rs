@@ -1,5 +1,5 @@
 //! An operator's influence on the choice of a replica, and the result of the last choice.
-//! [`crate::candidate`] has the rules.
+//! [`crate::failover::candidate`] has the rules.
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;

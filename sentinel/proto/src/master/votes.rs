@@ -1,4 +1,4 @@
-//! This sentinel's own votes about one master. [`crate::vote`] decides when one is cast.
+//! This sentinel's own votes about one master. [`crate::election::vote`] decides when one is cast.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ pub(crate) struct Votes {
     earlier: Epoch,
     /// The epoch of our last attempt that ended without a majority.
     withdrawn: Epoch,
-    /// Earlier votes may have been lost with the state, so none is cast ([`crate::rejoin`]).
+    /// Earlier votes may have been lost with the state, so none is cast ([`crate::election::rejoin`]).
     is_abstaining: bool,
 }
 

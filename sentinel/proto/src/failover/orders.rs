@@ -13,11 +13,11 @@ use std::time::Duration;
 use codis_core::time::Time;
 
 use crate::core::Core;
+use crate::detection::link::Purpose;
 use crate::effect::Command;
 use crate::ids::{CommandId, LinkId};
 use crate::info::Info;
 use crate::input::{OrderProbe, OrderRefusal};
-use crate::link::Purpose;
 
 /// Time between two questions to a server that would obey: permissions change at run time.
 const PROBE_PERIOD: Duration = Duration::from_secs(600);

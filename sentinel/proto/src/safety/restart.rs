@@ -12,12 +12,12 @@ use std::time::Duration;
 use codis_core::time::Time;
 
 use crate::core::Core;
+use crate::failover::unfit::{self, Unfit};
 use crate::info::{Data, Info, Role};
 use crate::instance::Replica;
 use crate::master::Master;
 use crate::master::restarts::Restart;
 use crate::schedule::{Key, Who};
-use crate::unfit::{self, Unfit};
 
 mod aof;
 mod compare;

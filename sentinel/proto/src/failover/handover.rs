@@ -18,11 +18,11 @@ use codis_core::time::Time;
 use codis_core::topology::Refusal;
 
 use crate::core::Core;
+use crate::detection::link::Purpose;
 use crate::effect::Command;
-use crate::failover::{LEAD_TIME_MAX, Next};
+use crate::failover::steps::{LEAD_TIME_MAX, Next};
 use crate::info::{HandOver, Role};
 use crate::instance::Server;
-use crate::link::Purpose;
 use crate::master::Master;
 use crate::master::candidacy::PASSIVE_AFTER_VOTE;
 use crate::master::course::{Course, Failover, Order, Stage};

@@ -3,10 +3,10 @@
 use codis_core::addr::Addr;
 
 use crate::core::Core;
+use crate::detection::link::Purpose;
 use crate::effect::{Command, Effect, ReconfigScript};
 use crate::info::Role;
 use crate::instance::{Node, Reconf, Replica, Server};
-use crate::link::Purpose;
 use crate::master::Master;
 use crate::master::candidacy::Candidacy;
 use crate::master::course::{Course, Stage};

@@ -11,7 +11,7 @@ use codis_core::in_sync::{InSyncSet, MEMBERS_MAX, Member, is_id};
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::failover::Next;
+use crate::failover::steps::Next;
 use crate::ids::CommandId;
 use crate::info::{Info, Role};
 use crate::instance::Replica;

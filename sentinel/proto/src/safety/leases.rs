@@ -21,10 +21,10 @@ use codis_core::table::{Floor, Revision};
 use codis_core::time::Time;
 
 use crate::core::Core;
-use crate::failover::Next;
+use crate::detection::link::Link;
+use crate::failover::steps::Next;
 use crate::ids::RequestId;
 use crate::input::Opinion;
-use crate::link::Link;
 use crate::machine::Machine;
 use crate::master::Master;
 use crate::master::course::{Course, Failover};

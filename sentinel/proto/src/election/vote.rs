@@ -11,11 +11,11 @@ use codis_core::time::Time;
 use crate::core::Core;
 use crate::disk::PendingVote;
 use crate::effect::Effect;
+use crate::election::rejoin;
 use crate::ids::{RequestId, SentinelId};
 use crate::input::{Configuration, Opinion};
 use crate::master::Master;
 use crate::master::course::Course;
-use crate::rejoin;
 use crate::schedule::{Key, Who};
 
 impl Core {

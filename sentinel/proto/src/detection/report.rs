@@ -7,11 +7,11 @@ use codis_core::addr::Addr;
 use codis_core::time::Time;
 
 use crate::core::Core;
+use crate::detection::link::Purpose;
 use crate::effect::Command;
 use crate::ids::CommandId;
 use crate::info::{Info, Role};
 use crate::instance::{Reconf, Replica};
-use crate::link::Purpose;
 use crate::master::Master;
 use crate::master::course::Stage;
 use crate::master::lag::SAMPLE_PERIOD;

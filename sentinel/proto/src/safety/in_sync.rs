@@ -10,11 +10,11 @@ use codis_core::in_sync::{HOLDER_SUFFIX, InSyncSet, Member};
 use codis_core::time::Time;
 
 use crate::core::Core;
+use crate::failover::unfit::{self, Unfit};
 use crate::instance::Replica;
 use crate::machine::Machine;
 use crate::master::Master;
 use crate::schedule::{Key, Who};
-use crate::unfit::{self, Unfit};
 
 impl Machine {
     /// Returns the in-sync set of a master's config epoch.
@@ -124,7 +124,7 @@ impl Master {
     }
 
     /// Returns true if only members may be promoted without an operator. Otherwise the rules of
-    /// [`crate::loss`] apply: sets are off, or no member is left and either the operator allows
+    /// [`crate::safety::loss`] apply: sets are off, or no member is left and either the operator allows
     /// the loss or the master has lost the data.
     pub(crate) fn promotes_members_only(&self, core: &Core) -> bool {
         let may_lose = self.in_sync.is_waived() || self.restarts.lost_data().is_some();

@@ -5,7 +5,7 @@ use crate::input::OrderRefusal;
 /// One reason.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Unfit {
-    /// One of [`crate::blocked`]'s words.
+    /// One of [`crate::views::blocked`]'s words.
     pub(crate) word: &'static str,
     pub(crate) text: String,
     /// It could be promoted, at the price of data: a forced promotion ignores this reason.

@@ -11,7 +11,7 @@ use codis_core::time::Time;
 use crate::core::Core;
 use crate::info::{Data, Info, Role};
 use crate::instance::{Replica, Server};
-use crate::restart::linked_at;
+use crate::safety::restart::linked_at;
 use crate::schedule::Who;
 
 /// INFO has whole seconds: by so much others may seem to have been in step later.

@@ -2,7 +2,7 @@
 //!
 //! A lost connection is opened again at once, then soon and less and less often, and after
 //! down-after at the pace of PING. Every time that feeds a
-//! judgement about the server is *awake time* (see [`crate::stall`]): silence counts only while
+//! judgement about the server is *awake time* (see [`crate::detection::stall`]): silence counts only while
 //! this process could have heard something.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -7,14 +7,14 @@ use codis_core::addr::Addr;
 use codis_core::topology::Refusal;
 
 use crate::core::Core;
-use crate::data_age::Behind;
+use crate::detection::link::Link;
+use crate::failover::unfit::{self, Unfit};
 use crate::info::{Info, Role};
 use crate::instance::Replica;
-use crate::link::Link;
-use crate::loss::Standing;
 use crate::master::Master;
+use crate::safety::data_age::Behind;
+use crate::safety::loss::Standing;
 use crate::schedule::Who;
-use crate::unfit::{self, Unfit};
 
 /// How long a candidate's link may have been down before the master's S_DOWN, in multiples of
 /// down-after.

@@ -1,0 +1,215 @@
+//! Leader election: which sentinel runs the failover of a master.
+//!
+//! A sentinel that sees O_DOWN waits for its turn ([`crate::master::peers`]) and meanwhile probes
+//! the master once more, if that causes no delay. It then raises the epoch, votes for itself and
+//! requests the other votes. It is the leader once its own vote is on disk and a majority of the
+//! known sentinels, and at least the quorum, have voted for it in that epoch. After a split vote it
+//! retries with a higher epoch and a random backoff. If another sentinel may have won, it waits for
+//! that failover.
+
+use std::time::Duration;
+
+use codis_core::addr::Addr;
+use codis_core::time::Time;
+
+use crate::core::Core;
+use crate::detection::link::Link;
+use crate::ids::SentinelId;
+use crate::master::Master;
+use crate::master::course::{Course, Failover, Stage};
+use crate::schedule::{Key, Who, sooner};
+
+/// How long a candidate waits for the master to refuse one more connection. A host that refused the
+/// last one answers in a round trip, so this costs time only when the master is back.
+const PROBE_MAX: Duration = Duration::from_millis(100);
+/// How often a sentinel checks whether a pause has ended while the master is down.
+const PAUSE_CHECK: Duration = Duration::from_millis(250);
+
+/// The state of an election.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Tally {
+    /// We have the votes.
+    Won,
+    /// Outstanding votes could still elect us.
+    Open,
+    /// Another sentinel may have won.
+    Theirs,
+    /// No candidate can win this epoch.
+    Split,
+}
+
+/// Evaluates our votes, the outstanding ones, and those of the strongest rival.
+pub(crate) fn tally(needed: usize, ours: usize, open: usize, theirs: usize) -> Tally {
+    if ours >= needed {
+        Tally::Won
+    } else if theirs >= needed {
+        Tally::Theirs
+    } else if ours + open >= needed {
+        Tally::Open
+    } else {
+        Tally::Split
+    }
+}
+
+impl Master {
+    /// Returns the number of votes that elect a leader.
+    pub(crate) fn votes_needed(&self) -> usize {
+        self.majority().max(self.quorum as usize)
+    }
+
+    /// Becomes a candidate if an election is due. Otherwise returns when to check again.
+    pub(crate) fn plan_candidacy(&mut self, core: &mut Core) -> Option<Time> {
+        let may_not = core.stall.is_tilt() || core.disk.refuses() || self.votes.is_abstaining();
+        if may_not {
+            return None;
+        }
+        if !self.o_down.is_down() {
+            let confirms = self.confirm_if_due(core);
+            let changes = (self.course == Course::Idle).then(|| self.change_set_if_due(core));
+            return sooner(confirms, changes.flatten());
+        }
+        if self.is_paused(core) {
+            return Some(core.now + PAUSE_CHECK);
+        }
+        if let Some(again) = self.await_master(core) {
+            return Some(again);
+        }
+        if self.candidacy.passive_until() > core.now {
+            return Some(self.candidacy.passive_until());
+        }
+        let at = core.now + self.peers.candidacy_delay(core, &self.name);
+        let link = self.server.node.link;
+        let is_probing = core.links.get_mut(&link).is_some_and(Link::probe_again);
+        if is_probing {
+            core.touch(Key::Link(link));
+        }
+        let probes_until = if is_probing {
+            core.now + PROBE_MAX
+        } else {
+            core.now
+        };
+        self.course = Course::Candidate { at, probes_until };
+        None
+    }
+
+    /// Returns true while an operator has paused failovers. A master that has lost data, or may
+    /// lack writes that its in-sync set has, is replaced anyway: its replicas would copy it.
+    fn is_paused(&self, core: &Core) -> bool {
+        let wall = core.wall_origin + core.now.since(Time::default());
+        let endangers_replicas = self.restarts.lost_data().is_some() || self.must_yield(core);
+        wall.as_secs() < self.settings.paused_until && !endangers_replicas
+    }
+
+    /// Raises the epoch, votes for this sentinel, and starts a failover.
+    pub(crate) fn start_election(&mut self, core: &mut Core, forced: bool, target: Option<Addr>) {
+        self.open_election(core, forced, target, false);
+    }
+
+    /// Starts an election that re-elects the current master.
+    pub(crate) fn start_reelection(&mut self, core: &mut Core) {
+        self.open_election(core, false, None, true);
+    }
+
+    fn open_election(
+        &mut self,
+        core: &mut Core,
+        forced: bool,
+        target: Option<Addr>,
+        confirms: bool,
+    ) {
+        let epoch = core.current_epoch.next();
+        core.see_epoch(self, epoch);
+        if !confirms {
+            self.emit_for(core, "+try-failover", &Who::Master);
+        }
+        self.vote_for(core, core.settings.myid.clone(), epoch);
+        let leased_until = self.leased_until(core);
+        let timeout = self.candidacy.timeout(core, forced, leased_until);
+        let ends = core.now + timeout.min(self.settings.failover_timeout);
+        self.selection.clear_refusals();
+        self.course = Course::Failover(Failover {
+            epoch,
+            forced,
+            confirms,
+            coordinated: false,
+            target,
+            loss: None,
+            started: core.now,
+            since: core.now,
+            stage: Stage::WaitStart { ends },
+        });
+        self.touch_servers(core);
+    }
+
+    /// Counts the votes of the current attempt.
+    pub(crate) fn count(&self, core: &Core, failover: &Failover) -> Tally {
+        if !core.disk.is_durable(self.votes.durable_with()) || self.leased_until(core).is_some() {
+            return Tally::Open;
+        }
+        assert!(
+            self.votes.epoch() >= failover.epoch,
+            "a candidate has voted"
+        );
+        let (mut ours, mut others) = (usize::from(self.votes.is_for_us(core)), Vec::new());
+        for (_, leader) in self.peers.votes(failover.epoch) {
+            if core.is_me(leader) {
+                ours += 1;
+            } else {
+                others.push(leader);
+            }
+        }
+        let mut open = 0;
+        for (id, peer) in self.peers.undecided(failover.epoch) {
+            open += usize::from(core.link_is_up(peer.node().link));
+            // A peer that has received a vote is a candidate, so it has voted for itself.
+            if others.contains(&id) {
+                others.push(id);
+            }
+        }
+        tally(self.votes_needed(), ours, open, most(&others))
+    }
+
+    /// Ends an attempt that did not elect us.
+    pub(crate) fn lose(&mut self, core: &mut Core, to_peer: bool) {
+        self.votes.withdraw_own(core, &self.course);
+        self.abort(core, "-failover-abort-not-elected");
+        self.candidacy.note_lost(core, to_peer);
+        self.leases
+            .postpone_confirmation(self.candidacy.passive_until());
+        core.touch(Key::Master(self.id));
+    }
+}
+
+/// Returns the highest number of votes for one candidate.
+fn most(votes: &[&SentinelId]) -> usize {
+    let count = |id| votes.iter().filter(|other| *other == id).count();
+    votes.iter().map(count).max().unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn elections_are_decided_as_soon_as_they_can_be() {
+        // needed, ours, open, theirs
+        let table = [
+            ((2, 2, 0, 0), Tally::Won),
+            ((2, 1, 1, 0), Tally::Open),
+            ((2, 1, 0, 2), Tally::Theirs),
+            ((2, 1, 0, 1), Tally::Split),
+            ((3, 1, 2, 1), Tally::Open),
+            ((3, 1, 1, 2), Tally::Split),
+            ((3, 2, 0, 3), Tally::Theirs),
+            // A quorum above the number of voters can never be reached.
+            ((4, 3, 0, 0), Tally::Split),
+        ];
+        for ((needed, ours, open, theirs), expected) in table {
+            assert_eq!(
+                tally(needed, ours, open, theirs),
+                expected,
+                "{needed} {ours}"
+            );
+        }
+    }
+}

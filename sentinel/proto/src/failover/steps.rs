@@ -1,0 +1,295 @@
+//! The failover of one master, from candidacy to the last replica.
+//!
+//! ```text
+//! Idle -> Candidate -> WaitStart -> SelectSlave -> SendSlaveofNoOne -> WaitPromotion ->
+//! ReconfSlaves
+//!   ^         |            |             |                |                  |               |
+//!   +---------+------------+-------------+----------------+------------------+---------------+
+//! ```
+//!
+//! Each step is taken as soon as its condition holds, several in one sweep if possible. Until the
+//! promotion is observed, a failover can be aborted at any time; a replica that was already
+//! promoted is later reconfigured like any replica that reports the master role. After the
+//! promotion the address has changed for all clients, and the remaining work is to reconfigure the
+//! other replicas.
+
+use std::time::Duration;
+
+use codis_core::addr::Addr;
+use codis_core::time::Time;
+
+use crate::core::Core;
+use crate::detection::link::{Link, Purpose};
+use crate::effect::Command;
+use crate::election::leader::Tally;
+use crate::failover::catch_up::Progress;
+use crate::ids::{CommandId, LinkId};
+use crate::master::Master;
+use crate::master::course::{Course, Failover, Order, Stage};
+use crate::schedule::{Key, Who, sooner};
+
+/// An elected leader has this long (or failover-timeout, if less) to promote the replica that it
+/// chose. Less than [`crate::master::candidacy::PASSIVE_AFTER_VOTE`].
+pub(crate) const LEAD_TIME_MAX: Duration = Duration::from_secs(3);
+/// How long the choice of a candidate waits for fresh INFO.
+const FRESH_INFO_MAX: Duration = Duration::from_millis(100);
+/// The same where a late replica may have acknowledged writes, so that no other can be chosen.
+const FINAL_OFFSETS_MAX: Duration = Duration::from_millis(500);
+/// The most refusals that are listed in the event when no replica can be promoted.
+const REASONS_MAX: usize = 8;
+/// A course takes fewer steps than this in one sweep.
+const STEPS_MAX: usize = 16;
+
+/// The result of a step.
+pub(crate) enum Next {
+    /// The state changed: take another step.
+    Again,
+    /// Nothing to do before this time.
+    At(Option<Time>),
+}
+
+impl Master {
+    /// Takes every step that is possible now. Returns the next deadline.
+    pub(crate) fn advance(&mut self, core: &mut Core) -> Option<Time> {
+        for _ in 0..STEPS_MAX {
+            if let Next::At(at) = self.step(core) {
+                return at;
+            }
+        }
+        // Only attempts that end at the instant they start can get here.
+        core.touch(Key::Master(self.id));
+        None
+    }
+
+    fn step(&mut self, core: &mut Core) -> Next {
+        match self.course.clone() {
+            Course::Idle => {
+                self.selection.stop_forcing();
+                let at = self.plan_candidacy(core);
+                if self.course == Course::Idle {
+                    return Next::At(at);
+                }
+                Next::Again
+            }
+            Course::Candidate { at, probes_until } => {
+                if !self.o_down.is_down() || core.stall.is_tilt() || core.disk.refuses() {
+                    self.course = Course::Idle;
+                    return Next::Again;
+                }
+                let link = core.link(self.server.node.link);
+                let is_probing = probes_until > core.now && link.is_some_and(Link::is_probing);
+                let at = if is_probing { at.max(probes_until) } else { at };
+                if at > core.now {
+                    return Next::At(Some(at));
+                }
+                self.start_election(core, false, None);
+                Next::Again
+            }
+            Course::Failover(failover) => self.step_failover(core, failover),
+        }
+    }
+
+    fn step_failover(&mut self, core: &mut Core, failover: Failover) -> Next {
+        match &failover.stage {
+            Stage::WaitStart { ends } => self.await_votes(core, &failover, *ends),
+            Stage::CheckSet(check) => self.check_set(core, &failover, *check),
+            Stage::SelectSlave { fresh_by } => self.select(core, &failover, *fresh_by),
+            Stage::SendSlaveofNoOne { to, until } if failover.coordinated => {
+                self.send_hand_over(core, to, *until)
+            }
+            Stage::WaitPromotion { .. } if failover.coordinated => {
+                self.await_hand_over(core, &failover)
+            }
+            Stage::SendSlaveofNoOne { to, until } => {
+                self.send_slaveof_noone(core, to, *until, true)
+            }
+            Stage::WaitPromotion { to, until, order } => {
+                self.await_promotion(core, to, *until, *order)
+            }
+            Stage::ReconfSlaves => Next::At(self.reconfigure(core, &failover)),
+        }
+    }
+
+    pub(crate) fn enter(&mut self, core: &mut Core, stage: Stage) -> Next {
+        self.course.enter(core.now, stage);
+        self.touch_servers(core);
+        Next::Again
+    }
+
+    fn await_votes(&mut self, core: &mut Core, failover: &Failover, ends: Time) -> Next {
+        let is_unnecessary = if failover.confirms {
+            self.server.node.s_down.is_some()
+        } else {
+            !failover.forced && !self.o_down.is_down() && !core.stall.is_tilt()
+        };
+        let tally = self.count(core, failover);
+        let over = core.now >= ends || is_unnecessary || core.disk.refuses();
+        match tally {
+            Tally::Won if !over && failover.confirms => self.begin_check(core, failover),
+            Tally::Won if !over && !core.stall.is_tilt() => {
+                self.candidacy.note_won(core.now);
+                self.emit_for(core, "+elected-leader", &Who::Master);
+                self.emit_for(core, "+failover-state-select-slave", &Who::Master);
+                let mut fresh_by = core.now + FRESH_INFO_MAX;
+                if self.compares_acks() {
+                    fresh_by = core.now + FINAL_OFFSETS_MAX;
+                }
+                if self.compares_acks() || self.in_sync.set().is_some() {
+                    for addr in self.replicas.addrs() {
+                        self.ask_info_now(core, &Who::Replica(addr));
+                    }
+                }
+                self.enter(core, Stage::SelectSlave { fresh_by })
+            }
+            Tally::Won | Tally::Open if !over => {
+                Next::At(sooner(Some(ends), self.leased_until(core)))
+            }
+            Tally::Won | Tally::Open | Tally::Split => {
+                self.lose(core, false);
+                Next::Again
+            }
+            Tally::Theirs => {
+                self.lose(core, true);
+                Next::Again
+            }
+        }
+    }
+
+    fn select(&mut self, core: &mut Core, failover: &Failover, fresh_by: Time) -> Next {
+        let since = self.offsets_final_since().unwrap_or(failover.started);
+        if core.stall.is_tilt() {
+            return Next::At(None);
+        }
+        if core.now < fresh_by && !self.replicas.are_fresh(core, since) {
+            return Next::At(Some(fresh_by));
+        }
+        let Some(to) = self.choose(core, failover.target.as_ref()) else {
+            let inst = self.describe(&Who::Master);
+            let why = self.selection.refusals().iter().take(REASONS_MAX);
+            let why: Vec<String> = why.map(|it| format!("{} {}", it.addr, it.reason)).collect();
+            let text = if why.is_empty() {
+                "no replica is known".to_owned()
+            } else {
+                why.join("; ")
+            };
+            let payload = format!("{inst} #{text}");
+            self.abort_with(core, "-failover-abort-no-good-slave", payload);
+            self.candidacy.note_no_replica(core.now);
+            return Next::Again;
+        };
+        if !failover.coordinated {
+            match self.catch_up(core, failover, &to) {
+                Progress::Ready => {}
+                Progress::Behind(again) => return Next::At(Some(again)),
+                Progress::TooLate(bytes) => {
+                    let payload =
+                        format!("{} #{to} lacks {bytes} bytes", self.describe(&Who::Master));
+                    self.abort_with(core, "-failover-abort-slave-timeout", payload);
+                    return Next::Again;
+                }
+            }
+        }
+        let loss = self.replicas.get(&to).and_then(|it| self.loss(core, it));
+        self.course.set_loss(loss);
+        let chosen = Who::Replica(to.clone());
+        self.emit_for(core, "+selected-slave", &chosen);
+        self.emit_for(core, "+failover-state-send-slaveof-noone", &chosen);
+        let until = core.now + LEAD_TIME_MAX.min(self.settings.failover_timeout);
+        self.enter(core, Stage::SendSlaveofNoOne { to, until })
+    }
+
+    fn send_slaveof_noone(&mut self, core: &mut Core, to: &Addr, until: Time, first: bool) -> Next {
+        let Some(link) = self.candidate_link(core, to, until) else {
+            return self.fail_candidate(core, to);
+        };
+        if core.stall.is_tilt() {
+            return Next::At(Some(until));
+        }
+        let command = Command::Reconfigure { follow: None };
+        let Some(sent) = core.send(link, Purpose::Reconfigure, command) else {
+            return Next::At(Some(until));
+        };
+        self.config.add_former(to);
+        let who = Who::Replica(to.clone());
+        self.ask_info_now(core, &who);
+        if first {
+            self.emit_for(core, "+failover-state-wait-promotion", &who);
+        }
+        let order = Order::Sent(sent);
+        let to = to.clone();
+        self.enter(core, Stage::WaitPromotion { to, until, order });
+        Next::At(Some(until))
+    }
+
+    fn await_promotion(&mut self, core: &mut Core, to: &Addr, until: Time, order: Order) -> Next {
+        let Some(link) = self.candidate_link(core, to, until) else {
+            return self.fail_candidate(core, to);
+        };
+        match order {
+            Order::Sent(command) => {
+                let waits = core
+                    .link(link)
+                    .is_some_and(|it| it.waits_for(Some(command)));
+                if waits || !core.link_is_up(link) {
+                    return Next::At(Some(until));
+                }
+                // The connection was lost, so the command may not have arrived.
+                self.send_slaveof_noone(core, to, until, false)
+            }
+            Order::Answered => Next::At(Some(until)),
+        }
+    }
+
+    /// Handles the reply to the promotion command, or to the hand-over command.
+    pub(crate) fn order_answered(
+        &mut self,
+        core: &mut Core,
+        command: CommandId,
+        result: Result<(), String>,
+    ) {
+        let Some(to) = self.course.update_order(command, Order::Answered) else {
+            return;
+        };
+        if self.course.hands_over() {
+            self.hand_over_replied(core, result);
+        } else if let Err(error) = result {
+            self.fail_candidate(core, &to);
+            if let Some(replica) = self.replicas.get_mut(&to) {
+                replica.failed_with = Some(error);
+            }
+        }
+    }
+
+    /// Returns the link of the chosen replica, if it can still be promoted in time.
+    fn candidate_link(&self, core: &Core, to: &Addr, until: Time) -> Option<LinkId> {
+        let node = &self.replicas.get(to)?.server.node;
+        (core.now < until && node.s_down.is_none()).then_some(node.link)
+    }
+
+    /// Aborts the attempt, and skips the replica for a while.
+    pub(crate) fn fail_candidate(&mut self, core: &mut Core, to: &Addr) -> Next {
+        self.replicas.note_failed_promotion(core.now, to);
+        self.abort(core, "-failover-abort-slave-timeout");
+        self.candidacy.resume(core.now);
+        Next::Again
+    }
+
+    /// Aborts a failover before its promotion.
+    pub(crate) fn abort(&mut self, core: &mut Core, event: &'static str) {
+        let payload = self.describe(&Who::Master);
+        self.abort_with(core, event, payload);
+    }
+
+    fn abort_with(&mut self, core: &mut Core, event: &'static str, payload: String) {
+        let reconfiguring = self
+            .failover()
+            .is_some_and(|f| f.stage == Stage::ReconfSlaves);
+        assert!(!reconfiguring, "a promotion cannot be aborted");
+        if self.failover().is_none_or(|failover| !failover.confirms) {
+            self.emit(core, event, payload);
+        }
+        self.course = Course::Idle;
+        core.touch(Key::Master(self.id));
+        self.touch_servers(core);
+    }
+}

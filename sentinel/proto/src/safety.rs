@@ -1,0 +1,12 @@
+//! Data safety: the rules that keep a failover from losing acknowledged writes.
+//!
+//! `leases` stops proxies from writing to a deposed master, and `in_sync` tracks the replicas that
+//! have every acknowledged write. `restart`, `data_age` and `unreplicated` detect missing data, and
+//! `loss` decides whether a promotion may proceed without it.
+
+pub(crate) mod data_age;
+pub(crate) mod in_sync;
+pub(crate) mod leases;
+pub(crate) mod loss;
+pub(crate) mod restart;
+pub(crate) mod unreplicated;
