@@ -1,7 +1,7 @@
 //! The command line, in the form of redis-sentinel:
 //! `codis-sentinel /path/sentinel.conf [--name value...]`.
 //!
-//! Words after the file are configuration lines of their own, so a parser of fixed options cannot
+//! Options after the file are arbitrary configuration lines, so a parser with fixed options cannot
 //! read them.
 
 use std::path::PathBuf;
@@ -15,20 +15,20 @@ pub enum Invocation {
     Version,
     /// Print the help.
     Help,
-    /// Run.
+    /// Run the sentinel.
     Run(Arguments),
 }
 
-/// How to run.
+/// The arguments of a normal start.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct Arguments {
-    /// The config file.
     pub file: Option<PathBuf>,
     /// Whether standard input is read after the file.
     pub stdin: bool,
-    /// Lines to read after both.
+    /// Configuration lines from options, applied after the file and standard input.
     pub lines: String,
-    /// Where the runtime state lives instead of the config file.
+    /// The directory for the runtime state, if it is not kept in the config file.
     pub state_dir: Option<PathBuf>,
 }
 
@@ -49,7 +49,7 @@ The config file has the form of Redis Sentinel's. Without --state-dir it is rewr
 and must be writable, as must its directory.
 ";
 
-/// Reads the words after the program's name; an error is a sentence for the user.
+/// Parses the arguments after the program name. An error is a message for the user.
 pub fn parse(words: &[String]) -> Result<Invocation, String> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     match words.first() {
@@ -83,8 +83,8 @@ pub fn parse(words: &[String]) -> Result<Invocation, String> {
     Ok(Invocation::Run(arguments))
 }
 
-/// How many of the words after `--name` are its values: those up to the next `--`. The first is
-/// one in any case, as in Redis, unless the option needs none or came with one (`"--port 1"`).
+/// Returns how many words after `--name` are its values: all up to the next `--`. As in Redis, the
+/// first word always counts, unless the option needs no value or already has one (`"--port 1"`).
 fn values_len(name: &str, tail: &[&str]) -> usize {
     let given = name.contains(' ') || name.eq_ignore_ascii_case("sentinel");
     let sure = usize::from(!given && !tail.is_empty());
@@ -92,11 +92,11 @@ fn values_len(name: &str, tail: &[&str]) -> usize {
     sure + others.take_while(|word| !word.starts_with("--")).count()
 }
 
-/// Takes one option.
+/// Applies one option.
 fn take(arguments: &mut Arguments, name: &str, values: &[&str]) -> Result<(), String> {
     match (name, values) {
         ("sentinel", []) => {}
-        // `--sentinel FILE`, in the order in which `redis-server` refuses it.
+        // `--sentinel FILE`, although `redis-server` rejects this order.
         ("sentinel", [file]) if arguments.file.is_none() => {
             arguments.file = Some(absolute(file)?);
         }

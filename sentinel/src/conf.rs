@@ -1,9 +1,9 @@
-//! The configuration of a sentinel: one file that holds what the operator wants, what the sentinel
-//! is told at run time, and what it must never forget.
+//! The configuration of a sentinel. One file holds the operator's settings, the changes made at run
+//! time, and the durable state.
 //!
-//! The file keeps the form of Redis Sentinel, so that either program can take over the other's. It
-//! is read once, into values that are right by construction ([`Config`]), and written back by
-//! [`rewrite`], which keeps the operator's comments and order.
+//! The file has the format of Redis Sentinel, so that either program can take over the other's. It
+//! is read once into validated values ([`Config`]), and written back by [`rewrite`], which keeps
+//! the operator's comments and line order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,12 +30,12 @@ mod users;
 pub use codis_core::lex;
 pub use server::Server;
 
-/// Everything that a start reads from files and arguments.
+/// Everything that is read from files and arguments at startup.
 #[derive(Clone, Debug, Default)]
 pub struct Config {
     /// The ordinary server directives.
     pub server: Server,
-    /// The `sentinel` directives that name no master, but for ids and epochs.
+    /// The `sentinel` directives that name no master, except ids and epochs.
     pub globals: Globals,
     /// The id, when one was configured.
     pub myid: Option<SentinelId>,
@@ -45,17 +45,18 @@ pub struct Config {
     pub masters: BTreeMap<String, PersistedMaster>,
     /// The epoch floors by name.
     pub epoch_floors: BTreeMap<String, Epoch>,
-    /// Votes may have been forgotten.
+    /// True if votes may have been lost.
     pub rejoining: bool,
-    /// What told of epochs: the names of masters, and nothing for the current one.
+    /// The epoch lines that were read: master names for `leader-epoch`, and the empty string for
+    /// `current-epoch`.
     pub epochs_told: BTreeSet<String>,
-    /// What a state keeps of the operator's file, as words after [`layers::SAID`].
+    /// The state's copy of the operator's settings, as the words after [`layers::SAID`].
     pub said: Vec<Vec<String>>,
-    /// The users that the operator's file makes, when there is a state beside it.
+    /// The users that the operator's file defines, if the state is kept separately.
     pub declared_users: Option<Users>,
-    /// What was accepted without effect; for the log.
+    /// Log notes about lines that were accepted but have no effect.
     pub notes: Vec<String>,
-    /// What was accepted without the effect that an operator may count on; for the log.
+    /// Log warnings about lines that do not have the effect that an operator may expect.
     pub warnings: Vec<String>,
 }
 
@@ -76,9 +77,9 @@ pub struct Globals {
     pub resolve_hostnames: bool,
     /// `announce-hostnames`.
     pub announce_hostnames: bool,
-    /// `metrics-port`, an extension: where figures are served; 0 is nowhere.
+    /// `metrics-port`, an extension: the port that serves metrics; 0 disables it.
     pub metrics_port: u16,
-    /// `metrics-bind`, an extension: the address of that port; loopback without it.
+    /// `metrics-bind`, an extension: the address of that port; loopback by default.
     pub metrics_bind: Option<String>,
 }
 
@@ -99,7 +100,7 @@ impl Default for Globals {
 }
 
 impl Globals {
-    /// What is done with host names.
+    /// Returns the host name settings.
     pub const fn names(&self) -> Names {
         Names {
             resolve: self.resolve_hostnames,
@@ -109,7 +110,7 @@ impl Globals {
 }
 
 impl Config {
-    /// The host names in it.
+    /// Returns the host names of all masters, replicas and sentinels.
     pub fn hosts(&self) -> BTreeSet<String> {
         let masters = self.masters.values();
         let addrs = masters.flat_map(|master| {
@@ -121,7 +122,7 @@ impl Config {
         names.map(|addr| addr.host().to_owned()).collect()
     }
 
-    /// An epoch that every rewrite writes and that was not read, if there is one.
+    /// Describes the first missing epoch line that every rewrite writes, if any.
     pub fn missing_epochs(&self) -> Option<String> {
         if !self.epochs_told.contains("") {
             return Some("there is no current-epoch".into());
@@ -131,7 +132,7 @@ impl Config {
         Some(format!("there is no leader-epoch of {name}"))
     }
 
-    /// The durable part, for the machine to start from.
+    /// Returns the durable state from which the machine starts.
     pub fn snapshot(&self, myid: SentinelId) -> Snapshot {
         Snapshot {
             myid,

@@ -1,5 +1,4 @@
-//! Checks that hold for any config file. The fuzz target in `fuzz/` and the tests run the
-//! same ones.
+//! Invariants that hold for any config file, shared by the fuzz target in `fuzz/` and the tests.
 
 use codis_sentinel_proto::ids::SentinelId;
 use codis_sentinel_proto::persist::Snapshot;
@@ -10,31 +9,32 @@ use crate::conf::load::{Loader, Problems};
 use crate::conf::merge::merge;
 use crate::conf::rewrite::{Form, Written};
 
-/// The id of a sentinel whose file has none.
+/// The id to use if the file has none.
 const MYID: &str = "0123456789012345678901234567890123456789";
 
-/// Takes the bytes for a config file. One that can be read means the same after a rewrite, in the
-/// operator's form and in our own, and a second rewrite changes nothing.
+/// Treats `bytes` as a config file. If it is valid, checks that a rewrite preserves its meaning, as
+/// the operator's file and as a state file, and that a second rewrite changes nothing.
 ///
 /// # Panics
-/// Something that must hold does not.
+///
+/// Panics if an invariant is violated.
 pub fn config_file(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
-    // What is included is no part of the bytes.
+    // Included files are not part of the input.
     if text.to_ascii_lowercase().contains("include") {
         return;
     }
     let Ok(config) = read(&text) else {
         return;
     };
-    // A sentinel whose users are wrong does not start.
+    // A sentinel with invalid users does not start.
     let Some(users) = users(&config) else {
         return;
     };
     let once = rewritten(&config, &users, &text, Form::Operator);
     check_same(&config, &once);
     let again = read(&once).map(|config| rewritten(&config, &users, &once, Form::Operator));
-    // As with Redis, an empty line may come to the end, once.
+    // As in Redis, a rewrite may append one blank line.
     let again = again.as_deref().map(str::trim_end);
     assert_eq!(again, Ok(once.trim_end()), "the second rewrite differs");
     check_state(&config, &rewritten(&config, &users, "", Form::State));
@@ -51,8 +51,8 @@ fn users(config: &Config) -> Option<Users> {
     server.acl.users(server.requirepass.as_deref()).ok()
 }
 
-/// What the users may do. A user who was declared says that payloads are checked, as in Redis,
-/// which a sentinel never does.
+/// Returns the users' rules without `sanitize-payload`. Declared users carry that flag, as in
+/// Redis, but it has no effect in a sentinel.
 fn rules(config: &Config) -> Option<String> {
     users(config).map(|users| file_text(&users).replace(" sanitize-payload", ""))
 }
@@ -62,7 +62,7 @@ fn snapshot(config: &Config) -> Snapshot {
     config.snapshot(myid.unwrap_or_else(|| SentinelId::new(MYID)))
 }
 
-/// The text of the file after a rewrite.
+/// Returns the text of the file after a rewrite.
 fn rewritten(config: &Config, users: &Users, present: &str, form: Form) -> String {
     let written = Written {
         form,
@@ -84,7 +84,7 @@ fn check_same(config: &Config, text: &str) {
     assert_eq!(server, config.server, "the server directives in\n{text}");
 }
 
-/// A file of our own holds the state, and none of the server directives.
+/// Checks a state file, which has the state but none of the server directives.
 fn check_state(config: &Config, text: &str) {
     let read = read(text).unwrap_or_else(|problems| panic!("{problems}in\n{text}"));
     assert_eq!(snapshot(&read), snapshot(config), "the state in\n{text}");

@@ -1,9 +1,10 @@
-//! The last failovers, kept over restarts in a file of their own: one JSON object a line.
+//! The recent failovers, persisted across restarts in a separate file with one JSON object per
+//! line.
 //!
-//! The event loop holds the records and never waits for the file; a task appends to it and, when it
-//! has grown too long, writes it anew. Nothing depends on it: a write that fails is logged, and its
-//! record is known until the process ends. Lines that cannot be read, as the last one after a
-//! crash, are passed over with a warning.
+//! The event loop holds the records and never waits for the file. A task appends to it, and
+//! rewrites it when it grows too long. Nothing depends on the file: a failed write is logged, and
+//! its record stays in memory. Unparsable lines, such as the last one after a crash, are skipped
+//! with a warning.
 
 use std::collections::VecDeque;
 use std::fs::{self, OpenOptions};
@@ -21,30 +22,30 @@ use crate::conf::rewrite::Form;
 use crate::log::Log;
 use crate::state::Store;
 
-/// The file in a state directory.
+/// The file name in a state directory.
 const STATE_DIR_FILE: &str = "sentinel-history.jsonl";
-/// What is added to the name of an operator's config file.
+/// Without a state directory, the suffix added to the config file's name.
 const SUFFIX: &str = ".history";
-/// Records that are kept of one name, and of all.
+/// The most records that are kept per master, and in total.
 const NAME_MAX: usize = 32;
 const ALL_MAX: usize = 256;
-/// Lines of the file beyond which it is written anew.
+/// The file is rewritten when it reaches this many lines.
 const LINES_MAX: usize = 2 * ALL_MAX;
-/// Records that wait for the disk: as many masters may die at once.
+/// The capacity of the write queue; that many masters may fail at once.
 const JOBS_MAX: usize = ALL_MAX;
-/// How long the end of the process waits for the last write.
+/// How long shutdown waits for the last write.
 const LAST_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Permissions of a new file, before the umask.
 const MODE: u32 = 0o644;
 
-/// The last failovers.
+/// The records of recent failovers, and the task that writes them.
 #[derive(Debug)]
 pub struct History {
     /// Oldest first.
     records: VecDeque<Record>,
-    /// Lines of the file.
+    /// The number of lines in the file.
     lines: usize,
-    /// The file lacks a record or ends in the middle of a line.
+    /// True if the file lacks a record or ends in the middle of a line.
     torn: bool,
     jobs: mpsc::Sender<Job>,
     task: JoinHandle<()>,
@@ -57,7 +58,7 @@ enum Job {
     Rewrite(Vec<Record>),
 }
 
-/// The file that belongs to a state file.
+/// Returns the path of the history file for a state file.
 pub fn path_beside(store: &Store) -> PathBuf {
     match store.form {
         Form::State => store.path.with_file_name(STATE_DIR_FILE),
@@ -70,7 +71,7 @@ pub fn path_beside(store: &Store) -> PathBuf {
 }
 
 impl History {
-    /// Reads the file, if there is one, and starts the task that writes it. Within a runtime.
+    /// Reads the file, if it exists, and spawns the writer task. Must be called within a runtime.
     pub fn start(path: PathBuf, log: &Log) -> Self {
         let (read, lines, torn) = read(&path, log);
         let (jobs, receiver) = mpsc::channel(JOBS_MAX);
@@ -89,7 +90,7 @@ impl History {
         history
     }
 
-    /// Keeps a record.
+    /// Stores a record and queues its write.
     pub fn keep(&mut self, record: Record) {
         insert(&mut self.records, record.clone());
         let whole = self.torn || self.lines >= LINES_MAX;
@@ -111,36 +112,35 @@ impl History {
         };
     }
 
-    /// The records, newest first; of one name or of all.
+    /// Returns the records of one master or of all, newest first.
     pub fn newest<'a>(&'a self, name: Option<&'a str>) -> impl Iterator<Item = &'a Record> {
         let wanted = move |it: &&Record| name.is_none_or(|name| it.name == name);
         self.records.iter().rev().filter(wanted)
     }
 
-    /// The last failover of a name that made another server master, as far as it is remembered.
+    /// Returns the last recorded failover that changed the master of `name`.
     pub fn last_switch(&self, name: &str) -> Option<&Record> {
         let switched = |it: &&Record| it.outcome == "promoted" || it.outcome.starts_with("end");
         let mut named = self.records.iter().rev().filter(|it| it.name == name);
         named.find(switched)
     }
 
-    /// Waits a moment for what is still to be written.
+    /// Waits up to a second for pending writes.
     pub async fn close(self) {
         let written = async {
             if self.torn {
-                // Without a task there is nobody to write it.
+                // If the task has ended, the write cannot be made.
                 let _ = self.jobs.send(Job::Rewrite(self.records.into())).await;
             }
             drop(self.jobs);
             self.task.await
         };
-        // A disk that takes longer loses the last records.
+        // On a slower disk, the last records are lost.
         let _ = timeout(LAST_WRITE_TIMEOUT, written).await;
     }
 }
 
-/// Adds a record, in the place of the one that it continues, and drops the oldest beyond the
-/// limits.
+/// Adds a record, replacing the one that it continues, and drops the oldest beyond the limits.
 fn insert(records: &mut VecDeque<Record>, record: Record) {
     records.retain(|old| !old.is_continued_by(&record));
     let same = |it: &Record| it.name == record.name;
@@ -155,7 +155,7 @@ fn insert(records: &mut VecDeque<Record>, record: Record) {
     records.push_back(record);
 }
 
-/// The records of a file, its lines, and whether it is in disorder.
+/// Returns the file's records, its number of lines, and whether it needs a rewrite.
 fn read(path: &Path, log: &Log) -> (Vec<Record>, usize, bool) {
     let bytes = match fs::read(path) {
         Ok(bytes) => bytes,
@@ -203,11 +203,11 @@ async fn write_all(path: PathBuf, mut jobs: mpsc::Receiver<Job>, log: Log) {
     }
 }
 
-/// Writes one job; `broken` says that the one before it failed.
+/// Executes one job; `broken` is true if the previous write failed.
 fn write(path: &Path, job: &Job, broken: &mut bool) -> io::Result<()> {
     match job {
         Job::Append(record) => {
-            // What was written of a line before a failure stands on a line of its own.
+            // A failed write may have left a partial line, so start a new one.
             let start = if std::mem::take(broken) { "\n" } else { "" };
             let mut text = start.to_owned();
             text.push_str(&line(record)?);

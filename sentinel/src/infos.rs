@@ -7,17 +7,17 @@ use codis_core::addr::Addr;
 use codis_core::time::Time;
 use codis_sentinel_proto::info::Info;
 
-/// Servers that are remembered. Beyond that the one not heard of for longest is forgotten.
+/// The most servers in the cache. The one with the oldest INFO is evicted first.
 const SERVERS_MAX: usize = 4096;
 
-/// Texts by server.
+/// A cache of INFO replies by server address.
 #[derive(Debug, Default)]
 pub struct Infos {
     by_addr: BTreeMap<Addr, (Time, Arc<Info>)>,
 }
 
 impl Infos {
-    /// Keeps a text.
+    /// Stores a server's INFO.
     pub fn keep(&mut self, addr: &Addr, now: Time, info: &Arc<Info>) {
         if self.by_addr.len() >= SERVERS_MAX && !self.by_addr.contains_key(addr) {
             let oldest = self.by_addr.iter().min_by_key(|(_, (at, _))| *at);
@@ -28,7 +28,7 @@ impl Infos {
         self.by_addr.insert(addr.clone(), (now, Arc::clone(info)));
     }
 
-    /// The text of a server and when it came.
+    /// Returns the arrival time and the text of a server's last INFO.
     pub fn get(&self, addr: &Addr) -> Option<(Time, &str)> {
         let (at, info) = self.by_addr.get(addr)?;
         Some((*at, &info.text))

@@ -1,10 +1,10 @@
-//! Drop-in for redis-sentinel that pushes each new topology the moment it exists.
+//! A drop-in replacement for redis-sentinel that publishes each topology change immediately.
 //!
-//! All decisions are made by the pure machine of `codis-sentinel-proto`. This crate gives it a
-//! world: configuration ([`conf`]), durable state ([`state`]), connections ([`links`]), a command
-//! port ([`port`]) with its users ([`acl`]), subscribers ([`pubsub`]), scripts ([`scripts`]),
-//! encryption ([`tls`]) and a log ([`log`]). One task, the event loop in [`node`], owns the machine
-//! and carries out its orders.
+//! The pure state machine in `codis-sentinel-proto` makes all decisions. This crate provides its
+//! I/O: configuration ([`conf`]), durable state ([`state`]), connections ([`links`]), the command
+//! port ([`port`]) with its users ([`acl`]), subscribers ([`pubsub`]), scripts ([`scripts`]), TLS
+//! ([`tls`]) and the log ([`log`]). One task, the event loop in [`node`], owns the machine and
+//! executes its effects.
 
 pub mod acl;
 pub mod args;

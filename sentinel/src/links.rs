@@ -1,8 +1,8 @@
-//! Links: the connections that the machine asked for, to servers and to other sentinels.
+//! Links: the outgoing connections to servers and to other sentinels.
 //!
-//! A connection is a task. The event loop never waits for one: orders go into a bounded queue, and
-//! a connection whose queue is full is as good as lost. What a task reports carries the number of
-//! the connection it belongs to, so a late word of a connection that was closed since is dropped.
+//! Each connection is a task, and the event loop never waits for one. Commands go into a bounded
+//! queue, and a connection whose queue is full is treated as lost. Each report carries its
+//! connection's number, so that late reports from a closed connection are dropped.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,19 +21,19 @@ mod wire;
 use command::Outgoing;
 use connect::Target;
 
-/// Commands that may wait for one connection.
+/// The capacity of each connection's command queue.
 const OUTBOX_LEN: usize = 1024;
 
-/// Reports that may wait for the event loop.
+/// The capacity of the report queue to the event loop.
 const REPORTS_LEN: usize = 4096;
 
-/// Bytes of one reply, at most: an INFO with thousands of replicas fits.
+/// The maximum size of a reply. An INFO with thousands of replicas fits.
 const REPLY_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// One of a link's connections.
 type Key = (LinkId, Channel);
 
-/// What a connection reports.
+/// A message from a connection task to the event loop.
 #[derive(Debug)]
 pub struct Report {
     key: Key,
@@ -41,13 +41,13 @@ pub struct Report {
     news: News,
 }
 
-/// What can be reported.
+/// The contents of a [`Report`].
 #[derive(Debug)]
 enum News {
     Connected {
         local_ip: String,
     },
-    /// The same of a pub/sub connection, and why the server refuses the subscription if it does.
+    /// A pub/sub connection is open; `error` is set if the server rejected the subscription.
     Listens {
         local_ip: String,
         error: Option<String>,
@@ -58,7 +58,7 @@ enum News {
     Hello(codis_sentinel_proto::hello::Hello),
 }
 
-/// How a connection task reports.
+/// A connection task's handle for sending reports.
 #[derive(Clone, Debug)]
 struct Reporter {
     key: Key,
@@ -67,7 +67,8 @@ struct Reporter {
 }
 
 impl Reporter {
-    /// Reports, waiting for room. When the loop is gone the task is about to be, too.
+    /// Sends a report, waiting for queue space. If the loop has ended, the task is about to end
+    /// too.
     async fn send(&self, news: News) {
         let report = Report {
             key: self.key,
@@ -78,13 +79,13 @@ impl Reporter {
     }
 }
 
-/// All connections.
+/// The open connections of all links.
 #[derive(Debug)]
 pub struct Links {
     open: BTreeMap<Key, Open>,
     reports: mpsc::Sender<Report>,
     last_connection: u64,
-    /// Servers that refused the subscription last, which is logged once.
+    /// Servers that rejected the last subscription, so that each is logged only once.
     unsubscribed: BTreeSet<Addr>,
 }
 
@@ -104,7 +105,7 @@ impl Drop for Open {
 }
 
 impl Links {
-    /// No connections; reports come on the receiver.
+    /// Creates an empty set of connections, and the receiver of their reports.
     pub fn new() -> (Self, mpsc::Receiver<Report>) {
         let (reports, receiver) = mpsc::channel(REPORTS_LEN);
         let links = Self {
@@ -116,7 +117,7 @@ impl Links {
         (links, receiver)
     }
 
-    /// Opens a connection; one that was open before is closed.
+    /// Opens a connection, closing any previous one on the same channel.
     pub fn connect(&mut self, link: LinkId, channel: Channel, target: Target) {
         self.last_connection += 1;
         let reporter = Reporter {
@@ -145,8 +146,8 @@ impl Links {
         self.open.remove(&(link, channel));
     }
 
-    /// Queues a command. When the connection cannot take it, the connection is closed and what the
-    /// machine must be told is returned.
+    /// Queues a command. If the connection cannot accept it, closes the connection and returns the
+    /// input that reports this to the machine.
     pub fn send(&mut self, link: LinkId, id: CommandId, command: &Command) -> Option<Input> {
         self.queue(link, command.channel(), |renames| {
             command::encode(id, command, renames)
@@ -179,7 +180,8 @@ impl Links {
         })
     }
 
-    /// What a report means to the machine; `None` when its connection is not the present one.
+    /// Converts a report to an input for the machine; `None` if its connection has been replaced or
+    /// closed.
     pub fn input(&mut self, report: Report) -> Option<Input> {
         let Report {
             key,
@@ -214,7 +216,7 @@ impl Links {
         })
     }
 
-    /// What is to be logged of a report: once, that a server refuses the subscription.
+    /// Returns a log message the first time that a server rejects the subscription.
     pub fn refused_subscription(&mut self, report: &Report) -> Option<String> {
         let News::Listens { error, .. } = &report.news else {
             return None;
@@ -230,18 +232,18 @@ impl Links {
         })
     }
 
-    /// Where a link leads.
+    /// Returns the address of a link's command connection.
     pub fn addr_of(&self, link: LinkId) -> Option<&Addr> {
         self.open.get(&(link, Channel::Command)).map(|o| &o.addr)
     }
 
-    /// All links with a command connection.
+    /// Returns all links that have a command connection.
     pub fn ids(&self) -> Vec<LinkId> {
         let commands = self.open.keys().filter(|(_, c)| *c == Channel::Command);
         commands.map(|(link, _)| *link).collect()
     }
 
-    /// Changes the names by which a link's server knows commands.
+    /// Replaces the renamed commands of a link's server.
     pub fn rename(&mut self, link: LinkId, renames: BTreeMap<String, String>) {
         for channel in [Channel::Command, Channel::Probe] {
             if let Some(open) = self.open.get_mut(&(link, channel)) {
@@ -250,12 +252,12 @@ impl Links {
         }
     }
 
-    /// Connections that are open or being opened.
+    /// Returns the number of connections that are open or opening.
     pub fn len(&self) -> usize {
         self.open.len()
     }
 
-    /// Whether there is no connection.
+    /// Returns true if there is no connection.
     pub fn is_empty(&self) -> bool {
         self.open.is_empty()
     }

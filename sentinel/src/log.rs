@@ -1,9 +1,8 @@
 //! The log, in the line format of Redis Sentinel:
 //! `pid:X DD Mon YYYY HH:MM:SS.mmm L text`.
 //!
-//! A sentinel whose log is a full pipe or a hung disk must go on, so lines are written by a thread
-//! of their own behind a bounded queue. When the queue is full lines are lost, and the log says
-//! how many.
+//! A full pipe or a hung disk must not block the sentinel, so a separate thread writes the lines
+//! from a bounded queue. If the queue is full, lines are dropped and their number is logged.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -21,16 +20,16 @@ pub mod syslog;
 
 use syslog::Syslog;
 
-/// Lines that may wait for the writer.
+/// The capacity of the queue to the writer thread.
 const QUEUE_LEN: usize = 16_384;
 
-/// How long the end of the process waits for the last lines.
+/// How long shutdown waits for the last lines.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How often it looks whether they are written.
+/// How often shutdown checks whether they are written.
 const FLUSH_POLL: Duration = Duration::from_millis(1);
 
-/// How loud a line is.
+/// The severity of a line, with the mark that shows it in the log.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Level {
     /// `.`
@@ -41,12 +40,12 @@ pub enum Level {
     Notice,
     /// `#`
     Warning,
-    /// As a threshold: no line at all.
+    /// As a threshold, disables logging.
     Nothing,
 }
 
 impl Level {
-    /// The level of that name in the configuration.
+    /// Parses a `loglevel` value, ignoring case.
     pub fn from_name(name: &str) -> Option<Self> {
         Some(match name.to_ascii_lowercase().as_str() {
             "debug" => Self::Debug,
@@ -58,7 +57,7 @@ impl Level {
         })
     }
 
-    /// The name in the configuration.
+    /// Returns the `loglevel` value of this level.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Debug => "debug",
@@ -88,14 +87,14 @@ pub struct Log {
     lost: Arc<AtomicU64>,
 }
 
-/// Ends the log when it is dropped: waits until every line is written, unless the log is stuck.
+/// Stops the log when dropped, after waiting up to a second for queued lines.
 #[derive(Debug)]
 pub struct Guard {
     queue: SyncSender<Order>,
     thread: Option<JoinHandle<()>>,
 }
 
-/// One line, and the moment that it is about.
+/// A line and the time at which it was logged.
 struct Entry {
     level: Level,
     at: Zoned,
@@ -108,7 +107,7 @@ enum Order {
     Stop,
 }
 
-/// Starts the log. `path` absent is standard output; lines go to `syslog` as well.
+/// Starts the log. Lines go to `path`, or to standard output without one, and also to `syslog`.
 pub fn start(
     path: Option<&Path>,
     threshold: Level,
@@ -136,7 +135,7 @@ pub fn start(
 }
 
 impl Log {
-    /// Sets the level from which on lines are written.
+    /// Sets the lowest level that is written.
     pub fn set_threshold(&self, threshold: Level) {
         self.threshold.store(threshold as u8, Ordering::Relaxed);
     }
@@ -167,9 +166,9 @@ impl Log {
         self.write(Level::Debug, text);
     }
 
-    /// Opens the log file again, after it was moved away.
+    /// Reopens the log file, for log rotation.
     pub fn reopen(&self) {
-        // A full queue means that the writer is stuck: there is nothing to open then.
+        // A full queue means that the writer is stuck, and could not reopen the file anyway.
         let _ = self.queue.try_send(Order::Reopen);
     }
 }
@@ -193,7 +192,7 @@ impl Entry {
         Self {
             level,
             at: Zoned::now(),
-            // Text of others may not look like a line of its own.
+            // Untrusted text must not be able to forge a log line.
             text: one_line(text).into_owned(),
         }
     }
@@ -220,7 +219,7 @@ fn write_all(mut sink: Sink, orders: &Receiver<Order>, lost: &AtomicU64) {
     }
 }
 
-/// Where lines go.
+/// The destinations of log lines.
 struct Sink {
     path: Option<PathBuf>,
     file: Option<File>,
@@ -236,7 +235,7 @@ impl Sink {
         })
     }
 
-    /// Writes a line. One that cannot be written is lost: there is nowhere to say so.
+    /// Writes a line. Errors are ignored, because there is nowhere to report them.
     fn write(&mut self, entry: &Entry) {
         let line = entry.line();
         let _ = match &mut self.file {

@@ -17,7 +17,7 @@ pub mod serve;
 pub struct SentinelMetrics {
     /// The monitored masters.
     pub masters: Vec<MasterMetrics>,
-    /// In TILT.
+    /// True while in TILT.
     pub tilt: bool,
     /// How often it has entered TILT.
     pub tilts: u64,
@@ -35,7 +35,7 @@ pub struct SentinelMetrics {
     pub subscribers: usize,
     /// Bytes of events that subscribers have not read.
     pub unread_bytes: usize,
-    /// Requests.
+    /// Requests received.
     pub commands: u64,
     /// Connections accepted.
     pub connections: u64,
@@ -53,38 +53,32 @@ pub struct SentinelMetrics {
 
 /// The metrics of one master.
 #[derive(Clone, Debug, Default)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct MasterMetrics {
-    /// Its name.
     pub name: String,
     /// Its address, as `ip:port`.
     pub addr: String,
-    /// S_DOWN.
     pub s_down: bool,
-    /// O_DOWN.
     pub o_down: bool,
     /// A failover is in progress.
     pub failing_over: bool,
     /// A failover could not succeed now.
     pub blocked: bool,
-    /// Replicas, and those of them that are not S_DOWN.
+    /// The number of replicas, and of those that are not S_DOWN.
     pub replicas: [usize; 2],
-    /// Sentinels with this one, and those of them that are not S_DOWN.
+    /// The number of sentinels including this one, and of those that are not S_DOWN.
     pub sentinels: [usize; 2],
-    /// Whether a failover could be agreed on, and the text of CKQUORUM.
+    /// Whether enough sentinels are up for a failover, and the text of CKQUORUM.
     pub quorum_ok: (bool, String),
-    /// Settings.
     pub quorum: u32,
-    /// Settings.
     pub parallel_syncs: u32,
-    /// Settings.
     pub failover_timeout: Duration,
-    /// Settings.
     pub down_after: Duration,
     /// Age of the last acceptable reply to a PING.
     pub last_ok_ping: Duration,
     /// The epoch of its address.
     pub config_epoch: u64,
-    /// The highest epoch at which this sentinel voted about it.
+    /// The highest epoch in which this sentinel voted about this master.
     pub fence_epoch: u64,
     /// The last failover that changed its address.
     pub last_failover: Option<LastFailover>,
@@ -95,6 +89,6 @@ pub struct MasterMetrics {
 pub struct LastFailover {
     /// When it began, as Unix time.
     pub start: Duration,
-    /// When each stage was reached for the first time, after the beginning.
+    /// The time from the start until each stage was first reached.
     pub stages: Vec<(String, Duration)>,
 }

@@ -59,12 +59,12 @@ pub enum End {
 
 /// The components of the loop.
 #[derive(Debug)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct Parts {
     /// The origin of the machine's clock.
     pub origin: Instant,
-    /// The machine.
     pub machine: Machine,
-    /// The settings without a master.
+    /// The settings that apply to no particular master.
     pub globals: Globals,
     /// The other contents of the file.
     pub written: Written,
@@ -90,13 +90,12 @@ pub struct Parts {
     pub calls: mpsc::Receiver<Call>,
     /// Facts about the process.
     pub process: Process,
-    /// Is notified of the shutdown.
+    /// The supervisor to notify of the shutdown.
     pub supervisor: Option<Supervisor>,
-    /// The log.
     pub log: Log,
 }
 
-/// The loop's state.
+/// The state of the event loop.
 #[derive(Debug)]
 pub struct Node {
     origin: Instant,

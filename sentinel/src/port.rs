@@ -1,7 +1,7 @@
-//! The command port: what clients, tools and other sentinels talk to.
+//! The command port, used by clients, tools and other sentinels.
 //!
-//! A session is a task that reads requests, answers what concerns only itself, and sends the rest
-//! to the event loop, one at a time, so that replies keep the order of the requests.
+//! A session is a task that reads requests and answers those that concern only itself. It sends the
+//! others to the event loop one at a time, so that replies stay in request order.
 
 use std::sync::{Arc, Mutex};
 
@@ -31,24 +31,24 @@ pub mod session;
 pub mod stats;
 pub mod table;
 
-/// Requests that may wait for the event loop.
+/// The capacity of the request queue to the event loop.
 pub const REQUESTS_LEN: usize = 1024;
 
 /// What a session sends to the event loop.
 #[derive(Debug)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub enum Call {
     /// A request that waits for its answer.
     Request(Request),
-    /// Users that were read from their file, to take the place of all.
+    /// Replace all users with those loaded by `ACL LOAD`.
     Users {
-        /// Who asked for it.
+        /// The requesting session.
         session: SessionId,
-        /// The users.
         users: Users,
         /// Where the answer goes.
         answer: oneshot::Sender<Answer>,
     },
-    /// A scrape wants metrics.
+    /// A scrape requests the metrics.
     Metrics(oneshot::Sender<SentinelMetrics>),
     /// The session has ended.
     Gone(SessionId),
@@ -57,11 +57,11 @@ pub enum Call {
 /// A request that the session cannot answer by itself.
 #[derive(Debug)]
 pub struct Request {
-    /// Whose it is.
+    /// The requesting session.
     pub session: SessionId,
     /// Where to send messages if it subscribes.
     pub outbox: Arc<Outbox>,
-    /// The words.
+    /// The command name and its arguments.
     pub args: Vec<Bytes>,
     /// Where the answer goes.
     pub answer: oneshot::Sender<Answer>,
@@ -70,16 +70,17 @@ pub struct Request {
 /// The answer to a request.
 #[derive(Debug)]
 pub struct Answer {
-    /// One reply, or one for each name of a subscription.
+    /// One reply, or one per channel for a subscription command.
     pub values: Vec<Value>,
-    /// Subscriptions that the session has now; `None` when they did not change.
+    /// The session's new subscription counts; `None` if they did not change.
     pub subscriptions: Option<Count>,
     /// The session ends after the reply.
     pub closing: bool,
 }
 
 impl Answer {
-    /// No answer, and the end of the session: the event loop has ended, and the process will.
+    /// Returns an answer that closes the session without a reply, used once the event loop has
+    /// ended.
     pub fn closing() -> Self {
         Self {
             values: Vec::new(),
@@ -99,49 +100,49 @@ impl From<Value> for Answer {
     }
 }
 
-/// What sessions share.
+/// The state shared by all sessions.
 #[derive(Debug)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct Shared {
-    /// Who may do what.
+    /// The ACL users and log.
     pub access: Access,
-    /// The password that other sentinels are given when no other is configured.
+    /// The password for connections to other sentinels, if `sentinel-pass` is not set.
     pub requirepass: Option<String>,
     /// Seconds after which an idle client is closed; 0 is never.
     pub timeout_secs: u64,
     /// Seconds between TCP keepalive probes; 0 is off.
     pub tcp_keepalive_secs: u64,
-    /// Sessions at the same time.
+    /// The most concurrent sessions.
     pub clients_max: usize,
-    /// Without a `bind`, only loopback may connect while the default user has no password.
+    /// Protected mode: without a `bind`, only loopback may connect while the default user has no
+    /// password.
     pub protected: bool,
-    /// A supervisor was told of the start.
+    /// True if a supervisor was notified of the start.
     pub supervised: bool,
-    /// The sessions.
+    /// The open sessions.
     pub clients: Mutex<clients::Clients>,
-    /// Counters.
     pub stats: Stats,
-    /// The pause of CLIENT PAUSE.
+    /// The current `CLIENT PAUSE`, if any.
     pub pause: watch::Sender<Option<Pause>>,
-    /// The log.
     pub log: Log,
-    /// The way to the event loop.
+    /// The queue to the event loop.
     pub calls: mpsc::Sender<Call>,
 }
 
 impl Shared {
-    /// The sessions. A panic while they were held cannot leave them half-changed.
+    /// Locks the session list. Poisoning is ignored: a panic cannot leave the list inconsistent.
     pub fn clients(&self) -> std::sync::MutexGuard<'_, clients::Clients> {
         let locked = self.clients.lock();
         locked.unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
-    /// Whether only loopback may connect.
+    /// Returns true if only loopback clients may connect.
     pub fn is_protected(&self) -> bool {
         let needs_password = || !self.access.state().users.default_user().needs_no_password();
         self.protected && !needs_password()
     }
 
-    /// Whether there is a user of that name.
+    /// Returns true if a user of this name exists.
     pub fn has_user(&self, name: &str) -> bool {
         self.access.state().users.get(name).is_some()
     }

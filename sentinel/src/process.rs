@@ -2,22 +2,22 @@
 
 use std::path::PathBuf;
 
-/// The version of Redis whose commands and texts are spoken; clients switch features on by it.
+/// The Redis version whose commands and messages are implemented. Clients enable features by it.
 pub const VERSION_COMPATIBLE: &str = "7.2.4";
 
-/// What INFO tells.
+/// The process facts that INFO reports.
 #[derive(Clone, Debug)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct Process {
     /// Random for each run; not the id of the sentinel.
     pub run_id: String,
     /// The id of the sentinel.
     pub myid: String,
-    /// The port in clear, or the encrypted one when there is no other.
+    /// The plain port, or the TLS port if there is no plain one.
     pub port: u16,
     /// The port at which other sentinels reach this one.
     pub port_of_links: u16,
-    /// The config file.
     pub config_file: Option<PathBuf>,
-    /// The program.
+    /// The path of this program.
     pub executable: PathBuf,
 }

@@ -1,5 +1,5 @@
-//! Publishing to the clients of the command port. What a subscriber has not read is bounded by its
-//! [`Outbox`]; one that falls behind is cut off.
+//! Pub/sub for the clients of the command port. Each subscriber's backlog is bounded by its
+//! [`Outbox`]; one that exceeds it is disconnected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,34 +12,33 @@ use crate::acl::Lost;
 use crate::glob;
 use crate::port::outbox::Outbox;
 
-/// Channels and patterns of one subscriber, at most.
+/// The most channels and patterns per subscriber.
 pub const SUBSCRIPTIONS_MAX: usize = 1024;
 
-/// Number of a session.
+/// A session's id, as `CLIENT ID` reports it.
 pub type SessionId = u64;
 
 /// How many subscriptions a session has.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct Count {
-    /// Channels.
     pub channels: usize,
-    /// Patterns.
     pub patterns: usize,
 }
 
 impl Count {
-    /// Both together.
+    /// Returns the total of channels and patterns.
     pub const fn all(self) -> usize {
         self.channels + self.patterns
     }
 }
 
-/// Channel names or patterns.
+/// The kind of a subscription.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// Names, by SUBSCRIBE.
+    /// Channel names, from SUBSCRIBE.
     Channels,
-    /// Globs, by PSUBSCRIBE.
+    /// Glob patterns, from PSUBSCRIBE.
     Patterns,
 }
 
@@ -70,7 +69,7 @@ pub struct Hub {
 }
 
 impl Hub {
-    /// Subscribes a session; the replies, one a name.
+    /// Subscribes a session. Returns one reply per name.
     pub fn subscribe(
         &mut self,
         session: SessionId,
@@ -106,8 +105,8 @@ impl Hub {
         replies
     }
 
-    /// Ends subscriptions of a session, all of a kind when no name is given; the replies, one a
-    /// name and at least one.
+    /// Unsubscribes a session from `names`, or from everything of this kind if there are none.
+    /// Returns one reply per name, and at least one.
     pub fn unsubscribe(&mut self, session: SessionId, kind: Kind, names: &[Bytes]) -> Vec<Value> {
         let word = match kind {
             Kind::Channels => "unsubscribe",
@@ -143,7 +142,7 @@ impl Hub {
         replies
     }
 
-    /// Subscriptions of a session.
+    /// Returns a session's subscription counts.
     pub fn count(&self, session: SessionId) -> Count {
         let subscriber = self.subscribers.get(&session);
         subscriber.map_or_else(Count::default, |s| Count {
@@ -152,18 +151,18 @@ impl Hub {
         })
     }
 
-    /// Whether a session has a subscription that it may not have any more.
+    /// Returns true if a session has a subscription whose permission was revoked.
     pub fn is_concerned(&self, session: SessionId, lost: &Lost) -> bool {
         let subscriber = self.subscribers.get(&session);
         subscriber.is_some_and(|s| lost.concerns(s.channels.iter(), s.patterns.iter()))
     }
 
-    /// Forgets a session.
+    /// Removes all subscriptions of a session.
     pub fn forget(&mut self, session: SessionId) {
         self.subscribers.remove(&session);
     }
 
-    /// Subscribed channels and patterns, all sessions together.
+    /// Returns the numbers of distinct subscribed channels and patterns.
     pub fn totals(&self) -> (usize, usize) {
         let all = self.subscribers.values();
         let channels: BTreeSet<&Bytes> = all.clone().flat_map(|s| &s.channels).collect();
@@ -171,7 +170,8 @@ impl Hub {
         (channels.len(), patterns.len())
     }
 
-    /// Sends a message to whom it concerns; how many could not take it and were cut off.
+    /// Sends a message to the matching subscribers. Returns how many were disconnected for being
+    /// too slow.
     pub fn publish(&mut self, channel: &str, payload: &str) -> usize {
         let mut slow = Vec::new();
         let now = Instant::now();

@@ -1,4 +1,4 @@
-//! Randomness of the operating system: ids and seeds.
+//! Random ids and seeds from the operating system.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -7,14 +7,14 @@ pub(crate) fn fill(buffer: &mut [u8]) -> io::Result<()> {
     File::open("/dev/urandom")?.read_exact(buffer)
 }
 
-/// Twice `bytes` lower-case hex characters.
+/// Returns `bytes` random bytes as lower-case hex.
 pub fn hex(bytes: usize) -> io::Result<String> {
     let mut buffer = vec![0; bytes];
     fill(&mut buffer)?;
     Ok(buffer.iter().map(|b| format!("{b:02x}")).collect())
 }
 
-/// A seed for a generator.
+/// Returns a random seed for a generator.
 pub fn seed() -> io::Result<u64> {
     let mut buffer = [0; 8];
     fill(&mut buffer)?;

@@ -1,9 +1,9 @@
-//! Looking up host names, away from the event loop.
+//! Resolves host names outside the event loop.
 //!
-//! The system's resolver (files, DNS, whatever the host is set up for) blocks, sometimes for a
-//! minute. Each lookup is a task of its own; at most one for a name is under way, a name is looked
-//! up at most once a second, and what takes too long is answered as a failure while the lookup goes
-//! on. So a resolver that hangs delays nothing but the names that nobody knows yet.
+//! The system resolver blocks, sometimes for a minute, so each lookup is a separate task. A name
+//! has at most one lookup in progress, and at most one per second. A lookup that takes too long is
+//! reported as a failure while it continues. A hanging resolver therefore delays only names that
+//! have never been resolved.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,24 +14,25 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-/// How long an answer is waited for.
+/// How long a lookup may take before it is reported as failed.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Time between two lookups of one name.
+/// The minimum time between two lookups of one name.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Lookups at the same time. Each holds a thread for as long as the system takes.
+/// The most concurrent lookups. Each occupies a thread until the system answers.
 const LOOKUPS_MAX: usize = 64;
 
-/// Answers that may wait for the event loop.
+/// The capacity of the answer queue to the event loop.
 const ANSWERS_LEN: usize = 256;
 
-/// What knows where names lead.
+/// A source of name resolutions.
 pub trait LookUp: std::fmt::Debug + Send + Sync + 'static {
-    /// The addresses of a host, the preferred one first. May block.
+    /// Returns the addresses of a host, the preferred one first. May block.
     ///
     /// # Errors
-    /// Why there are none.
+    ///
+    /// Fails if the name cannot be resolved.
     fn look_up(&self, host: &str) -> io::Result<Vec<IpAddr>>;
 }
 
@@ -46,18 +47,18 @@ impl LookUp for System {
     }
 }
 
-/// The answer for a name.
+/// The result of a lookup.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// The name, as it was asked for first.
+    /// The name, spelled as in the first request.
     pub host: String,
-    /// Where it leads; empty when that cannot be told.
+    /// Its addresses; empty if the lookup failed or timed out.
     pub answers: Vec<IpAddr>,
-    /// The lookup has ended.
+    /// True if the lookup has ended; false for a timeout while it continues.
     is_last: bool,
 }
 
-/// Names that are being looked up.
+/// Tracks and rate-limits the lookups in progress.
 #[derive(Debug)]
 pub struct Resolver {
     source: Arc<dyn LookUp>,
@@ -70,12 +71,12 @@ pub struct Resolver {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Progress {
     Awaited,
-    /// A failure was answered, and the lookup goes on.
+    /// A timeout was reported, and the lookup continues.
     GivenUp,
 }
 
 impl Resolver {
-    /// A resolver that asks `source`; answers come on the receiver and are to be passed to
+    /// Creates a resolver that queries `source`. Each answer from the receiver must be passed to
     /// [`Self::answered`].
     pub fn new(source: Arc<dyn LookUp>) -> (Self, mpsc::Receiver<Answer>) {
         let (answers, receiver) = mpsc::channel(ANSWERS_LEN);
@@ -89,8 +90,8 @@ impl Resolver {
         (resolver, receiver)
     }
 
-    /// Looks a name up. True when the answer will come; false when there is none to wait for,
-    /// because a lookup hangs.
+    /// Starts a lookup unless one is in progress. Returns true if an answer will follow, and false
+    /// if an earlier lookup of this name has timed out and still hangs.
     pub fn resolve(&mut self, host: &str) -> bool {
         let key = host.to_ascii_lowercase();
         if let Some(progress) = self.under_way.get(&key) {
@@ -110,7 +111,7 @@ impl Resolver {
         true
     }
 
-    /// Takes note of an answer.
+    /// Updates the state of a lookup from its answer.
     pub fn answered(&mut self, answer: &Answer) {
         let key = answer.host.to_ascii_lowercase();
         if answer.is_last {
@@ -121,8 +122,8 @@ impl Resolver {
         }
     }
 
-    /// Looks up names before anything else runs, for as long as an answer is waited for. Names
-    /// without an answer stay under way.
+    /// Resolves names at startup, waiting at most for the lookup timeout. Slower lookups continue
+    /// in the background.
     pub async fn resolve_all(
         &mut self,
         hosts: &BTreeSet<String>,
@@ -146,7 +147,6 @@ impl Resolver {
     }
 }
 
-/// One lookup.
 struct Job {
     host: String,
     source: Arc<dyn LookUp>,
@@ -160,7 +160,7 @@ impl Job {
         let (source, host) = (Arc::clone(&self.source), self.host.clone());
         let permits = Arc::clone(&self.permits);
         let mut lookup = tokio::spawn(async move {
-            // Held until the thread is free again.
+            // Held until the blocking thread is free again.
             let _permit = permits.acquire_owned().await.ok()?;
             let found = tokio::task::spawn_blocking(move || source.look_up(&host)).await;
             found.ok()?.ok()
@@ -176,7 +176,7 @@ impl Job {
         self.answer(found, true).await;
     }
 
-    /// Answers. Without an event loop there is nobody to answer to.
+    /// Sends an answer. It is dropped if the event loop has ended.
     async fn answer(&self, answers: Vec<IpAddr>, is_last: bool) {
         let host = self.host.clone();
         let answer = Answer {

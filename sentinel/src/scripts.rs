@@ -1,9 +1,9 @@
-//! Scripts that tell the world about events: queued, run a few at a time, killed when they hang,
-//! tried again when they ask for it.
+//! Notification and client-reconfig scripts: queued, run a few at a time, killed on timeout, and
+//! retried on request.
 //!
-//! The queue decides and the tasks of `run` obey, so a change of [`Limits`] counts for scripts
-//! that run already. Nothing here waits: a script on a hung disk delays nothing but its own place
-//! among those that run.
+//! The queue makes all decisions and the tasks in `run` only execute them, so a change of
+//! [`Limits`] also applies to running scripts. Nothing here blocks: a script on a hung disk only
+//! occupies its own slot.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -18,28 +18,28 @@ mod run;
 use run::{Ending, News};
 pub use run::{Report, keep_descriptors};
 
-/// Jobs in the queue, the running ones included.
+/// The most jobs in the queue, including running ones.
 const QUEUE_LEN: usize = 256;
 
-/// Scripts that run at the same time.
+/// The most scripts that run concurrently.
 const RUNNING_MAX: usize = 16;
 
-/// Times that one job is run at most.
+/// The most attempts per job.
 const TRIES_MAX: u32 = 10;
 
-/// How long a message waits for its script. One failover has a dozen of them, and starting so many
-/// processes would take the processors from it.
+/// The delay before a notification script starts. One failover causes a dozen, and starting that
+/// many processes would take CPU time from it.
 const MESSAGE_PAUSE: Duration = Duration::from_millis(100);
 
-/// Pause after the system could not make a process.
+/// The retry delay after the system could not create a process.
 const NO_PROCESS_PAUSE: Duration = Duration::from_millis(100);
 
-/// Times that an operator may change. Each is more than 0.
+/// The script timeouts that `SENTINEL DEBUG` can change. Each is more than 0.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
     /// `script-max-runtime`: a script that runs longer is killed.
     pub runtime_max: Duration,
-    /// `script-retry-delay`: before the second run; doubled for each further one.
+    /// `script-retry-delay`: the delay before the first retry; it doubles with each further one.
     pub retry_delay: Duration,
 }
 
@@ -52,12 +52,12 @@ impl Default for Limits {
     }
 }
 
-/// What is to be run.
+/// A script invocation.
 #[derive(Clone, Debug, Default)]
 pub struct Order {
     /// Path and arguments.
     pub argv: Vec<String>,
-    /// What the script can read from its standard input: at most [`record::BYTES_MAX`].
+    /// The script's standard input, at most [`record::BYTES_MAX`] bytes.
     pub stdin: Option<Vec<u8>>,
 }
 
@@ -80,7 +80,7 @@ enum State {
     Due(Instant),
     Running {
         since: Instant,
-        /// Unknown until the system has made the process.
+        /// `None` until the process has been created.
         pid: Option<u32>,
         /// Taken when the process is killed.
         kill: Option<oneshot::Sender<()>>,
@@ -96,7 +96,7 @@ impl Job {
         matches!(self.state, State::Running { .. })
     }
 
-    /// When its process has run for too long, unless it is being killed already.
+    /// Returns when its process times out, unless it is already being killed.
     fn overdue_at(&self, limits: Limits) -> Option<Instant> {
         match &self.state {
             State::Running {
@@ -114,18 +114,18 @@ impl Job {
 pub struct JobView<'a> {
     /// Path and arguments.
     pub argv: &'a [String],
-    /// Process id and how long it has run; `None` while it waits.
+    /// The process id and run time; `None` while the job is queued.
     pub running: Option<(u32, Duration)>,
-    /// How long until it is due, while it waits.
+    /// The time until a queued job is due.
     pub delay: Duration,
-    /// Runs so far.
+    /// The number of attempts so far.
     pub tries: u32,
 }
 
 /// The queue of jobs.
 #[derive(Debug)]
 pub struct Scripts {
-    /// The present limits.
+    /// The limits in effect.
     pub limits: Limits,
     jobs: VecDeque<Job>,
     last_id: u64,
@@ -133,7 +133,7 @@ pub struct Scripts {
 }
 
 impl Scripts {
-    /// An empty queue; reports of running scripts come on the receiver.
+    /// Creates an empty queue, and the receiver of the scripts' reports.
     pub fn new() -> (Self, mpsc::Receiver<Report>) {
         let (reports, receiver) = mpsc::channel(RUNNING_MAX);
         let scripts = Self {
@@ -145,12 +145,13 @@ impl Scripts {
         (scripts, receiver)
     }
 
-    /// Queues the run of a script that has a message for people, who can wait a moment.
+    /// Queues a notification script. It starts after a short delay, so that it does not slow a
+    /// failover.
     pub fn push_message(&mut self, order: Order) {
         self.push_at(Instant::now() + MESSAGE_PAUSE, order);
     }
 
-    /// Queues a run. When the queue is full the oldest job that does not run is dropped.
+    /// Queues a script to run now. If the queue is full, the oldest waiting job is dropped.
     pub fn push(&mut self, order: Order) {
         self.push_at(Instant::now(), order);
     }
@@ -170,7 +171,7 @@ impl Scripts {
         });
     }
 
-    /// Kills what has run for too long and starts what is due, as far as there is room.
+    /// Kills the scripts that have timed out, and starts due ones while there are free slots.
     pub fn advance(&mut self) -> Vec<Event> {
         let now = Instant::now();
         let limits = self.limits;
@@ -179,7 +180,7 @@ impl Scripts {
             if job.overdue_at(limits).is_some_and(|at| at <= now)
                 && let State::Running { pid, kill, .. } = &mut job.state
             {
-                // The task is gone only when the process has ended already.
+                // The send fails only if the process has already ended.
                 let _ = kill.take().map(|kill| kill.send(()));
                 let text = format!("{} {}", job.order.argv[0], pid.unwrap_or(0));
                 events.push(event("-script-timeout", text, Level::Warning));
@@ -201,7 +202,7 @@ impl Scripts {
         events
     }
 
-    /// When [`Self::advance`] is wanted.
+    /// Returns when [`Self::advance`] must be called next.
     pub fn next_due(&self) -> Option<Instant> {
         let has_room = self.running() < RUNNING_MAX;
         let at = |job: &Job| match job.state {
@@ -211,7 +212,7 @@ impl Scripts {
         self.jobs.iter().filter_map(at).min()
     }
 
-    /// Takes a report in. The events that it causes.
+    /// Handles a script's report. Returns the resulting events.
     pub fn handle(&mut self, report: Report) -> Vec<Event> {
         let Report { job: id, news } = report;
         let Some(index) = self.jobs.iter().position(|job| job.id == id) else {
@@ -229,12 +230,12 @@ impl Scripts {
         }
     }
 
-    /// Jobs that run.
+    /// Returns the number of running jobs.
     pub fn running(&self) -> usize {
         self.jobs.iter().filter(|job| job.runs()).count()
     }
 
-    /// All jobs.
+    /// Iterates over the running and queued jobs.
     pub fn jobs(&self) -> impl Iterator<Item = JobView<'_>> {
         let now = Instant::now();
         self.jobs.iter().map(move |job| {
@@ -261,7 +262,7 @@ impl Scripts {
             Ending::Exit(code) => (code, 0),
             Ending::Signal(signal) => (0, signal),
             Ending::NoProcess => {
-                // It was not run, so this was no try.
+                // The script did not run, so this attempt does not count.
                 job.tries -= 1;
                 job.state = State::Due(Instant::now() + NO_PROCESS_PAUSE);
                 let text = format!("{path} 99 0");
@@ -289,7 +290,7 @@ impl Scripts {
     }
 }
 
-/// A delay beyond what the clock can count.
+/// Replaces a delay that would overflow the clock.
 const FAR: Duration = Duration::from_secs(365 * 24 * 3600);
 
 fn event(name: &'static str, payload: String, level: Level) -> Event {

@@ -1,5 +1,5 @@
-//! Simulated failures: the process ends at the two moments at which an operator wants to know what
-//! the other sentinels do then.
+//! `SENTINEL SIMULATE-FAILURE`: exits at one of two points in a failover, so that an operator can
+//! test how the other sentinels react.
 
 /// Exit status of a simulated failure.
 pub const EXIT_STATUS: i32 = 99;
@@ -7,31 +7,31 @@ pub const EXIT_STATUS: i32 = 99;
 /// The failures to simulate.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct Simulated {
-    /// End after winning an election.
+    /// Exit after winning an election.
     pub after_election: bool,
-    /// End after the promoted replica has become master.
+    /// Exit after the promoted replica has become master.
     pub after_promotion: bool,
 }
 
-/// The reply to an operator.
+/// The reply to `SENTINEL SIMULATE-FAILURE`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Reply {
-    /// That it is done.
+    /// `OK`.
     Done,
-    /// The names.
+    /// The list of [`Simulated::NAMES`], in reply to `HELP`.
     Names,
 }
 
-/// A word that names no failure.
+/// The error for an unknown failure name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Unknown;
 
 impl Simulated {
-    /// Both names.
+    /// The names of the failures.
     pub const NAMES: [&str; 2] = ["crash-after-election", "crash-after-promotion"];
 
-    /// Sets what the words name, one after the other, over what was set before. An error is a word
-    /// that is no name; those before it count.
+    /// Replaces the enabled failures with those in `words`. Fails at an unknown word; the words
+    /// before it stay in effect.
     pub fn set(&mut self, words: &[String]) -> Result<Reply, Unknown> {
         *self = Self::default();
         for word in words {
@@ -45,12 +45,12 @@ impl Simulated {
         Ok(Reply::Done)
     }
 
-    /// The bits that INFO shows.
+    /// Returns the flags as INFO shows them.
     pub fn bits(self) -> u8 {
         u8::from(self.after_election) + 2 * u8::from(self.after_promotion)
     }
 
-    /// Whether an event is the moment to end.
+    /// Returns true if the process must exit after this event.
     pub fn strikes_at(self, event: &str) -> bool {
         match event {
             "+elected-leader" => self.after_election,

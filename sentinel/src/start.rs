@@ -1,4 +1,4 @@
-//! From the command line to the running event loop.
+//! Startup: from the command line to the running event loop.
 
 use std::io::{self, Write};
 use std::net::IpAddr;
@@ -52,12 +52,12 @@ mod system;
 
 use files::Loaded;
 
-/// How long threads that still block may hold up the end of the process.
+/// How long shutdown waits for blocked threads.
 const THREADS_TIMEOUT: Duration = Duration::from_secs(1);
 
 const NO_RANDOMNESS: &str = "cannot read random numbers";
 
-/// Why the sentinel did not start. Each text is complete.
+/// Why the sentinel did not start. Each message is self-contained.
 #[derive(Debug, thiserror::Error)]
 enum Error {
     #[error("{0}")]
@@ -100,20 +100,19 @@ enum Error {
     },
 }
 
-/// Where clients come in.
+/// The listeners of the command port, with their TLS configuration and users.
 struct Doors {
     listeners: Vec<Listener>,
     tls: Tls,
-    /// Who may come in.
     users: Users,
 }
 
-/// Makes an error of the system one of ours.
+/// Returns a function that adds context to an I/O error.
 fn system(what: &'static str) -> impl FnOnce(io::Error) -> Error {
     move |error| Error::System { what, error }
 }
 
-/// Runs the program with the words after its name.
+/// Runs the program; `words` are the arguments after its name.
 pub fn main(words: &[String]) -> ExitCode {
     scripts::keep_descriptors();
     let arguments = match args::parse(words) {
@@ -129,7 +128,7 @@ pub fn main(words: &[String]) -> ExitCode {
 }
 
 fn print(text: &str) -> ExitCode {
-    // Nobody reads: nothing to do about it.
+    // A closed standard output is not an error.
     let _ = io::stdout().write_all(text.as_bytes());
     ExitCode::SUCCESS
 }
@@ -166,7 +165,7 @@ fn run(arguments: &Arguments, words: &[String]) -> Result<ExitCode, Error> {
         .enable_all()
         .build()
         .map_err(system("cannot start the event loop"))?;
-    // Before anybody can see that the process is there.
+    // Install the handlers before the port or the PID file makes the process visible.
     let signals = {
         let _context = runtime.enter();
         Signals::listen(&[SIGTERM, SIGINT, SIGHUP])
@@ -218,8 +217,7 @@ fn open_log(server: &Server) -> io::Result<(Log, log::Guard)> {
     log::start(path, server.loglevel, syslog)
 }
 
-/// Puts the place and the text of a panic into the log, too: nobody reads the standard error of a
-/// process in the background.
+/// Also writes panics to the log, because a daemon's standard error is discarded.
 fn log_panics(log: &Log) {
     let log = log.clone();
     let default = std::panic::take_hook();
@@ -236,7 +234,7 @@ fn write_pidfile(config: &Config, log: &Log) -> Option<PidFile> {
         .ok()
 }
 
-/// What the event loop starts with.
+/// The inputs of [`serve`].
 struct Start {
     config: Config,
     said: Vec<Line>,
@@ -340,7 +338,7 @@ fn notify_watchdog(shared: Arc<Shared>) {
     }));
 }
 
-/// Opens the metrics port, if there is to be one.
+/// Opens the metrics port, if one is configured.
 async fn serve_metrics(config: &Config, shared: &Arc<Shared>, log: &Log) -> Result<(), Error> {
     let Globals {
         metrics_port,
@@ -364,7 +362,7 @@ async fn serve_metrics(config: &Config, shared: &Arc<Shared>, log: &Log) -> Resu
     Ok(())
 }
 
-/// The machine, with the names that are looked up.
+/// Creates the machine, with the host names resolved so far.
 fn machine(
     config: &Config,
     myid: SentinelId,
@@ -403,7 +401,7 @@ fn greet(config: &Config, process: &Process, log: &Log) {
     log.notice(&format!("Sentinel ID is {}", process.myid));
 }
 
-/// The users of the file of users, or of the config file.
+/// Loads the users from the ACL file, or else from the config file.
 fn users(server: &Server) -> Result<Users, Error> {
     let acl = &server.acl;
     match &acl.file {
@@ -413,8 +411,8 @@ fn users(server: &Server) -> Result<Users, Error> {
     }
 }
 
-/// What to say when the password of `requirepass` opens nothing. As in Redis, a line or a file that
-/// defines the default user wins.
+/// Returns a warning if `requirepass` has no effect. As in Redis, a `user` line or an ACL file that
+/// defines the default user takes precedence.
 fn overruled_password(server: &Server, users: &Users) -> Option<String> {
     let password = server.requirepass.as_ref()?;
     let opens = users.accepts(acl::DEFAULT, password.as_bytes());
@@ -456,8 +454,8 @@ fn shared(
     }
 }
 
-/// The local address of links: as configured, or the first address of the port, so that a hello
-/// announces an address under which this sentinel can be reached.
+/// Returns the local address for links: `bind-source-addr`, or else the first `bind` address, so
+/// that hellos announce an address at which this sentinel listens.
 fn source(config: &Config) -> Option<Source> {
     let server = &config.server;
     let explicit = server

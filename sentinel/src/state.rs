@@ -1,8 +1,8 @@
-//! The durable state: written whole, so that a crash leaves the old file or the new one.
+//! Durable state. The file is replaced atomically, so a crash leaves either the old or the new one.
 //!
-//! The event loop hands over snapshots and goes on; a task writes the newest on a thread that may
-//! block, and reports which snapshot is on disk. A snapshot that was overtaken is never written:
-//! the newer one contains it.
+//! The event loop submits snapshots without waiting. A task writes the newest one on a blocking
+//! thread, and reports which snapshot is on disk. A superseded snapshot is skipped, because the
+//! newer one contains it.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -23,21 +23,20 @@ pub mod seal;
 
 use lock::{Lock, Refused};
 
-/// The file of a state directory.
+/// The name of the state file in a state directory.
 pub const STATE_FILE: &str = "sentinel-state.conf";
 
-/// Permissions of a new file, and of every file of a state directory: passwords of servers are in
-/// it.
+/// The permissions of new files and of all state files, which contain server passwords.
 const MODE_PRIVATE: u32 = 0o600;
 
-/// Where the state is kept.
+/// The locked file that holds the state.
 #[derive(Clone, Debug)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct Store {
-    /// The file.
     pub path: PathBuf,
-    /// Whose file it is.
+    /// Whether it is the operator's config file or a separate state file.
     pub form: Form,
-    /// Keep other sentinels away from it. There are two while the file is replaced.
+    /// Locks that exclude other sentinels. There are two while the file is being replaced.
     locks: Arc<Mutex<Vec<Lock>>>,
 }
 
@@ -45,15 +44,17 @@ impl Store {
     /// Opens the operator's file, which is rewritten.
     ///
     /// # Errors
-    /// It does not exist, or is in use.
+    ///
+    /// Fails if the file does not exist or is in use.
     pub fn of_operator(path: &Path) -> Result<Self, Refused> {
         Self::new(path.to_owned(), Form::Operator, path)
     }
 
-    /// Opens a state directory; it is made when it does not exist.
+    /// Opens a state directory, creating it if needed.
     ///
     /// # Errors
-    /// It cannot be made, or is in use.
+    ///
+    /// Fails if the directory cannot be created or is in use.
     pub fn in_dir(dir: &Path) -> Result<Self, Refused> {
         fs::create_dir_all(dir)?;
         let store = Self::new(dir.join(STATE_FILE), Form::State, dir)?;
@@ -68,7 +69,7 @@ impl Store {
         Ok(Self { path, form, locks })
     }
 
-    /// Puts the lines into the file, so that they are on disk when this returns.
+    /// Writes the lines to the file. They are on disk when this returns.
     pub fn write(&self, lines: &[Line]) -> io::Result<()> {
         match self.form {
             Form::State => {
@@ -92,7 +93,7 @@ impl Store {
         }
     }
 
-    /// Whether the file can be written; an error says why not.
+    /// Checks that the file is writable.
     pub fn check(&self) -> io::Result<()> {
         match self.form {
             Form::Operator => OpenOptions::new().append(true).open(&self.path).map(drop),
@@ -105,7 +106,7 @@ impl Store {
     }
 }
 
-/// The text of the operator's file; empty when it was deleted.
+/// Reads the operator's file; returns an empty string if it was deleted.
 fn present(path: &Path) -> io::Result<String> {
     match fs::read(path) {
         Ok(bytes) => Ok(Text::decode(&bytes).lossy()),
@@ -114,7 +115,7 @@ fn present(path: &Path) -> io::Result<String> {
     }
 }
 
-/// Gives a whole state file a second name, under which it stays when the first goes to another.
+/// Hard-links an intact state file as the previous version, before it is replaced.
 fn keep_previous(path: &Path) -> io::Result<()> {
     let is_whole = present(path).is_ok_and(|text| seal::open(&text).is_some());
     if !is_whole {
@@ -122,21 +123,22 @@ fn keep_previous(path: &Path) -> io::Result<()> {
     }
     let previous = seal::previous_path(path);
     let link = previous.with_extension("link");
-    // It is left over from a crash, or does not exist.
+    // Remove the link that a crash may have left.
     let _ = fs::remove_file(&link);
     fs::hard_link(path, &link)?;
     fs::rename(link, previous)
 }
 
-/// Replaces a file by new content, durably.
+/// Replaces a file atomically and durably.
 ///
 /// # Errors
-/// The system refuses; the file is as it was.
+///
+/// Returns any I/O error. The file is never left partly written.
 pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     replace_with(path, content, mode_of(path), |_| Ok(()))
 }
 
-/// The same; the new file is prepared before it takes the name.
+/// Like [`replace`], but calls `prepare` on the new file before it is renamed.
 fn replace_with(
     path: &Path,
     content: &[u8],
@@ -159,12 +161,13 @@ fn replace_with(
     written
 }
 
-/// The permissions of a file, if there is one.
+/// Returns a file's permissions, if it exists.
 fn mode_of(path: &Path) -> Option<u32> {
     fs::metadata(path).ok().map(|m| m.permissions().mode())
 }
 
-/// Leaves a file to its owner alone. One that is so already may be on a disk that takes no writes.
+/// Restricts a file to its owner. A file that is already private is not touched, because its disk
+/// may be read-only.
 fn make_private(path: &Path) -> io::Result<()> {
     if mode_of(path).is_none_or(|mode| mode & 0o077 == 0) {
         return Ok(());
@@ -187,30 +190,30 @@ fn write_new(path: &Path, content: &[u8], mode: Option<u32>) -> io::Result<()> {
 
 /// The result of a write.
 #[derive(Debug)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct Persisted {
-    /// The snapshot.
     pub id: PersistId,
-    /// Why it is not on disk, if it is not.
+    /// The error, if the snapshot is not on disk.
     pub result: io::Result<()>,
 }
 
-/// Hands snapshots to the writing task.
+/// Submits snapshots to the writer task.
 #[derive(Debug)]
 pub struct Writer {
     newest: watch::Sender<Option<(PersistId, Vec<Line>)>>,
 }
 
 impl Writer {
-    /// Starts the writing task; results come back on the receiver.
+    /// Spawns the writer task. Its results arrive on the receiver.
     pub fn start(store: Store) -> (Self, mpsc::Receiver<Persisted>) {
         let (newest, jobs) = watch::channel(None);
-        // One result at a time: the task waits until it is taken.
+        // One result at a time: the task waits until the loop receives it.
         let (results, receiver) = mpsc::channel(1);
         tokio::spawn(write_newest(store, jobs, results));
         (Self { newest }, receiver)
     }
 
-    /// Asks for a snapshot to be written; it replaces one that still waits.
+    /// Submits a snapshot, replacing one that is still waiting.
     pub fn write(&self, id: PersistId, lines: Vec<Line>) {
         self.newest.send_replace(Some((id, lines)));
     }
@@ -251,7 +254,7 @@ mod tests {
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
     }
 
-    /// Also what an earlier version left readable for everybody.
+    /// Existing files that are world-readable are made private too.
     #[test]
     fn the_state_is_for_its_owner_alone() {
         let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! What starts and watches this process, and wants to be told of it.
+//! Readiness and shutdown notifications for systemd and upstart.
 
 use std::env;
 use std::io;
@@ -10,23 +10,22 @@ use rustix::process::{Signal, getpid, kill_process};
 
 use crate::conf::server::Supervised;
 
-/// Where systemd listens.
+/// The environment variable with systemd's notification socket.
 const SYSTEMD: &str = "NOTIFY_SOCKET";
-/// Set by upstart.
+/// The environment variable that upstart sets.
 const UPSTART: &str = "UPSTART_JOB";
 
 /// The supervisor of this process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub enum Supervisor {
-    /// systemd.
     Systemd,
-    /// upstart.
     Upstart,
 }
 
 impl Supervisor {
-    /// Whom to tell, by `supervised` and what the environment says; nobody when there is no sign
-    /// of a supervisor.
+    /// Selects the supervisor from the `supervised` setting and the environment. Returns `None` if
+    /// the environment shows none.
     pub fn of(wanted: Supervised) -> Option<Self> {
         let upstart = env::var_os(UPSTART).is_some();
         let systemd = env::var_os(SYSTEMD).is_some();
@@ -37,22 +36,24 @@ impl Supervisor {
         }
     }
 
-    /// Clients are served from now on.
+    /// Reports that the sentinel is ready for clients.
     ///
     /// # Errors
-    /// The supervisor cannot be reached.
+    ///
+    /// Fails if the supervisor cannot be reached.
     pub fn ready(self) -> io::Result<()> {
         match self {
             Self::Systemd => notify("STATUS=Ready to accept connections\nREADY=1\n"),
-            // upstart waits for the process to stop, and lets it go on.
+            // upstart waits for the process to stop itself, and then resumes it.
             Self::Upstart => Ok(kill_process(getpid(), Signal::STOP)?),
         }
     }
 
-    /// The process is about to end.
+    /// Reports that the sentinel is shutting down.
     ///
     /// # Errors
-    /// The supervisor cannot be reached.
+    ///
+    /// Fails if the supervisor cannot be reached.
     pub fn stopping(self) -> io::Result<()> {
         match self {
             Self::Systemd => notify("STATUS=Shutting down\nSTOPPING=1\n"),

@@ -1,8 +1,8 @@
-//! Wall time: for people to read, never to decide by.
+//! Wall time for timestamps in reports. No decision uses these values.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Milliseconds since 1970 of the moment `age` before `now`.
+/// Returns the Unix time, in milliseconds, that was `age` before `now`.
 pub fn millis_before(now: SystemTime, age: Duration) -> u64 {
     let now = now.duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(now.saturating_sub(age).as_millis()).unwrap_or(u64::MAX)

@@ -1,4 +1,4 @@
-//! What all masters share: the time of this step, the epoch, the links, the disk, the outbox.
+//! State shared by all masters: the current time, the epoch, the links, the disk and the outbox.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,12 +26,11 @@ use crate::views::history::History;
 /// Time between two lookups of a name that never resolved.
 const RESOLVE_PERIOD: Duration = Duration::from_secs(1);
 
-/// What all masters share.
 #[derive(Debug)]
 pub(crate) struct Core {
-    /// The time of the present step.
+    /// The time of the current step.
     pub(crate) now: Time,
-    /// The wall clock at `Time` zero, as time since 1970. Only the end of a pause depends on it.
+    /// The Unix time at `Time` zero. Only the end of a failover pause depends on it.
     pub(crate) wall_origin: Duration,
     pub(crate) settings: Settings,
     pub(crate) timing: Timing,
@@ -39,18 +38,18 @@ pub(crate) struct Core {
     /// When this process started, and when it last saw the epoch rise.
     pub(crate) started: Time,
     pub(crate) epoch_rose: Time,
-    /// Votes of an earlier run may have been forgotten ([`crate::election::rejoin`]).
+    /// True if votes of an earlier run may have been lost ([`crate::election::rejoin`]).
     pub(crate) rejoining: bool,
-    /// The highest config epoch known of each name ever monitored.
+    /// The highest known config epoch of each name that was ever monitored.
     pub(crate) floors: BTreeMap<String, Epoch>,
-    /// The epoch and the address that names had when an operator removed them.
+    /// The last epoch and address of each name that an operator removed.
     pub(crate) removed: BTreeMap<String, (Epoch, Addr)>,
     /// The proxies that have asked for leases.
     pub(crate) holders: Holders,
-    /// Where names lead, and how addresses are shown.
+    /// Resolved host names, and how addresses are displayed.
     pub(crate) hosts: Hosts,
     pub(crate) links: BTreeMap<LinkId, Link>,
-    /// The one link to each sentinel.
+    /// The single link to each sentinel, shared by all masters.
     pub(crate) peer_links: BTreeMap<SentinelId, LinkId>,
     pub(crate) schedule: Schedule,
     pub(crate) disk: Disk,
@@ -90,17 +89,17 @@ impl Core {
         }
     }
 
-    /// This step's moment in awake time.
+    /// Returns the current time on the awake clock, which excludes stalls of this process.
     pub(crate) fn awake(&self) -> Time {
         self.now.before(self.stall.lost)
     }
 
-    /// The moment of the shell's clock at which awake time reaches `awake`.
+    /// Converts a time on the awake clock to the shell's clock.
     pub(crate) fn real(&self, awake: Time) -> Time {
         awake + self.stall.lost
     }
 
-    /// How long ago `then` was.
+    /// Returns the time elapsed since `then`.
     pub(crate) fn age(&self, then: Time) -> Duration {
         self.now.since(then)
     }
@@ -109,7 +108,7 @@ impl Core {
         *id == self.settings.myid
     }
 
-    /// A random span of `low..=high` milliseconds.
+    /// Returns a random duration of `low..=high` milliseconds.
     pub(crate) fn random_ms(&mut self, low: u64, high: u64) -> Duration {
         assert!(low <= high, "the range is empty");
         let offset = self.rng.next_u64() % ((high - low) * 1000 + 1);
@@ -124,7 +123,7 @@ impl Core {
         self.out.push(Effect::Event(event));
     }
 
-    /// Raises the floor of a name, and the current epoch with it.
+    /// Raises the epoch floor of a name, and the current epoch with it.
     pub(crate) fn raise_floor(&mut self, name: &str, epoch: Epoch) {
         let floor = self.floors.entry(name.to_owned()).or_default();
         if epoch > *floor {
@@ -133,7 +132,7 @@ impl Core {
         self.rise(epoch);
     }
 
-    /// Adopts an epoch; true when it is higher than any before.
+    /// Raises the current epoch to `epoch`. Returns true if it changed.
     pub(crate) fn rise(&mut self, epoch: Epoch) -> bool {
         let higher = epoch > self.current_epoch;
         if higher {
@@ -151,7 +150,7 @@ impl Core {
         self.link(id).is_some_and(Link::is_up)
     }
 
-    /// The link of a new instance: a sentinel's is shared, all others are new.
+    /// Returns the link for a new instance. A sentinel's link is shared; a server gets a new one.
     pub(crate) fn join_link(
         &mut self,
         user: User,
@@ -196,7 +195,7 @@ impl Core {
         id
     }
 
-    /// An instance leaves its link; the last one closes it.
+    /// Detaches an instance from its link, and closes the link if it has no other user.
     pub(crate) fn leave_link(&mut self, id: LinkId, user: &User) {
         let awake = self.awake();
         let Some(link) = self.links.get_mut(&id) else {
@@ -215,7 +214,7 @@ impl Core {
         self.schedule.forget(Key::Link(id));
     }
 
-    /// The instance behind a link is now known as somebody else (a replica became master).
+    /// Re-registers the user of a link under another role, as when a replica becomes the master.
     pub(crate) fn rename_user(&mut self, id: LinkId, from: &User, to: User) {
         self.schedule.forget(Key::Node(from.0, from.1.clone()));
         if let Some(link) = self.links.get_mut(&id) {
@@ -227,14 +226,13 @@ impl Core {
         }
     }
 
-    /// Touches every link.
     pub(crate) fn touch_links(&mut self) {
         for id in self.links.keys() {
             self.schedule.touch(Key::Link(*id));
         }
     }
 
-    /// Touches every instance behind a link, and their masters.
+    /// Marks every instance that uses a link, and its master, for a sweep.
     pub(crate) fn touch_users(&mut self, id: LinkId) {
         let users = self.links.get(&id).map(|link| link.users.clone());
         for (master, who) in users.into_iter().flatten() {
@@ -243,7 +241,7 @@ impl Core {
         }
     }
 
-    /// Sends a command on a link; none when it cannot be sent now.
+    /// Sends a command on a link. Returns `None` if it cannot be sent now.
     pub(crate) fn send(
         &mut self,
         link: LinkId,
@@ -258,7 +256,7 @@ impl Core {
         id
     }
 
-    /// Says hello about a master on a link; false when it cannot be sent now.
+    /// Publishes a hello about a master on a link. Returns false if it cannot be sent now.
     pub(crate) fn publish(&mut self, link: LinkId, master: &Master) -> bool {
         let local_ip = self.link(link).map(|link| link.local_ip.clone());
         let ip = self.settings.announce_ip.clone().or(local_ip);
@@ -277,7 +275,7 @@ impl Core {
             .is_some()
     }
 
-    /// Opens, closes and pings as due on one link.
+    /// Connects, disconnects and pings as due on one link. Returns the next deadline.
     pub(crate) fn sweep_link(&mut self, id: LinkId) -> Option<Time> {
         let link = self.links.get_mut(&id)?;
         let host = link.addr.host().to_owned();
@@ -288,7 +286,7 @@ impl Core {
         let attempts = link.attempts;
         let (next, closed) = link.sweep(self.now, self.stall.lost, &mut self.out);
         if link.attempts != attempts {
-            // The name may lead elsewhere by now: the server may have been started anew.
+            // The server may have restarted at another address, so resolve its name again.
             self.resolve(&host);
         }
         if closed {

@@ -1,9 +1,9 @@
-//! What waits for the disk.
+//! Snapshot writes, and the votes that wait for them.
 //!
-//! A vote is sent only when it is on disk, and a candidate counts its own vote only then: otherwise
-//! a sentinel that crashes could vote twice in one epoch. A disk that refuses a snapshot stops all
-//! voting until one succeeds; the vote itself is kept in memory, because it may have reached the
-//! disk all the same.
+//! A vote is sent, and a candidate counts its own vote, only once it is on disk. Otherwise a
+//! sentinel that crashes could vote twice in one epoch. After a failed write, voting stops until a
+//! write succeeds. The vote stays in memory, because it may have reached the disk despite the
+//! error.
 
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ use crate::ids::{PersistId, RequestId};
 use crate::input::Opinion;
 use crate::schedule::MasterId;
 
-/// Answers that may wait for the disk at a time; later questions are refused.
+/// The most answers that may wait for the disk; further vote requests get an error.
 const PENDING_MAX: usize = 1024;
-/// Limits of the time between two tries of a disk that refuses.
+/// Bounds of the retry interval after a failed write.
 const RETRY_MIN: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(5);
 
@@ -28,34 +28,34 @@ pub(crate) struct PendingVote {
     pub(crate) opinion: Opinion,
 }
 
-/// The state of the snapshots.
+/// The state of snapshot writes.
 #[derive(Default, Debug)]
 pub(crate) struct Disk {
     asked: PersistId,
-    /// The last one whose result is known.
+    /// The last snapshot whose result is known.
     answered: PersistId,
     durable: PersistId,
     wanted: bool,
-    /// The last snapshot that was refused, until a later one succeeds.
+    /// The last snapshot that failed, until a later one succeeds.
     refused: Option<PersistId>,
     failures: u32,
-    /// When the last one was asked for.
+    /// When the last snapshot was requested.
     asked_at: Time,
-    /// How long the last one took whose result is known.
+    /// The duration of the last completed write.
     took: Duration,
     retry_at: Option<Time>,
     pending: Vec<PendingVote>,
 }
 
 impl Disk {
-    /// Asks for a snapshot at the end of this step; the id that it will have.
+    /// Requests a snapshot at the end of this step. Returns the id that it will have.
     pub(crate) fn want(&mut self) -> PersistId {
         self.wanted = true;
         PersistId(self.asked.0 + 1)
     }
 
-    /// The id for the snapshot to write now, when one is wanted and none is being written: what is
-    /// wanted meanwhile goes into the next one, all together.
+    /// Returns the id of the snapshot to write now, if one is wanted and none is being written.
+    /// Changes made during a write are batched into the next snapshot.
     pub(crate) fn take(&mut self, now: Time) -> Option<PersistId> {
         if self.answered < self.asked || !std::mem::take(&mut self.wanted) {
             return None;
@@ -65,12 +65,12 @@ impl Disk {
         Some(self.asked)
     }
 
-    /// How long a snapshot takes, as the last one did.
+    /// Returns the duration of the last completed write.
     pub(crate) const fn took(&self) -> Duration {
         self.took
     }
 
-    /// The id of the last snapshot that is wanted or was asked for.
+    /// Returns the id of the last snapshot that is wanted or already requested.
     pub(crate) const fn last(&self) -> PersistId {
         PersistId(self.asked.0 + self.wanted as u64)
     }
@@ -79,7 +79,7 @@ impl Disk {
         id <= self.durable
     }
 
-    /// Whether the disk refused the last snapshot.
+    /// Returns true if the last snapshot write failed.
     pub(crate) const fn refuses(&self) -> bool {
         self.refused.is_some()
     }
@@ -89,7 +89,7 @@ impl Disk {
         !self.is_durable(id) && self.refused.is_some_and(|refused| refused >= id)
     }
 
-    /// Holds an answer back until `pending.until` is durable; gives it back when too many wait.
+    /// Holds an answer until `pending.until` is durable. Returns the answer if the queue is full.
     pub(crate) fn hold(&mut self, pending: PendingVote) -> Option<PendingVote> {
         if self.pending.len() >= PENDING_MAX {
             return Some(pending);
@@ -98,15 +98,15 @@ impl Disk {
         None
     }
 
-    /// The result of a snapshot. Gives the answers that no longer wait: with `ok` they may be told,
-    /// without they may not.
+    /// Records the result of a write. Returns the answers that waited for it; they may be sent only
+    /// if `ok` is true.
     pub(crate) fn persisted(&mut self, now: Time, id: PersistId, ok: bool) -> Vec<PendingVote> {
         assert!(id <= self.asked, "only a requested snapshot can complete");
         self.answered = self.answered.max(id);
         self.took = now.since(self.asked_at);
         if ok {
             self.durable = self.durable.max(id);
-            // A refusal of a later snapshot stands.
+            // The failure of a later snapshot stays in effect.
             if self.refused.is_none_or(|refused| refused < id) {
                 self.refused = None;
                 self.failures = 0;
@@ -124,7 +124,7 @@ impl Disk {
         done
     }
 
-    /// Tries again when it is time; when the next try is due.
+    /// Retries a failed write if that is due. Returns the time of the next retry.
     pub(crate) fn sweep(&mut self, now: Time) -> Option<Time> {
         if self.retry_at.is_some_and(|at| at <= now) {
             self.retry_at = None;

@@ -1,4 +1,4 @@
-//! What the machine asks of the shell.
+//! Effects: the I/O that the machine requests from the shell.
 
 use std::time::Duration;
 
@@ -14,72 +14,61 @@ use crate::ids::{CommandId, LinkId, PersistId, RequestId, SentinelId};
 use crate::input::{Channel, Opinion};
 use crate::persist::Snapshot;
 
-/// One order. The shell carries them out in the order in which
-/// [`Machine::poll_effect`](crate::Machine::poll_effect) gives them.
+/// A request to the shell, which executes effects in the order in which
+/// [`Machine::poll_effect`](crate::Machine::poll_effect) returns them.
 #[derive(Clone, Debug)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub enum Effect {
-    /// Open one connection of a link, once; the answer is `Connected` or `Disconnected`. The
-    /// machine decides when to try again.
+    /// Make one attempt to open a connection of a link, and report `Connected` or `Disconnected`.
+    /// The machine schedules retries.
     Connect {
-        /// The link.
         link: LinkId,
-        /// Which of its connections.
         channel: Channel,
-        /// Where to; [`Machine::reachable`](crate::Machine::reachable) turns it into an IP address.
+        /// The target; [`Machine::reachable`](crate::Machine::reachable) turns it into an IP
+        /// address.
         addr: Addr,
-        /// Whose password to use.
+        /// The credentials to use.
         auth: Auth,
     },
     /// Close one connection of a link. No `Disconnected` follows.
-    Disconnect {
-        /// The link.
-        link: LinkId,
-        /// Which of its connections.
-        channel: Channel,
-    },
-    /// Write a command on the connection of a link that [`Command::channel`] names. Commands of
-    /// one `poll_effect` drain on one connection leave in one write.
+    Disconnect { link: LinkId, channel: Channel },
+    /// Send a command on the connection that [`Command::channel`] selects. Commands for one
+    /// connection from one `poll_effect` drain are sent in a single write.
     Send {
-        /// The link.
         link: LinkId,
-        /// The machine's name for it, unique for ever.
+        /// Identifies the command in its reply; never reused.
         id: CommandId,
-        /// The command.
         command: Command,
     },
-    /// Write the snapshot to disk (write, sync, rename, sync the directory); the answer is
-    /// `Persisted`. When several wait, writing only the newest is enough.
+    /// Write the snapshot to disk (write, sync, rename, sync the directory), and report
+    /// `Persisted`. If several are queued, writing only the newest is enough.
     Persist {
-        /// Ascending.
+        /// Increases with each snapshot.
         id: PersistId,
-        /// All that must survive a crash.
+        /// The state that must survive a crash.
         snapshot: Box<Snapshot>,
     },
-    /// Look a name up, without waiting for it; the answer is `Resolved`. The shell keeps lookups of
-    /// one name apart and limits how often it is looked up.
-    Resolve {
-        /// The name.
-        host: String,
-    },
+    /// Resolve a host name asynchronously, and report `Resolved`. The shell serializes and
+    /// rate-limits the lookups of each name.
+    Resolve { host: String },
     /// Answer a peer's `SENTINEL IS-MASTER-DOWN-BY-ADDR`.
     Answer {
-        /// As given in [`Input::Asked`](crate::Input::Asked).
+        /// The id from [`Input::Asked`](crate::Input::Asked).
         request: RequestId,
-        /// The three elements of the reply, or `None`: the vote could not be made durable, answer
-        /// an error.
+        /// The reply, or `None` to answer with an error because the vote could not be persisted.
         opinion: Option<Opinion>,
     },
-    /// Log it, publish it on the channel of its name, and run the notification script when it
-    /// asks for one.
+    /// Log the event, publish it on the channel of its name, and run its notification script, if
+    /// any.
     Event(Event),
     /// Publish on [`codis_core::topology::CHANNEL`].
     Topology(Box<Topology>),
-    /// Keep the record of a failover that ended. One that continues an earlier one
+    /// Store the record of a finished failover. A record that continues an earlier one
     /// ([`Record::is_continued_by`]) replaces it.
     Failover {
-        /// The moment from which its stages count: the shell adds the wall time of it.
+        /// The time to which the stages are relative. The shell converts it to wall time.
         zero: Time,
-        /// What happened.
+        /// The stages and outcome of the failover.
         record: Box<Record>,
     },
     /// Queue the client-reconfig script of a master.
@@ -88,8 +77,8 @@ pub enum Effect {
 
 /// Arguments of a client-reconfig script.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct ReconfigScript {
-    /// The script.
     pub path: String,
     /// The monitored name.
     pub master: String,
@@ -97,46 +86,47 @@ pub struct ReconfigScript {
     pub leader: bool,
     /// The old master.
     pub from: Addr,
-    /// The new one.
+    /// The new master.
     pub to: Addr,
-    /// What it is told on its standard input, when its master asks for that.
+    /// The script's standard input, if `script-stdin-json` is enabled for the master.
     pub stdin: Option<ScriptFacts>,
 }
 
 impl ReconfigScript {
-    /// The role of this sentinel, as scripts are told.
+    /// Returns this sentinel's role, as passed to the script.
     pub const fn role(&self) -> &'static str {
         if self.leader { "leader" } else { "observer" }
     }
 }
 
-/// What a script can read besides its arguments (`script-stdin-json`).
+/// The data that a script receives on standard input (`script-stdin-json`).
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct ScriptFacts {
-    /// The monitored name.
     pub master: String,
-    /// The epoch of its address.
+    /// The master's config epoch.
     pub config_epoch: Epoch,
     /// The highest epoch seen.
     pub current_epoch: Epoch,
 }
 
-/// Which credentials a connection greets with.
+/// The credentials with which a connection authenticates.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub enum Auth {
-    /// Those of the master's `auth-user` and `auth-pass`.
+    /// The master's `auth-user` and `auth-pass`.
     Data {
-        /// `auth-user`.
         user: Option<String>,
-        /// `auth-pass`.
         pass: Option<String>,
     },
-    /// `sentinel-user` and `sentinel-pass`, or the sentinel's own `requirepass`: the shell knows.
+    /// `sentinel-user` and `sentinel-pass`, or this sentinel's own `requirepass`. The shell has
+    /// them.
     Sentinel,
 }
 
 /// A command for a link.
 #[derive(Clone, Debug)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub enum Command {
     /// `PING`.
     Ping,
@@ -146,39 +136,37 @@ pub enum Command {
     Publish(Hello),
     /// `SENTINEL is-master-down-by-addr <ip> <port> <epoch> <id or *>`.
     IsMasterDown {
-        /// The master.
         master: Addr,
         /// Our current epoch.
         epoch: Epoch,
-        /// Our id when we want the vote.
+        /// Our id, if we request the vote.
         candidate: Option<SentinelId>,
     },
     /// `MULTI`, `SLAVEOF host port` or `SLAVEOF NO ONE`, `CONFIG REWRITE`,
     /// `CLIENT KILL TYPE normal`, `CLIENT KILL TYPE pubsub`, `EXEC` in one write; one reply.
     Reconfigure {
-        /// Whom to follow; `None` to become master.
+        /// The master to replicate from; `None` to become a master.
         follow: Option<Addr>,
     },
-    /// The same commands without a transaction, and `REPLICAOF` besides `SLAVEOF`: what the server
-    /// refuses is left out. Only the change of its role counts; one reply.
+    /// The same commands without a transaction, with `REPLICAOF` in addition to `SLAVEOF`. Only the
+    /// role change must succeed; other errors are ignored. Produces one reply.
     ReconfigureSingly {
-        /// Whom to follow; `None` to become master.
+        /// The master to replicate from; `None` to become a master.
         follow: Option<Addr>,
     },
-    /// `SLAVEOF` or `REPLICAOF` without what makes it complete: every server refuses it, and the
-    /// error says whether it would take a complete one.
+    /// A deliberately invalid `SLAVEOF` or `REPLICAOF`. Every server rejects it, and the error
+    /// shows whether the server would accept a valid one.
     OrderProbe {
-        /// The name that the command has since Redis 5.
+        /// Use `REPLICAOF`, the command's name since Redis 5.
         new_name: bool,
-        /// With a port that is no number, rather than without arguments: so a server with users
-        /// (Redis 6) tells whether ours may give the order. All of those look at the port first.
+        /// Send a non-numeric port instead of no arguments, so that a server with ACLs (Redis 6)
+        /// checks our user's permission. All such versions validate the port before they act.
         with_port: bool,
     },
     /// `FAILOVER TO host port TIMEOUT ms`: the master hands over to one of its replicas.
     HandOver {
-        /// The replica.
         to: Addr,
-        /// For how long the master may hold writes back. Whole milliseconds, more than 0.
+        /// How long the master may pause writes. Whole milliseconds, more than 0.
         timeout: Duration,
     },
     /// `FAILOVER ABORT`.
@@ -190,11 +178,11 @@ pub enum Command {
     WriteProbe,
 }
 
-/// A key that nobody has.
+/// The key of the write probe, which no application is expected to use.
 pub const WRITE_PROBE_KEY: &str = "__codis_sentinel__:write-check";
 
 impl Command {
-    /// Which connection of the link it goes on.
+    /// Returns the connection on which the command is sent.
     pub const fn channel(&self) -> Channel {
         match self {
             Self::WriteProbe => Channel::Probe,

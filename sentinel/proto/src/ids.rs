@@ -1,19 +1,19 @@
-//! Names that the machine and its shell give things.
+//! Identifiers shared by the machine and its shell.
 
 use std::fmt;
 use std::sync::Arc;
 
-/// The identity of a sentinel: 40 lower-case hex characters in our own, any text from a peer.
+/// A sentinel's id. Our own is 40 lower-case hex characters; a peer's may be any text.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SentinelId(Arc<str>);
 
 impl SentinelId {
-    /// An id from its text.
+    /// Creates an id without validating the text.
     pub fn new(text: impl Into<Arc<str>>) -> Self {
         Self(text.into())
     }
 
-    /// The text.
+    /// Returns the full id. `Debug` prints only its first 8 bytes.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -40,12 +40,12 @@ macro_rules! number {
 }
 
 number! {
-    /// A link to one server process; never used again once it is gone.
+    /// Identifies a link to one process; never reused.
     LinkId,
-    /// A command in flight.
+    /// Identifies a command in flight.
     CommandId,
-    /// A peer's question that waits for its answer.
+    /// Identifies a peer's request until it is answered.
     RequestId,
-    /// A snapshot; ascending.
+    /// Identifies a snapshot; increases with each one.
     PersistId,
 }

@@ -1,4 +1,4 @@
-//! What the shell tells the machine.
+//! Inputs: the events that the shell reports to the machine.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -11,98 +11,85 @@ use crate::hello::Hello;
 use crate::ids::{CommandId, LinkId, PersistId, RequestId, SentinelId};
 use crate::info::Info;
 
-/// One event. `now` travels beside it.
+/// An I/O event. Its time is passed separately, as `now`.
 #[derive(Clone, Debug)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub enum Input {
-    /// A connection asked for by [`Effect::Connect`](crate::Effect::Connect) is open, and its
-    /// greeting (AUTH, CLIENT SETNAME; SUBSCRIBE on a pub/sub channel) has been written.
+    /// A connection requested by [`Effect::Connect`](crate::Effect::Connect) is open, and its
+    /// handshake (AUTH, CLIENT SETNAME; SUBSCRIBE on a pub/sub channel) has been written.
     Connected {
-        /// The link.
         link: LinkId,
-        /// Which of its connections.
         channel: Channel,
-        /// The local IP address of the socket: what a hello sent over it announces.
+        /// The socket's local IP address, which hellos sent over it announce.
         local_ip: String,
     },
-    /// A connection failed to open, or was lost. Every command on it that has no reply yet is
-    /// lost too; no reply follows.
+    /// A connection failed to open, or was lost. Its commands in flight get no reply.
     Disconnected {
-        /// The link.
         link: LinkId,
-        /// Which of its connections.
         channel: Channel,
-        /// Why, by kind: a refused or reset connection is a dead process, not a slow network.
+        /// A refused or reset connection indicates a dead process rather than a slow network.
         reason: DisconnectReason,
     },
     /// The reply to a command sent by [`Effect::Send`](crate::Effect::Send).
     Reply {
-        /// The link.
         link: LinkId,
-        /// The command.
         command: CommandId,
-        /// What came back.
         reply: Reply,
     },
-    /// Anything arrived on the link's pub/sub connection: proof that it lives.
-    PubSubActivity {
-        /// The link.
-        link: LinkId,
-    },
-    /// A hello, from a pub/sub connection or from a `PUBLISH` command of a peer. The shell parses
-    /// it with [`Hello::parse`] and drops what does not parse.
+    /// Data arrived on the link's pub/sub connection, so that connection is alive.
+    PubSubActivity { link: LinkId },
+    /// A hello, from a pub/sub connection or a peer's `PUBLISH`. The shell parses it with
+    /// [`Hello::parse`] and drops malformed ones.
     Hello(Hello),
-    /// `SENTINEL IS-MASTER-DOWN-BY-ADDR` from a peer. Answered by
-    /// [`Effect::Answer`](crate::Effect::Answer) with the same `request`, perhaps only after the
-    /// vote is on disk, perhaps never (when the disk refuses: the shell then answers an error).
+    /// `SENTINEL IS-MASTER-DOWN-BY-ADDR` from a peer. It is answered by
+    /// [`Effect::Answer`](crate::Effect::Answer) with the same `request`. The answer may wait until
+    /// the vote is on disk, and is an error if that write fails.
     Asked {
-        /// The shell's name for the waiting connection.
+        /// The shell's id for the waiting request.
         request: RequestId,
-        /// The address of the master that is asked about.
+        /// The address of the master in question.
         master: Addr,
-        /// The asker's current epoch.
+        /// The sender's current epoch.
         epoch: Epoch,
-        /// Who wants the vote; `None` when the asker sent `*`.
+        /// The sentinel that requests the vote; `None` if the sender sent `*`.
         candidate: Option<SentinelId>,
     },
-    /// A name asked for by [`Effect::Resolve`](crate::Effect::Resolve) was looked up. Every order
-    /// is answered, if only by the failure; one answer may serve several orders for one name.
+    /// The result of an [`Effect::Resolve`](crate::Effect::Resolve). Every request is answered,
+    /// even on failure; one result may answer several requests for the same name.
     Resolved {
-        /// The name.
         host: String,
-        /// What it stands for, the preferred address first; empty when the lookup failed or took
-        /// too long.
+        /// The addresses, the preferred one first; empty if the lookup failed or timed out.
         answers: Vec<IpAddr>,
     },
-    /// A snapshot asked for by [`Effect::Persist`](crate::Effect::Persist) is on disk, and with it
-    /// all earlier ones; or writing it failed.
+    /// The result of an [`Effect::Persist`](crate::Effect::Persist). Success also covers all
+    /// earlier snapshots.
     Persisted {
-        /// The snapshot.
         id: PersistId,
-        /// Whether it is durable.
+        /// True if the snapshot is durable; false if the write failed.
         ok: bool,
     },
 }
 
-/// Which of a link's connections.
+/// One of a link's connections.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Channel {
     /// Commands and their replies.
     Command,
     /// `SUBSCRIBE __sentinel__:hello`; masters and replicas only.
     PubSub,
-    /// [`Command::WriteProbe`](crate::Command::WriteProbe) and its replies, so that a write which
-    /// hangs holds up nothing else; masters whose writes are checked only.
+    /// [`Command::WriteProbe`](crate::Command::WriteProbe) and its replies, so that a hanging write
+    /// blocks no other command; only for masters with the write check.
     Probe,
 }
 
-/// Why a connection is gone.
+/// Why a connection closed or failed to open.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DisconnectReason {
-    /// ECONNREFUSED or ECONNRESET: nobody listens, or the process died.
+    /// ECONNREFUSED or ECONNRESET: no process is listening, or the process died.
     Refused,
     /// The peer closed it.
     Closed,
-    /// The peer closed or reset it after an answer: a server that is out of clients, say.
+    /// The peer closed or reset it after a reply, as a server at its client limit does.
     Answered,
     /// No answer in time.
     TimedOut,
@@ -110,7 +97,7 @@ pub enum DisconnectReason {
     Other,
 }
 
-/// A reply, already parsed by kind of command.
+/// A reply, parsed according to its command.
 #[derive(Clone, Debug)]
 pub enum Reply {
     /// To PING.
@@ -121,56 +108,55 @@ pub enum Reply {
     Published(bool),
     /// To IS-MASTER-DOWN-BY-ADDR; `None` when it was an error or of another shape.
     MasterDown(Option<Opinion>),
-    /// To the commands of a reconfiguration, or to the order to hand over or not to: the text of
-    /// the error that counts, if any.
+    /// To a reconfiguration, `FAILOVER` or `FAILOVER ABORT`: the relevant error, if any.
     Reconfigured(Result<(), String>),
     /// To SCRIPT KILL.
     ScriptKilled,
-    /// To the write that changes nothing.
+    /// To the write probe.
     WriteProbed(WriteProbe),
-    /// To the order that no server carries out.
+    /// To [`Command::OrderProbe`](crate::Command::OrderProbe).
     OrderProbed(OrderProbe),
 }
 
-/// What the order that no server carries out came back with.
+/// The result of [`Command::OrderProbe`](crate::Command::OrderProbe).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OrderProbe {
-    /// Only what it lacks is wrong with it.
+    /// Only the arguments were rejected, so a valid command would be accepted.
     Taken,
-    /// The like of it would be refused.
+    /// A valid command would be refused too.
     Refused(OrderRefusal),
-    /// `-LOADING`, `-BUSY`, `-NOAUTH`: no word about orders, and PING tells the same.
+    /// `-LOADING`, `-BUSY`, `-NOAUTH`: inconclusive. PING reports the same condition.
     NotNow,
 }
 
-/// Why a server refuses the orders of a failover.
+/// Why a server refuses the commands of a failover.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum OrderRefusal {
-    /// It does not know the command.
+    /// The command is unknown.
     Unknown,
-    /// `-NOPERM`: our user may not give it.
+    /// `-NOPERM`: our user may not run the command.
     NoPermission,
-    /// It is a member of a Redis cluster.
+    /// The server is a member of a Redis cluster.
     Cluster,
 }
 
-/// What the write that changes nothing came back with.
+/// The result of a write probe.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WriteProbe {
-    /// Writes are taken: a number, or `-WRONGTYPE`.
+    /// The server accepts writes: an integer reply, or `-WRONGTYPE`.
     Accepted,
     /// Writes are refused.
     Refused(WriteRefusal),
-    /// `-NOPERM`, `-NOAUTH`, `-MOVED`, an unknown command: the answer says nothing about writes.
+    /// `-NOPERM`, `-NOAUTH`, `-MOVED` or an unknown command: the probe cannot test writes.
     CannotTell(CannotTell),
-    /// `-LOADING`, `-BUSY`, `-MASTERDOWN`: no word about writes now, and PING tells the same.
+    /// `-LOADING`, `-BUSY`, `-MASTERDOWN`: inconclusive for now. PING reports the same condition.
     NotNow,
 }
 
 /// Why a server refuses writes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum WriteRefusal {
-    /// `-MISCONF`: its disk refuses.
+    /// `-MISCONF`: the server cannot write to its disk.
     Disk,
     /// `-OOM`.
     Memory,
@@ -183,7 +169,7 @@ pub enum WriteRefusal {
 }
 
 impl WriteRefusal {
-    /// The word in events.
+    /// Returns the label used in events.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Disk => "MISCONF",
@@ -195,7 +181,7 @@ impl WriteRefusal {
     }
 }
 
-/// Why a write probe says nothing about writes.
+/// Why a write probe cannot test writes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum CannotTell {
     /// `-NOPERM`: our user may not write.
@@ -204,12 +190,12 @@ pub enum CannotTell {
     NoAuth,
     /// `-MOVED`, `-ASK`, `-CLUSTERDOWN`, `-CROSSSLOT`: a member of a Redis cluster.
     Cluster,
-    /// Any other error, an unknown command above all.
+    /// Any other error, typically an unknown command.
     Other,
 }
 
 impl CannotTell {
-    /// The word in events.
+    /// Returns the label used in events.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::NoPermission => "NOPERM",
@@ -220,7 +206,7 @@ impl CannotTell {
     }
 }
 
-/// What a PING came back with.
+/// The reply to a PING.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PingReply {
     /// `+PONG`.
@@ -229,34 +215,33 @@ pub enum PingReply {
     Loading,
     /// `-MASTERDOWN`: alive.
     MasterDown,
-    /// `-BUSY`: a script runs.
+    /// `-BUSY`: a script is running.
     Busy,
-    /// `-MISCONF`: it takes no writes, because its disk refuses.
+    /// `-MISCONF`: the server refuses writes because of a disk error.
     Misconf,
     /// `-NOAUTH`: our password is missing or wrong.
     NoAuth,
-    /// Any other reply: somebody answers, but not as a working server.
+    /// Any other reply: the process responds, but not as a working server.
     Other,
 }
 
-/// What a peer answers about a master.
+/// A peer's answer to IS-MASTER-DOWN-BY-ADDR.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Opinion {
-    /// The peer sees the master S_DOWN.
+    /// True if the peer considers the master S_DOWN.
     pub down: bool,
-    /// Whom the peer's vote of `leader_epoch` went to; `None` for `*`.
+    /// The sentinel that the peer voted for in `leader_epoch`; `None` for `*`.
     pub leader: Option<SentinelId>,
     /// The epoch of that vote.
     pub leader_epoch: Epoch,
-    /// What the peer knew when it voted; absent if it uses no in-sync set.
+    /// The peer's configuration when it voted; absent if it uses no in-sync set.
     pub configuration: Option<Configuration>,
 }
 
 /// A config epoch and its in-sync set.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct Configuration {
-    /// The config epoch.
     pub epoch: Epoch,
-    /// Its set, if it has one.
     pub set: Option<InSyncSet>,
 }

@@ -14,19 +14,19 @@ use crate::master::in_sync::Joining;
 use crate::master::lag::Lag;
 use crate::safety::restart::Aof;
 
-/// What all instances have.
+/// The state common to all instances.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) link: LinkId,
     pub(crate) addr: Addr,
-    /// The address as it is shown.
+    /// The address as displayed to clients.
     pub(crate) shown: Addr,
-    /// Awake time from which silence counts: its creation, or the last switch.
+    /// The awake time from which silence is measured: the node's creation, or the last switch.
     pub(crate) watched_since: Time,
     pub(crate) s_down: Option<Time>,
-    /// When it last became S_DOWN, also after it recovered.
+    /// When it last became S_DOWN; kept after it recovers.
     pub(crate) s_down_last: Option<Time>,
-    /// When our last hello went out on the present connection.
+    /// When our last hello was sent on the current connection.
     pub(crate) published: Option<Time>,
     /// The connection on which `published` (and a server's INFO) was sent.
     pub(crate) connection: u64,
@@ -46,56 +46,57 @@ impl Node {
         }
     }
 
-    /// Since when there has been no proof of life, in awake time.
+    /// Returns the awake time since which the instance has sent no valid PING reply.
     pub(crate) fn silent_since(&self, core: &Core) -> Time {
         let proof = core.link(self.link).and_then(|link| link.ping.proof);
         proof.map_or(self.watched_since, |proof| proof.max(self.watched_since))
     }
 
-    /// Forgets what was concluded about it in its former role.
+    /// Resets failure detection after a switch.
     pub(crate) fn restart_watch(&mut self, core: &Core) {
         self.watched_since = core.awake();
         self.s_down = None;
         self.s_down_last = None;
     }
 
-    /// Makes the next hello due at `at`, where one is due each `period`.
+    /// Reschedules the next hello for `at`, given that hellos are sent every `period`.
     pub(crate) fn publish_no_later(&mut self, at: Time, period: Duration) {
         self.published = self.published.map(|_| at.before(period));
     }
 
-    /// Whether it was not seen S_DOWN for `span`.
+    /// Returns true if the instance has not become S_DOWN within the last `span`.
     pub(crate) fn was_up_for(&self, core: &Core, span: Duration) -> bool {
         self.s_down_last.is_none_or(|at| core.age(at) > span)
     }
 }
 
-/// A master or a replica: what INFO tells about it.
+/// A master or a replica, with the state learned from its INFO.
 #[derive(Debug)]
 pub(crate) struct Server {
     pub(crate) node: Node,
     pub(crate) run_id: String,
-    /// The last INFO and when it came.
+    /// The last INFO and when it arrived.
     pub(crate) info: Option<(Time, Arc<Info>)>,
     pub(crate) aof: Aof,
     /// The command that `info` answered.
     pub(crate) info_id: CommandId,
-    /// When INFO was last sent on the present connection.
+    /// When INFO was last sent on the current connection.
     pub(crate) info_sent: Option<Time>,
     pub(crate) info_command: Option<CommandId>,
     pub(crate) role: Role,
     pub(crate) role_since: Time,
-    /// When it became a master from a replica, without a restart between: it has what it had then.
+    /// When it changed from replica to master without a restart, and so kept its data.
     pub(crate) raised: Option<Time>,
-    /// Its run id changed then, and it has not said PONG since.
+    /// When its run id changed, until it next replies PONG.
     pub(crate) rebooted: Option<Time>,
-    /// SCRIPT KILL was sent in the present S_DOWN.
+    /// True if SCRIPT KILL was sent during the current S_DOWN.
     pub(crate) script_kill_sent: bool,
-    /// Whether it would take orders.
+    /// Whether it would accept a role change.
     pub(crate) orders: Orders,
-    /// When it last was master, or its link to the master up, and what it said of its data then.
+    /// When it was last a master or had its replication link up, and its data at that time.
     pub(crate) in_sync: Option<(Time, Data)>,
-    /// Until when it was the master that a failover replaced, and what it last said of its data.
+    /// For a master replaced by a failover: until when it was the master, and its last reported
+    /// data.
     pub(crate) deposed: Option<(Time, Data)>,
 }
 
@@ -120,7 +121,7 @@ impl Server {
         }
     }
 
-    /// Takes up another role at a switch.
+    /// Resets the state that depends on the role, at a switch.
     pub(crate) fn change_role(&mut self, core: &Core, role: Role) {
         self.node.restart_watch(core);
         self.role = role;
@@ -129,8 +130,8 @@ impl Server {
         self.script_kill_sent = false;
         self.info_sent = None;
         self.info_command = None;
-        // A master writes each hello to its replication log. If a replaced one got a hello before
-        // its order to follow the new master, it would have to copy all data again.
+        // Delay the next hello: it would extend a replaced master's replication stream. If it
+        // arrived before `SLAVEOF`, that server would need a full resync.
         self.node.published = (role == Role::Replica).then_some(core.now);
     }
 
@@ -140,47 +141,45 @@ impl Server {
         info.map(|(_, info)| info.as_ref())
     }
 
-    /// The age of the last INFO.
+    /// Returns the age of the last INFO.
     pub(crate) fn info_age(&self, core: &Core) -> Option<Duration> {
         self.info.as_ref().map(|(at, _)| core.age(*at))
     }
 }
 
-/// How far the reconfiguration of a replica has come.
+/// The progress of a replica's reconfiguration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Reconf {
-    /// Not told yet.
+    /// `SLAVEOF` has not been sent yet.
     Waiting,
-    /// Told to follow the new master.
+    /// `SLAVEOF` was sent at this time.
     Sent(Time),
-    /// It says that it follows the new master; the link is not up yet.
+    /// It reports the new master, but its link is not up yet.
     InProgress(Time),
-    /// In step with the new master.
+    /// It is in sync with the new master.
     Done,
-    /// Not part of it: a replaced master, which is converted when its INFO arrives.
+    /// Skipped: a replaced master, which is converted when its INFO arrives.
     Exempt,
 }
 
-/// A replica.
 #[derive(Debug)]
 pub(crate) struct Replica {
     pub(crate) server: Server,
-    /// Whom it says it follows, and since when it says so.
+    /// The master that it reports, and since when.
     pub(crate) follows: Option<Addr>,
     pub(crate) follows_since: Time,
     pub(crate) reconf: Reconf,
-    /// It got no second try of a reconfiguration that timed out.
+    /// True once a reconfiguration that timed out has been retried; there is only one retry.
     pub(crate) reconf_retried: bool,
-    /// An order to follow the master is on its way; no other before this moment.
+    /// `SLAVEOF` was sent recently, and is not repeated before this time.
     pub(crate) ordered_until: Option<Time>,
-    /// It did not become master when told to: passed over until this moment.
+    /// Its promotion failed, so it is skipped until this time.
     pub(crate) failed_until: Option<Time>,
-    /// What it said to that order, when it refused it.
+    /// The error with which it rejected the promotion.
     pub(crate) failed_with: Option<String>,
-    /// What it last said of its data before it took up another history, and when its link to the
-    /// master was up last then.
+    /// When its link was last up before its replication id changed, and its data at that time.
     pub(crate) data_before: Option<(Time, Data)>,
-    /// Of a replaced master: the data of its successor at the first INFO after the switch.
+    /// For a replaced master: its successor's data at the first INFO after the switch.
     pub(crate) successor: Option<Data>,
     pub(crate) lag: Lag,
     pub(crate) joining: Joining,
@@ -204,7 +203,7 @@ impl Replica {
         }
     }
 
-    /// What its last INFO said.
+    /// Returns its last INFO.
     pub(crate) fn info(&self) -> Option<&Info> {
         self.server.info.as_ref().map(|(_, info)| info.as_ref())
     }

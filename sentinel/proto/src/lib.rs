@@ -1,9 +1,9 @@
 //! The pure sentinel: down detection, votes, epochs, failover, candidate choice, hello, events.
 //!
-//! [`Machine`] is a value. The shell feeds it an [`Input`] with the time of its arrival, drains
-//! [`Effect`]s until there are none, and wakes it no later than [`Machine::poll_timeout`]. It owns
-//! no socket, no clock and no randomness but a seeded generator, so a simulator can run a whole
-//! quorum of them through faults byte for byte the same way twice.
+//! [`Machine`] is a pure state machine. The shell passes it each [`Input`] with its arrival time,
+//! drains all [`Effect`]s, and wakes it no later than [`Machine::poll_timeout`]. It has no sockets,
+//! no clock and only a seeded random generator, so a simulator can run a whole quorum through
+//! faults deterministically.
 
 #![forbid(unsafe_code)]
 #![warn(clippy::wildcard_enum_match_arm)]

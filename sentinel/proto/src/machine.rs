@@ -38,6 +38,7 @@ pub struct Machine {
 
 /// Why an operator's command is refused. The texts are those of Redis Sentinel.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub enum OrderError {
     /// The name is not monitored.
     #[error("ERR No such master with that name")]
@@ -61,12 +62,7 @@ pub enum OrderError {
     NoGoodPrimary,
     /// The named replica cannot be promoted.
     #[error("NOGOODSLAVE {addr} cannot be promoted: {reason}")]
-    BadCandidate {
-        /// The replica.
-        addr: Addr,
-        /// The reason.
-        reason: String,
-    },
+    BadCandidate { addr: Addr, reason: String },
 }
 
 impl Machine {

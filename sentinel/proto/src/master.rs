@@ -1,9 +1,9 @@
 //! One monitored master, composed of parts that own their state.
 //!
-//! Each module below this one has one part. A part has private fields and does not depend on
-//! [`Master`]. Rules that combine several parts are methods of [`Master`], in the top-level module
-//! of their subject ([`crate::detection::down`], [`crate::election::leader`], [`crate::failover::steps`] and so on). They
-//! change a part through its methods, and emit the events.
+//! Each submodule has one part. A part has private fields and does not depend on [`Master`]. Rules
+//! that combine several parts are methods of [`Master`], in the module of their subject
+//! ([`crate::detection`], [`crate::election`], [`crate::failover`] and so on). They change a part
+//! through its methods, and emit the events.
 
 pub(crate) mod candidacy;
 pub(crate) mod config;

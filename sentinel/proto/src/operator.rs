@@ -1,4 +1,4 @@
-//! Orders of an operator.
+//! Operator commands: MONITOR, REMOVE, SET, RESET, FAILOVER and the like.
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
@@ -19,10 +19,12 @@ use crate::settings::MasterSettings;
 use crate::timing::Timing;
 
 impl Machine {
-    /// Starts to monitor a master with default settings. An address that the name had when it was
-    /// removed has the epoch of that time again; any other has none, for no election chose it, and
-    /// the first hello of a peer that knows better corrects it. No vote is given at an epoch at or
-    /// below the present one.
+    /// Starts to monitor a master with default settings.
+    ///
+    /// If the name was removed earlier with the same address, it gets its old config epoch back.
+    /// Any other address starts at epoch zero, because no election chose it, and the first hello
+    /// with a higher epoch corrects it. For a name that was monitored before, no vote is cast at or
+    /// below the current epoch.
     pub fn monitor(
         &mut self,
         now: Time,
@@ -75,8 +77,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Replaces the settings and the quorum of a master; `changes` are the texts of the `+set`
-    /// events, one each.
+    /// Replaces the settings and the quorum of a master, and emits one `+set` event for each of
+    /// `changes`.
     pub fn set(
         &mut self,
         now: Time,
@@ -125,10 +127,9 @@ impl Machine {
         Ok(())
     }
 
-    /// Raises the epoch floor of a name, monitored or not. The config epoch follows only while the
-    /// address is the one that an operator gave: the address of a lower epoch that sentinels agreed
-    /// on does not become the address of a higher one. A floor that cannot be is ignored
-    /// ([`crate::epochs`]).
+    /// Raises the epoch floor of a name, monitored or not. The config epoch follows only if an
+    /// operator set the address: an address that was elected at a lower epoch must not acquire a
+    /// higher one. An implausible floor is ignored ([`crate::epochs`]).
     pub fn raise_epoch_floor(&mut self, now: Time, name: &str, epoch: Epoch) {
         if !is_plausible(epoch, self.core.current_epoch) {
             return;
@@ -146,7 +147,7 @@ impl Machine {
         self.settle();
     }
 
-    /// Changes what hellos announce from now on; without an address, the local one of each link.
+    /// Changes the address that hellos announce. Without `ip`, each link's local address is used.
     pub fn announce(&mut self, now: Time, ip: Option<String>, port: u16) {
         self.enter(now);
         self.core.settings.announce_ip = ip;
@@ -154,7 +155,7 @@ impl Machine {
         self.settle();
     }
 
-    /// Opens the links of the other sentinels again, because the password changed.
+    /// Reconnects to the other sentinels, after the credentials have changed.
     pub fn greet_sentinels_anew(&mut self, now: Time) {
         self.enter(now);
         let awake = self.core.awake();
@@ -173,7 +174,7 @@ impl Machine {
         self.settle();
     }
 
-    /// Replaces the time constants, for everything that is under way too.
+    /// Replaces the time constants. Timers that are already running are affected too.
     pub fn set_timing(&mut self, now: Time, timing: Timing) {
         self.enter(now);
         self.core.timing = timing;
@@ -205,13 +206,13 @@ impl Machine {
         self.settle();
     }
 
-    /// Starts a failover without O_DOWN, to `to` when given. It still needs the votes of a
-    /// majority: two that are ordered at two sentinels must not share an epoch.
+    /// Starts a failover without O_DOWN, to `to` if given. It still needs a majority of the votes,
+    /// so that failovers requested at two sentinels cannot share an epoch.
     pub fn failover(&mut self, now: Time, name: &str, to: Option<Addr>) -> Result<(), OrderError> {
         self.order_failover(now, name, to, false)
     }
 
-    /// The same, but the master hands over by itself, and no write is lost (module `handover`).
+    /// Like [`Self::failover`], but the master hands over with `FAILOVER`, so no write is lost.
     pub fn hand_over(&mut self, now: Time, name: &str, to: Option<Addr>) -> Result<(), OrderError> {
         self.order_failover(now, name, to, true)
     }
@@ -282,7 +283,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Asks for the whole state to be written (FLUSHCONFIG).
+    /// Requests a snapshot of the whole state (`SENTINEL FLUSHCONFIG`).
     pub fn flush(&mut self, now: Time) {
         self.enter(now);
         self.core.disk.want();
@@ -305,7 +306,7 @@ impl Machine {
         id
     }
 
-    /// Probes each link at the pace of its most demanding user.
+    /// Sets the pace of each link from the user with the shortest down-after.
     pub(crate) fn repace(&mut self) {
         for link in self.core.links.values_mut() {
             let masters = link.users.iter().filter_map(|(id, _)| self.masters.get(id));
@@ -328,7 +329,7 @@ impl Machine {
 }
 
 impl Master {
-    /// Names of commands have changed: every server is asked again.
+    /// Probes every server again, after command names have changed.
     fn reprobe_orders(&mut self, core: &mut Core) {
         self.server.orders.reset_probe();
         for replica in self.replicas.values_mut() {
@@ -337,7 +338,7 @@ impl Master {
         self.touch_servers(core);
     }
 
-    /// Opens the links of the servers again, with the present password.
+    /// Reconnects to the servers with the current credentials.
     fn reconnect_servers(&self, core: &mut Core) {
         let (awake, servers) = (core.awake(), self.replicas.values().map(|it| &it.server));
         for server in std::iter::once(&self.server).chain(servers) {
@@ -354,8 +355,8 @@ impl Master {
         self.touch_servers(core);
     }
 
-    /// Another down-after counts from now, for everybody that is not S_DOWN: PINGs were sent at
-    /// the pace of the former one.
+    /// Restarts the silence timer of every instance that is not S_DOWN, after down-after has
+    /// changed: earlier PINGs were paced for the old value.
     fn restart_watch(&mut self, core: &mut Core) {
         let awake = core.awake();
         for who in self.instances() {

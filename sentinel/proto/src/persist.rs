@@ -1,4 +1,4 @@
-//! What must survive a crash. The shell writes it in the form of the sentinel's config file.
+//! The state that must survive a crash. The shell stores it in the format of the config file.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,11 +21,10 @@ pub struct Snapshot {
     pub current_epoch: Epoch,
     /// The monitored masters by name.
     pub masters: BTreeMap<String, PersistedMaster>,
-    /// For each name ever monitored, the highest config epoch known of it. The current epoch, and
-    /// so every election, stays above, so that removing and adding a monitor cannot repeat an
-    /// epoch.
+    /// The highest known config epoch of each name ever monitored. The current epoch never falls
+    /// below these, so removing and re-adding a master cannot repeat an epoch.
     pub epoch_floors: BTreeMap<String, Epoch>,
-    /// Votes may have been forgotten: none is given before others were heard.
+    /// True if votes may have been lost, so the sentinel abstains until enough peers have reported.
     pub rejoining: bool,
 }
 
@@ -34,7 +33,7 @@ pub struct Snapshot {
 pub struct PersistedMaster {
     /// The current address: the promoted replica's from the moment it is master.
     pub addr: Addr,
-    /// Votes of S_DOWN that make O_DOWN, at least 1.
+    /// The number of S_DOWN reports needed for O_DOWN, at least 1.
     pub quorum: u32,
     /// Everything `SENTINEL SET` changes.
     pub settings: MasterSettings,
@@ -42,7 +41,7 @@ pub struct PersistedMaster {
     pub config_epoch: Epoch,
     /// The in-sync set of that epoch.
     pub in_sync: Option<InSyncSet>,
-    /// The epoch of the last vote given.
+    /// The epoch of the last vote cast.
     pub leader_epoch: Epoch,
     /// Known replicas, in order of their address.
     pub replicas: Vec<Addr>,
@@ -55,7 +54,7 @@ pub struct PersistedMaster {
 }
 
 impl Snapshot {
-    /// The state of a sentinel that has never run.
+    /// Returns the state of a sentinel that has never run.
     pub fn fresh(myid: SentinelId) -> Self {
         Self {
             myid,
@@ -68,7 +67,7 @@ impl Snapshot {
 }
 
 impl Machine {
-    /// All durable state, as it is now.
+    /// Returns the current durable state.
     pub fn snapshot(&self) -> Snapshot {
         let persisted = |master: &Master| PersistedMaster {
             addr: self.core.hosts.announced(master.addr()),
@@ -99,7 +98,8 @@ impl Machine {
         }
     }
 
-    /// The replicas as they are told. Two names may lead to one place for a while: it is told once.
+    /// Returns the replicas' announced addresses without duplicates. Two names may temporarily
+    /// resolve to one address.
     fn announced_replicas(&self, master: &Master) -> Vec<Addr> {
         let hosts = &self.core.hosts;
         let told: BTreeSet<Addr> = master
@@ -111,7 +111,7 @@ impl Machine {
         told.into_iter().filter(|addr| *addr != own).collect()
     }
 
-    /// Takes up the state of the last run.
+    /// Restores the state of the previous run.
     pub(crate) fn restore(&mut self, snapshot: Snapshot) {
         self.core.rejoining = snapshot.rejoining;
         for (name, epoch) in &snapshot.epoch_floors {

@@ -1,9 +1,8 @@
-//! Deadlines, and what has to be looked at before the machine rests.
+//! Deadlines, and the work queue of the current step.
 //!
 //! Everything that may act has a [`Key`] with at most one deadline. An input *touches* the keys
-//! that it may have changed; touched keys and keys whose deadline has come are swept, and a sweep
-//! ends by naming the key's next deadline. So a wake-up costs in proportion to what is due, not to
-//! how much is monitored.
+//! that it may affect. Touched and expired keys are swept, and each sweep returns the key's next
+//! deadline. The cost of a wake-up therefore depends on what is due, not on how much is monitored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,11 +11,11 @@ use codis_core::time::Time;
 
 use crate::ids::{LinkId, SentinelId};
 
-/// A monitored master inside the machine: stable while its name is monitored.
+/// The machine's id for a master; stable while its name is monitored.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct MasterId(pub u64);
 
-/// An instance in the context of one master.
+/// Identifies an instance within one master.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Who {
     /// The master itself.
@@ -27,10 +26,10 @@ pub(crate) enum Who {
     Peer(SentinelId),
 }
 
-/// An instance in the context of its master.
+/// Identifies an instance across all masters.
 pub(crate) type User = (MasterId, Who);
 
-/// What can be due. The order is the order of sweeping: evidence, then judgement, then decision.
+/// A unit of scheduled work. Keys are swept in this order: evidence, then verdicts, then decisions.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Key {
     /// Connections and PING of one link.
@@ -39,13 +38,13 @@ pub(crate) enum Key {
     Node(MasterId, Who),
     /// O_DOWN, questions, election and failover of one master.
     Master(MasterId),
-    /// A snapshot that has to be tried again.
+    /// The retry of a failed snapshot.
     Disk,
     /// The end of TILT.
     Tilt,
 }
 
-/// One deadline for each key.
+/// The deadline of each key, and the keys touched in this step.
 #[derive(Default, Debug)]
 pub(crate) struct Schedule {
     by_time: BTreeSet<(Time, Key)>,
@@ -54,23 +53,23 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
-    /// Marks a key for the sweep of this step.
+    /// Marks a key for a sweep in this step.
     pub(crate) fn touch(&mut self, key: Key) {
         self.touched.insert(key);
     }
 
-    /// The next key to sweep.
+    /// Removes and returns the next key to sweep.
     pub(crate) fn pop_touched(&mut self) -> Option<Key> {
         self.touched.pop_first()
     }
 
-    /// Marks every key whose deadline has come.
+    /// Touches every key whose deadline has passed.
     pub(crate) fn touch_due(&mut self, now: Time) {
         let due = self.by_time.iter().take_while(|(at, _)| *at <= now);
         self.touched.extend(due.map(|(_, key)| key.clone()));
     }
 
-    /// Sets the one deadline of a key, or none.
+    /// Sets or clears the deadline of a key.
     pub(crate) fn set(&mut self, key: Key, at: Option<Time>) {
         match (self.by_key.get_mut(&key), at) {
             (None, None) => {}
@@ -94,19 +93,19 @@ impl Schedule {
         }
     }
 
-    /// Forgets a key that is gone.
+    /// Removes a key and its deadline.
     pub(crate) fn forget(&mut self, key: Key) {
         self.touched.remove(&key);
         self.set(key, None);
     }
 
-    /// The earliest deadline.
+    /// Returns the earliest deadline.
     pub(crate) fn next(&self) -> Option<Time> {
         self.by_time.first().map(|(at, _)| *at)
     }
 }
 
-/// The earlier of two moments, where there may be none yet.
+/// Returns the earlier of two optional deadlines.
 pub(crate) fn sooner(a: Option<Time>, b: Option<Time>) -> Option<Time> {
     match (a, b) {
         (Some(a), Some(b)) => Some(a.min(b)),

@@ -1,40 +1,40 @@
 //! The time constants of the sentinel, which `SENTINEL DEBUG` replaces at run time.
 //!
-//! The defaults are those of Redis Sentinel. This machine is driven by events and often faster
-//! than they say; so each is the upper bound, or the idle pace, of what its name means there.
+//! The defaults are those of Redis Sentinel. This machine is event-driven and often acts sooner, so
+//! each value is an upper bound or the idle period.
 
 use std::time::Duration;
 
-/// How much of a period hellos may be late before they are sent again: one part of this many.
+/// A failed hello is retried this many times per publish period.
 const PUBLISH_RETRIES: u32 = 4;
-/// Upper bound of a pause after a hello that could not be sent.
+/// The longest delay before a failed hello is retried.
 const PUBLISH_RETRY_MAX: Duration = Duration::from_millis(500);
 
 /// The time constants of the whole sentinel. Each is more than 0.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Timing {
-    /// `info-period`: between two INFO of a server of which nothing is expected; no INFO is rarer.
+    /// `info-period`: the INFO period of an idle server, and the upper bound for all others.
     pub info_period: Duration,
-    /// `ping-period`: the longest time between two PINGs, and between two tries to connect.
+    /// `ping-period`: the longest time between two PINGs, and between two connection attempts.
     pub ping_period: Duration,
-    /// `ask-period`: the longest time between two questions to a sentinel about a master that is
-    /// down. Its word counts for five of them.
+    /// `ask-period`: the longest time between two requests to a peer about a master that is down.
+    /// An answer is valid for five periods.
     pub ask_period: Duration,
-    /// `publish-period`: between two hellos.
+    /// `publish-period`: the time between two hellos.
     pub publish_period: Duration,
-    /// `default-down-after`: of masters that are added by an order.
+    /// `default-down-after`: for masters added with `SENTINEL MONITOR`.
     pub default_down_after: Duration,
-    /// `default-failover-timeout`: of masters that are added by an order.
+    /// `default-failover-timeout`: for masters added with `SENTINEL MONITOR`.
     pub default_failover_timeout: Duration,
-    /// `tilt-trigger`: a stall of this process that is longer makes it doubt its own judgement.
+    /// `tilt-trigger`: a longer stall of this process causes TILT.
     pub tilt_trigger: Duration,
-    /// `tilt-period`: the longest time for which it does.
+    /// `tilt-period`: the longest duration of TILT.
     pub tilt_period: Duration,
-    /// `slave-reconf-timeout`: within it a replica obeys the order to follow another master.
+    /// `slave-reconf-timeout`: how long a replica may take to report its new master.
     pub replica_reconf_timeout: Duration,
-    /// `min-link-reconnect-period`: a connection that is younger is not closed for its silence.
+    /// `min-link-reconnect-period`: a younger connection is not closed for being silent.
     pub min_link_reconnect_period: Duration,
-    /// `election-timeout`: no attempt to be elected takes longer.
+    /// `election-timeout`: the longest duration of an election attempt.
     pub election_timeout: Duration,
 }
 
@@ -58,34 +58,33 @@ impl Default for Timing {
 }
 
 impl Timing {
-    /// The last proof of life of a candidate for promotion is no older.
+    /// Returns the maximum age of a promotion candidate's last valid PING reply.
     pub(crate) fn silence_max(&self) -> Duration {
         5 * self.ping_period
     }
 
-    /// The word of a sentinel about a master counts for this long.
+    /// Returns how long a peer's opinion about a master stays valid.
     pub(crate) fn opinion_age_max(&self) -> Duration {
         5 * self.ask_period
     }
 
-    /// Silence on a pub/sub connection, on which at least our own hellos arrive, that closes it.
+    /// Returns the idle timeout of a pub/sub connection. At least our own hellos arrive on it.
     pub(crate) fn pubsub_silence_max(&self) -> Duration {
         3 * self.publish_period
     }
 
-    /// A replica that says it is a master is left alone this long, when nothing more is known of
-    /// it.
+    /// Returns the delay before a replica that unexpectedly reports the master role is converted.
     pub(crate) fn convert_after(&self) -> Duration {
         4 * self.publish_period
     }
 
-    /// Time until a hello that could not be sent, or was refused, is tried again.
+    /// Returns the delay before an unsent or rejected hello is retried.
     pub(crate) fn publish_retry(&self) -> Duration {
         (self.publish_period / PUBLISH_RETRIES).clamp(MIN, PUBLISH_RETRY_MAX)
     }
 }
 
-/// No pause is shorter.
+/// The shortest retry delay.
 const MIN: Duration = Duration::from_millis(1);
 
 #[cfg(test)]

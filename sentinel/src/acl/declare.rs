@@ -1,5 +1,5 @@
-//! `user` lines of a config file. Users are made of them once the whole file is known, as
-//! `acl-pubsub-default` may follow.
+//! The `user` lines of a config file. Users are created only after the whole file is read, because
+//! `acl-pubsub-default` may come later.
 
 use std::fmt;
 
@@ -11,16 +11,17 @@ use super::{DEFAULT, PubsubDefault, RuleError, USERS_MAX, User, Users};
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Declared(Vec<(String, Vec<String>)>);
 
-/// What is wrong with a `user` line. The texts hold no password.
+/// An error in a `user` line. The messages contain no password.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub enum DeclarationError {
-    /// It has no name.
+    /// The line has no user name.
     #[error("Bad directive or wrong number of arguments")]
     NoName,
-    /// The name cannot be one.
+    /// The user name is invalid.
     #[error("Error in user declaration '{0}': Spaces not allowed in ACL usernames")]
     Name(String),
-    /// It was declared before.
+    /// The user was already declared.
     #[error(
         "Error in user declaration '{0}': Duplicate user found. A user can only be defined once in \
          config files"
@@ -29,20 +30,15 @@ pub enum DeclarationError {
     /// A parenthesis is not closed.
     #[error("Error in user declaration '{0}': Unmatched parenthesis in a selector")]
     Unmatched(String),
-    /// A rule is wrong.
+    /// A rule is invalid.
     #[error("Error in user declaration '{name}': {error}")]
-    Rule {
-        /// The user.
-        name: String,
-        /// What is wrong.
-        error: RuleError,
-    },
-    /// There are too many.
+    Rule { name: String, error: RuleError },
+    /// More than [`USERS_MAX`] users are declared.
     #[error("More than {USERS_MAX} users")]
     TooMany,
 }
 
-/// The names: rules may hold passwords.
+/// Prints only the names, because rules may contain passwords.
 impl fmt::Debug for Declared {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list()
@@ -52,7 +48,7 @@ impl fmt::Debug for Declared {
 }
 
 impl Declared {
-    /// Takes the words after `user`.
+    /// Adds a declaration from the words after `user`.
     pub fn add(&mut self, words: &[&str]) -> Result<(), DeclarationError> {
         let (name, rules) = words.split_first().ok_or(DeclarationError::NoName)?;
         let owned = || (*name).to_owned();
@@ -69,12 +65,12 @@ impl Declared {
         Ok(())
     }
 
-    /// Whether there is none.
+    /// Returns true if no user is declared.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Puts them on top of some users.
+    /// Adds the declared users to `users`, replacing those of the same name.
     pub fn add_to(&self, users: &mut Users) -> Result<(), DeclarationError> {
         for (name, rules) in &self.0 {
             users.put(make(name, rules, users.pubsub_default())?);
@@ -90,7 +86,8 @@ fn make(
 ) -> Result<User, DeclarationError> {
     let mut user = User::new(name, pubsub);
     if name == DEFAULT {
-        // Redis resets the user that it has made before it reads the file, and that shows.
+        // Redis resets its built-in default user before it applies the line, and the user's
+        // description shows that.
         let reset = user.apply(b"reset", pubsub);
         reset.map_err(|error| rule_error(name, error))?;
     }

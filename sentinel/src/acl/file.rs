@@ -10,7 +10,8 @@ pub fn text(users: &Users) -> String {
 /// Parses a file. If it does not define the default user, that user is unrestricted, as in Redis.
 ///
 /// # Errors
-/// The errors of all lines; `name` is the path as the operator wrote it.
+///
+/// Returns the errors of all lines; `name` is the path as the operator wrote it.
 pub fn parse(name: &str, text: &str, pubsub: PubsubDefault) -> Result<Users, FileErrors> {
     codis_acl::parse_file(name, text, pubsub)
 }

@@ -1,4 +1,4 @@
-//! The directives about users.
+//! The ACL directives of the config file.
 
 use std::path::PathBuf;
 
@@ -9,16 +9,16 @@ use super::{Declared, PubsubDefault, Users, log};
 /// The directives of [`Settings`].
 pub const DIRECTIVES: [&str; 4] = ["acl-pubsub-default", "aclfile", "acllog-max-len", "user"];
 
-/// What a config file says about users.
+/// The ACL settings of a config file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// `user` lines.
     pub declared: Declared,
-    /// `aclfile`: users are in this file instead.
+    /// `aclfile`: a file that defines the users instead of `user` lines.
     pub file: Option<PathBuf>,
     /// `acl-pubsub-default`.
     pub pubsub: PubsubDefault,
-    /// `acllog-max-len`: entries of ACL LOG.
+    /// `acllog-max-len`: the most entries in `ACL LOG`.
     pub log_len_max: usize,
 }
 
@@ -34,10 +34,11 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// Takes one of [`DIRECTIVES`].
+    /// Applies one of [`DIRECTIVES`].
     ///
     /// # Errors
-    /// What is wrong with its arguments; without any password among them.
+    ///
+    /// Describes an invalid argument. The message contains no password.
     pub fn apply(&mut self, keyword: &str, args: &[&str]) -> Result<(), String> {
         if keyword == "user" {
             return self.declared.add(args).map_err(|error| error.to_string());
@@ -69,7 +70,7 @@ impl Settings {
         Ok(())
     }
 
-    /// The users of the lines, on top of a default user with this password.
+    /// Builds the declared users, on top of a default user with the password `requirepass`.
     pub fn users(&self, requirepass: Option<&str>) -> Result<Users, super::DeclarationError> {
         let mut users = Users::new(self.pubsub);
         users.require(requirepass.map(str::as_bytes));
@@ -78,7 +79,7 @@ impl Settings {
     }
 }
 
-/// A digest of users, by which a change of them is seen.
+/// Returns a digest of the users, for detecting changes.
 pub fn fingerprint(users: &Users) -> String {
     let digest = Sha256::digest(users.lines().join("\n"));
     digest.iter().map(|byte| format!("{byte:02x}")).collect()

@@ -7,7 +7,7 @@ fn users() -> Users {
     Users::new(PubsubDefault::default())
 }
 
-/// Applies a line of rules to the user `u`; what is wrong with them.
+/// Applies a line of rules to the user `u`, and returns the error text, if any.
 fn set(users: &mut Users, line: &str) -> Result<(), String> {
     let rules: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
     let done = users.set(b"u", &rules);
@@ -184,7 +184,7 @@ fn requirepass_is_the_password_of_the_default_user() {
     assert!(!users.remove(DEFAULT), "it stays");
 }
 
-/// What `u` is told when it sends a request.
+/// Returns the result of the permission check for a request of `u`.
 fn verdict(users: &Users, line: &str) -> Result<(), String> {
     let args: Vec<Bytes> = line.split(' ').map(|w| Bytes::from(w.to_owned())).collect();
     let spec = table::find(&args).unwrap();

@@ -1,7 +1,7 @@
-//! The directives of redis.conf that change nothing in a sentinel.
+//! The directives of redis.conf that have no effect in a sentinel.
 //!
-//! A file may hold any of them, so they are accepted; their values are checked as far as Redis
-//! checks them when it reads a file, so that a line that Redis refuses is refused here too.
+//! A file may contain any of them, so they are accepted. Their values are checked as far as Redis
+//! checks them at startup, so a line that Redis rejects is rejected here too.
 
 use super::server::{number, one_of, yes_no};
 
@@ -10,11 +10,11 @@ use super::server::{number, one_of, yes_no};
 enum Kind {
     /// `yes` or `no`.
     Switch,
-    /// An integer of at least this much.
+    /// An integer with this minimum.
     Integer(i64),
     /// An octal number up to 777.
     Permissions,
-    /// A number of bytes, with a unit like `mb` perhaps.
+    /// A number of bytes, optionally with a unit such as `mb`.
     Bytes,
     /// One of these words, separated by blanks.
     Choice(&'static str),
@@ -24,7 +24,7 @@ enum Kind {
     Words,
 }
 
-/// Whether a directive is known; an error says what is wrong with its value.
+/// Validates a directive. Fails if it is unknown or its value is invalid.
 pub(super) fn accept(keyword: &str, args: &[&str]) -> Result<(), String> {
     let kind = kind_of(keyword).ok_or("Bad directive or wrong number of arguments")?;
     if matches!(kind, Kind::Words) {
@@ -46,12 +46,12 @@ pub(super) fn accept(keyword: &str, args: &[&str]) -> Result<(), String> {
     }
 }
 
-/// Whether Redis knows a directive that has no effect here.
+/// Returns true for a Redis directive that has no effect here.
 pub(super) fn is_known(keyword: &str) -> bool {
     kind_of(keyword).is_some()
 }
 
-/// Octal permissions as in `unixsocketperm`: at most 777.
+/// Parses octal permissions as in `unixsocketperm`, up to 777.
 pub(super) fn permissions(value: &str) -> Result<u32, String> {
     let parsed = u32::from_str_radix(value, 8).ok();
     parsed
@@ -59,7 +59,7 @@ pub(super) fn permissions(value: &str) -> Result<u32, String> {
         .ok_or_else(|| format!("`{value}`: must be an octal number up to 777"))
 }
 
-/// A number of bytes: `100`, `1k` (1000), `1kb` (1024), and so with `m` and `g`.
+/// Parses a size: `100`, `1k` (1000), `1kb` (1024), and likewise with `m` and `g`.
 pub(super) fn bytes(value: &str) -> Result<u64, String> {
     let digits = value.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let unit = match value[digits.len()..].to_ascii_lowercase().as_str() {

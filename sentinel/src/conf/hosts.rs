@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use super::Globals;
 
-/// A host in a file: an IP address, or a name when `resolve-hostnames` is on. Whether the name
-/// leads anywhere does not matter: it is looked up again and again.
+/// Validates a configured host: an IP address, or a name if `resolve-hostnames` is on. The name
+/// need not resolve yet, because lookups are retried.
 pub fn configured(host: &str, globals: &Globals) -> Result<String, String> {
     let allowed = globals.resolve_hostnames && is_usable(host, true);
     if allowed || host.parse::<IpAddr>().is_ok() {
@@ -16,8 +16,8 @@ pub fn configured(host: &str, globals: &Globals) -> Result<String, String> {
     ))
 }
 
-/// Whether a host that a peer or a server told of can be used: an address that means one host, or
-/// a name where names are resolved. Anything else would make the state file unreadable.
+/// Returns true if a host reported by a peer or a server is usable: a specific IP address, or a
+/// valid name if `names` is set. Anything else would make the state file unreadable.
 pub fn is_usable(host: &str, names: bool) -> bool {
     let in_name = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_');
     match host.parse::<IpAddr>() {

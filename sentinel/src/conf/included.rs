@@ -1,8 +1,8 @@
 //! Masters and users of included files, once the config file has been rewritten.
 //!
-//! A rewrite puts every master and every user into the config file itself, with all changes by
-//! SENTINEL SET and ACL, and leaves the included files alone. From then on they are in both, and
-//! the config file counts. A master that was removed is in the included file alone; the
+//! A rewrite copies every master and user into the config file itself, with all changes made by
+//! SENTINEL SET and ACL, and leaves included files untouched. They then appear in both, and the
+//! config file takes precedence. A removed master remains only in the included file; its
 //! `epoch-floor` in the config file shows that it was removed.
 
 use std::collections::BTreeSet;
@@ -10,11 +10,10 @@ use std::collections::BTreeSet;
 use super::directives::Group;
 use super::load::Queued;
 
-/// Removes those lines of included files that the config file replaces. Gives the warnings about
-/// them.
+/// Removes the lines of included files that the config file overrides. Returns warnings about them.
 pub(super) fn drop_held(queue: &mut Vec<Queued>, users: &mut Vec<Queued>) -> Vec<String> {
     let held = Lines::of(queue, false);
-    // Every rewrite writes it, and nobody else does.
+    // Only a rewrite writes this line, so without it the file was never rewritten.
     if !held.0.iter().any(|(keyword, _)| keyword == "current-epoch") {
         return Vec::new();
     }
@@ -25,7 +24,7 @@ pub(super) fn drop_held(queue: &mut Vec<Queued>, users: &mut Vec<Queued>) -> Vec
             return true;
         };
         let is_monitored = held.has("monitor", &name);
-        // A default is not written: of a master that was included the config file has all there is.
+        // A rewrite omits defaults, so the config file overrides all lines of an included master.
         let is_held = included.has("monitor", &name) || held.has(&keyword, &name);
         let is_removed = !is_monitored && held.has("epoch-floor", &name);
         if Group::of(&keyword) == Group::Globals || !(is_removed || is_monitored && is_held) {
@@ -60,7 +59,7 @@ pub(super) fn drop_held(queue: &mut Vec<Queued>, users: &mut Vec<Queued>) -> Vec
     warnings.into_iter().collect()
 }
 
-/// The keyword of a directive, and the name of its master if it has one.
+/// Returns the keyword of a directive, and the name of its master if it has one.
 fn directive(queued: &Queued) -> Option<(String, Option<String>)> {
     let mut words = queued.words.iter();
     Some((words.next()?.to_ascii_lowercase(), words.next().cloned()))
@@ -75,7 +74,7 @@ impl Lines {
         Self(lines.filter_map(directive).collect())
     }
 
-    /// Whether there is such a directive about a master.
+    /// Returns true if there is such a directive for `master`.
     fn has(&self, keyword: &str, master: &str) -> bool {
         let directive = (keyword.to_owned(), Some(master.to_owned()));
         self.0.contains(&directive)

@@ -1,22 +1,28 @@
-//! What holds when the operator's file and the state say different things about a setting.
+//! Resolves conflicts between the operator's file and the state file.
 //!
-//! With a state directory the operator's file is only read, and `SENTINEL SET` and failovers go to
-//! the state. The state also keeps what the operator's file said when it was last read
-//! ([`said`]). So each setting has three values: said then, said now, and held by the state.
+//! With a state directory, the operator's file is read-only, and `SENTINEL SET` and failovers
+//! change the state. The state also keeps a copy of the operator's settings from the last start
+//! ([`said`]). Each setting thus has three values: the file's previous one, the file's current one,
+//! and the state's.
 //!
-//! - Said now is not what was said then: the operator has edited the file, and that wins.
-//! - Otherwise the state wins, as what it holds was ordered since.
+//! - If the file's value has changed, the operator has edited it, and the file wins.
+//! - Otherwise the state wins, because it includes later commands.
 //!
-//! A line that is gone counts as an edit, to the default. For a master it means that it is removed,
-//! and its floor stays. A line for a master that the state does not monitor is an order to monitor
-//! it, unless the line is unchanged: then the master was removed by an order and stays so. Another
-//! address in a line is taken as REMOVE and MONITOR would: without an epoch, so that peers who know
-//! better correct it; its replicas are found anew; the floor and the vote stay. A new line for a
-//! master that is monitored by an order already does not undo an election.
+//! A deleted line counts as an edit to the default. For `monitor` lines:
 //!
-//! Epochs only rise, and known servers come from the state, unless the file holds a higher config
-//! epoch: then another sentinel has kept its state in that file in the meantime, and its address
-//! and servers are the later ones.
+//! - A deleted line removes the master; its epoch floor stays.
+//!
+//! - A line for a master that the state lacks adds it. If the line is unchanged, the master was
+//!   removed by a command and stays removed.
+//!
+//! - A changed address acts like REMOVE and MONITOR. It has no epoch, so peers with a higher one
+//!   correct it. Replicas are discovered again; the floor and the vote stay.
+//!
+//! - A new line for a master that a command already added does not undo an election.
+//!
+//! Epochs only increase, and known servers come from the state, unless the file has a higher config
+//! epoch. In that case another sentinel process has kept its state in the file meanwhile, so the
+//! file's address and servers are newer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,23 +34,24 @@ use super::rewrite::{Line, setting_lines_of};
 use super::{Config, Globals, Server, directives, users};
 use crate::acl;
 
-/// What a line of the state starts with that repeats the operator's file.
+/// The prefix of the state file's lines that copy the operator's settings.
 pub const SAID: &str = "operator-said";
 
-/// A setting without its value, and the value.
+/// Maps the words of a setting, without its value, to the value.
 type Settings = BTreeMap<Vec<String>, String>;
 
-/// The lines that keep what the operator's file says.
+/// Returns the lines that copy the operator's settings into the state file.
 pub fn said(operator: &Config) -> Vec<Line> {
     let lines = setting_lines_of(operator).into_iter();
     let lines = lines.chain(users::said(operator));
     lines.map(|line| line.prefixed(SAID)).collect()
 }
 
-/// Puts what the operator's file says together with a state.
+/// Merges the operator's configuration with the stored state.
 ///
 /// # Errors
-/// A setting that is no longer allowed, for instance a script that is gone.
+///
+/// Fails if a setting is no longer valid, for example because its script is missing.
 pub fn resolve(now: Config, state: Config) -> Result<Config, String> {
     let then = Said::of_words(&state.said);
     let said_now = Said::of_lines(&setting_lines_of(&now));
@@ -93,7 +100,7 @@ pub fn resolve(now: Config, state: Config) -> Result<Config, String> {
     Ok(merged)
 }
 
-/// Settings as lines say them.
+/// Settings in the form of config lines.
 #[derive(Default)]
 struct Said {
     /// All but `monitor`.
@@ -146,7 +153,7 @@ fn floors(now: &Config, state: &Config) -> BTreeMap<String, Epoch> {
     floors
 }
 
-/// A master of the file that the state does not monitor.
+/// Handles a master that is in the file but not in the state.
 fn returned(
     merged: &mut Config,
     name: &str,
@@ -160,13 +167,13 @@ fn returned(
     }
     let mut master = now.clone();
     if merged.epoch_floors.contains_key(name) {
-        // Nobody knows any more at which epochs it was voted about.
+        // The epochs of earlier votes about this master are no longer known.
         master.leader_epoch = master.leader_epoch.max(merged.current_epoch);
     }
     Some(master)
 }
 
-/// A master of both.
+/// Merges a master that is in both the file and the state.
 fn both(
     then: Option<&(Addr, u32)>,
     now: &PersistedMaster,

@@ -1,4 +1,4 @@
-//! Reading configuration: lines of files and arguments into a [`Config`], or every problem in them.
+//! Loads files and arguments into a [`Config`], or reports every problem in them.
 
 use std::fmt;
 use std::path::Path;
@@ -12,26 +12,26 @@ use super::server::Taken;
 use super::{Config, included, rewrite};
 use crate::acl::Declared;
 
-/// `include` inside `include`, at most.
+/// The maximum nesting depth of `include`.
 const INCLUDE_DEPTH_MAX: usize = 16;
 
 /// The reason for a line that cannot be split into words.
 pub(super) const UNBALANCED: &str = "unbalanced quotes";
 
-/// One thing that is wrong.
+/// An error in one line of the configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
-    /// The file, or what stands for it.
+    /// The file name, or a label such as "command line".
     pub origin: String,
-    /// The line, from 1.
+    /// The line number, from 1.
     pub line: usize,
     /// The text of the line.
     pub text: String,
-    /// What is wrong with it.
+    /// The error message.
     pub reason: String,
 }
 
-/// All that is wrong.
+/// All errors in a configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub struct Problems(pub Vec<Problem>);
 
@@ -52,27 +52,27 @@ impl fmt::Display for Problems {
     }
 }
 
-/// Reads lines from several places, in order, and applies them.
+/// Reads lines from several sources, in order, and applies them.
 #[derive(Debug, Default)]
 pub struct Loader {
     config: Config,
     queue: Vec<Queued>,
-    /// `user` lines, which wait too.
+    /// `user` lines, which are also deferred.
     users: Vec<Queued>,
     problems: Vec<Problem>,
 }
 
-/// A line that waits for the end of the file.
+/// A line that is applied after all sources are read.
 #[derive(Debug)]
 pub(super) struct Queued {
     pub(super) place: Problem,
     pub(super) words: Vec<String>,
-    /// It is in a file that another one includes.
+    /// True if it comes from an included file.
     pub(super) is_included: bool,
 }
 
 impl Loader {
-    /// A loader for a state file, whose lines go on top of a configuration.
+    /// Creates a loader for a state file, starting from the server settings of `config`.
     pub fn over(config: &Config) -> Self {
         let mut config = Config {
             server: config.server.clone(),
@@ -96,7 +96,7 @@ impl Loader {
         self.file_at_depth(path, 0);
     }
 
-    /// Reads lines that came with the command line.
+    /// Reads configuration lines from the command line.
     pub fn words(&mut self, lines: &str) {
         self.text("command line", lines, 0);
     }
@@ -106,7 +106,7 @@ impl Loader {
         self.text(origin, lines, 0);
     }
 
-    /// Applies the queued lines and gives the result.
+    /// Applies the queued lines, and returns the configuration or all its problems.
     pub fn finish(mut self) -> Result<Config, Problems> {
         let passed_over = included::drop_held(&mut self.queue, &mut self.users);
         self.config.warnings.extend(passed_over);
@@ -250,7 +250,7 @@ impl Loader {
         if depth >= INCLUDE_DEPTH_MAX {
             return Err((place, "includes are nested too deeply".into()));
         }
-        // `dir` counts from its line on, as in Redis.
+        // As in Redis, `dir` takes effect from its line on.
         let dir = self.config.server.dir.clone().unwrap_or_default();
         let path = dir.join(path);
         if !path.to_string_lossy().contains(['*', '?', '[']) {
@@ -313,8 +313,8 @@ mod tests {
         assert!(missing.to_string().contains("cannot read the file"));
     }
 
-    /// The config file was rewritten: it holds the masters of the file that it includes, as they
-    /// are now, and no longer the one that was removed.
+    /// After a rewrite, the config file has the current form of the included masters, and omits the
+    /// removed one.
     #[test]
     fn a_rewritten_file_holds_the_masters_that_it_once_included() {
         let dir = tempfile::tempdir().unwrap();

@@ -1,22 +1,22 @@
-//! The ordinary server directives as lines of the file that is rewritten.
+//! Renders the ordinary server directives for a config rewrite.
 //!
-//! As in Redis, one that is not in the file is added only when its value is not the default of a
-//! data server: so `port` and `dir` are always there, and `protected-mode no`. What Redis adds
-//! without a meaning for a sentinel (`latency-tracking-info-percentiles`) is kept but not added, so
-//! that older versions can read the file.
+//! As in Redis, a directive that the file lacks is added only if its value differs from a data
+//! server's default. So `port`, `dir` and `protected-mode no` are always present. Lines that Redis
+//! adds but a sentinel does not use (`latency-tracking-info-percentiles`) are kept but never added,
+//! so that older versions can read the file.
 
 use super::rewrite::Line;
 use super::server::{self, Server, Supervised};
 
-/// Directives with an effect whose lines stay as they are.
+/// Directives that have an effect but are never rewritten.
 const LEFT_ALONE: &[&str] = &["tls-port", "unixsocket", "unixsocketperm"];
 
-/// Whether lines of a directive are written from its value; lines of others stay as they are.
+/// Returns true if a rewrite regenerates this directive's lines. Other lines are left unchanged.
 pub(super) fn is_written(keyword: &str) -> bool {
     keyword == "user" || (server::is_own(keyword) && !LEFT_ALONE.contains(&keyword))
 }
 
-/// The lines of all written directives that have a value.
+/// Returns the lines of all rewritten directives that have a value.
 pub(super) fn lines(server: &Server) -> Vec<Line> {
     let default = Server::default();
     let mut out = numbers(server, &default);
@@ -31,7 +31,7 @@ pub(super) fn lines(server: &Server) -> Vec<Line> {
 
 fn numbers(server: &Server, default: &Server) -> Vec<Line> {
     let table = [
-        // Added even when it is the port of a sentinel, which is not that of a server.
+        // Always added: even a sentinel's default port differs from a data server's.
         ("port", u64::from(server.port), None),
         (
             "tcp-backlog",
@@ -59,7 +59,7 @@ fn numbers(server: &Server, default: &Server) -> Vec<Line> {
 fn switches(server: &Server, default: &Server) -> Vec<Line> {
     let yes_no = |yes: bool| if yes { "yes" } else { "no" };
     let words = [
-        // A data server has it on.
+        // A data server's default is `yes`.
         ("protected-mode", yes_no(server.protected_mode), "yes"),
         ("daemonize", yes_no(server.daemonize), "no"),
         ("syslog-enabled", yes_no(server.syslog_enabled), "no"),

@@ -1,13 +1,13 @@
-//! Wrong lines of a config file without the secrets in them, for errors and logs.
+//! Removes secrets from invalid config lines before they appear in errors and logs.
 //!
-//! A misspelt directive may have a password too, and a password may have slipped onto a line of its
-//! own. So a value is shown only if its directive is known, and takes no secret.
+//! A misspelt directive may carry a password too, and a password may have slipped onto its own
+//! line. A value is therefore shown only if its directive is known and takes no secret.
 
 use super::directives::UNRECOGNIZED;
 use super::load::UNBALANCED;
 use super::server::is_known;
 
-/// What stands for a secret.
+/// The replacement for a secret.
 const HIDDEN: &str = "***";
 
 /// Parts of the names of directives that take a secret, or of their misspellings.
@@ -22,7 +22,7 @@ const SECRET: [&str; 8] = [
     "sentinelpas",
 ];
 
-/// Returns the line and the reason why it is wrong, with secrets replaced in both.
+/// Returns the line and its error message, with secrets replaced in both.
 pub fn redact(line: &str, reason: &str) -> (String, String) {
     let words: Vec<&str> = line.split_ascii_whitespace().collect();
     let shown = match words.first() {
@@ -81,7 +81,7 @@ fn redact_values(words: &[&str], reason: &str) -> Vec<String> {
     let is_sentinel = first == "sentinel";
     let names = 1 + usize::from(is_sentinel);
     let is_understood = match is_sentinel {
-        // `sentinel sentinel-psas PASSWORD` is taken for a directive about a master.
+        // `sentinel sentinel-psas PASSWORD` would be parsed as a directive about a master.
         true => {
             words.len() > 3
                 && !words[1].to_ascii_lowercase().starts_with("auth")
@@ -96,7 +96,7 @@ fn redact_values(words: &[&str], reason: &str) -> Vec<String> {
     for (index, &word) in words.iter().enumerate() {
         let is_last = index + 1 == words.len();
         let is_safe = match index.checked_sub(1).map(|before| words[before]) {
-            // Lines may have been joined.
+            // Two lines may have been joined by mistake.
             Some(before) if takes_secret(before) || before.eq_ignore_ascii_case("user") => false,
             _ if word.contains(['@', '=']) || word.contains("-----") => false,
             _ if takes_secret(word) => {
@@ -115,8 +115,8 @@ fn redact_values(words: &[&str], reason: &str) -> Vec<String> {
     shown
 }
 
-/// Redacts a `user` line. A word that is no rule may be a password without its sign, and a quoted
-/// password may contain blanks.
+/// Redacts a `user` line. A word that is not a rule may be a password without its `>` prefix, and a
+/// quoted password may contain spaces.
 fn redact_rules(words: &[&str]) -> Vec<String> {
     const FLAGS: &str = "user on off nopass reset resetpass allkeys resetkeys allchannels \
                          resetchannels allcommands nocommands";

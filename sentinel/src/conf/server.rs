@@ -1,5 +1,5 @@
-//! The ordinary server directives: those that mean something to a sentinel, and those that any
-//! redis.conf may hold and that are accepted without effect.
+//! The ordinary server directives: those that affect a sentinel, and other redis.conf directives,
+//! which are accepted without effect.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,11 +16,11 @@ use crate::tls;
 pub struct Server {
     /// `port`.
     pub port: u16,
-    /// `bind`: where the port is opened.
+    /// `bind`: the addresses to listen on.
     pub bind: Vec<Bind>,
     /// `bind-source-addr`: the local address of outgoing connections.
     pub bind_source: Option<String>,
-    /// `dir`: entered at start.
+    /// `dir`: the working directory, entered at startup.
     pub dir: Option<PathBuf>,
     /// `logfile`; empty is standard output.
     pub logfile: String,
@@ -40,11 +40,11 @@ pub struct Server {
     pub timeout_secs: u64,
     /// `tcp-keepalive` in seconds; 0 is off.
     pub tcp_keepalive_secs: u64,
-    /// `supervised`: who is told of the start.
+    /// `supervised`: the supervisor to notify of the start.
     pub supervised: Supervised,
     /// `syslog-enabled`.
     pub syslog_enabled: bool,
-    /// `syslog-ident`: what each line in the syslog starts with.
+    /// `syslog-ident`: the prefix of each syslog line.
     pub syslog_ident: String,
     /// `syslog-facility`, in lower case.
     pub syslog_facility: String,
@@ -52,28 +52,28 @@ pub struct Server {
     pub unread_max: Limit,
     /// `tcp-backlog`.
     pub tcp_backlog: u32,
-    /// The directives about users.
+    /// The ACL directives.
     pub acl: acl::Settings,
-    /// `tls-port`; 0 opens none.
+    /// `tls-port`; 0 disables it.
     pub tls_port: u16,
     /// The other `tls-` directives.
     pub tls: tls::Settings,
-    /// `unixsocket`: a path at which the port is opened too.
+    /// `unixsocket`: the path of an additional Unix socket listener.
     pub unixsocket: Option<PathBuf>,
     /// `unixsocketperm`: the mode of that path; 0 leaves it to the umask.
     pub unixsocket_mode: u32,
 }
 
-/// `supervised`.
+/// The values of `supervised`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Supervised {
-    /// Nobody.
+    /// No supervisor.
     No,
-    /// Whoever has left a sign in the environment.
+    /// Detect the supervisor from the environment.
     Auto,
-    /// systemd, by `NOTIFY_SOCKET`.
+    /// Notify systemd through `NOTIFY_SOCKET`.
     Systemd,
-    /// upstart, by stopping once.
+    /// Notify upstart by raising SIGSTOP.
     Upstart,
 }
 
@@ -85,7 +85,7 @@ impl Supervised {
         ("no", Self::No),
     ];
 
-    /// The word in the file.
+    /// Returns the value as the config file spells it.
     pub fn name(self) -> &'static str {
         let named = Self::ALL.iter().find(|(_, it)| *it == self);
         named.map_or("no", |(name, _)| name)
@@ -104,7 +104,7 @@ impl Supervised {
 pub struct Bind {
     /// An IP address, or `*` for all of IPv4 or `::*` for all of IPv6.
     pub host: String,
-    /// Written with a leading `-`: it may be unavailable.
+    /// Written with a leading `-`: the address may be unavailable.
     pub optional: bool,
 }
 
@@ -155,7 +155,7 @@ impl Bind {
         }
     }
 
-    /// Whether it names one address rather than all.
+    /// Returns true if this is a single address rather than a wildcard.
     pub fn is_specific(&self) -> bool {
         self.host
             .parse::<std::net::IpAddr>()
@@ -163,19 +163,19 @@ impl Bind {
     }
 }
 
-/// How a directive was taken.
+/// How a directive was handled.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Taken {
     /// It has an effect.
     Applied,
-    /// It is a directive of redis.conf without an effect here.
+    /// It is a redis.conf directive that does not affect a sentinel.
     Ignored,
-    /// It is ignored though it means something in a Redis Sentinel.
+    /// It is ignored here, although it affects a Redis Sentinel.
     Unsupported,
 }
 
 impl Server {
-    /// Takes one directive; an error says what is wrong with it.
+    /// Applies one directive, or describes what is wrong with it.
     pub fn apply(&mut self, words: &[String]) -> Result<Taken, String> {
         let Some((keyword, args)) = words.split_first() else {
             return Ok(Taken::Ignored);
@@ -211,7 +211,7 @@ impl Server {
         Ok(Taken::Applied)
     }
 
-    /// The port at which other sentinels connect when nothing else is announced.
+    /// Returns the port that other sentinels connect to, unless `announce-port` is set.
     pub const fn port_of_links(&self) -> u16 {
         if self.tls.replication && self.tls_port != 0 {
             self.tls_port
@@ -255,7 +255,7 @@ impl Server {
     }
 }
 
-/// `yes` or `no` in any case.
+/// Parses `yes` or `no`, ignoring case.
 pub fn yes_no(value: &str) -> Result<bool, String> {
     match value.to_ascii_lowercase().as_str() {
         "yes" => Ok(true),
@@ -264,7 +264,7 @@ pub fn yes_no(value: &str) -> Result<bool, String> {
     }
 }
 
-/// An integer within a range.
+/// Parses an integer in `low..=high`.
 pub fn number<T>(value: &str, low: T, high: T) -> Result<T, String>
 where
     T: std::str::FromStr + PartialOrd + std::fmt::Display,
@@ -295,7 +295,7 @@ fn accept_foreign(keyword: &str, args: &[&str]) -> Result<Taken, String> {
         ("rename-command", [old, _]) if is_command(old) => return Ok(Taken::Unsupported),
         ("rename-command", [_, _]) => return Err("No such command in rename-command".into()),
         ("proc-title-template", [template]) => title_template(template)?,
-        // Directives of Valkey that would change what a sentinel does.
+        // Valkey directives that would change a sentinel's behaviour.
         (
             "log-format" | "log-timestamp-format" | "tls-auth-clients-user" | "unixsocketgroup",
             _,
@@ -313,7 +313,7 @@ fn accept_foreign(keyword: &str, args: &[&str]) -> Result<Taken, String> {
     Ok(Taken::Ignored)
 }
 
-/// Whether a line of a file belongs to a directive that may stay in it as it is.
+/// Returns true for a valid directive, which a rewrite need not comment out.
 pub(super) fn is_known(keyword: &str) -> bool {
     is_own(keyword)
         || OTHER.contains(&keyword)
@@ -321,13 +321,13 @@ pub(super) fn is_known(keyword: &str) -> bool {
         || foreign::is_known(keyword)
 }
 
-/// Whether a sentinel has a command of this name.
+/// Returns true if a sentinel has a command of this name.
 fn is_command(name: &str) -> bool {
     table::get(name).is_some_and(|row| !row.is_subcommand())
 }
 
-/// `class hard soft seconds`, once or several times: the limit of subscribers, if it is there. As
-/// nothing may grow for ever, 0 is [`UNREAD_CEILING`] and not endless.
+/// Parses one or more groups of `class hard soft seconds`, and returns the `pubsub` limit if
+/// present. Buffers are always bounded, so 0 means [`UNREAD_CEILING`] rather than unlimited.
 fn output_limits(args: &[&str]) -> Result<Option<Limit>, String> {
     let mut found = None;
     let size = |word: &str| match foreign::bytes(word)? {
@@ -353,10 +353,10 @@ fn output_limits(args: &[&str]) -> Result<Option<Limit>, String> {
     Ok(found)
 }
 
-/// The most that a subscriber may leave unread, whatever is configured.
+/// The most bytes that a subscriber may leave unread, regardless of the configuration.
 const UNREAD_CEILING: usize = 1 << 30;
 
-/// Placeholders in braces must be those of Redis.
+/// Checks that `proc-title-template` uses only the placeholders that Redis knows.
 fn title_template(template: &str) -> Result<(), String> {
     let mut rest = template;
     while let Some((_, tail)) = rest.split_once('{') {
@@ -369,7 +369,7 @@ fn title_template(template: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// The least that Redis takes as a limit of what clients send.
+/// The smallest request size limit that Redis accepts.
 const CLIENT_LIMIT_MIN: u64 = 1 << 20;
 
 const TITLE_PARTS: &[&str] = &[
@@ -382,7 +382,7 @@ const TITLE_PARTS: &[&str] = &[
     "config-file",
 ];
 
-/// Directives that are taken elsewhere, or checked above.
+/// Directives that are handled elsewhere, or validated above.
 const OTHER: &[&str] = &[
     "client-output-buffer-limit",
     "client-query-buffer-limit",
@@ -393,7 +393,7 @@ const OTHER: &[&str] = &[
     "sentinel",
 ];
 
-/// Whether a directive has an effect here.
+/// Returns true if a directive has an effect here.
 pub(super) fn is_own(keyword: &str) -> bool {
     OWN.contains(&keyword)
 }

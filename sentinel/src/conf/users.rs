@@ -1,30 +1,30 @@
-//! Users in the files that are written.
+//! Stores ACL users in the config file or the state file.
 //!
-//! In the operator's file they are `user` lines, as a Redis Sentinel writes them, unless they are
-//! in a file of their own. A state holds them only when they were changed by an order, together
-//! with a fingerprint of the users that the operator's file made then: as long as that file makes
-//! the same ones, those of the state hold; otherwise the operator has edited them, and that wins.
+//! In the operator's file they are `user` lines, as Redis Sentinel writes them, unless an `aclfile`
+//! is used. A state file has users only after an ACL command changed them, together with a
+//! fingerprint of the users that the operator's file defined then. The state's users apply while
+//! that fingerprint matches; once the operator edits the users, the file wins.
 
 use super::Config;
 use super::rewrite::Line;
 use super::server::Server;
 use crate::acl::{Declared, Users, fingerprint};
 
-/// What a line of the state starts with that holds the fingerprint.
+/// The keyword of the state line with the fingerprint.
 const KEY: &str = "users";
 
-/// The users that a config file makes, if it can.
+/// Returns the users that a config file defines, if they are valid.
 pub(super) fn made_by(server: &Server) -> Option<Users> {
     server.acl.users(server.requirepass.as_deref()).ok()
 }
 
-/// The line that keeps the fingerprint of the operator's users.
+/// Returns the state line with the fingerprint of the operator's users.
 pub(super) fn said(operator: &Config) -> Option<Line> {
     let users = made_by(&operator.server)?;
     Some(Line::new([KEY, &fingerprint(&users)]))
 }
 
-/// The `user` lines that hold: those of the operator's file or those of the state.
+/// Chooses between the `user` lines of the operator's file and those of the state.
 pub(super) fn resolve(now: &Config, state: &Config) -> Declared {
     let of_state = &state.server.acl.declared;
     let own_file = now.server.acl.file.is_some();
@@ -41,7 +41,7 @@ pub(super) fn resolve(now: &Config, state: &Config) -> Declared {
     holds.clone()
 }
 
-/// The lines of all users.
+/// Returns the `user` lines of all users.
 pub(super) fn lines(users: &Users) -> Vec<Line> {
     let line = |user: &crate::acl::User| {
         let rules = user.rules();

@@ -66,7 +66,7 @@ async fn the_history_and_its_file_are_bounded() {
     let mut history = History::start(path.clone(), &log);
     for epoch in 0..2000 {
         history.keep(record(&format!("m{}", epoch % 20), epoch, "end"));
-        // The writing task gets its turn.
+        // Let the writer task run.
         tokio::task::yield_now().await;
     }
     assert_eq!(epochs(&history, None).len(), ALL_MAX);

@@ -1,4 +1,4 @@
-//! The machine's commands as bytes, and the replies to them as the machine wants them.
+//! Encodes the machine's commands, and decodes their replies.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,44 +22,44 @@ use crate::conf::hosts;
 /// The words of one command.
 pub type Words = Vec<Vec<u8>>;
 
-/// A command on its way out.
+/// An encoded command, ready to send.
 #[derive(Debug)]
 pub struct Outgoing {
-    /// The machine's name for it.
+    /// The machine's id for the command.
     pub id: CommandId,
-    /// What is written.
+    /// The RESP encoding.
     pub bytes: Vec<u8>,
-    /// What its replies mean.
+    /// How to decode its replies.
     pub expect: Expect,
 }
 
-/// What the replies to a command mean.
+/// The replies that a command produces.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Expect {
-    /// One to PING.
+    /// The reply to PING.
     Ping,
-    /// One to INFO.
+    /// The reply to INFO.
     Info,
-    /// One to PUBLISH.
+    /// The reply to PUBLISH.
     Published,
-    /// One to IS-MASTER-DOWN-BY-ADDR.
+    /// The reply to IS-MASTER-DOWN-BY-ADDR.
     MasterDown,
-    /// Six: to MULTI, four queued commands, and EXEC.
+    /// Six replies: to MULTI, four queued commands, and EXEC.
     Reconfigured,
-    /// Five: to SLAVEOF, REPLICAOF, and three commands that may fail.
+    /// Five replies: to SLAVEOF, REPLICAOF, and three commands that may fail.
     ReconfiguredSingly,
-    /// One to the order that no server carries out.
+    /// The reply to [`Command::OrderProbe`].
     OrderProbed,
-    /// One to the order to hand over, or not to.
+    /// The reply to `FAILOVER` or `FAILOVER ABORT`.
     Ordered,
-    /// One to SCRIPT KILL.
+    /// The reply to SCRIPT KILL.
     ScriptKilled,
-    /// One to the write that changes nothing.
+    /// The reply to the write probe.
     WriteProbed,
 }
 
 impl Expect {
-    /// How many replies come.
+    /// Returns the number of replies.
     pub const fn count(self) -> usize {
         match self {
             Self::Reconfigured => 6,
@@ -75,7 +75,7 @@ impl Expect {
         }
     }
 
-    /// The meaning of all its replies. Host names in them count only if `names` are allowed.
+    /// Decodes the replies. Host names in them are accepted only if `names` is true.
     pub fn reply(self, values: &[Value], names: bool) -> Reply {
         let first = values.first();
         match self {
@@ -102,7 +102,7 @@ impl Expect {
     }
 }
 
-/// Encodes a command for a server that may know commands by other names.
+/// Encodes a command, applying the server's renamed commands.
 pub fn encode(id: CommandId, command: &Command, renames: &BTreeMap<String, String>) -> Outgoing {
     let word = |name: &str| renamed(renames, name);
     let text = |text: &str| text.as_bytes().to_vec();
@@ -147,7 +147,7 @@ pub fn encode(id: CommandId, command: &Command, renames: &BTreeMap<String, Strin
             with_port,
         } => {
             let name = word(if *new_name { "REPLICAOF" } else { "SLAVEOF" });
-            // A host and a port that cannot be.
+            // A deliberately invalid host and port.
             let arguments = if *with_port { 2 } else { 0 };
             let words = std::iter::once(name).chain(vec![text("?"); arguments]);
             (vec![words.collect()], Expect::OrderProbed)
@@ -191,14 +191,14 @@ fn outgoing(id: CommandId, commands: &[Words], expect: Expect) -> Outgoing {
     Outgoing { id, bytes, expect }
 }
 
-/// What follows `FAILOVER` in an order to hand over to a replica.
+/// Returns the arguments of `FAILOVER`.
 fn hand_over(to: &Addr, timeout: Duration) -> [Vec<u8>; 5] {
     let (port, millis) = (to.port(), timeout.as_millis().max(1));
     let (port, millis) = (port.to_string(), millis.to_string());
     ["TO", to.host(), &port, "TIMEOUT", &millis].map(|text| text.as_bytes().to_vec())
 }
 
-/// `SLAVEOF` and what goes with it, in one transaction.
+/// Returns the commands of a role change, in one transaction.
 fn transaction(follow: Option<&Addr>, renames: &BTreeMap<String, String>) -> Vec<Words> {
     let word = |name: &str| vec![renamed(renames, name)];
     let inside = reconfiguration(follow, renames);
@@ -206,7 +206,7 @@ fn transaction(follow: Option<&Addr>, renames: &BTreeMap<String, String>) -> Vec
     begin.chain([word("EXEC")]).collect()
 }
 
-/// The same without a transaction, under both names of `SLAVEOF`.
+/// Returns the same commands without a transaction, with both `SLAVEOF` and `REPLICAOF`.
 fn singly(follow: Option<&Addr>, renames: &BTreeMap<String, String>) -> Vec<Words> {
     let [role, rest @ ..] = reconfiguration(follow, renames);
     let name = renamed(renames, "REPLICAOF");
@@ -215,7 +215,7 @@ fn singly(follow: Option<&Addr>, renames: &BTreeMap<String, String>) -> Vec<Word
     [role, same].into_iter().chain(rest).collect()
 }
 
-/// `SLAVEOF`, so that the role changes; and what makes it last and cuts clients off.
+/// Returns `SLAVEOF`, and the commands that persist the new role and disconnect clients.
 fn reconfiguration(follow: Option<&Addr>, renames: &BTreeMap<String, String>) -> [Words; 4] {
     let word = |name: &str| renamed(renames, name);
     let text = |text: &str| text.as_bytes().to_vec();
@@ -232,13 +232,13 @@ fn reconfiguration(follow: Option<&Addr>, renames: &BTreeMap<String, String>) ->
     ]
 }
 
-/// The name by which a server knows a command.
+/// Returns the name under which a server knows a command.
 pub fn renamed(renames: &BTreeMap<String, String>, command: &str) -> Vec<u8> {
     let name = renames.get(command).map_or(command, String::as_str);
     name.as_bytes().to_vec()
 }
 
-/// Reads INFO. A replica that gives itself a name cannot be reached where names are not resolved.
+/// Parses INFO. Replicas that announce a host name are dropped unless names are resolved.
 fn info(text: &[u8], names: bool) -> Info {
     let mut info = Info::parse(&String::from_utf8_lossy(text));
     info.replicas
@@ -286,7 +286,7 @@ fn write_probe(value: &Value) -> WriteProbe {
     }
 }
 
-/// What the error to an incomplete `SLAVEOF` says of a complete one.
+/// Infers from the error to an invalid `SLAVEOF` whether a valid one would be accepted.
 fn order_probe(value: &Value) -> OrderProbe {
     let error = value.as_error().unwrap_or_default();
     match error.split(' ').next().unwrap_or_default() {
@@ -318,8 +318,8 @@ fn opinion(value: &Value) -> Option<Opinion> {
     })
 }
 
-/// Whether the role was changed. A server without a config file refuses CONFIG REWRITE inside the
-/// transaction, and the role changes all the same; so of the results only that of SLAVEOF counts.
+/// Decodes the result of a role change. Of the results of EXEC only that of SLAVEOF counts: a
+/// server without a config file fails CONFIG REWRITE, but still changes its role.
 fn reconfigured(values: &[Value]) -> Result<(), String> {
     if let Some(error) = values.iter().find_map(Value::as_error) {
         return Err(error.into_owned());
@@ -333,7 +333,8 @@ fn reconfigured(values: &[Value]) -> Result<(), String> {
         .map_or(Ok(()), |error| Err(error.into_owned()))
 }
 
-/// The same of commands that went out singly: one of the two names of the first is enough.
+/// Decodes the result of a role change without a transaction. Either `SLAVEOF` or `REPLICAOF` must
+/// succeed.
 fn reconfigured_singly(values: &[Value]) -> Result<(), String> {
     let errors = values.iter().take(2).map(Value::as_error);
     let errors: Option<Vec<_>> = errors.collect();

@@ -1,4 +1,4 @@
-//! Opening a connection, and telling why it could not be opened.
+//! Opens connections, and classifies their failures.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,55 +14,54 @@ use tokio::time::timeout;
 use super::command::{Words, renamed};
 use super::tls_log::TlsLog;
 
-/// How long opening a connection may take, encryption included. A host that drops packets is tried
-/// again after that.
+/// The connect timeout, including the TLS handshake. A host that drops packets is retried after it.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Whom to connect to, and how to greet.
+/// The address and handshake parameters of a connection.
 #[derive(Clone)]
 pub struct Target {
-    /// Where to, as the machine calls it.
+    /// The address as the machine knows it, possibly with a host name.
     pub addr: Addr,
-    /// Where that is now; `None` when it is not known.
+    /// The resolved IP address; `None` if it is unknown.
     pub ip: Option<IpAddr>,
-    /// Where from, when it matters.
+    /// The local address to bind, if any.
     pub source: Option<Source>,
     /// User and password.
     pub credentials: Option<(Option<String>, String)>,
-    /// The name that the connection gives itself.
+    /// The name for `CLIENT SETNAME`.
     pub client_name: String,
-    /// Commands that the server knows by other names.
+    /// The server's renamed commands.
     pub renames: BTreeMap<String, String>,
-    /// Our id: a hello that contains it is our own.
+    /// Our id, used to recognize our own hellos.
     pub myid: String,
-    /// Host names may be used, rather than addresses only.
+    /// True if host names are accepted in addition to IP addresses.
     pub names: bool,
     /// Applies `tls-replication`.
     pub dialer: Dialer,
-    /// Where TLS errors go.
+    /// The log for TLS errors.
     pub tls_log: TlsLog,
 }
 
 /// An open connection.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct Opened {
-    /// What is read and written.
     pub stream: Stream,
-    /// Its local address as text; empty when the system does not tell.
+    /// The local IP address; empty if the system does not report it.
     pub local_ip: String,
 }
 
 /// The local address of outgoing connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct Source {
-    /// The address.
     pub ip: IpAddr,
-    /// It was configured as such, rather than taken from `bind`.
+    /// True if it comes from `bind-source-addr` rather than from `bind`.
     pub explicit: bool,
 }
 
 impl Source {
-    /// Whether to use it towards a host. One taken from `bind` must not make a host unreachable
-    /// that could be reached without it, as a loopback address would.
+    /// Returns true if this source should be used to reach `to`. An address taken from `bind` is
+    /// skipped where it would make the host unreachable, as a loopback address can.
     fn suits(self, to: IpAddr) -> bool {
         let same_family = self.ip.is_ipv4() == to.is_ipv4();
         same_family && (self.explicit || self.ip.is_loopback() == to.is_loopback())
@@ -76,7 +75,7 @@ impl Target {
         reason(error)
     }
 
-    /// AUTH when there are credentials, and CLIENT SETNAME.
+    /// Returns the handshake: AUTH if there are credentials, then CLIENT SETNAME.
     pub fn greeting(&self) -> Vec<Words> {
         let name = |command| renamed(&self.renames, command);
         let mut greeting = Vec::new();
@@ -98,7 +97,8 @@ impl Target {
 /// Opens a connection.
 ///
 /// # Errors
-/// Why it could not be opened.
+///
+/// Returns the reason why the connection could not be opened.
 pub async fn open(target: &Target) -> Result<Opened, DisconnectReason> {
     let opened = timeout(CONNECT_TIMEOUT, open_untimed(target)).await;
     opened.map_err(|_| DisconnectReason::TimedOut)?
@@ -151,7 +151,7 @@ fn cannot_leave_from_there(error: &io::Error) -> bool {
     )
 }
 
-/// The kind of a failure, as the machine tells them apart.
+/// Classifies an I/O error for the machine.
 pub fn reason(error: &io::Error) -> DisconnectReason {
     match error.kind() {
         io::ErrorKind::ConnectionRefused | io::ErrorKind::ConnectionReset => {

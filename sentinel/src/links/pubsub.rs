@@ -1,4 +1,4 @@
-//! The task of a pub/sub connection: listens to the hellos that sentinels exchange on a server.
+//! The task of a pub/sub connection, which receives the hellos published on a server.
 
 use std::borrow::Cow;
 use std::io;
@@ -23,7 +23,7 @@ pub(super) async fn run(target: Target, reporter: Reporter) {
     reporter.send(News::Gone(reason)).await;
 }
 
-/// Listens until the connection ends, and tells how it ended.
+/// Receives hellos until the connection ends. Returns the error that ended it.
 async fn listen(opened: Opened, target: &Target, reporter: &Reporter) -> io::Error {
     let Opened {
         mut stream,
@@ -58,7 +58,7 @@ async fn listen(opened: Opened, target: &Target, reporter: &Reporter) -> io::Err
                 Ok(Some(_)) if unanswered > 1 => unanswered -= 1,
                 Ok(Some(value)) if unanswered == 1 => {
                     let error = value.as_error();
-                    // It does not take our password.
+                    // The server rejected our credentials.
                     if let Some(error) = error.as_ref().filter(|text| text.starts_with("NOAUTH")) {
                         return io::Error::other(error.clone().into_owned());
                     }
@@ -78,7 +78,7 @@ async fn listen(opened: Opened, target: &Target, reporter: &Reporter) -> io::Err
     }
 }
 
-/// The hello in a message, unless it is our own.
+/// Extracts the hello from a message, unless it is our own.
 fn hello(value: &Value, target: &Target) -> Option<Hello> {
     let [kind, _, payload] = value.as_array()? else {
         return None;
@@ -89,7 +89,7 @@ fn hello(value: &Value, target: &Target) -> Option<Hello> {
     foreign_hello(payload.as_str()?, &target.myid, target.names)
 }
 
-/// A hello that is not our own (one that names our id anywhere is) and that names usable hosts.
+/// Parses a hello. Returns `None` if it contains our id anywhere, or has an unusable address.
 pub fn foreign_hello(payload: &str, myid: &str, names: bool) -> Option<Hello> {
     if payload.contains(myid) {
         return None;

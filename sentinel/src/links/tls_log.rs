@@ -9,7 +9,7 @@ use codis_runtime::tls;
 
 use crate::log::Log;
 
-/// The least time between two lines about one peer.
+/// The minimum time between two lines about one peer.
 const EVERY: Duration = Duration::from_secs(60);
 /// The most peers that are logged within [`EVERY`].
 const PEERS_MAX: usize = 64;
@@ -22,7 +22,7 @@ pub struct TlsLog {
 }
 
 impl TlsLog {
-    /// Creates one that writes to `log`.
+    /// Creates a limiter that writes to `log`.
     pub fn new(log: Log) -> Self {
         let logged = Arc::default();
         Self { log, logged }

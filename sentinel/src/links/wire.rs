@@ -1,5 +1,5 @@
-//! The task of a command connection: writes what is queued, in one write for what is queued
-//! together, and pairs replies with commands by their order.
+//! The task of a command connection. It batches queued commands into one write, and matches replies
+//! to commands by order.
 
 use std::collections::VecDeque;
 use std::io;
@@ -16,10 +16,10 @@ use super::connect::{self, Opened, Target};
 use super::{News, REPLY_BYTES_MAX, Reporter};
 use crate::tls::Stream;
 
-/// Commands taken from the queue for one write.
+/// The most commands taken from the queue for one write.
 const BATCH_LEN: usize = 256;
 
-/// Bytes that wait to be written before the queue is left alone.
+/// No more commands are dequeued while this many bytes are unsent.
 const UNSENT_BYTES_MAX: usize = 256 * 1024;
 
 /// Limits of replies on any link.
@@ -46,7 +46,7 @@ pub(super) async fn run(target: Target, mut orders: mpsc::Receiver<Outgoing>, re
         encode_command(&mut wire.unsent, &words);
         wire.unanswered.push_back(Awaited::Ignored);
     }
-    // The buffer of a new socket takes a greeting whole, so this does not wait for the peer.
+    // The handshake fits in a new socket's buffer, so this does not wait for the peer.
     if let Err(error) = wire.write(&mut stream).await {
         return reporter.send(News::Gone(target.failed(&error))).await;
     }
@@ -61,7 +61,7 @@ pub(super) async fn run(target: Target, mut orders: mpsc::Receiver<Outgoing>, re
     reporter.send(News::Gone(reason)).await;
 }
 
-/// A command whose replies are not complete.
+/// A command that is waiting for some of its replies.
 enum Awaited {
     Ignored,
     Command {
@@ -71,20 +71,19 @@ enum Awaited {
     },
 }
 
-/// State of one open connection.
 #[derive(Default)]
 struct Wire {
     unsent: BytesMut,
     unread: BytesMut,
     unanswered: VecDeque<Awaited>,
-    /// Something was answered on it.
+    /// True once any reply has arrived.
     is_answered: bool,
-    /// Host names may be used.
+    /// True if host names are accepted.
     names: bool,
 }
 
 impl Wire {
-    /// Serves until the connection ends, and tells how it ended.
+    /// Runs until the connection ends. Returns the error that ended it.
     async fn serve(
         &mut self,
         stream: &mut Stream,
@@ -93,7 +92,7 @@ impl Wire {
     ) -> io::Error {
         let (mut reader, mut writer) = tokio::io::split(stream);
         let mut batch = Vec::new();
-        // An encrypted connection keeps what was written until it is flushed.
+        // A TLS stream buffers written data until it is flushed.
         let mut has_unflushed = false;
         loop {
             let has_unsent = !self.unsent.is_empty();
@@ -158,7 +157,7 @@ impl Wire {
     }
 }
 
-/// Writes some of what is unsent, or flushes what was written. Nothing is lost when it is dropped.
+/// Writes some of the unsent bytes, or flushes if there are none. This is cancel safe.
 async fn push(writer: &mut (impl AsyncWrite + Unpin), unsent: &mut BytesMut) -> io::Result<()> {
     if unsent.is_empty() {
         return writer.flush().await;
@@ -166,7 +165,7 @@ async fn push(writer: &mut (impl AsyncWrite + Unpin), unsent: &mut BytesMut) -> 
     writer.write_buf(unsent).await.map(drop)
 }
 
-/// Takes the next complete value out of a buffer.
+/// Removes the next complete value from a buffer.
 pub(super) fn next_value(buffer: &mut BytesMut) -> io::Result<Option<Value>> {
     match Value::parse(buffer, &LIMITS) {
         Ok(Some((value, length))) => {

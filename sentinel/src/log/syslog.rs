@@ -1,5 +1,5 @@
-//! Lines for the system's log: datagrams to `/dev/log` in the form of RFC 3164, as `syslog(3)`
-//! writes them. A daemon that was restarted is found again with the next line.
+//! Syslog output: RFC 3164 datagrams to `/dev/log`, as `syslog(3)` sends them. After a restart of
+//! the syslog daemon, the next line reconnects.
 
 use std::io;
 use std::os::unix::net::UnixDatagram;
@@ -8,7 +8,7 @@ use jiff::Zoned;
 
 use super::Level;
 
-/// Where the system listens.
+/// The socket of the syslog daemon.
 const SOCKET: &str = "/dev/log";
 
 /// The facilities that `syslog-facility` may name.
@@ -16,7 +16,7 @@ pub const FACILITIES: &[&str] = &[
     "user", "local0", "local1", "local2", "local3", "local4", "local5", "local6", "local7",
 ];
 
-/// The way to the system's log.
+/// A lazily opened connection to the syslog daemon.
 #[derive(Debug)]
 pub struct Syslog {
     ident: String,
@@ -25,7 +25,7 @@ pub struct Syslog {
 }
 
 impl Syslog {
-    /// Lines start with `ident` and go to a facility, one of [`FACILITIES`].
+    /// Creates a logger that prefixes lines with `ident`. `facility` is one of [`FACILITIES`].
     pub fn new(ident: &str, facility: &str) -> Self {
         // `user` is facility 1, and `local0` 16.
         let index = FACILITIES.iter().position(|name| *name == facility);
@@ -40,11 +40,11 @@ impl Syslog {
         }
     }
 
-    /// Sends one line; one that nobody takes is lost.
+    /// Sends one line. It is dropped if the daemon is unavailable.
     pub fn write(&mut self, level: Level, text: &str) {
         let line = self.format(level, text);
         if self.send(&line).is_err() {
-            // The daemon may have been restarted: its socket is a new one.
+            // The daemon may have restarted with a new socket.
             self.socket = None;
             let _ = self.send(&line);
         }

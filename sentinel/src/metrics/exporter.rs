@@ -1,4 +1,4 @@
-//! The metrics that the redis_exporter draws from a sentinel, under its names and labels.
+//! The metrics that redis_exporter derives from a sentinel, with its names and labels.
 
 use std::fmt;
 
@@ -8,11 +8,11 @@ use prometheus_client::encoding::DescriptorEncoder;
 use super::families::{Families, Labels};
 use super::{MasterMetrics, SentinelMetrics};
 
-/// Tells what the exporter would; `None` when the event loop did not answer.
+/// Encodes the metrics of redis_exporter. Holds `None` if the event loop did not answer.
 #[derive(Debug)]
 pub struct Exporter(pub Option<SentinelMetrics>);
 
-/// A figure of a master.
+/// A per-master metric: name, help text and value.
 type Row = (&'static str, &'static str, fn(&MasterMetrics) -> f64);
 
 const MASTER: [Row; 10] = [

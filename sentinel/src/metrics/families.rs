@@ -1,4 +1,4 @@
-//! Writing families of metrics.
+//! Helpers for encoding metric families.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 
-/// The labels of one figure.
+/// The labels of one sample.
 pub type Labels = Vec<(&'static str, String)>;
 
 /// Writes families to an encoder.
@@ -15,17 +15,17 @@ pub struct Families<'a> {
 }
 
 impl<'a> Families<'a> {
-    /// Families that go to this encoder.
+    /// Wraps an encoder.
     pub fn new(encoder: DescriptorEncoder<'a>) -> Self {
         Self { encoder }
     }
 
-    /// One gauge without labels.
+    /// Writes a gauge without labels.
     pub fn gauge(&mut self, name: &str, help: &str, value: f64) -> fmt::Result {
         self.rows(name, help, [(Labels::new(), ConstGauge::new(value))])
     }
 
-    /// A gauge with labels for each row; nothing when there is none.
+    /// Writes a gauge with one labelled sample per row, or nothing if there are no rows.
     pub fn gauges(
         &mut self,
         name: &str,
@@ -36,12 +36,12 @@ impl<'a> Families<'a> {
         self.rows(name, help, rows.into_iter().map(gauge))
     }
 
-    /// One counter without labels.
+    /// Writes a counter without labels.
     pub fn counter(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
         self.rows(name, help, [(Labels::new(), ConstCounter::new(value))])
     }
 
-    /// A counter with labels for each row; nothing when there is none.
+    /// Writes a counter with one labelled sample per row, or nothing if there are no rows.
     pub fn counters(
         &mut self,
         name: &str,

@@ -14,7 +14,7 @@ pub struct Own(pub SentinelMetrics);
 
 const PREFIX: &str = "codis_sentinel_";
 
-/// A metric of one master.
+/// A per-master metric: name, help text and value.
 type Row = (&'static str, &'static str, fn(&MasterMetrics) -> f64);
 
 const MASTER: [Row; 6] = [

@@ -1,4 +1,4 @@
-//! The port of the metrics: `/metrics`, `/live` and `/ready`.
+//! The HTTP port for `/metrics`, `/live` and `/ready`.
 
 use std::fmt;
 use std::io;
@@ -33,7 +33,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The password of the port.
 pub(crate) const PASSWORD: Secret = Secret::of("CODIS_ADMIN_AUTH");
 
-/// What the handlers share.
+/// The state shared by the handlers.
 #[derive(Clone)]
 struct Scraped {
     shared: Arc<Shared>,
@@ -44,7 +44,8 @@ struct Scraped {
 /// Opens the port.
 ///
 /// # Errors
-/// The address is not of this host, or in use.
+///
+/// Fails if the address is in use or does not belong to this host.
 pub async fn bind(host: &str, port: u16) -> io::Result<TcpListener> {
     let addr = match host.parse::<std::net::Ipv6Addr>() {
         Ok(ip) => format!("[{ip}]:{port}"),
@@ -53,7 +54,7 @@ pub async fn bind(host: &str, port: u16) -> io::Result<TcpListener> {
     http::bind(&addr).await
 }
 
-/// Serves until the process ends, to those who know the password of HTTP ports if there is one.
+/// Serves until the process ends. Requires the password in `CODIS_ADMIN_AUTH`, if one is set.
 pub async fn serve(listener: TcpListener, shared: Arc<Shared>, log: Log) {
     let password = match PASSWORD.read_for_port(None) {
         Ok(password) => password,
@@ -82,7 +83,7 @@ pub async fn serve(listener: TcpListener, shared: Arc<Shared>, log: Log) {
     }
 }
 
-/// Asks the event loop; `None` when it does not answer in time.
+/// Requests the metrics from the event loop; `None` if it does not answer in time.
 async fn ask(shared: &Shared) -> Option<SentinelMetrics> {
     let (answer, answered) = oneshot::channel();
     let asked = async {
@@ -92,7 +93,7 @@ async fn ask(shared: &Shared) -> Option<SentinelMetrics> {
     timeout(ANSWER_TIMEOUT, asked).await.ok().flatten()
 }
 
-/// Whether the event loop answers.
+/// Returns true if the event loop answers in time.
 pub async fn answers(shared: &Shared) -> bool {
     ask(shared).await.is_some()
 }
@@ -112,7 +113,7 @@ async fn scrape(State(scraped): State<Scraped>, headers: HeaderMap) -> Response 
     metrics::answer(&headers, text(metrics, &scraped.process))
 }
 
-/// All metrics as text; `process` ends it.
+/// Renders all metrics. Those of `process` come last and terminate the text.
 fn text(metrics: Option<SentinelMetrics>, process: &Metrics) -> Result<String, fmt::Error> {
     let mut registry = Registry::default();
     if let Some(metrics) = &metrics {

@@ -1,4 +1,4 @@
-//! Requests for a failover that are deferred until the servers have answered: see
+//! Failover requests that are deferred until the servers send fresh INFO; see
 //! [`codis_sentinel_proto::anew`].
 
 use codis_core::addr::Addr;
@@ -18,8 +18,8 @@ pub(super) struct DeferredFailover {
 }
 
 impl Node {
-    /// Asks the servers of a master, and keeps the request until they answer. There are no more
-    /// such requests than clients.
+    /// Requests fresh INFO and holds the request until it arrives. The number of clients bounds the
+    /// queue.
     pub(super) fn defer(&mut self, now: Time, request: Request, master: String, to: Option<Addr>) {
         self.machine.ask_anew(now, &master);
         self.deferred.push(DeferredFailover {
@@ -30,12 +30,12 @@ impl Node {
         });
     }
 
-    /// When the first request is due.
+    /// Returns the earliest deadline of a deferred request.
     pub(super) fn deferred_until(&self) -> Option<Time> {
         self.deferred.iter().map(|it| it.since + HELD_MAX).min()
     }
 
-    /// Carries out the requests whose servers have answered, or took too long.
+    /// Executes the requests whose servers have answered or whose deadline has passed.
     pub(super) fn take_deferred(&mut self) {
         let now = self.now();
         let machine = &self.machine;

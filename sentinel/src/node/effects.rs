@@ -1,4 +1,4 @@
-//! Carrying out what the machine orders.
+//! Executes the machine's effects.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -17,14 +17,14 @@ use crate::port::Stats;
 use crate::scripts::{Order, record};
 use crate::wall;
 
-/// Bytes of an event's text.
+/// Longer event payloads are truncated.
 const PAYLOAD_BYTES_MAX: usize = 1024;
 
-/// Characters of the id in the names of connections.
+/// How many characters of our id appear in connection names.
 const NAME_ID_LEN: usize = 8;
 
 impl Node {
-    /// Carries out all orders, and those that follow from them.
+    /// Executes all pending effects, including those that they cause.
     pub(super) fn execute_effects(&mut self) {
         while self.end != Some(End::Simulated) {
             let Some(effect) = self.machine.poll_effect() else {
@@ -139,7 +139,8 @@ impl Node {
         }
     }
 
-    /// Has a name looked up. Where a lookup hangs there is no answer to wait for.
+    /// Starts a lookup. If an earlier lookup of the name still hangs, reports a failure
+    /// immediately.
     pub(super) fn resolve(&mut self, host: String) {
         if !self.resolver.resolve(&host) {
             let answers = Vec::new();
@@ -181,7 +182,7 @@ impl Node {
         }
     }
 
-    /// How to authenticate with other sentinels.
+    /// Returns the credentials for connections to other sentinels.
     fn peer_credentials(&self) -> Option<(Option<String>, String)> {
         let own = || self.shared.requirepass.clone().map(|pass| (None, pass));
         let configured = self.globals.sentinel_pass.clone();
@@ -190,13 +191,13 @@ impl Node {
             .or_else(own)
     }
 
-    /// The renamed commands of the master to which the server behind a link belongs.
+    /// Returns the renamed commands of the master to which a link's server belongs.
     fn renames_behind(&self, link: LinkId) -> BTreeMap<String, String> {
         let settings = self.machine.settings_behind(link);
         settings.map_or_else(BTreeMap::new, |it| it.renamed_commands.clone())
     }
 
-    /// Gives open links the present renames, after an operator changed something.
+    /// Applies the current renamed commands to open links, after an operator's change.
     pub(super) fn refresh_renames(&mut self) {
         for link in self.links.ids() {
             let renames = self.renames_behind(link);

@@ -1,4 +1,4 @@
-//! The orderly end: what was learnt last is on disk before the process is gone.
+//! Orderly shutdown: the latest state is written to disk before the process exits.
 
 use std::time::Duration;
 
@@ -8,11 +8,11 @@ use tokio::time::timeout;
 use super::Node;
 use crate::state::Persisted;
 
-/// How long a disk may take before the process ends without it.
+/// How long shutdown waits for the final write.
 const LAST_WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Node {
-    /// Writes the state a last time.
+    /// Writes the final state.
     pub(super) async fn finish(&mut self, persisted: &mut mpsc::Receiver<Persisted>) {
         self.machine.flush(self.now());
         self.execute_effects();

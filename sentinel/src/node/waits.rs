@@ -1,4 +1,4 @@
-//! Clients whose answer waits for something.
+//! Client requests that wait for the disk, a name lookup or the machine.
 
 use std::collections::BTreeMap;
 
@@ -14,27 +14,26 @@ const NOT_SAVED: &str = "ERR Failed to save config file. Check server logs.";
 
 type Waiter = oneshot::Sender<Answer>;
 
-/// The clients that wait.
 #[derive(Debug, Default)]
 pub(super) struct Waits {
     durable: BTreeMap<PersistId, Vec<(Value, Waiter)>>,
     asked: BTreeMap<RequestId, Waiter>,
-    /// Requests with a name in them that is being looked up, by that name in lower case.
+    /// Requests that wait for a lookup, keyed by the host name in lower case.
     named: BTreeMap<String, Vec<Request>>,
     last_request: u64,
     /// The last snapshot that is on disk.
     saved: PersistId,
-    /// The last snapshot that was written or failed to be.
+    /// The last snapshot whose write has finished, successfully or not.
     tried: PersistId,
 }
 
-/// Gives an answer. A client that went away needs none.
+/// Sends an answer, unless the client has disconnected.
 pub(super) fn give(waiter: Waiter, answer: Answer) {
     let _ = waiter.send(answer);
 }
 
 impl Waits {
-    /// Answers as soon as a snapshot is on disk, or with an error when it cannot be put there.
+    /// Replies once a snapshot is on disk, or with an error if its write fails.
     pub(super) fn until_persisted(&mut self, id: PersistId, value: Value, waiter: Waiter) {
         if id <= self.saved {
             give(waiter, value.into());
@@ -45,7 +44,7 @@ impl Waits {
         }
     }
 
-    /// A snapshot is on disk, and with it all earlier ones; or it is not, and neither are they.
+    /// Answers the clients that wait for this snapshot or an earlier one.
     pub(super) fn persisted(&mut self, id: PersistId, ok: bool) {
         self.tried = self.tried.max(id);
         if ok {
@@ -59,24 +58,24 @@ impl Waits {
         }
     }
 
-    /// Whether a snapshot was written or failed to be.
+    /// Returns true if a snapshot's write has finished, successfully or not.
     pub(super) fn is_settled(&self, id: PersistId) -> bool {
         id <= self.tried
     }
 
-    /// Keeps a request until a name is looked up.
+    /// Holds a request until a name is resolved.
     pub(super) fn until_resolved(&mut self, host: &str, request: Request) {
         let waiting = self.named.entry(host.to_ascii_lowercase()).or_default();
         waiting.push(request);
     }
 
-    /// The requests that waited for a name.
+    /// Removes and returns the requests that waited for a name.
     pub(super) fn resolved(&mut self, host: &str) -> Vec<Request> {
         let waiting = self.named.remove(&host.to_ascii_lowercase());
         waiting.unwrap_or_default()
     }
 
-    /// Keeps a peer's question until the machine has answered it.
+    /// Holds a peer's request until the machine answers it.
     pub(super) fn until_answered(&mut self, waiter: Waiter) -> RequestId {
         self.last_request += 1;
         let id = RequestId(self.last_request);
@@ -84,7 +83,7 @@ impl Waits {
         id
     }
 
-    /// The machine's answer to a peer.
+    /// Sends the machine's answer to a peer.
     pub(super) fn answered(&mut self, id: RequestId, opinion: Option<Opinion>) {
         let Some(waiter) = self.asked.remove(&id) else {
             return;
@@ -94,7 +93,8 @@ impl Waits {
     }
 }
 
-/// The three elements of Redis Sentinel; with a configuration, its epoch and set follow.
+/// Renders the three elements of Redis Sentinel's reply, followed by the config epoch and in-sync
+/// set if the opinion has them.
 fn render_opinion(opinion: Opinion) -> Value {
     let number = |epoch: Epoch| Value::Integer(i64::try_from(epoch.0).unwrap_or(i64::MAX));
     let leader = opinion.leader.as_ref().map_or("*", SentinelId::as_str);

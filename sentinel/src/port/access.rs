@@ -1,4 +1,4 @@
-//! Users and refusals as the sessions share them.
+//! Access control for the command port.
 
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -12,10 +12,10 @@ use super::table::Spec;
 use crate::acl::log::Moment;
 use crate::acl::{Denied, Log, Users};
 
-/// Who may do what, and who was refused.
+/// The ACL users and `ACL LOG`, shared by all sessions.
 #[derive(Debug)]
 pub struct Access {
-    /// `aclfile`: where ACL LOAD and ACL SAVE find the users.
+    /// `aclfile`: the file of ACL LOAD and ACL SAVE.
     pub file: Option<PathBuf>,
     /// Held while that file is read or written, so that its content is never older than a reply.
     pub file_use: tokio::sync::Mutex<()>,
@@ -23,26 +23,26 @@ pub struct Access {
     origin: Instant,
 }
 
-/// What changes.
+/// The mutable part of [`Access`].
 #[derive(Debug)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct State {
-    /// The users.
     pub users: Users,
-    /// The refusals.
+    /// The entries of `ACL LOG`.
     pub log: Log,
 }
 
-/// Why a request is not carried out.
+/// Why a request is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refused {
-    /// A password is needed first.
+    /// The client must authenticate first.
     NoAuth,
-    /// The user may not.
+    /// The user lacks a permission.
     Denied(Denied),
 }
 
 impl Access {
-    /// These users, and a log of that many refusals.
+    /// Creates the access state, with room for `log_len_max` entries in `ACL LOG`.
     pub fn new(users: Users, file: Option<PathBuf>, log_len_max: usize) -> Self {
         let log = Log::new(log_len_max);
         Self {
@@ -53,12 +53,12 @@ impl Access {
         }
     }
 
-    /// Users and refusals. A panic while they were held cannot leave them half-changed.
+    /// Locks the state. Poisoning is ignored: a panic cannot leave it inconsistent.
     pub fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The moment for the log.
+    /// Returns the current time for an `ACL LOG` entry.
     pub fn now(&self) -> Moment {
         let wall = SystemTime::now().duration_since(UNIX_EPOCH);
         let unix_ms = wall.map_or(0, |since| since.as_millis());
@@ -68,11 +68,12 @@ impl Access {
         }
     }
 
-    /// Whether a user may send a request. Whoever is not authenticated is the default user, and is
-    /// heard only while that one needs no password.
+    /// Checks whether a user may run a request. An unauthenticated client acts as the default user,
+    /// and is served only while that user needs no password.
     ///
     /// # Errors
-    /// Why not.
+    ///
+    /// Returns why the request is refused.
     pub fn check(
         &self,
         user: &str,
@@ -84,14 +85,14 @@ impl Access {
         if !authenticated && !state.users.is_open() && !spec.has_flag("no_auth") {
             return Err(Refused::NoAuth);
         }
-        // A user that was removed a moment ago: its session is about to end.
+        // The user was just deleted, and its session is about to close.
         let user = state.users.get(user).ok_or(Refused::NoAuth)?;
         user.check(spec, args).map_err(Refused::Denied)
     }
 }
 
 impl Refused {
-    /// The error reply.
+    /// Returns the text of the error reply.
     pub fn error(&self, user: &str) -> String {
         match self {
             Self::NoAuth => "NOAUTH Authentication required.".into(),

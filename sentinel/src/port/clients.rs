@@ -23,51 +23,51 @@ pub use tracking::{Caching, Choice, Tracking};
 pub struct Clients {
     rows: BTreeMap<SessionId, Client>,
     last_id: SessionId,
-    /// Of the messages of each.
+    /// The output limit of each session's outbox.
     limit: Limit,
 }
 
 /// One session, as CLIENT LIST shows it.
 #[derive(Debug)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct Client {
     /// Both ends of its connection.
     pub ends: Ends,
-    /// Its name, by CLIENT SETNAME.
+    /// The name from CLIENT SETNAME.
     pub name: String,
-    /// The client library and its version, by CLIENT SETINFO.
+    /// The client library and its version, from CLIENT SETINFO.
     pub library: [String; 2],
-    /// Who it is, by AUTH.
+    /// The authenticated user.
     pub user: String,
     /// When it connected.
     pub since: Instant,
     /// When it last sent something.
     pub active: Instant,
-    /// Subscriptions.
+    /// The number of subscribed channels and patterns.
     pub subscriptions: Count,
     /// The last command, and its subcommand after a `|`.
     pub command: String,
-    /// The version of the protocol.
+    /// The RESP version.
     pub protocol: Protocol,
     /// CLIENT NO-EVICT; without effect, as a sentinel evicts no clients.
     pub no_evict: bool,
     /// CLIENT TRACKING; without effect, as a sentinel has no keys.
     pub tracking: Option<Tracking>,
-    /// Memory.
     pub buffers: Buffers,
-    /// Its messages.
+    /// The queue of its pub/sub messages.
     pub outbox: Arc<Outbox>,
 }
 
-/// Bytes that a session holds.
+/// The buffer sizes of a session, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Buffers {
-    /// Read and not yet understood.
+    /// Input that is not parsed yet.
     pub query: usize,
-    /// Room for more of that.
+    /// Free space in the input buffer.
     pub query_free: usize,
-    /// Words of the request at hand.
+    /// The arguments of the current request.
     pub words: usize,
-    /// Room for replies.
+    /// The capacity of the output buffer.
     pub output: usize,
     /// Replies that wait to be written.
     pub output_used: usize,
@@ -80,12 +80,12 @@ pub struct Ends {
     pub addr: String,
     /// The local end.
     pub local: String,
-    /// It is a unix socket.
+    /// True for a Unix socket.
     pub unix: bool,
 }
 
 impl Ends {
-    /// Of a TCP connection.
+    /// Returns the ends of a TCP connection.
     pub fn tcp(addr: SocketAddr, local: SocketAddr) -> Self {
         Self {
             addr: addr.to_string(),
@@ -94,7 +94,7 @@ impl Ends {
         }
     }
 
-    /// Of a unix socket: its path stands for both.
+    /// Returns the ends of a Unix socket, both shown as its path.
     pub fn unix(path: &Path) -> Self {
         let text = format!("{}:0", path.display());
         Self {
@@ -106,7 +106,7 @@ impl Ends {
 }
 
 impl Clients {
-    /// No sessions yet; `limit` is that of the messages of each.
+    /// Creates an empty list; `limit` applies to each session's outbox.
     pub fn new(limit: Limit) -> Self {
         Self {
             limit,
@@ -114,7 +114,7 @@ impl Clients {
         }
     }
 
-    /// Adds a session and gives it a number, unless there are `max` already.
+    /// Adds a session and returns its id, unless there are already `max` sessions.
     pub fn add(&mut self, ends: Ends, max: usize) -> Option<SessionId> {
         if self.rows.len() >= max {
             return None;
@@ -145,35 +145,35 @@ impl Clients {
         self.rows.remove(&id);
     }
 
-    /// Changes a session.
+    /// Applies `change` to a session, if it exists.
     pub fn update(&mut self, id: SessionId, change: impl FnOnce(&mut Client)) {
         if let Some(client) = self.rows.get_mut(&id) {
             change(client);
         }
     }
 
-    /// Reads a session.
+    /// Returns a session by id.
     pub fn get(&self, id: SessionId) -> Option<&Client> {
         self.rows.get(&id)
     }
 
-    /// Sessions.
+    /// Returns the number of sessions.
     pub fn len(&self) -> usize {
         self.rows.len()
     }
 
-    /// Whether there is none.
+    /// Returns true if there is no session.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
 
-    /// The sessions.
+    /// Iterates over the sessions in order of their ids.
     pub fn all(&self) -> impl Iterator<Item = (SessionId, &Client)> {
         self.rows.iter().map(|(&id, client)| (id, client))
     }
 
-    /// Ends the sessions that a filter selects, but for `own`, which has to end by itself. How many
-    /// were selected, and whether `own` was among them.
+    /// Closes the sessions that match a filter, except `own`, which must close itself. Returns the
+    /// number of matches, and whether `own` was one of them.
     pub fn kill(&self, filter: &Filter, own: SessionId) -> (usize, bool) {
         let mut count = 0;
         let mut own_too = false;
@@ -191,19 +191,19 @@ impl Clients {
         (count, own_too)
     }
 
-    /// The line of one session, with its line end.
+    /// Returns a session's CLIENT LIST line, including the newline.
     pub fn line(&self, id: SessionId) -> Option<String> {
         self.rows.get(&id).map(|client| line(id, client))
     }
 
-    /// The lines of the sessions that a filter selects.
+    /// Returns the CLIENT LIST lines of the selected sessions.
     pub fn lines(&self, selects: impl Fn(&Client) -> bool) -> String {
         let selected = self.all().filter(|(_, client)| selects(client));
         selected.map(|(id, client)| line(id, client)).collect()
     }
 }
 
-/// What CLIENT LIST of Redis 7.2 tells, in its order.
+/// Formats the CLIENT LIST fields of Redis 7.2, in the same order.
 fn line(id: SessionId, client: &Client) -> String {
     let Client {
         ends,
@@ -249,7 +249,7 @@ fn line(id: SessionId, client: &Client) -> String {
     out
 }
 
-/// The letters for what is special about a session; `N` for nothing.
+/// Returns the `flags` field of CLIENT LIST; `N` if no flag is set.
 fn flags(client: &Client) -> String {
     let tracking = client.tracking.as_ref();
     let letters = [

@@ -45,18 +45,17 @@ mod set;
 pub use queries::quorum_verdict;
 
 /// The state that handlers use.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct Context<'a> {
     /// The time of the request.
     pub now: Time,
-    /// The machine.
     pub machine: &'a mut Machine,
-    /// The settings without a master.
+    /// The settings that apply to no particular master.
     pub globals: &'a mut Globals,
     /// The server directives, as they are written to the operator's file.
     pub server: &'a mut Server,
     /// The subscribers.
     pub hub: &'a mut Hub,
-    /// The scripts.
     pub scripts: &'a mut Scripts,
     /// The last INFO of each server.
     pub infos: &'a Infos,
@@ -88,7 +87,7 @@ impl Context<'_> {
         self.machine.set_names(self.now, self.globals.names());
     }
 
-    /// Seconds in TILT; -1 when not.
+    /// Returns the seconds spent in TILT, or -1 outside TILT.
     fn tilt_seconds(&self) -> i64 {
         self.tilt_since.map_or(-1, |since| {
             i64::try_from(self.now.since(since).as_secs()).unwrap_or(i64::MAX)
@@ -101,6 +100,7 @@ pub const NO_SUCH_HOST: &str = "ERR Invalid IP address or hostname specified";
 
 /// The result of a handler.
 #[derive(Debug)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub enum Outcome {
     /// Reply immediately.
     Answer(Answer),
@@ -118,14 +118,10 @@ pub enum Outcome {
     /// Pass the hello to the machine, and reply 1.
     Hello(Option<Hello>),
     /// Retry once this name is resolved, or reply [`NO_SUCH_HOST`] if that fails.
-    Resolve {
-        /// The name.
-        host: String,
-    },
+    Resolve { host: String },
     /// Retry once the master's servers have sent fresh INFO: the refusal may be based on stale
     /// data.
     RefreshInfo {
-        /// The master.
         master: String,
         /// The replica to wait for; all of them if `None`.
         to: Option<Addr>,
@@ -141,7 +137,7 @@ impl From<Value> for Outcome {
 }
 
 impl Outcome {
-    /// An error; the text starts with its code.
+    /// Returns an error reply; `text` starts with the error code.
     fn error(text: impl Into<String>) -> Self {
         Value::error(text.into().into_bytes()).into()
     }
@@ -226,7 +222,7 @@ fn subscribed(context: &Context<'_>, request: &Request, values: Vec<Value>) -> O
     })
 }
 
-/// An argument as text; bytes that are not UTF-8 are replaced.
+/// Converts an argument to text, replacing invalid UTF-8.
 fn text(arg: &Bytes) -> String {
     String::from_utf8_lossy(arg).into_owned()
 }

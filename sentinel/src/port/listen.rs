@@ -1,4 +1,4 @@
-//! Opening the port: on TCP in clear and with TLS, and on a unix socket.
+//! Opens the listeners: plain TCP, TLS, and a Unix socket.
 
 use std::fmt;
 use std::io;
@@ -10,26 +10,26 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::conf::Server;
 
-/// Where clients are waited for.
+/// A listening socket of the command port.
 #[derive(Debug)]
 pub enum Listener {
-    /// In clear.
+    /// Plain TCP.
     Tcp(std::net::TcpListener),
-    /// With TLS.
+    /// TLS only.
     Tls(std::net::TcpListener),
-    /// With or without TLS, as the client starts: `port` equals `tls-port`.
+    /// Plain or TLS, detected per client; used when `port` equals `tls-port`.
     Both(std::net::TcpListener),
-    /// On this machine.
+    /// A Unix socket, and its path.
     Unix(std::os::unix::net::UnixListener, PathBuf),
 }
 
-/// A place that could not be opened.
+/// An address that could not be bound.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot listen on {place}: {error}")]
 pub struct BindError {
     /// The address or the path.
     pub place: String,
-    /// What the system says.
+    /// The underlying error.
     pub error: io::Error,
 }
 
@@ -42,19 +42,19 @@ impl BindError {
     }
 }
 
-/// A unix socket, removed when this is dropped.
+/// The file of a Unix socket, which is removed on drop.
 #[derive(Debug)]
 pub struct SocketFile(PathBuf);
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        // Somebody removed it before: nothing left to do.
+        // The file may already have been removed.
         let _ = std::fs::remove_file(&self.0);
     }
 }
 
 impl Listener {
-    /// The file that is to be removed at the end.
+    /// Returns a guard that removes the socket file, for a Unix listener.
     pub fn file(&self) -> Option<SocketFile> {
         match self {
             Self::Tcp(_) | Self::Tls(_) | Self::Both(_) => None,
@@ -63,10 +63,11 @@ impl Listener {
     }
 }
 
-/// Opens everything that is configured. Port 0 opens nothing; an optional address may fail.
+/// Opens all configured listeners. Port 0 opens none, and an optional address may fail.
 ///
 /// # Errors
-/// A place that is not optional cannot be opened.
+///
+/// Fails if a required address cannot be bound.
 pub fn bind(server: &Server) -> Result<Vec<Listener>, BindError> {
     let mut listeners = Vec::new();
     let is_shared = server.port == server.tls_port;
@@ -127,8 +128,8 @@ fn listen(addr: SocketAddr, backlog: u32) -> io::Result<std::net::TcpListener> {
     Ok(socket.into())
 }
 
-/// Opens a unix socket in place of one that a crash left behind. Its permissions are set before
-/// anybody can connect, which needs `listen`.
+/// Binds a Unix socket, replacing one left by a crash. Its permissions are set before `listen`, so
+/// no client can connect earlier.
 fn bind_unix(path: &Path, mode: u32, backlog: u32) -> io::Result<std::os::unix::net::UnixListener> {
     match std::fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),

@@ -1,8 +1,8 @@
-//! Messages on their way to one subscriber.
+//! The queue of messages for one subscriber.
 //!
-//! Bounded as Redis bounds the output of subscribers ([`Limit`]): by default 32 MB at any time, or
-//! 8 MB for 60 seconds. A subscriber that falls behind further is cut off: it will reconnect and
-//! ask for the present state, which is better than events that are minutes old.
+//! It is bounded as in Redis ([`Limit`]): by default 32 MB at any time, or 8 MB for 60 seconds. A
+//! subscriber that falls further behind is disconnected. It then reconnects and asks for the
+//! current state, which is better than receiving events that are minutes old.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -12,14 +12,14 @@ use bytes::BytesMut;
 use codis_core::resp::{Protocol, Value};
 use tokio::sync::Notify;
 
-/// What `client-output-buffer-limit pubsub` says.
+/// The `client-output-buffer-limit pubsub` setting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limit {
-    /// Bytes that may wait.
+    /// The most bytes that may be queued.
     pub hard_bytes: usize,
-    /// Bytes that may wait for `soft_time`.
+    /// The queue may exceed this size only for `soft_time`.
     pub soft_bytes: usize,
-    /// How long more than `soft_bytes` may wait.
+    /// How long the queue may exceed `soft_bytes`.
     pub soft_time: Duration,
 }
 
@@ -33,10 +33,10 @@ impl Default for Limit {
     }
 }
 
-/// Bytes that one message takes besides its text.
+/// The estimated memory of a message, excluding its text.
 const MESSAGE_BYTES: usize = 192;
 
-/// Messages for one session, and the order to end it.
+/// The queued messages of one session, and the signal to close it.
 #[derive(Debug, Default)]
 pub struct Outbox {
     limit: Limit,
@@ -53,7 +53,7 @@ struct Waiting {
 }
 
 impl Outbox {
-    /// An empty one.
+    /// Creates an empty outbox.
     pub fn new(limit: Limit) -> Self {
         Self {
             limit,
@@ -61,7 +61,7 @@ impl Outbox {
         }
     }
 
-    /// Adds a message; `false` when the subscriber has fallen too far behind.
+    /// Queues a message. Returns false if the subscriber has exceeded its limit.
     #[must_use]
     pub fn push(&self, message: Value, now: Instant) -> bool {
         let mut waiting = self.waiting();
@@ -87,7 +87,7 @@ impl Outbox {
         self.filled.notified().await;
     }
 
-    /// Writes messages until `room` bytes are exceeded; whether there are more.
+    /// Encodes messages until `out` has at least `room` bytes. Returns true if more are queued.
     pub fn drain(&self, protocol: Protocol, out: &mut BytesMut, room: usize) -> bool {
         let mut waiting = self.waiting();
         while out.len() < room {
@@ -103,18 +103,18 @@ impl Outbox {
         !waiting.messages.is_empty()
     }
 
-    /// Messages that wait, and their bytes.
+    /// Returns the number of queued messages, and their size in bytes.
     pub fn depth(&self) -> (usize, usize) {
         let waiting = self.waiting();
         (waiting.messages.len(), waiting.bytes)
     }
 
-    /// Ends the session.
+    /// Signals the session to close.
     pub fn cut(&self) {
         self.cut.notify_one();
     }
 
-    /// Waits until the session is to end.
+    /// Waits for [`Self::cut`].
     pub async fn is_cut(&self) {
         self.cut.notified().await;
     }
@@ -124,7 +124,7 @@ impl Outbox {
     }
 }
 
-/// Bytes that a message takes: an estimate that is not too low.
+/// Returns an upper estimate of a message's memory, in bytes.
 fn size(message: &Value) -> usize {
     let parts = message.as_array().unwrap_or_default();
     let text = parts.iter().filter_map(Value::as_bytes).map(<[u8]>::len);

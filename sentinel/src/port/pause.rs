@@ -1,18 +1,19 @@
-//! CLIENT PAUSE: commands that wait until it is over.
+//! CLIENT PAUSE: delays commands until a deadline.
 
 use std::time::Instant;
 
-/// A pause.
+/// A pause set by CLIENT PAUSE.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Pause {
-    /// When it is over.
+    /// When it ends.
     pub until: Instant,
-    /// Whether it holds for all commands, or only for PUBLISH, which replicas would see.
+    /// True if all commands are paused. Otherwise only PUBLISH is, the one command that Redis
+    /// replicates.
     pub all: bool,
 }
 
 impl Pause {
-    /// This pause on top of another: as long and as strict as either.
+    /// Combines this pause with an active one, keeping the later end and the stricter mode.
     #[must_use]
     pub fn over(self, other: Option<&Self>, now: Instant) -> Self {
         match other.filter(|other| other.until > now) {
@@ -24,7 +25,7 @@ impl Pause {
         }
     }
 
-    /// Until when a command has to wait, if it has to.
+    /// Returns until when a command must wait, if it is paused.
     pub fn holds(&self, command: &str, now: Instant) -> Option<Instant> {
         let concerned = self.all || command == "publish";
         (concerned && self.until > now).then_some(self.until)

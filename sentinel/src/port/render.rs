@@ -1,5 +1,5 @@
-//! Instances as the maps of `SENTINEL MASTER` and its kin. Clients of RESP2, where a map is a flat
-//! array, index it by position, so the order is part of the interface.
+//! Renders instances as the maps of `SENTINEL MASTER` and related commands. In RESP2 a map is a
+//! flat array that clients index by position, so the field order is part of the interface.
 
 use std::time::Duration;
 
@@ -14,22 +14,22 @@ use codis_sentinel_proto::view::{
 pub struct Map(Vec<(Value, Value)>);
 
 impl Map {
-    /// Adds a pair.
+    /// Adds a string field.
     pub fn text(&mut self, key: &'static str, value: impl Into<String>) {
         self.value(key, bulk(value));
     }
 
-    /// Adds a pair with any value.
+    /// Adds a field of any type.
     pub fn value(&mut self, key: &'static str, value: Value) {
         self.0.push((Value::bulk(key), value));
     }
 
-    /// Adds a pair with a number as text.
+    /// Adds a number, as a string.
     pub fn number(&mut self, key: &'static str, value: impl ToString) {
         self.text(key, value.to_string());
     }
 
-    /// Adds a pair with a span in milliseconds.
+    /// Adds a duration in milliseconds, as a string.
     pub fn millis(&mut self, key: &'static str, value: Duration) {
         self.number(key, value.as_millis());
     }
@@ -41,17 +41,17 @@ impl From<Map> for Value {
     }
 }
 
-/// A bulk string.
+/// Returns a bulk string reply.
 pub fn bulk(text: impl Into<String>) -> Value {
     Value::bulk(text.into().into_bytes())
 }
 
-/// A count as an integer reply.
+/// Returns a count as an integer reply.
 pub fn integer(count: usize) -> Value {
     Value::Integer(i64::try_from(count).unwrap_or(i64::MAX))
 }
 
-/// A master.
+/// Renders an entry of `SENTINEL MASTERS`.
 pub fn master(view: &MasterView) -> Value {
     let MasterView {
         instance,
@@ -93,8 +93,8 @@ pub fn master(view: &MasterView) -> Value {
     if let Some(path) = client_reconfig_script {
         map.text("client-reconfig-script", path);
     }
-    // Additions stand behind all that a stock sentinel says. These are always there: they show
-    // that the options can be set.
+    // Our fields follow those of a stock sentinel. These are always present, so that clients can
+    // detect that the options are supported.
     map.millis("refused-after-milliseconds", *refused_after);
     map.millis("lease-milliseconds", *lease);
     map.number("lease-floor", lease_floor);
@@ -130,7 +130,7 @@ fn in_sync_part(map: &mut Map, view: &InSyncView) {
     }
 }
 
-/// A replica.
+/// Renders an entry of `SENTINEL REPLICAS`.
 pub fn replica(view: &ReplicaView) -> Value {
     let ReplicaView {
         instance,
@@ -167,7 +167,7 @@ pub fn replica(view: &ReplicaView) -> Value {
     map.into()
 }
 
-/// A sentinel.
+/// Renders an entry of `SENTINEL SENTINELS`.
 pub fn sentinel(view: &SentinelView) -> Value {
     let SentinelView {
         instance,
@@ -286,7 +286,7 @@ mod tests {
         let fields = value.as_map().unwrap();
         let at = |index: usize| (fields[index].0.as_str(), fields[index].1.as_str());
         assert_eq!(at(4), (Some("flags"), Some("s_down,master")));
-        // The value at 33 of the flat array.
+        // This value is at index 33 of the flat array.
         assert_eq!(at(16), (Some("num-other-sentinels"), Some("4")));
         assert_eq!(at(20), (Some("refused-after-milliseconds"), Some("0")));
         assert_eq!(fields.len(), 31);

@@ -14,7 +14,7 @@ use codis_core::resp::{self, Limits, RequestScanner};
 /// INFO-CACHE of every master.
 pub const QUERY_BYTES_MAX: usize = 1024 * 1024;
 
-/// Bytes of an inline request, or of the line of a length.
+/// The maximum size of an inline request or a length line.
 const LINE_BYTES_MAX: usize = 64 * 1024;
 
 /// The highest announced number of words.
@@ -23,20 +23,20 @@ const WORDS_MAX: i64 = i32::MAX as i64;
 /// The highest announced length of a word.
 const WORD_BYTES_MAX: i64 = 512 * 1024 * 1024;
 
-/// The same two before AUTH.
+/// The same two limits before AUTH.
 const WORDS_MAX_UNAUTHENTICATED: i64 = 10;
 const WORD_BYTES_MAX_UNAUTHENTICATED: i64 = 16 * 1024;
 
 /// A protocol error, which closes the connection. The text follows `-ERR Protocol error: `.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Fault {
-    /// A line without an end.
+    /// An inline request exceeds the line limit.
     #[error("too big inline request")]
     InlineTooBig,
-    /// A quote that is not closed, or is followed by something.
+    /// A quote is not closed, or is not followed by a space.
     #[error("unbalanced quotes in request")]
     Quotes,
-    /// The line of the number of words has no end.
+    /// The line with the number of words exceeds the line limit.
     #[error("too big mbulk count string")]
     CountTooBig,
     /// The number of words is invalid or too high.
@@ -48,7 +48,7 @@ pub enum Fault {
     /// A word does not start with its length.
     #[error("expected '$', got '{}'", char::from(*.0))]
     NoLength(u8),
-    /// The line of a length has no end.
+    /// A length line exceeds the line limit.
     #[error("too big bulk count string")]
     LengthTooBig,
     /// The length of a word is invalid or too high.
@@ -60,13 +60,13 @@ pub enum Fault {
     /// The whole request is longer than [`QUERY_BYTES_MAX`].
     #[error("request is longer than {QUERY_BYTES_MAX} bytes")]
     TooLong,
-    /// A word does not end where it should.
+    /// A word is not followed by CRLF.
     #[error("invalid CRLF in request")]
     LineEnd,
 }
 
 impl Fault {
-    /// The text of the error reply. It repeats a wrong byte as it came.
+    /// Returns the text of the error reply. An unexpected byte is echoed unchanged.
     pub fn reply(self) -> Vec<u8> {
         let mut text = b"ERR Protocol error: ".to_vec();
         match self {
@@ -79,7 +79,7 @@ impl Fault {
         text
     }
 
-    /// Whether the request was too long rather than malformed.
+    /// Returns true if the request was too long rather than malformed.
     pub const fn is_limit(self) -> bool {
         matches!(
             self,

@@ -1,4 +1,4 @@
-//! Accepting clients.
+//! Accepts client connections.
 
 use std::io;
 use std::net::SocketAddr;
@@ -19,7 +19,7 @@ use crate::log::{Level, Log};
 use crate::pubsub::SessionId;
 use crate::tls::{self, HANDSHAKE_MAX, Mode, Stream, Tls};
 
-/// Pause after an accept that failed, for instance because descriptors ran out.
+/// The delay after a failed accept, for example when descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 const DENIED: &[u8] = b"-DENIED Running in protected mode: there is no password and no bind \
@@ -28,23 +28,24 @@ address, or `protected-mode no`.\r\n";
 
 const TOO_MANY: &[u8] = b"-ERR max number of clients reached\r\n";
 
-/// What all listeners hand to their clients.
+/// The state that all listeners share.
 #[derive(Clone, Debug)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct Hall {
-    /// What sessions share.
+    /// The state shared by all sessions.
     pub shared: Arc<Shared>,
-    /// How TLS connections are greeted.
+    /// The TLS configuration for incoming connections.
     pub tls: Arc<Tls>,
-    /// Where failed handshakes go.
+    /// The log for failed handshakes.
     pub tls_log: TlsLog,
-    /// The log.
     pub log: Log,
 }
 
-/// Accepts clients from now on.
+/// Spawns the task that accepts clients on a listener.
 ///
 /// # Errors
-/// The system does not let the socket be waited for.
+///
+/// Fails if the socket cannot be registered with the runtime.
 pub fn start(listener: Listener, hall: Hall) -> io::Result<()> {
     match listener {
         Listener::Tcp(listener) => {
@@ -121,7 +122,7 @@ impl Hall {
         tokio::spawn(session::run(stream, id, Arc::clone(&self.shared)));
     }
 
-    /// A number for a client, unless there are too many.
+    /// Allocates a session id, unless the client limit is reached.
     fn register(&self, ends: Ends) -> Option<SessionId> {
         let shared = &self.shared;
         let admitted = shared.clients().add(ends, shared.clients_max);
@@ -146,7 +147,7 @@ impl Hall {
     }
 
     async fn handshake(&self, tcp: TcpStream, mode: Mode) -> io::Result<Stream> {
-        // A plaintext client may stay silent for as long as it likes.
+        // A plaintext client may stay silent indefinitely, so silence is treated as plaintext.
         if mode == Mode::Mixed {
             let starts = timeout(HANDSHAKE_MAX, tls::starts_handshake(&tcp)).await;
             if !starts.unwrap_or(Ok(false))? {
@@ -158,7 +159,7 @@ impl Hall {
     }
 }
 
-/// Sets the options of a client's socket. One without them works, only less well.
+/// Sets the options of a client socket. Errors are ignored, because the options are not essential.
 fn prepare(stream: &TcpStream, keepalive_secs: u64) {
     let _ = stream.set_nodelay(true);
     if keepalive_secs > 0 {
@@ -172,8 +173,8 @@ fn prepare(stream: &TcpStream, keepalive_secs: u64) {
     }
 }
 
-/// Says why, once, without waiting for a client that does not read. A client that speaks TLS would
-/// not understand it.
+/// Sends the reason for a refusal, without waiting for a client that does not read. Nothing is sent
+/// to a TLS client, which could not parse it.
 fn refuse<S>(mut stream: S, text: &'static [u8], with_tls: bool)
 where
     S: AsyncWrite + Unpin + Send + 'static,

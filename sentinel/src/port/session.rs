@@ -1,4 +1,4 @@
-//! One client: its requests in, its replies and messages out.
+//! One client connection: reads its requests, and writes its replies and messages.
 
 use std::io;
 use std::pin::pin;
@@ -27,48 +27,48 @@ use ahead::Ahead;
 /// How long a client may leave replies unread.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Replies are written when so many bytes of them wait, even if more requests have arrived.
+/// Replies are flushed at this size, even if more requests are buffered.
 const FLUSH_BYTES: usize = 64 * 1024;
 
-/// Whether requests are answered, by CLIENT REPLY.
+/// The mode set by CLIENT REPLY.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub enum Replies {
-    /// They are.
+    /// Replies are sent.
     #[default]
     On,
-    /// They are not.
+    /// Replies are suppressed.
     Off,
-    /// The next one is not.
+    /// The next request's reply will be suppressed.
     SkipNext,
-    /// The present one is not.
+    /// The current request's reply is suppressed.
     Skip,
 }
 
-/// What a session knows of itself.
+/// The state of one client connection.
 #[derive(Debug)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct Session {
-    /// Its number.
     pub id: SessionId,
-    /// The password was given, or none is needed.
+    /// True if the client has authenticated, or needs no password.
     pub authenticated: bool,
-    /// Who it is.
+    /// The ACL user.
     pub user: String,
-    /// The version of the protocol.
+    /// The RESP version.
     pub protocol: Protocol,
-    /// Whether requests are answered.
+    /// The CLIENT REPLY mode.
     pub replies: Replies,
-    /// Subscriptions; with any, only some commands are allowed in RESP2.
+    /// The subscription counts. In RESP2, a subscriber may run only a few commands.
     pub subscriptions: Count,
-    /// To be closed after the replies.
+    /// True if the connection closes after the pending replies.
     pub closing: bool,
-    /// What sessions share.
+    /// The state shared by all sessions.
     pub shared: Arc<Shared>,
     outbox: Arc<Outbox>,
     ahead: Ahead,
     buffers: Buffers,
 }
 
-/// Serves a client until it goes or is cut off.
+/// Serves a client until it disconnects or is cut off.
 pub async fn run<S>(stream: S, id: SessionId, shared: Arc<Shared>)
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -92,14 +92,15 @@ where
     {
         let mut cut_off = pin!(outbox.is_cut());
         let mut served = pin!(session.serve(stream));
-        // An error is a client that went away: nothing to tell anybody.
+        // An error means that the client is gone, which needs no report.
         tokio::select! {
             _ = &mut served => {}
             () = &mut cut_off => {}
         }
     }
     shared.clients().remove(id);
-    // Also after a cut in the middle of a SUBSCRIBE, which the session knows nothing of yet.
+    // Always sent: the session may have been cut off during a SUBSCRIBE that it has not counted
+    // yet.
     let _ = shared.calls.send(Call::Gone(id)).await;
 }
 
@@ -160,7 +161,7 @@ impl Session {
         Ok(())
     }
 
-    /// How long the client may be silent. A subscriber may be for ever.
+    /// Returns the idle timeout. Subscribers never time out.
     fn idle_limit(&self) -> Duration {
         const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 3600);
         match self.shared.timeout_secs {
@@ -170,7 +171,7 @@ impl Session {
         }
     }
 
-    /// Notes what is held in memory, for CLIENT LIST.
+    /// Records the buffer sizes for CLIENT LIST.
     fn measure(&mut self, input: &BytesMut, args: &[Bytes], output: &BytesMut) {
         self.buffers = Buffers {
             query: input.len(),
@@ -227,7 +228,7 @@ impl Session {
         }
     }
 
-    /// A browser that was made to send a request to this port must not be heard.
+    /// Closes a connection that speaks HTTP: a browser may have been tricked into sending commands.
     fn refuse_browser(&mut self) {
         self.shared.log.warning(
             "A client sent POST or Host:, which indicates an HTTP request: \
@@ -283,7 +284,7 @@ impl Session {
         self.closing |= answer.closing;
     }
 
-    /// Writes a reply, unless there are to be none; confirmations of subscriptions always come.
+    /// Encodes a reply unless replies are off. Subscription confirmations are always sent.
     fn emit(&self, value: &Value, output: &mut BytesMut) {
         if value.as_error().is_some() {
             Stats::add(&self.shared.stats.errors, 1);
@@ -293,14 +294,14 @@ impl Session {
         }
     }
 
-    /// Whether a request may be carried out before those ahead of it are answered.
+    /// Returns true if a request may run before earlier ones are answered.
     fn may_go_ahead(&self, command: &str) -> bool {
         let paused = self.shared.pause.borrow().is_some();
         let answers = self.replies == Replies::On;
         answers && !paused && ahead::may(command) && self.ahead.len() < ahead::LEN_MAX
     }
 
-    /// Waits for all answers that are outstanding.
+    /// Waits for all outstanding answers.
     async fn catch_up(&mut self, output: &mut BytesMut) {
         while !self.ahead.is_empty() {
             let answer = self.ahead.next().await;
@@ -308,13 +309,13 @@ impl Session {
         }
     }
 
-    /// Asks the event loop.
+    /// Sends a request to the event loop, and waits for its answer.
     async fn ask(&mut self, args: Vec<Bytes>) -> Answer {
         let answered = self.forward(args).await;
         answered.await.unwrap_or_else(|_| Answer::closing())
     }
 
-    /// Asks the event loop and goes on; the answer comes in its turn.
+    /// Sends a request to the event loop without waiting. Its answer is sent in request order.
     async fn ask_ahead(&mut self, args: Vec<Bytes>) {
         let answered = self.forward(args).await;
         self.ahead.wait_for(answered);
@@ -328,7 +329,7 @@ impl Session {
             args,
             answer,
         };
-        // A loop that has ended drops the sender, which the receiver tells.
+        // If the loop has ended, the sender is dropped and the receiver reports that.
         let _ = self.shared.calls.send(Call::Request(request)).await;
         answered
     }

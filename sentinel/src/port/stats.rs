@@ -4,19 +4,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// A rate is taken over this time at least.
+/// The shortest interval over which a rate is computed.
 const RATE_TIME_MIN: Duration = Duration::from_millis(100);
 
-/// What was counted since the start.
+/// Totals since the process started.
 #[derive(Debug)]
 pub struct Stats {
     /// When the process started.
     pub started: Instant,
     /// Sessions accepted.
     pub connections: AtomicU64,
-    /// Sessions refused for the limit.
+    /// Connections rejected because of the client limit.
     pub rejected: AtomicU64,
-    /// Requests.
+    /// Requests received.
     pub commands: AtomicU64,
     /// Replies that were errors.
     pub errors: AtomicU64,
@@ -28,14 +28,14 @@ pub struct Stats {
     pub input_bytes: AtomicU64,
     /// Bytes written.
     pub output_bytes: AtomicU64,
-    /// Sessions ended for a request beyond the limits.
+    /// Sessions closed for an oversized request.
     pub query_limited: AtomicU64,
-    /// Subscribers ended for what they left unread.
+    /// Subscribers closed for exceeding the output limit.
     pub output_limited: AtomicU64,
     rates: Mutex<(Sample, Rates)>,
 }
 
-/// Counters at a moment.
+/// The counters at one point in time.
 #[derive(Clone, Copy, Debug)]
 struct Sample {
     at: Instant,
@@ -44,7 +44,7 @@ struct Sample {
     output_bytes: u64,
 }
 
-/// What happened in a second.
+/// Rates per second.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Rates {
     /// Requests.
@@ -93,8 +93,8 @@ impl Stats {
         counter.load(Ordering::Relaxed)
     }
 
-    /// The rates since they were last asked for. Nothing samples them in between: a sentinel that
-    /// nobody looks at has nothing to do.
+    /// Returns the rates since the previous call. There is no background sampling, so a sentinel
+    /// that is not monitored does no work for them.
     pub fn rates(&self) -> Rates {
         let now = Sample {
             at: Instant::now(),

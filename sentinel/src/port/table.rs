@@ -1,9 +1,9 @@
-//! The commands of a sentinel as data: names, numbers of words, flags, categories, documentation.
+//! The command table: names, arities, flags, ACL categories and documentation.
 //!
-//! One table decides which commands exist, what `COMMAND` tells about them, and what ACL rules can
-//! name. Its rows are JSON next to this file, one row for each command and each subcommand, and
-//! agree with those that Redis 7.2 shows in sentinel mode. What only this sentinel has is marked as
-//! an extension: it can be asked for by name and named in rules, but is not listed.
+//! The table defines which commands exist, what `COMMAND` reports, and what ACL rules can name. Its
+//! rows, one per command and subcommand, are in JSON files next to this one, and match what Redis
+//! 7.2 shows in sentinel mode. Commands that only this sentinel has are marked as extensions: they
+//! can be looked up by name and used in rules, but are not listed.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -31,30 +31,30 @@ const FILES: [&str; 5] = [
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Spec {
-    /// In lower case; that of a subcommand is `command|subcommand`.
+    /// The name in lower case; `command|subcommand` for a subcommand.
     pub name: String,
-    /// Words of a request, those of the name included; negative is "at least".
+    /// The number of words in a request, including the name; a negative value is a minimum.
     pub arity: i32,
     /// Flags as `COMMAND INFO` shows them.
     pub flags: Vec<String>,
     /// ACL categories without their `@`.
     pub categories: Vec<String>,
-    /// Tips for clients of a cluster.
+    /// Command tips for cluster clients.
     #[serde(default)]
     pub tips: Vec<String>,
-    /// The version of Redis that had it first; of this crate for an extension.
+    /// The Redis version that introduced it, or this crate's version for an extension.
     pub since: String,
-    /// The group of the documentation.
+    /// The documentation group.
     pub group: String,
-    /// One sentence.
+    /// A one-sentence description.
     pub summary: String,
-    /// Cost, when it is known.
+    /// The time complexity, if known.
     pub complexity: Option<String>,
-    /// The version that advises against it.
+    /// The version that deprecated it.
     pub deprecated_since: Option<String>,
     /// What to use instead.
     pub replaced_by: Option<String>,
-    /// Flags of the documentation.
+    /// Documentation flags, as `COMMAND DOCS` shows them.
     #[serde(default)]
     pub doc_flags: Vec<String>,
     /// Versions and what they changed.
@@ -63,13 +63,13 @@ pub struct Spec {
     /// Arguments after the name.
     #[serde(default)]
     pub arguments: Vec<Argument>,
-    /// Known to this crate alone.
+    /// True if only this sentinel has the command.
     #[serde(default)]
     pub extension: bool,
-    /// Its place in [`rows`].
+    /// Its index in [`rows`].
     #[serde(skip)]
     pub number: usize,
-    /// The numbers of its subcommands.
+    /// The indexes of its subcommands.
     #[serde(skip)]
     parts: Vec<usize>,
 }
@@ -77,19 +77,19 @@ pub struct Spec {
 /// An argument of a command.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct Argument {
-    /// Its name.
     pub name: String,
     /// `string`, `integer`, `oneof`, `block`, ...
     #[serde(rename = "type")]
     pub kind: String,
-    /// How it is shown, when not by its name.
+    /// The text to display, if it differs from the name.
     pub display_text: Option<String>,
-    /// The word in front of it.
+    /// The keyword that precedes it.
     pub token: Option<String>,
-    /// The version that had it first.
+    /// The version that introduced it.
     pub since: Option<String>,
-    /// The version that advises against it.
+    /// The version that deprecated it.
     pub deprecated_since: Option<String>,
     /// `optional`, `multiple`, ...
     #[serde(default)]
@@ -100,32 +100,32 @@ pub struct Argument {
 }
 
 impl Spec {
-    /// The command that it is a part of, or itself.
+    /// Returns the name of its parent command, or its own for a top-level command.
     pub fn container(&self) -> &str {
         self.name.split('|').next().unwrap_or_default()
     }
 
-    /// Whether it is a part of another command.
+    /// Returns true for a subcommand.
     pub fn is_subcommand(&self) -> bool {
         self.name.contains('|')
     }
 
-    /// Whether it is a command of which only subcommands do something.
+    /// Returns true if it has subcommands.
     pub fn is_container(&self) -> bool {
         !self.parts.is_empty()
     }
 
-    /// Whether a flag is set.
+    /// Returns true if it has this flag.
     pub fn has_flag(&self, flag: &str) -> bool {
         self.flags.iter().any(|known| known == flag)
     }
 
-    /// Whether it is in a category.
+    /// Returns true if it is in this ACL category.
     pub fn is_in(&self, category: &str) -> bool {
         self.categories.iter().any(|known| known == category)
     }
 
-    /// Whether a request may have so many words.
+    /// Returns true if a request of this many words matches the arity.
     pub fn fits(&self, words: usize) -> bool {
         let wanted = usize::try_from(self.arity.unsigned_abs()).unwrap_or(usize::MAX);
         if self.arity < 0 {
@@ -160,23 +160,23 @@ static TABLE: LazyLock<Table> = LazyLock::new(|| {
     Table { rows, by_name }
 });
 
-/// All rows. The index of a row is its number.
+/// Returns all rows, indexed by [`Spec::number`].
 pub fn rows() -> &'static [Spec] {
     &TABLE.rows
 }
 
-/// The row of that name, in any case; of a subcommand with its bar.
+/// Looks up a row by name, ignoring case. A subcommand is named `command|subcommand`.
 pub fn get(name: &str) -> Option<&'static Spec> {
     let number = TABLE.by_name.get(&name.to_ascii_lowercase());
     number.map(|number| &TABLE.rows[*number])
 }
 
-/// The parts of a command.
+/// Returns the subcommands of a command.
 pub fn subcommands(spec: &Spec) -> impl Iterator<Item = &'static Spec> {
     spec.parts.iter().map(|number| &TABLE.rows[*number])
 }
 
-/// The commands that are no part of another.
+/// Returns the commands that are not subcommands.
 pub fn top_level() -> impl Iterator<Item = &'static Spec> {
     TABLE.rows.iter().filter(|row| !row.is_subcommand())
 }

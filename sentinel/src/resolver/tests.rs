@@ -3,7 +3,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::*;
 
-/// Answers `127.0.0.1` for any name; those that start with `slow` wait until they are let go.
+/// Answers `127.0.0.1` for any name. Names that start with `slow` block until `gate` is released.
 #[derive(Debug, Default)]
 struct Fake {
     asked: AtomicUsize,
@@ -42,8 +42,8 @@ async fn a_name_is_looked_up_once_at_a_time_and_not_too_often() {
     assert!(answers.recv().await.unwrap().answers.is_empty());
 }
 
-/// A lookup that hangs is answered as a failure, keeps no other name waiting, is not started a
-/// second time, and its late answer still counts.
+/// A hanging lookup is reported as a failure, blocks no other name and is not started twice. Its
+/// late answer still counts.
 #[tokio::test]
 async fn a_lookup_that_hangs_delays_nobody() {
     let fake = Arc::new(Fake::default());

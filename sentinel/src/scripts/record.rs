@@ -1,6 +1,6 @@
-//! The record that a script can read from its standard input: one line of JSON.
+//! The record that a script receives on standard input: one line of JSON.
 //!
-//! A record is never longer than a pipe takes at once, so writing it waits for nobody.
+//! A record always fits in a pipe's buffer, so writing it does not block.
 
 use codis_core::addr::Addr;
 use codis_sentinel_proto::ReconfigScript;
@@ -9,10 +9,10 @@ use codis_sentinel_proto::event::{Event, Level};
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
-/// Bytes of a record, its end of line included: what POSIX lets no pipe refuse.
+/// The maximum size of a record, including its newline: `PIPE_BUF` on Linux.
 pub const BYTES_MAX: usize = 4096;
 
-/// The record of an event.
+/// Returns the record for a notification script.
 pub fn of_event(event: &Event, facts: &ScriptFacts, sentinel: &str, now: Timestamp) -> Vec<u8> {
     let mut record = Map::new();
     let mut put = |key: &str, value: Value| record.insert(key.to_owned(), value);
@@ -31,7 +31,7 @@ pub fn of_event(event: &Event, facts: &ScriptFacts, sentinel: &str, now: Timesta
     close(record, facts, sentinel, now)
 }
 
-/// The record of a client-reconfig script.
+/// Returns the record for a client-reconfig script.
 pub fn of_reconfig(
     script: &ReconfigScript,
     facts: &ScriptFacts,
@@ -49,7 +49,7 @@ pub fn of_reconfig(
     close(record, facts, sentinel, now)
 }
 
-/// Adds who says it and when, and shortens the payload until the record fits.
+/// Adds the epochs, the sentinel's id and the time, and shortens the payload until the record fits.
 fn close(
     mut record: Map<String, Value>,
     facts: &ScriptFacts,
@@ -75,7 +75,7 @@ fn close(
     line
 }
 
-/// Cuts the payload in half, and leaves out what was read from it.
+/// Halves the payload, and removes the `instance` that was parsed from it.
 fn shorten(record: &mut Value) {
     let payload = record["payload"].as_str().unwrap_or_default().to_owned();
     let half = payload.floor_char_boundary(payload.len() / 2);
@@ -99,7 +99,7 @@ fn place(addr: &Addr) -> Value {
     json!({"ip": addr.host(), "port": addr.port()})
 }
 
-/// The instance at the beginning of a payload, if there is one.
+/// Parses the instance at the start of a payload, if there is one.
 fn instance(payload: &str) -> Option<Value> {
     let mut words = payload.split(' ');
     let kind = words.next().filter(|it| {
@@ -122,7 +122,7 @@ fn place_words<'a>(words: &mut impl Iterator<Item = &'a str>) -> Option<(&'a str
     Some((ip, words.next()?.parse().ok()?))
 }
 
-/// Both addresses of `+switch-master`.
+/// Parses the old and new addresses of `+switch-master`.
 fn switch(payload: &str) -> Option<(Value, Value)> {
     let mut words = payload.split(' ').skip(1);
     let mut next = || {

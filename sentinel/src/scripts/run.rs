@@ -1,8 +1,8 @@
-//! One run of one script: a process of its own, started without a shell.
+//! Runs one script as a child process, without a shell.
 //!
-//! The process leads a process group of its own, so that what it has started can be killed with
-//! it. It inherits the environment, the directory, standard output and standard error; no other
-//! descriptor. Its output is not read here: it goes where that of the sentinel goes.
+//! The child leads its own process group, so that its descendants can be killed with it. It
+//! inherits the environment, the working directory, standard output and standard error, and no
+//! other descriptor. Its output goes to the same place as the sentinel's.
 
 use std::io;
 use std::os::unix::process::ExitStatusExt;
@@ -21,14 +21,14 @@ use super::Order;
 /// Exit code of a script that cannot be executed.
 const CANNOT_EXECUTE: i32 = 2;
 
-/// The first descriptor that no script inherits.
+/// Scripts inherit no descriptor from this number up.
 const DESCRIPTORS_PRIVATE: i32 = 3;
 
-/// The priority of scripts: a little lower than that of the sentinel.
+/// The nice value of scripts, so that they run at a lower priority than the sentinel.
 const NICE: i32 = 10;
 
-/// How long a script is offered its standard input. A pipe takes the whole at once, so this is
-/// for systems that have no memory left for pipes.
+/// The timeout for writing a script's standard input. A record normally fits in the pipe, so this
+/// matters only if the system is out of pipe memory.
 const STDIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What a running script reports.
@@ -49,7 +49,7 @@ pub(super) enum News {
 pub(super) enum Ending {
     Exit(i32),
     Signal(i32),
-    /// The system could not make a process now.
+    /// The system temporarily could not create a process.
     NoProcess,
 }
 
@@ -60,7 +60,8 @@ impl Ending {
             .map_or_else(|| Self::Exit(status.code().unwrap_or(0)), Self::Signal)
     }
 
-    /// A process that could not be made is tried again; a file that cannot be executed is not.
+    /// Classifies a spawn error. A lack of resources is retried; a file that cannot be executed is
+    /// not.
     pub(super) fn of_failed_start(error: &io::Error) -> Self {
         match Errno::from_io_error(error) {
             Some(Errno::AGAIN | Errno::NOMEM | Errno::MFILE | Errno::NFILE) => Self::NoProcess,
@@ -68,19 +69,19 @@ impl Ending {
         }
     }
 
-    /// Whether the script asks to be run again.
+    /// Returns true if the script should be retried: it exited with 1 or was killed by a signal.
     pub(super) const fn wants_retry(self) -> bool {
         matches!(self, Self::Signal(_) | Self::Exit(1))
     }
 }
 
-/// Keeps the descriptors that this process inherited from the scripts that it will start. Those
-/// that it opens itself are private from the start.
+/// Marks inherited descriptors close-on-exec, so that scripts do not get them. Those that this
+/// process opens already have the flag.
 pub fn keep_descriptors() {
     close_fds::set_fds_cloexec(DESCRIPTORS_PRIVATE, &[]);
 }
 
-/// Runs a script to its end, or until `killed` is told.
+/// Runs a script until it exits, or until `killed` is signalled.
 pub(super) async fn run(
     job: u64,
     order: Order,
@@ -88,12 +89,12 @@ pub(super) async fn run(
     reports: mpsc::Sender<Report>,
 ) {
     let send = async |news| {
-        // The loop is gone only when the process is about to end.
+        // The send fails only while the process is exiting.
         let _ = reports.send(Report { job, news }).await;
     };
     let Order { argv, stdin } = order;
     let reads = stdin.is_some();
-    // It waits until the file is executed, which may be on a disk that hangs.
+    // Spawning blocks until the file is executed, and its disk may hang.
     let started = tokio::task::spawn_blocking(move || start(&argv, reads)).await;
     let mut child = match started.unwrap_or_else(|error| Err(io::Error::other(error))) {
         Ok(child) => child,
@@ -102,7 +103,7 @@ pub(super) async fn run(
     let pid = child.id();
     send(News::Started(pid.unwrap_or(0))).await;
     if let (Some(mut pipe), Some(record)) = (child.stdin.take(), stdin) {
-        // A script that does not read it, or has ended, needs none of it.
+        // Errors are ignored: the script may not read its input, or may have exited.
         let _ = timeout(STDIN_TIMEOUT, pipe.write_all(&record)).await;
     }
     let ended = tokio::select! {
@@ -116,14 +117,14 @@ pub(super) async fn run(
     send(News::Ended(ending)).await;
 }
 
-/// Kills a script and what it has started. Its id is its own until it has been waited for.
+/// Kills a script and its process group. The pid cannot be reused before the child is reaped.
 fn kill(child: &mut Child, pid: Option<u32>) {
     let group = pid.and_then(|pid| Pid::from_raw(pid.cast_signed()));
     if let Some(group) = group {
-        // Nobody is left in it: then there is nobody to kill.
+        // This fails only if the group has no members left.
         let _ = kill_process_group(group, Signal::KILL);
     }
-    // It may have left its group. An error means that it has ended.
+    // The script may have left its group. An error means that it has exited.
     let _ = child.start_kill();
 }
 
@@ -133,13 +134,13 @@ fn start(argv: &[String], reads: bool) -> io::Result<Child> {
     let mut command = if path.contains('/') {
         Command::new(path)
     } else {
-        // A name alone is a file of the directory, and not looked for elsewhere.
+        // A bare name refers to the working directory; `PATH` is not searched.
         Command::new(format!("./{path}"))
     };
     command.arg0(path).args(args);
     let child = command.stdin(stdin).process_group(0).spawn()?;
     if let Some(pid) = id(&child) {
-        // Most scripts run while the failover that they report is under way.
+        // Most scripts run during the failover that they report, and must not slow it.
         let _ = setpriority_process(Some(pid), NICE);
     }
     Ok(child)

@@ -15,7 +15,7 @@ fn push(scripts: &mut Scripts, argv: &[&str]) {
     scripts.push(words.into());
 }
 
-/// Runs the queue until no job runs or is due within a second.
+/// Runs the queue until no job is running or due within a second.
 async fn run_until_ended(
     scripts: &mut Scripts,
     reports: &mut mpsc::Receiver<Report>,
@@ -73,7 +73,7 @@ async fn exit_code_one_asks_for_a_retry_and_others_are_errors() {
         script(dir.path(), "bad", "exit 3"),
         "/no/such/script".into(),
         dir.path().to_str().unwrap().to_owned(),
-        // No shell runs what has no interpreter, and no name is looked for in PATH.
+        // A file without an interpreter line gets no shell, and `PATH` is not searched.
         bare.to_str().unwrap().to_owned(),
         "true".into(),
     ] {
@@ -126,7 +126,7 @@ async fn a_script_that_runs_too_long_is_killed_with_all_that_it_started() {
             .count()
             == 4
     };
-    // The file may be complete before the report of the start is read.
+    // The script may have written the file before its start is reported.
     while !begun() || scripts.next_due().is_none() {
         tokio::select! {
             report = reports.recv() => drop(scripts.handle(report.unwrap())),
@@ -134,7 +134,7 @@ async fn a_script_that_runs_too_long_is_killed_with_all_that_it_started() {
         }
     }
     assert!(scripts.next_due().unwrap() > Instant::now() + Duration::from_secs(50));
-    // The limit counts for what runs already.
+    // A new limit applies to running scripts.
     scripts.limits.runtime_max = Duration::from_millis(1);
     let events = run_until_ended(&mut scripts, &mut reports).await;
     let text = std::fs::read_to_string(&pids).unwrap();
@@ -203,7 +203,7 @@ async fn the_queue_and_the_number_of_running_scripts_are_bounded() {
         None,
         "no process is known, and there is no room"
     );
-    // Ends the sleepers.
+    // Kill the sleeping scripts.
     scripts.limits.runtime_max = Duration::from_nanos(1);
     scripts.limits.retry_delay = Duration::from_secs(600);
     let events = run_until_ended(&mut scripts, &mut reports).await;
@@ -232,7 +232,7 @@ async fn a_process_that_cannot_be_made_is_no_try() {
     assert!(scripts.next_due().is_some());
 }
 
-/// Numbers of errors of Linux.
+/// Linux error numbers.
 mod libc_errno {
     pub const EAGAIN: i32 = 11;
     pub const ENOMEM: i32 = 12;

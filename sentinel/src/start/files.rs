@@ -1,4 +1,4 @@
-//! What a start reads: the operator's file, and the state.
+//! Reads the operator's file and the state at startup.
 
 use std::path::Path;
 
@@ -13,15 +13,14 @@ use crate::state::Store;
 use crate::state::lock::Refused;
 use crate::state::seal::{self, Stored};
 
-/// All that was read.
 pub(super) struct Loaded {
     pub(super) config: Config,
-    /// What the state is to keep of the operator's file if it lives elsewhere.
+    /// The copy of the operator's settings that a separate state file must keep.
     pub(super) said: Vec<Line>,
     pub(super) store: Store,
 }
 
-/// Reads everything, and takes hold of the place where the state is kept.
+/// Reads the configuration, and locks the file or directory that holds the state.
 pub(super) fn load(arguments: &Arguments) -> Result<Loaded, Error> {
     let in_use = |path: &Path| {
         let path = path.to_owned();
@@ -54,7 +53,7 @@ pub(super) fn load(arguments: &Arguments) -> Result<Loaded, Error> {
     }
 }
 
-/// What a sentinel does that may have forgotten votes.
+/// The end of the warning that votes may have been lost.
 const ABSTAINS: &str = "it does not vote until enough other sentinels have answered";
 
 fn operator(arguments: &Arguments) -> Result<Config, Problems> {
@@ -100,8 +99,8 @@ fn with_state(operator: Config, store: Store) -> Result<Loaded, Error> {
     })
 }
 
-/// Why a file that a sentinel has written cannot be whole. It has an id, so it has voted, and what
-/// every rewrite puts into it is missing.
+/// Returns why a rewritten config file must be incomplete: it has an id, so the sentinel may have
+/// voted, but it lacks something that every rewrite writes.
 fn forgotten(config: &Config, path: &Path) -> Option<String> {
     config.myid.as_ref()?;
     let what = config.missing_epochs().or_else(|| {
@@ -132,8 +131,8 @@ sentinel leader-epoch n 15
 sentinel current-epoch 17
 ";
 
-    /// Wherever a rewritten file is cut off, the sentinel refuses to start, knows its votes, or
-    /// knows that it may have forgotten some.
+    /// Wherever a rewritten file is truncated, the sentinel refuses to start, keeps its votes, or
+    /// detects that it may have lost some.
     #[test]
     fn a_file_that_was_cut_off_is_noticed() {
         let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! What the operating system is asked for at start: descriptors, and a life in the background.
+//! Process setup: the limit of open files, and daemonizing.
 
 use std::io;
 use std::path::Path;
@@ -6,13 +6,13 @@ use std::process::{Command, Stdio};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, setsid};
 
-/// Descriptors for anything but clients: links, files, scripts.
+/// Descriptors reserved for links, files and scripts.
 const DESCRIPTORS_RESERVED: usize = 512;
 
-/// Tells the second process that it is the one in the background.
+/// The environment variable that marks the daemonized child.
 const DETACHED: &str = "CODIS_SENTINEL_DETACHED";
 
-/// How many clients there are descriptors for, at most `wanted`; raises the limit if it may.
+/// Raises the limit of open files if possible. Returns how many clients fit, at most `wanted`.
 pub(super) fn room_for(wanted: usize) -> usize {
     let needed = (wanted + DESCRIPTORS_RESERVED) as u64;
     let limit = getrlimit(Resource::Nofile);
@@ -31,17 +31,17 @@ pub(super) fn room_for(wanted: usize) -> usize {
     wanted.min(room.saturating_sub(DESCRIPTORS_RESERVED).max(1))
 }
 
-/// Whether this process is the one in the background. It leaves the session of its parent then.
+/// Returns true in the daemonized child, and starts a new session there.
 pub(super) fn is_detached() -> bool {
     let detached = std::env::var_os(DETACHED).is_some();
     if detached {
-        // It fails only when the process leads a session already, which is as good.
+        // This fails only if the process is already a group leader, which is harmless.
         let _ = setsid();
     }
     detached
 }
 
-/// Starts this program again in the background, in the directory in which it was started.
+/// Starts this program again in the background, in its original working directory.
 pub(super) fn detach(words: &[String], place: &Path) -> io::Result<()> {
     Command::new(std::env::current_exe()?)
         .args(words)

@@ -1,9 +1,9 @@
-//! One sentinel at a time keeps its state in a file or a directory.
+//! A lock that keeps two sentinels from sharing a state file or directory.
 //!
-//! The lock is on the file (or the directory) itself, so it leaves nothing behind and another
-//! program that takes the file over finds nothing new in it. It is an advisory one: a stock
-//! sentinel does not see it. A file that is replaced is locked before it takes the name, so the
-//! name always leads to a locked file. The system releases the lock when the process ends.
+//! The lock is on the file or directory itself, so it leaves no trace for another program that
+//! takes over the file. It is advisory: a stock sentinel ignores it. A replacement file is locked
+//! before it is renamed, so the path always refers to a locked file. The system releases the lock
+//! when the process exits.
 
 use std::fs::{self, File};
 use std::io;
@@ -15,16 +15,16 @@ use std::time::{Duration, Instant};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
-/// How long a start waits for a predecessor that is just ending.
+/// How long startup waits for a previous process that is exiting.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// How often it tries meanwhile.
+/// The retry interval during that wait.
 const POLL: Duration = Duration::from_millis(20);
 
-/// Why the lock was not given.
+/// Why the lock could not be acquired.
 #[derive(Debug, thiserror::Error)]
 pub enum Refused {
-    /// Somebody else has it.
+    /// Another process holds it; its pid, if known.
     #[error("{}", held_by(*.0))]
     Held(Option<u32>),
     /// The file cannot be opened.
@@ -47,10 +47,11 @@ pub struct Lock {
 }
 
 impl Lock {
-    /// Locks a file or a directory that exists.
+    /// Locks an existing file or directory.
     ///
     /// # Errors
-    /// Somebody else has the lock for longer than a process takes to end, or the file cannot be
+    ///
+    /// Fails if another process holds the lock for more than a second, or the file cannot be
     /// opened.
     pub fn take(path: &Path) -> Result<Self, Refused> {
         let deadline = Instant::now() + PATIENCE;
@@ -58,33 +59,34 @@ impl Lock {
             let file = File::open(path)?;
             match flock(&file, FlockOperation::NonBlockingLockExclusive) {
                 Ok(()) if is_at(&file, path) => return Ok(Self { file }),
-                // It was replaced in between: the lock is on a file without a name.
+                // The file was replaced meanwhile, so this lock is on an unlinked file: retry.
                 Ok(()) => {}
                 Err(Errno::WOULDBLOCK) if Instant::now() >= deadline => {
                     return Err(Refused::Held(holder(&file)));
                 }
                 Err(Errno::WOULDBLOCK) => thread::sleep(POLL),
-                // A file system without locks: nothing to be refused by.
+                // The file system does not support locks, so continue without one.
                 Err(_) => return Ok(Self { file }),
             }
         }
     }
 
-    /// Locks a file that nobody else knows yet. The descriptor is for reading only: the disk must
-    /// be free to become read-only.
+    /// Locks a newly created file. It is opened read-only, so that the file system can still be
+    /// remounted read-only.
     ///
     /// # Errors
-    /// The file cannot be opened.
+    ///
+    /// Fails if the file cannot be opened.
     pub fn of_new(path: &Path) -> io::Result<Self> {
         let file = File::open(path)?;
-        // Without locks in the file system there is none to hold.
+        // This fails only if the file system does not support locks.
         let _ = flock(&file, FlockOperation::NonBlockingLockExclusive);
         Ok(Self { file })
     }
 }
 
-/// Releases what is not the lock of the file that has the name now. The newest one stays if there
-/// is no such file.
+/// Releases all locks except the one on the file now at `path`. If there is no such lock, the
+/// newest is kept.
 pub fn keep_present(locks: &mut Vec<Lock>, path: &Path) {
     let present = locks.iter().rposition(|lock| is_at(&lock.file, path));
     let Some(last) = locks.len().checked_sub(1) else {
@@ -99,7 +101,7 @@ fn is_at(file: &File, path: &Path) -> bool {
     matches!((file.metadata(), fs::metadata(path)), (Ok(a), Ok(b)) if same(&a, &b))
 }
 
-/// The process that holds a lock on a file, as `/proc/locks` tells it.
+/// Returns the pid that holds a lock on a file, according to `/proc/locks`.
 fn holder(file: &File) -> Option<u32> {
     let inode = file.metadata().ok()?.ino().to_string();
     let locks = fs::read_to_string("/proc/locks").ok()?;

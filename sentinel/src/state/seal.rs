@@ -1,49 +1,48 @@
-//! Telling a whole state file from a damaged one.
+//! Detects a damaged state file.
 //!
-//! A file of a state directory ends with a line that carries a checksum of all before it. One that
-//! was cut off, overwritten or edited does not pass, whatever is left in it. The version before
-//! the last write is kept beside it: old, so the votes given since are not in it, but better than
-//! nothing.
+//! A state file ends with a checksum of everything before that line, so truncation, overwriting and
+//! edits are all detected. The previous version is kept beside it as a fallback, although it lacks
+//! the latest votes.
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// What the last line starts with.
+/// The prefix of the checksum line.
 const MARK: &str = "# checksum ";
 
-/// The text with its last line.
+/// Appends the checksum line.
 pub fn seal(text: &str) -> String {
     let sum = crc32fast::hash(text.as_bytes());
     format!("{text}{MARK}{sum:08x}\n")
 }
 
-/// The text without its last line, if it is the one that was sealed.
+/// Verifies and removes the checksum line. Returns `None` if it is missing or wrong.
 pub fn open(sealed: &str) -> Option<&str> {
     let at = sealed.rfind(MARK)?;
     let text = sealed.get(..at)?;
     (seal(text) == sealed).then_some(text)
 }
 
-/// Where the version before the last write is kept.
+/// Returns the path of the previous version.
 pub fn previous_path(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".prev");
     name.into()
 }
 
-/// What a state directory holds.
+/// The contents of a state directory.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Stored {
-    /// Nothing: it is new, or somebody emptied it.
+    /// No state: the directory is new or was emptied.
     Nothing,
-    /// The state as it was written last.
+    /// The latest state, intact.
     Whole(String),
-    /// The state before the last write; what is wrong with the last one.
+    /// The previous version, and why the latest one is unusable.
     Previous(String, String),
 }
 
-/// No version can be used; what is wrong.
+/// The error when no version of the state is usable.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the state in {path} cannot be used: {why}. Move the file away to start without it: the \
@@ -55,10 +54,11 @@ pub struct Damaged {
     why: String,
 }
 
-/// Reads the state file, or the version before it.
+/// Reads the state file, falling back to its previous version.
 ///
 /// # Errors
-/// There is a state, but no whole version of it.
+///
+/// Fails if a state exists but no version of it is intact.
 pub fn read(path: &Path) -> Result<Stored, Damaged> {
     let last = read_one(path);
     let why = match last {

@@ -6,15 +6,15 @@ use codis_core::resp::Value;
 
 use crate::support::{Client, Sentinel, show, start, wait_for};
 
-/// A connection as a user.
+/// Returns a connection that is authenticated with `credentials`.
 fn client_as(sentinel: &Sentinel, credentials: &str) -> Client {
     let mut client = sentinel.client();
     assert_eq!(show(&client.call(&format!("AUTH {credentials}"))), "+OK");
     client
 }
 
-/// Sends requests to a stock sentinel and to ours, and collects what differs. Stock is 7.0, whose
-/// refusals 7.2 has reworded.
+/// Sends requests to a stock sentinel and to ours, and compares the replies. The stock version is
+/// 7.0, whose permission errors were reworded in 7.2.
 fn compare(lines: &str, requests: &[&str]) {
     let (ours, stock) = (Sentinel::ours(lines), Sentinel::stock(lines));
     let (mut to_ours, mut to_stock) = (ours.client(), stock.client());
@@ -28,7 +28,7 @@ fn compare(lines: &str, requests: &[&str]) {
                 "User bob has no permissions to access one of the channels used as arguments",
                 "No permissions to access a channel",
             );
-        // Redis 7.0 orders rules in its own way.
+        // Redis 7.0 lists rules in a different order.
         let words = |said: &str| {
             let mut words: Vec<String> = said.split([' ', ',']).map(str::to_owned).collect();
             words.sort();
@@ -43,7 +43,6 @@ fn compare(lines: &str, requests: &[&str]) {
     assert!(differences.is_empty(), "\n{}", differences.join("\n"));
 }
 
-/// Replies to ACL are those of a stock sentinel.
 #[test]
 fn replies_are_those_of_a_stock_sentinel() {
     compare(
@@ -113,7 +112,7 @@ fn replies_are_those_of_a_stock_sentinel() {
     );
 }
 
-/// The same where a password is needed.
+/// The replies also match when a password is required.
 #[test]
 fn a_password_is_asked_for_as_by_a_stock_sentinel() {
     compare(
@@ -139,7 +138,7 @@ fn a_password_is_asked_for_as_by_a_stock_sentinel() {
     compare(lines, &["PING", "AUTH default x", "AUTH bob pw", "PING"]);
 }
 
-/// Refusals are counted in ACL LOG with who it was and from where.
+/// ACL LOG counts refusals, with the user and the client.
 #[test]
 fn refusals_are_logged() {
     let sentinel = Sentinel::ours("user bob on >pw +ping\nacllog-max-len 3\n");
@@ -184,7 +183,7 @@ fn refusals_are_logged() {
     assert!(!sentinel.log().contains("wrong"), "no password is logged");
 }
 
-/// Whoever loses a user or a channel loses the connection.
+/// A session is closed when its user is deleted or loses a subscribed channel.
 #[test]
 fn revoked_permissions_end_sessions() {
     let sentinel = Sentinel::ours("");
@@ -213,7 +212,7 @@ fn revoked_permissions_end_sessions() {
     assert_eq!(show(&admin.call("PING")), "+PONG");
 }
 
-/// Users of the config file are written back as a stock sentinel does, which then takes over.
+/// Users are written back to the config file in a form that a stock sentinel can take over.
 #[test]
 fn users_survive_a_restart_in_the_config_file() {
     let lines = "user alice on >pw ~* +ping (+role)\nsentinel monitor m 127.0.0.1 30 2\n";
@@ -246,7 +245,7 @@ fn users_survive_a_restart_in_the_config_file() {
         sentinel.process.stop();
         sentinel.restart_as(program);
         let now = show(&sentinel.call("ACL LIST")).replace("nopass sanitize-payload", "nopass");
-        // Redis 7.0 tells rules by what they amount to.
+        // Redis 7.0 lists the effective rules, not the original ones.
         assert_eq!(now.len(), listed.len(), "{now}\n{listed}");
         assert_eq!(show(&sentinel.call("SENTINEL FLUSHCONFIG")), "+OK");
     }
@@ -260,7 +259,7 @@ fn users_survive_a_restart_in_the_config_file() {
     );
 }
 
-/// With `--state-dir` the operator's file stays as it is, and users that were changed are kept.
+/// With `--state-dir` the operator's file is untouched, and changed users are still kept.
 #[test]
 fn users_survive_a_restart_in_a_state_dir() {
     let lines = "user alice on >pw +ping\n";
@@ -279,7 +278,7 @@ fn users_survive_a_restart_in_a_state_dir() {
     assert_eq!(sentinel.config(), before);
 }
 
-/// ACL SAVE and ACL LOAD: the file is replaced whole, and a wrong one changes nothing.
+/// ACL SAVE replaces the file atomically, and ACL LOAD of an invalid file changes nothing.
 #[test]
 fn users_are_saved_to_their_file_and_loaded_from_it() {
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -340,7 +339,7 @@ fn users_are_saved_to_their_file_and_loaded_from_it() {
     assert_eq!(show(&sentinel.call("ACL USERS")), "[alice, carl, default]");
 }
 
-/// A sentinel does not start with users that it cannot understand, and says why without passwords.
+/// Invalid users prevent the start, and the error shows no password.
 #[test]
 fn a_start_with_wrong_users_is_refused() {
     let dir = tempfile::tempdir().unwrap();
@@ -390,7 +389,7 @@ fn an_emptied_file_does_not_open_the_port() {
     assert_eq!(show(&sentinel.client().call("PING")), "+PONG");
 }
 
-/// What a sentinel says that does not start with these lines.
+/// Returns the output of a sentinel that refuses to start with these lines.
 fn refused(dir: &Path, lines: &str) -> String {
     let config = dir.join("bad.conf");
     let place = dir.display();
@@ -403,7 +402,7 @@ fn refused(dir: &Path, lines: &str) -> String {
     std::fs::read_to_string(output).unwrap()
 }
 
-/// Users who are refused cost the others nothing: a refusal is no vote and no delay.
+/// Refused requests are answered immediately, and cause no work that delays other clients.
 #[test]
 fn a_user_without_permission_is_refused_at_once() {
     let sentinel = Sentinel::ours("user bob on nopass +sentinel|masters\n");

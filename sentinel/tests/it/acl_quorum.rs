@@ -1,16 +1,15 @@
-//! Quorums and data servers that let in only those with permissions, and no more of them than a
-//! sentinel needs.
+//! Sentinels and data servers with ACLs that grant only the permissions that a sentinel needs.
 
 use crate::support::{Kind, Quorum, Sentinel, Server, show, wait_for};
 
-/// A user of a sentinel with what other sentinels need.
+/// A sentinel's user with the permissions that its peers need.
 const PEER: &str = "\
     requirepass secret\n\
     user peer on >peerpw -@all +auth +client|setname +ping +publish \
     +sentinel|is-master-down-by-addr &__sentinel__:hello\n\
     sentinel sentinel-user peer\nsentinel sentinel-pass peerpw\n";
 
-/// A user of a data server with what sentinels need.
+/// A data server's user with the permissions that sentinels need.
 const WATCHER: &str = "\
     requirepass secret\nmasterauth secret\n\
     user watcher on >watcherpw -@all +multi +slaveof +ping +exec +subscribe +publish +info \
@@ -35,7 +34,7 @@ fn fails_over(mut quorum: Quorum) {
     });
 }
 
-/// A password for everybody: each sentinel gives its own to the others.
+/// All sentinels share a `requirepass`, which each also uses to connect to the others.
 #[test]
 fn sentinels_with_a_password_fail_over() {
     let lines = "requirepass secret\n";
@@ -44,13 +43,13 @@ fn sentinels_with_a_password_fail_over() {
     fails_over(Quorum::start(&mixed, 2, lines));
 }
 
-/// A user for the other sentinels that may do nothing else.
+/// Peers connect as a user with minimal permissions.
 #[test]
 fn sentinels_with_a_user_of_minimal_permissions_fail_over() {
     fails_over(Quorum::start(&[Kind::Ours; 3], 2, PEER));
 }
 
-/// The same with stock sentinels among them, in either majority.
+/// Minimal permissions also suffice in mixed quorums, with either kind in the majority.
 #[test]
 fn mixed_sentinels_with_a_user_of_minimal_permissions_fail_over() {
     for mixed in [
@@ -61,7 +60,7 @@ fn mixed_sentinels_with_a_user_of_minimal_permissions_fail_over() {
     }
 }
 
-/// Data servers whose user for sentinels may do nothing else.
+/// Sentinels connect to data servers as a user with minimal permissions.
 #[test]
 fn servers_with_a_user_of_minimal_permissions_are_failed_over() {
     let lines = "sentinel auth-user m watcher\nsentinel auth-pass m watcherpw\n";
@@ -71,7 +70,7 @@ fn servers_with_a_user_of_minimal_permissions_are_failed_over() {
     fails_over(Quorum::with(Server::with(WATCHER), &mixed, 2, lines));
 }
 
-/// A sentinel that refuses another's PING is down for it, as it could not vote.
+/// A sentinel that rejects a peer's PING is down for that peer, because it could not vote.
 #[test]
 fn a_sentinel_that_lets_nobody_in_is_down() {
     let quorum = Quorum::start(&[Kind::Ours; 3], 1, "requirepass secret\n");
@@ -89,7 +88,7 @@ fn a_sentinel_that_lets_nobody_in_is_down() {
             seen(sentinel).contains("flags, s_down,sentinel,")
         });
     }
-    // A new connection does not even come that far: it is told NOAUTH.
+    // A new connection fails earlier, with NOAUTH.
     for request in ["ACL SETUSER default +ping", "CLIENT KILL TYPE normal"] {
         assert!(closed.call(request).as_error().is_none(), "{request}");
     }

@@ -1,5 +1,5 @@
-//! The alert hook in `conf/scripts`: one message for one incident, and every receiver gets it.
-//! It needs python3.
+//! The alert hook in `conf/scripts`: each incident causes one message, which every receiver gets.
+//! These tests need python3.
 
 mod receivers;
 
@@ -34,7 +34,7 @@ fn run_with_mode(settings: &[u8], args: &[&str], mode: u32) -> (Output, TempDir)
     (output, dir)
 }
 
-/// A sentinel that runs a script for its master.
+/// Starts a sentinel whose master has a notification script.
 fn sentinel(server: &Server, lines: &str) -> Sentinel {
     Sentinel::ours(&format!(
         "sentinel monitor m {} 1\nsentinel notification-script m /bin/true\n{lines}",
@@ -42,7 +42,7 @@ fn sentinel(server: &Server, lines: &str) -> Sentinel {
     ))
 }
 
-/// Runs `--test` with a sentinel and these lines; its output and exit code.
+/// Runs `--test` with a sentinel and these settings. Returns its output and exit code.
 fn test_message(sentinel: &Sentinel, lines: &str) -> (String, Option<i32>) {
     let at = format!("sentinel = {}:{}\n", sentinel.host, sentinel.port);
     let (output, _dir) = run(format!("{at}{lines}").as_bytes(), &["--test"]);
@@ -50,7 +50,7 @@ fn test_message(sentinel: &Sentinel, lines: &str) -> (String, Option<i32>) {
     (String::from_utf8(text).unwrap(), output.status.code())
 }
 
-/// `--test` reaches each receiver in its own format, and leaves nothing open.
+/// `--test` reaches each receiver in its own format, and leaves no alert firing.
 #[test]
 fn every_receiver_gets_the_test_message() {
     let server = Server::start();
@@ -70,7 +70,7 @@ fn every_receiver_gets_the_test_message() {
     assert!(text.contains("1 masters, 0 other sentinels"), "{text}");
 
     let mail = &smtp.all()[0];
-    // The login is in base64: an empty identity, the user and the password, each after a zero.
+    // The login is base64 of an empty identity, the user and the password, separated by NUL bytes.
     assert!(mail.path.contains("AG1lAHNlY3JldA=="), "{}", mail.path);
     assert!(mail.path.contains("<a@example.org>") && mail.path.contains("<b@example.org>"));
     assert!(mail.head.contains("Subject: [codis] Test message"));
@@ -94,7 +94,7 @@ fn every_receiver_gets_the_test_message() {
     assert_eq!(alerts.len(), 2);
     let (begin, end) = (&alerts[0][0], &alerts[1][0]);
     assert_eq!(begin["labels"], end["labels"]);
-    // Times of one format and zone sort as text.
+    // Timestamps with the same format and zone can be compared as text.
     let time = |alert: &serde_json::Value, name: &str| alert[name].as_str().unwrap().to_owned();
     assert!(time(begin, "endsAt") > time(begin, "startsAt"));
     assert!(time(end, "endsAt") < time(begin, "endsAt"));
@@ -126,7 +126,7 @@ fn the_sendmail_program_gets_the_mail() {
     assert_eq!(code, Some(1), "{text}");
 }
 
-/// Code 1 asks a sentinel for another run; 2 does not, since nothing would change.
+/// Exit code 1 makes a sentinel retry; 2 does not, because a retry would fail too.
 #[test]
 fn exit_codes_say_whether_another_run_helps() {
     let server = Server::start();
@@ -151,7 +151,7 @@ fn exit_codes_say_whether_another_run_helps() {
     for (lines, expected) in cases {
         let (text, code) = test_message(&sentinel, &lines);
         assert_eq!(code, Some(expected), "{lines}: {text}");
-        // The URL is a secret of Slack.
+        // The Slack URL is a secret.
         assert!(!text.contains("slack_url = "), "{text}");
     }
     assert_eq!(run(b"", &["one"]).0.status.code(), Some(2));
@@ -165,7 +165,7 @@ fn exit_codes_say_whether_another_run_helps() {
     );
 }
 
-/// A settings file works as editors and people save it.
+/// A settings file is accepted in the forms in which editors save it.
 #[test]
 fn settings_are_read_as_people_save_them() {
     let server = Server::start();
@@ -213,7 +213,8 @@ fn settings_are_read_as_people_save_them() {
     );
 }
 
-/// A sentinel that refuses to be read costs no message, and no shell sees the text of an event.
+/// The message is sent even if the sentinel cannot be queried, and event text never reaches a
+/// shell.
 #[test]
 fn an_event_is_passed_on_as_it_is_if_the_sentinel_cannot_be_read() {
     let server = Server::start();
@@ -258,7 +259,7 @@ fn run_python(name: &str) {
     assert!(output.status.success() && text.contains("Ran "), "{text}");
 }
 
-/// The sentences that have arrived, without two that may come or not:
+/// Returns the sentences received so far, except two that are optional:
 /// - A sentinel that returns may report the end of an incident again (docs/alerts.md).
 /// - Stock sentinels that all voted for themselves replace a master half a minute later, and until
 ///   then it is reported as down.
@@ -286,7 +287,8 @@ fn wait_for_scripts(quorum: &Quorum) {
     }
 }
 
-/// A master is killed, then a sentinel; both return. Each causes one sentence, and so does its end.
+/// A master is killed, then a sentinel, and both return. Each incident causes one sentence when it
+/// starts and one when it ends.
 fn one_message_for_one_incident(kind: Kind) {
     let http = Receiver::http();
     let dir = tempfile::tempdir().unwrap();
@@ -315,7 +317,7 @@ fn one_message_for_one_incident(kind: Kind) {
     wait_for("the failover was reported", || {
         !sentences(&http, kind).is_empty()
     });
-    // If the one that reported it dies before another one has looked, that one reports it too.
+    // If the reporting sentinel dies before another has checked, the other reports it too.
     wait_for_scripts(&quorum);
     quorum.sentinels[2].process.kill();
     wait_for("the dead sentinel was reported", || {
@@ -348,13 +350,11 @@ fn one_message_for_one_incident(kind: Kind) {
     }
 }
 
-/// With our sentinels.
 #[test]
 fn one_message_for_one_incident_of_our_sentinels() {
     one_message_for_one_incident(Kind::Ours);
 }
 
-/// With stock ones.
 #[test]
 fn one_message_for_one_incident_of_stock_sentinels() {
     one_message_for_one_incident(Kind::Stock);

@@ -2,8 +2,8 @@
 
 use crate::support::{Kind, Quorum, field, show, wait_for};
 
-/// The replicas are told in the order in which they would be promoted, and a failover that refused
-/// one is remembered with its reason and its epoch.
+/// Replicas are listed in promotion order. One that a failover refused shows the reason and the
+/// epoch.
 #[test]
 fn candidates_have_ranks_and_reasons() {
     let mut quorum = Quorum::start(&[Kind::Ours; 3], 2, "");
@@ -43,13 +43,13 @@ fn candidates_have_ranks_and_reasons() {
     println!("{}", show(&leader.call("SENTINEL CANDIDATES m")));
 }
 
-/// A map in RESP3, with the best candidate first.
+/// In RESP3 each candidate is a map, and the best one comes first.
 #[test]
 fn the_best_candidate_is_first() {
     let quorum = Quorum::start(&[Kind::Ours; 1], 2, "");
     let best = quorum.servers[2].words();
     quorum.servers[2].call("CONFIG SET replica-priority 7");
-    // INFO of a replica in its place comes every ten seconds.
+    // An idle replica is polled with INFO only every ten seconds.
     wait_for("the priority is known", || {
         let reply = quorum.sentinels[0].call("SENTINEL CANDIDATES m");
         let first = &reply.as_array().unwrap()[0];

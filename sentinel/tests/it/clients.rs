@@ -1,4 +1,4 @@
-//! What `CLIENT` does to real connections, and what a client may cost.
+//! The effect of `CLIENT` on real connections, and the resource limits of a client.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -12,7 +12,7 @@ fn id(client: &mut Client) -> String {
     show(&client.call("CLIENT ID"))[1..].to_owned()
 }
 
-/// The ids of the clients whose line in CLIENT LIST contains a text.
+/// Returns the ids of the clients whose CLIENT LIST line contains `part`.
 fn ids(sentinel: &Sentinel, part: &str) -> Vec<String> {
     let list = sentinel.call("CLIENT LIST");
     let lines = list
@@ -24,7 +24,7 @@ fn ids(sentinel: &Sentinel, part: &str) -> Vec<String> {
     lines.map(id).collect()
 }
 
-/// KILL ends the connections that its filters select, and no others.
+/// KILL closes exactly the connections that its filters select.
 #[test]
 fn connections_are_ended_by_every_filter() {
     let sentinel = Sentinel::ours("");
@@ -70,7 +70,7 @@ fn connections_are_ended_by_every_filter() {
     assert_eq!(killer.read(), None);
 }
 
-/// PAUSE holds up commands until it is over or, for WRITE, undone.
+/// PAUSE delays commands until it expires or, in WRITE mode, is lifted.
 #[test]
 fn commands_wait_for_the_end_of_a_pause() {
     let sentinel = Sentinel::ours("");
@@ -90,7 +90,8 @@ fn commands_wait_for_the_end_of_a_pause() {
     assert!(begin.elapsed() >= Duration::from_millis(290));
 }
 
-/// Another password for sentinels opens their links anew, another one for a master its links.
+/// Changing `sentinel-pass` reconnects the links to sentinels, and changing a master's `auth-pass`
+/// those to its servers.
 #[test]
 fn links_are_opened_anew_for_another_password() {
     let quorum = Quorum::start(&[Kind::Ours, Kind::Ours], 1, "");
@@ -133,14 +134,14 @@ fn links_are_opened_anew_for_another_password() {
     });
 }
 
-/// A subscriber that does not read is closed before its events fill the memory, and the events of
-/// others do not wait for it.
+/// A subscriber that does not read is closed before its backlog exhausts memory, and does not delay
+/// other subscribers.
 #[test]
 fn a_subscriber_that_does_not_read_is_closed() {
     let sentinel = Sentinel::ours("sentinel monitor m 127.0.0.1 30 2\n");
     let mut deaf = TcpStream::connect((sentinel.host.as_str(), sentinel.port)).unwrap();
     deaf.write_all(b"PSUBSCRIBE *\r\n").unwrap();
-    // Each of its patterns makes another copy of an event.
+    // Each matching pattern adds a copy of an event.
     let patterns: Vec<String> = (0..1000).map(|n| format!("[+{n}]set")).collect();
     let request = format!("PSUBSCRIBE {}\r\n", patterns.join(" "));
     deaf.write_all(request.as_bytes()).unwrap();

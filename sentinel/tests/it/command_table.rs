@@ -1,4 +1,4 @@
-//! `COMMAND` compared with a stock sentinel of 7.0. Where 7.2 changed something, ours is 7.2.
+//! `COMMAND`, compared with a stock 7.0 sentinel. Where 7.2 differs, ours follows 7.2.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use codis_core::resp::Value;
 
 use crate::support::{Client, Sentinel, show};
 
-/// Rows that 7.2 changed: their flags, tips or number of words.
+/// Commands whose flags, tips or arity changed in 7.2.
 const CHANGED: &[&str] = &[
     "acl|deluser",
     "acl|save",
@@ -21,11 +21,11 @@ const CHANGED: &[&str] = &[
     "command|getkeys",
     "command|getkeysandflags",
     "sentinel|config",
-    // Takes COORDINATED and TO, too.
+    // Ours also accepts COORDINATED and TO.
     "sentinel|failover",
 ];
 
-/// A stock sentinel and ours, that watch nothing.
+/// Starts our sentinel and a stock one, without masters.
 fn pair() -> (Sentinel, Sentinel) {
     (Sentinel::ours(""), Sentinel::stock(""))
 }
@@ -36,7 +36,7 @@ fn names(value: &Value) -> Vec<String> {
     names
 }
 
-/// What COMMAND INFO says of the names, by name; parts of a command are asked for by themselves.
+/// Returns the COMMAND INFO rows by name, without subcommands, which are queried separately.
 fn rows(client: &mut Client, names: &[String]) -> BTreeMap<String, String> {
     let reply = client.call(&format!("COMMAND INFO {}", names.join(" ")));
     let rows = reply.as_array().unwrap().iter();
@@ -62,8 +62,7 @@ fn name_of(row: &Value) -> String {
     show(&row.as_array().unwrap()[0])
 }
 
-/// The commands, their flags, categories, keys and parts are those of a stock sentinel, in both
-/// versions of the protocol.
+/// Commands, flags, categories, keys and subcommands match a stock sentinel, in RESP2 and RESP3.
 #[test]
 fn rows_are_those_of_a_stock_sentinel() {
     let (ours, stock) = pair();
@@ -92,7 +91,7 @@ fn compare_rows(to_ours: &mut Client, to_stock: &mut Client) {
     assert_eq!(bare(to_ours), bare(to_stock));
 }
 
-/// Replies that are equal once their elements are in one order.
+/// These replies are equal after sorting their elements.
 #[test]
 fn lists_and_errors_are_those_of_a_stock_sentinel() {
     let (ours, stock) = pair();
@@ -138,13 +137,13 @@ fn lists_and_errors_are_those_of_a_stock_sentinel() {
     }
 }
 
-/// Since when a command is there and in which group stays; sentences are newer.
+/// The `since` and `group` fields match; the descriptions are from a newer version.
 #[test]
 fn documentation_has_the_shape_of_a_stock_sentinel() {
     let (ours, stock) = pair();
     let (mut to_ours, mut to_stock) = (ours.client(), stock.client());
     let listed = names(&to_stock.call("COMMAND LIST")).into_iter();
-    // That one has another "since" in 7.2.
+    // Its `since` changed in 7.2.
     for name in listed.filter(|name| name != "client|pause") {
         let facts = |client: &mut Client| {
             let reply = client.call(&format!("COMMAND DOCS {name}"));
@@ -161,7 +160,7 @@ fn documentation_has_the_shape_of_a_stock_sentinel() {
     assert!(show(&all).contains("display_text, master-name"), "{all:?}");
 }
 
-/// What only ours has is not listed, and answers by name.
+/// Our extensions are not listed, but can be queried by name.
 #[test]
 fn extensions_answer_by_name() {
     let ours = Sentinel::ours("");

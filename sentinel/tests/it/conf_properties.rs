@@ -1,5 +1,4 @@
-//! Config files as people write them, any number of them: each is read, and means the same after
-//! each rewrite.
+//! Property tests: generated config files are accepted, and keep their meaning through rewrites.
 
 use codis_sentinel::conf::lex::{quote, quote_always};
 use codis_sentinel::fuzzing;
@@ -7,7 +6,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-/// The same files in each run; longer runs are for the fuzz target.
+/// A fixed seed generates the same files in each run. The fuzz target covers more.
 fn config() -> ProptestConfig {
     ProptestConfig {
         cases: 300,
@@ -17,7 +16,7 @@ fn config() -> ProptestConfig {
     }
 }
 
-/// A password, a name or a path: most often plain, sometimes with what needs quotes.
+/// A password, name or path: usually plain, sometimes with characters that need quoting.
 fn value() -> impl Strategy<Value = String> {
     prop_oneof![
         4 => "[a-zA-Z0-9._/-]{1,12}",
@@ -31,7 +30,7 @@ fn number() -> impl Strategy<Value = String> {
     (1_u32..1_000_000).prop_map(|it| it.to_string())
 }
 
-/// What may be said about a master, once.
+/// One setting of a master.
 fn setting() -> impl Strategy<Value = (&'static str, String)> {
     const NUMBERS: &[&str] = &[
         "down-after-milliseconds",
@@ -53,7 +52,7 @@ fn setting() -> impl Strategy<Value = (&'static str, String)> {
     ]
 }
 
-/// Any other line: of the server, of the whole sentinel, a comment, or nothing.
+/// Any other line: a server directive, a global sentinel directive, a comment, or a blank.
 fn other() -> impl Strategy<Value = String> {
     prop_oneof![
         Just(String::new()),
@@ -74,7 +73,7 @@ fn other() -> impl Strategy<Value = String> {
     ]
 }
 
-/// The lines of a file in any order, with any blanks, case and line ends.
+/// A file with its lines in any order, and with varied spacing, case and line endings.
 fn file() -> impl Strategy<Value = String> {
     let about = |name: &'static str| {
         let host = (1_u8.., 1_u16.., 1_u32..5);
@@ -114,7 +113,7 @@ proptest! {
         fuzzing::config_file(text.as_bytes());
     }
 
-    /// Words in the wrong places, and lines that are cut off or run together.
+    /// Corrupts files: misplaced words, and truncated or joined lines.
     #[test]
     fn nothing_that_can_be_read_is_lost(
         text in file(),

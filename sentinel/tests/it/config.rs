@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use crate::support::{Client, Kind, Quorum, Sentinel, Server, show, start, wait_for};
 use codis_bed::process::Signal;
 
-/// A stock sentinel takes over a file that ours has rewritten, and ours takes over what the stock
-/// one made of it, with the same id, epochs, servers and settings.
+/// A stock sentinel takes over a file that ours has rewritten, and ours takes it back, with the
+/// same id, epochs, servers and settings.
 #[test]
 fn ours_and_stock_take_over_each_others_files() {
     let mut quorum = Quorum::start(
@@ -77,7 +77,7 @@ fn a_bad_file_is_refused_with_line_numbers() {
     );
 }
 
-/// A file that is missing, and a port that is taken, are told on standard error.
+/// A missing file and a port in use are reported on standard error.
 #[test]
 fn what_prevents_a_start_is_said() {
     let dir = tempfile::tempdir().unwrap();
@@ -113,7 +113,7 @@ fn what_prevents_a_start_is_said() {
     assert!(code == Some(0) && text.contains("version: "), "{text}");
 }
 
-/// The config file that is shipped works, with words of the command line on top of it.
+/// The shipped config file works, with command-line options on top.
 #[test]
 fn the_shipped_file_is_loaded() {
     let shipped = Path::new(env!("CARGO_MANIFEST_DIR")).join("../conf/sentinel.conf");
@@ -151,8 +151,8 @@ fn the_shipped_file_is_loaded() {
     assert_eq!(comments(&rewritten), comments(&text) + 1);
 }
 
-/// As a daemon the process goes to the background, and leaves a pid file while it runs. Its config
-/// file may be told by a path that does not lead there from `dir`.
+/// A daemon detaches and keeps a PID file while it runs. The path of its config file may be
+/// relative to the original directory rather than to `dir`.
 #[test]
 fn a_daemon_runs_in_the_background() {
     let dir = tempfile::tempdir().unwrap();
@@ -187,7 +187,7 @@ fn a_daemon_runs_in_the_background() {
     wait_for("the pid file is gone", || !pidfile.exists());
 }
 
-/// systemd is told when the sentinel is ready.
+/// systemd is notified when the sentinel is ready.
 #[test]
 fn a_supervisor_is_told_of_the_start() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,10 +1,10 @@
-//! `SENTINEL DEBUG` beside a stock sentinel, and its effect on a real one.
+//! `SENTINEL DEBUG`: its replies compared with a stock sentinel, and its effect.
 
 use std::time::{Duration, Instant};
 
 use crate::support::{Sentinel, Server, show, wait_for};
 
-/// The same words get the same answers, and leave the same values behind.
+/// The same arguments produce the same replies and the same resulting values.
 #[test]
 fn every_answer_is_that_of_a_stock_sentinel() {
     let server = Server::start();
@@ -41,7 +41,7 @@ fn every_answer_is_that_of_a_stock_sentinel() {
     }
 }
 
-/// INFO is asked for as often as it says, from that moment on.
+/// A new info-period takes effect immediately.
 #[test]
 fn a_new_info_period_counts_at_once() {
     let master = Server::start();
@@ -60,6 +60,6 @@ fn a_new_info_period_counts_at_once() {
     };
     let (begin, before) = (Instant::now(), calls());
     wait_for("INFO is asked for 20 times", || calls() >= before + 20);
-    // Every 10 s if nobody says otherwise.
+    // At the default period of 10 s this would take 200 s.
     assert!(begin.elapsed() < Duration::from_secs(90));
 }

@@ -1,6 +1,6 @@
-//! The same requests to a stock sentinel and to ours, on RESP2 and on RESP3: replies are compared
-//! by type and content. What cannot be equal is masked by the rules in [`masks`]; where newer
-//! versions of Redis differ from the one that is here, [`known`] says so.
+//! Sends the same requests to a stock sentinel and to ours, in RESP2 and RESP3, and compares the
+//! replies by type and content. [`masks`] hides values that cannot be equal, and [`known`] lists
+//! where newer Redis versions differ from the installed one.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -19,8 +19,8 @@ mod requests;
 mod script;
 mod secured;
 
-/// A master with a replica, watched by ours, a stock sentinel, and a third; and a master that is
-/// not there.
+/// A master with a replica, monitored by our sentinel, a stock one and a third; and an unreachable
+/// master.
 struct Bed {
     _servers: [Server; 2],
     ours: Sentinel,
@@ -53,7 +53,7 @@ impl Bed {
         bed
     }
 
-    /// Waits until everybody knows everybody.
+    /// Waits until both sentinels have discovered the replica and their peers.
     fn settle(&self) {
         for sentinel in [&self.ours, &self.stock] {
             wait_for("everybody is known", || {
@@ -72,7 +72,7 @@ impl Bed {
     }
 }
 
-/// A connection to each of the two.
+/// One connection to our sentinel and one to the stock sentinel.
 struct Pair {
     ours: Client,
     stock: Client,
@@ -94,7 +94,7 @@ impl Pair {
         self.stock.write_raw(&bytes);
     }
 
-    /// The next reply of each.
+    /// Reads the next reply from each.
     fn hear(&mut self, request: &str) -> [Value; 2] {
         [("ours", &mut self.ours), ("stock", &mut self.stock)].map(|(name, client)| {
             let reply = client.read();
@@ -103,20 +103,20 @@ impl Pair {
     }
 }
 
-/// Everything that a peer says to bytes and the end of them.
+/// Sends `bytes`, closes the write side, and returns everything that the sentinel replies.
 fn exchange(sentinel: &Sentinel, bytes: &[u8]) -> String {
     let mut stream = TcpStream::connect((sentinel.host.as_str(), sentinel.port)).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    // A peer that closes early makes writing and reading fail: what came before counts.
+    // I/O fails if the peer closes early; the replies received until then still count.
     let _ = stream.write_all(bytes);
     let _ = stream.shutdown(Shutdown::Write);
     let mut said = Vec::new();
     let _ = stream.read_to_end(&mut said);
     let text = said.escape_ascii().to_string();
-    // The version, in a reply to HELLO: ours lists what 7.2 lists, and says so.
+    // Mask the version in a HELLO reply: ours reports 7.2, whose commands it lists.
     let text = text.replace("$5\\r\\n7.2.4", "<version>");
     let text = text.replace("$6\\r\\n7.0.15", "<version>");
-    // The number of the connection, in a reply to HELLO.
+    // Mask the connection id in a HELLO reply.
     match text.split_once("$2\\r\\nid\\r\\n:") {
         Some((before, after)) => {
             let after = after.trim_start_matches(|c: char| c.is_ascii_digit());
@@ -126,7 +126,7 @@ fn exchange(sentinel: &Sentinel, bytes: &[u8]) -> String {
     }
 }
 
-/// Runs a script in one version of the protocol; the differences.
+/// Runs a script with one protocol version. Returns the differences.
 fn compare(bed: &Bed, protocol: u8, steps: &[Step]) -> Vec<String> {
     bed.settle();
     let masks = bed.masks();
@@ -179,37 +179,36 @@ fn run(steps: &[Step]) {
     );
 }
 
-/// Our replies to requests of all kinds are those of a stock sentinel.
 #[test]
 fn replies_are_those_of_a_stock_sentinel() {
     run(&requests::all());
 }
 
-/// So are those to a wrong number of words.
+/// Arity errors match those of a stock sentinel.
 #[test]
 fn wrong_numbers_of_words_are_told_as_by_a_stock_sentinel() {
     run(&arity::all());
 }
 
-/// So are those to bytes that are no request, to inline requests, and to pipelines.
+/// Malformed input, inline requests and pipelines get the replies of a stock sentinel.
 #[test]
 fn bytes_are_taken_as_by_a_stock_sentinel() {
     run(&script::bytes());
 }
 
-/// So are those to clients that have not given the password.
+/// Unauthenticated clients get the replies of a stock sentinel.
 #[test]
 fn strangers_are_told_what_a_stock_sentinel_tells_them() {
     secured::check();
 }
 
-/// Each known difference is one: the list does not outlive its reasons.
+/// Every listed difference still exists, so the list cannot go stale.
 #[test]
 fn the_known_differences_are_there() {
     known::assert_used(&Bed::start());
 }
 
-/// `INFO` has the fields of a stock sentinel in its order, and its own section is equal.
+/// `INFO` has a stock sentinel's fields in the same order, and an equal Sentinel section.
 #[test]
 fn info_is_that_of_a_stock_sentinel() {
     info::check(&Bed::start());

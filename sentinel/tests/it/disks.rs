@@ -1,5 +1,5 @@
-//! Disks that are full, read-only, damaged, or gone: no promise that is not kept, and no sentinel
-//! that stops because of it.
+//! Disks that are full, read-only, damaged or missing. The sentinel acknowledges nothing that it
+//! cannot store, and keeps running.
 
 use std::fs;
 use std::path::PathBuf;
@@ -23,9 +23,9 @@ fn count(text: &str, what: &str) -> usize {
     text.lines().filter(|line| line.contains(what)).count()
 }
 
-/// While `refuse` holds, orders are refused and no vote is given; afterwards all is well again.
+/// Checks that commands and votes are refused after `refuse`, and work again after `repair`.
 fn works_again(sentinel: &mut Sentinel, refuse: impl FnOnce(), repair: impl FnOnce()) {
-    // It may not have written what it knows from the start.
+    // The initial state may not be on disk yet.
     assert_eq!(show(&sentinel.call("SENTINEL FLUSHCONFIG")), "+OK");
     let before = sentinel.config();
     let mut events = sentinel.client();
@@ -45,7 +45,7 @@ fn works_again(sentinel: &mut Sentinel, refuse: impl FnOnce(), repair: impl FnOn
     let refused = vote(sentinel, 5, "1");
     assert!(refused == REFUSED || !refused.contains("111"), "{refused}");
     sentinel.wait_for_log("was not able to save");
-    // Some tries later there is still one line in the log.
+    // After several retries, the error is still logged only once.
     std::thread::sleep(std::time::Duration::from_millis(700));
     assert_eq!(
         count(&sentinel.log(), "was not able to save"),
@@ -76,7 +76,7 @@ fn a_full_disk_stops_votes_and_orders_until_there_is_room() {
     works_again(&mut sentinel, || disk.fill(), || disk.empty());
 }
 
-/// EROFS, as after an error of the device.
+/// EROFS, as after a device error.
 #[test]
 fn a_read_only_disk_stops_votes_and_orders_until_it_can_be_written() {
     let disk = Disk::mount();
@@ -84,7 +84,7 @@ fn a_read_only_disk_stops_votes_and_orders_until_it_can_be_written() {
     works_again(&mut sentinel, || disk.remount("ro"), || disk.remount("rw"));
 }
 
-/// A config file that somebody deletes is written again, with all that the sentinel knows.
+/// A deleted config file is recreated with the sentinel's full state.
 #[test]
 fn a_deleted_file_is_written_again() {
     let mut sentinel = Sentinel::ours("sentinel monitor m 127.0.0.1 30 2\nmaxclients 77\n");
@@ -98,7 +98,7 @@ fn a_deleted_file_is_written_again() {
     assert!(!vote(&sentinel, 6, "3").contains("333"));
 }
 
-/// A state directory that somebody removes stops all votes until it is there again.
+/// Removing the state directory stops all votes until it is restored.
 #[test]
 fn a_removed_state_directory_stops_votes() {
     let sentinel = Sentinel::ours_with_state_dir("sentinel monitor m 127.0.0.1 30 1\n");
@@ -117,7 +117,7 @@ fn state_of(sentinel: &Sentinel) -> PathBuf {
     sentinel.dir.path().join("state/sentinel-state.conf")
 }
 
-/// A lone sentinel with a state directory, that has voted at epoch 5.
+/// Returns a single sentinel with a state directory, which has voted in epoch 5.
 fn voted() -> Sentinel {
     let sentinel = Sentinel::ours_with_state_dir("sentinel monitor m 127.0.0.1 30 1\n");
     assert!(
@@ -129,7 +129,7 @@ fn voted() -> Sentinel {
     sentinel
 }
 
-/// However a state file is cut off, no second vote is given in an epoch.
+/// Wherever a state file is truncated, no second vote is cast in an epoch.
 #[test]
 fn a_torn_state_file_costs_no_second_vote() {
     let mut sentinel = voted();
@@ -137,7 +137,7 @@ fn a_torn_state_file_costs_no_second_vote() {
     let path = state_of(&sentinel);
     let whole = fs::read(&path).unwrap();
     for end in [0, 1, whole.len() / 3, whole.len() / 2, whole.len() - 1] {
-        // A new file: a kill in the middle of a write may leave both versions on one.
+        // Create a new file: after a kill during a write, both versions may be links to one inode.
         fs::remove_file(&path).unwrap();
         fs::write(&path, &whole[..end]).unwrap();
         sentinel.restart();
@@ -147,7 +147,7 @@ fn a_torn_state_file_costs_no_second_vote() {
         sentinel.wait_for_log("Using the previous version of");
         sentinel.process.kill();
     }
-    // The whole file is believed.
+    // An intact file is trusted.
     fs::remove_file(&path).unwrap();
     fs::write(&path, &whole).unwrap();
     sentinel.restart();
@@ -156,7 +156,7 @@ fn a_torn_state_file_costs_no_second_vote() {
     assert!(vote(&sentinel, 6, "2").ends_with("2222, :6]"));
 }
 
-/// Without any whole version the start is refused, with what to do.
+/// Without an intact version the start is refused, and the error says what to do.
 #[test]
 fn a_state_that_cannot_be_used_is_refused() {
     let mut sentinel = Sentinel::ours_with_state_dir("sentinel monitor m 127.0.0.1 30 1\n");
@@ -174,14 +174,14 @@ fn a_state_that_cannot_be_used_is_refused() {
     assert!(flag(&sentinel, "sentinel_rejoining"));
 }
 
-/// Two sentinels do not share a file or a directory.
+/// Two sentinels cannot share a config file or a state directory.
 #[test]
 fn a_second_sentinel_is_kept_away() {
     for first in [
         Sentinel::ours("sentinel monitor m 127.0.0.1 30 1\n"),
         Sentinel::ours_with_state_dir("sentinel monitor m 127.0.0.1 30 1\n"),
     ] {
-        // The file is another one after each write.
+        // Each write replaces the file, and the lock must carry over.
         assert_eq!(show(&first.call("SENTINEL FLUSHCONFIG")), "+OK");
         let info = show(&first.call("INFO server"));
         let pid = info
@@ -194,7 +194,7 @@ fn a_second_sentinel_is_kept_away() {
     }
 }
 
-/// A quorum of three around `m`, whose sentinels have a disk each.
+/// Starts a quorum of three for `m`, each sentinel on its own disk.
 fn quorum(disks: &[Disk]) -> Quorum {
     let master = Server::start();
     let replica = Server::replica_of(&master);
@@ -211,7 +211,7 @@ fn quorum(disks: &[Disk]) -> Quorum {
     quorum
 }
 
-/// One full disk of three does not prevent a failover, two do, until one has room again.
+/// One full disk out of three does not prevent a failover. Two do, until one has room again.
 #[test]
 fn one_full_disk_is_no_obstacle_and_two_are() {
     let disks = [Disk::mount(), Disk::mount(), Disk::mount()];

@@ -1,4 +1,4 @@
-//! What was answered is on disk.
+//! Every acknowledged change is on disk.
 
 use codis_core::resp::Value;
 
@@ -41,13 +41,13 @@ fn survives_a_kill(mut sentinel: Sentinel) {
     assert_eq!(announced, "[announce-port, 7777]");
 }
 
-/// Orders survive `kill -9` right after the reply, in the config file.
+/// Changes in the config file survive `kill -9` right after the reply.
 #[test]
 fn orders_survive_a_kill() {
     survives_a_kill(Sentinel::ours(""));
 }
 
-/// The same with a state directory; the operator's file is not touched.
+/// Changes also survive in a state directory, and the operator's file is untouched.
 #[test]
 fn orders_survive_a_kill_in_a_state_directory() {
     let sentinel = Sentinel::ours_with_state_dir("sentinel monitor c 127.0.0.1 30 1\n");
@@ -55,11 +55,11 @@ fn orders_survive_a_kill_in_a_state_directory() {
     let path = sentinel.dir.path().join("sentinel.conf");
     assert_eq!(show(&sentinel.call("SENTINEL REMOVE c")), "+OK");
     survives_a_kill(sentinel);
-    // The directory is gone with the sentinel; the text was compared before.
+    // The directory is deleted with the sentinel; its text was compared earlier.
     assert!(!path.exists() || std::fs::read_to_string(path).unwrap() == before);
 }
 
-/// A master of the operator's file that was removed by an order does not come back.
+/// A master in the operator's file that was removed by a command does not return.
 #[test]
 fn a_removed_master_stays_removed_with_a_state_directory() {
     let mut sentinel = Sentinel::ours_with_state_dir("sentinel monitor m 127.0.0.1 30 1\n");
@@ -81,8 +81,8 @@ fn ask(sentinel: &Sentinel, epoch: u64, id: &str) -> Value {
     ))
 }
 
-/// A vote is in the file when its reply arrives, and is never given twice: not after a crash, and
-/// not after the master was removed and added again.
+/// A vote is in the file when its reply arrives. It is never cast twice, even after a crash or
+/// after the master was removed and added again.
 #[test]
 fn a_vote_is_durable_before_it_is_told() {
     let (one, other) = ("1".repeat(40), "2".repeat(40));
@@ -117,7 +117,7 @@ fn a_vote_is_durable_before_it_is_told() {
     assert!(higher.ends_with(&format!("{other}, :21]")), "{higher}");
 }
 
-/// A sentinel that cannot write its state says so and does not vote.
+/// A sentinel that cannot write its state reports that, and does not vote.
 #[test]
 fn without_a_disk_there_is_no_vote() {
     let mut sentinel = Sentinel::ours("sentinel monitor m 127.0.0.1 30 2\n");

@@ -7,8 +7,8 @@ use codis_core::topology::Topology;
 
 use crate::support::{Client, Kind, Quorum, Sentinel, Server, show, wait_for};
 
-/// Three sentinels promote the replica of a killed master, push the topology before they go on, and
-/// make the old master a replica when it returns. The pure tests bound the time.
+/// Three sentinels promote the replica of a killed master, publish the topology before the failover
+/// ends, and convert the old master when it returns. The pure tests bound the time.
 #[test]
 fn a_killed_master_is_replaced_and_returns_as_a_replica() {
     let mut quorum = Quorum::start(&[Kind::Ours; 3], 2, "");
@@ -63,8 +63,8 @@ fn a_killed_master_is_replaced_and_returns_as_a_replica() {
     );
 }
 
-/// Reads messages until the switch to `to` was told and the topology that says so was pushed, which
-/// must be before the failover ends.
+/// Reads messages until both the switch to `to` and the matching topology have arrived, which must
+/// happen before the failover ends.
 fn watch_switch(watcher: &mut Client, to: &str, begin: Instant) {
     let (mut pushed, mut switched) = (false, false);
     while !(pushed && switched) {
@@ -90,8 +90,8 @@ fn watch_switch(watcher: &mut Client, to: &str, begin: Instant) {
     }
 }
 
-/// A frozen master does not refuse connections; it is replaced all the same, and cannot stay master
-/// when it wakes up.
+/// A frozen master does not refuse connections, but is still replaced, and is demoted when it
+/// resumes.
 #[test]
 fn a_frozen_master_is_replaced() {
     let quorum = Quorum::start(&[Kind::Ours; 3], 1, "");
@@ -106,7 +106,7 @@ fn a_frozen_master_is_replaced() {
     });
 }
 
-/// `SENTINEL FAILOVER` goes to the replica that is named, and a bad one is refused with a reason.
+/// `SENTINEL FAILOVER` promotes the named replica, and refuses an unsuitable one with a reason.
 #[test]
 fn a_failover_can_be_ordered_to_a_chosen_replica() {
     let quorum = Quorum::start(&[Kind::Ours; 3], 2, "");
@@ -119,7 +119,7 @@ fn a_failover_can_be_ordered_to_a_chosen_replica() {
     let chosen = quorum.servers[2].words();
     let order = format!("SENTINEL FAILOVER m TO {chosen}");
     assert_eq!(show(&sentinel.call(&order)), "+OK");
-    // On a busy machine the votes may be late; then it is for the operator to order it again.
+    // On a busy machine the votes may be late, and the operator must then repeat the command.
     wait_for("the order is carried out", || {
         let _refused_while_it_is = sentinel.call(&order);
         sentinel.master() == chosen

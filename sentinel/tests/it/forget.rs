@@ -1,4 +1,4 @@
-//! `forget-after`: dead replicas and sentinels disappear by themselves, and are found again.
+//! `forget-after`: dead replicas and sentinels are removed automatically, and rediscovered.
 
 use crate::support::{Kind, Quorum, Sentinel, show, wait_for};
 
@@ -7,14 +7,14 @@ fn counts(sentinel: &Sentinel) -> (String, String) {
     (count("num-other-sentinels"), count("num-slaves"))
 }
 
-/// One of three sentinels and one of two replicas die. The other sentinels forget them, without a
-/// trace in what a stock sentinel reads from their file. When they return they are found anew.
+/// One of three sentinels and one of two replicas die. The other sentinels forget them, and remove
+/// them from the lines that a stock sentinel reads. Both are rediscovered when they return.
 #[test]
 fn the_dead_are_forgotten_and_found_again() {
     let lines = "sentinel forget-after m 4000\n";
     let mut quorum = Quorum::start(&[Kind::Ours; 3], 2, lines);
     let dead = show(&quorum.sentinels[2].call("SENTINEL MYID"));
-    // Who it is must be on its disk.
+    // Its id must be on disk before it is killed.
     let kept = show(&quorum.sentinels[2].call("SENTINEL FLUSHCONFIG"));
     assert_eq!(kept, "+OK");
     quorum.sentinels[2].process.kill();

@@ -9,17 +9,16 @@ use codis_bed::session::Session;
 use codis_core::addr::Addr;
 use codis_core::resp::Value;
 
-/// What a client did.
+/// The results of a writing client.
 #[derive(Default)]
 struct Written {
-    /// Writes that were acknowledged, and by whom.
+    /// The acknowledged writes, each with the server that acknowledged it.
     acknowledged: Vec<(u32, String)>,
     /// The longest time between two acknowledged writes.
     gap: Duration,
 }
 
-/// Writes one number after the other to the current master. A write that is not acknowledged is not
-/// repeated.
+/// Writes consecutive numbers to the current master. An unacknowledged write is not retried.
 fn write_numbers(servers: Vec<Addr>, control: &Control) -> Written {
     let (mut written, mut last) = (Written::default(), Instant::now());
     let mut sessions = servers.iter().cycle().map(|addr| {
@@ -59,8 +58,8 @@ fn assert_nothing_lost(quorum: &Quorum, written: &Written) {
     }
 }
 
-/// Three orders at three sentinels, in turn, under writes: each changes the master, and not one
-/// acknowledged write is lost. No pause lasts until it expires.
+/// Three hand-overs under writes, requested at each sentinel in turn. Each changes the master
+/// without losing an acknowledged write, and no pause runs into its timeout.
 #[test]
 fn no_acknowledged_write_is_lost() {
     let lines = "sentinel down-after-milliseconds m 5000\n";
@@ -83,7 +82,7 @@ fn no_acknowledged_write_is_lost() {
         wait_for("the failover has ended", ended);
         let former = quorum.servers.iter().find(|it| it.words() == old).unwrap();
         wait_for("the old master follows", || former.role() == "slave");
-        // The next candidate must have said lately that it is in step.
+        // The next candidate must have reported recently that it is in sync.
         wait_for("replicas are in sync", || {
             let servers = quorum.servers.iter().filter(|it| it.role() == "slave");
             servers
@@ -102,8 +101,7 @@ fn no_acknowledged_write_is_lost() {
     }
 }
 
-/// A replica that does not answer leaves the master as it was, and its writes are held back for
-/// a short time.
+/// If the replica hangs, the master stays and its writes are paused only briefly.
 #[test]
 fn a_replica_that_hangs_costs_a_short_pause_and_nothing_else() {
     let lines = "sentinel down-after-milliseconds m 3000\n";
@@ -125,7 +123,7 @@ fn a_replica_that_hangs_costs_a_short_pause_and_nothing_else() {
         state().contains("waiting-for-sync")
     });
     let begin = Instant::now();
-    // It waits for the end of the pause.
+    // The write waits for the end of the pause.
     assert_eq!(show(&writer.call("SET key other")), "+OK");
     let took = begin.elapsed();
     assert!(took < Duration::from_secs(12), "{took:?}");
@@ -140,10 +138,10 @@ fn a_replica_that_hangs_costs_a_short_pause_and_nothing_else() {
     }
 }
 
-/// The operator may name the replica; a user without the right to FAILOVER makes the master refuse.
+/// The operator may name the replica. The master refuses if our user may not run FAILOVER.
 #[test]
 fn the_replica_can_be_named_and_a_refusal_is_told() {
-    // The master holds writes back for half of down-after, and then gives up.
+    // The master pauses writes for half of down-after, and then aborts the hand-over.
     let lines = "sentinel auth-user m watch\nsentinel auth-pass m secret\n\
                  sentinel down-after-milliseconds m 10000\n";
     let user = "user watch on >secret allchannels +multi +slaveof +ping +exec +subscribe +publish \
@@ -174,7 +172,7 @@ fn the_replica_can_be_named_and_a_refusal_is_told() {
     });
 }
 
-/// Stock sentinels vote for it and follow it.
+/// Stock sentinels vote for a hand-over and adopt its result.
 #[test]
 fn a_mixed_quorum_hands_over() {
     let lines = "sentinel down-after-milliseconds m 5000\n";

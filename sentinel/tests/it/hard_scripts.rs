@@ -1,4 +1,4 @@
-//! Scripts that fail, hang, fork and flood: what becomes of them, and that nothing else suffers.
+//! Scripts that fail, hang, fork or flood: how they are handled, and that nothing else is affected.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -8,14 +8,14 @@ use serde_json::Value as Json;
 
 use crate::support::{Kind, Quorum, Sentinel, Server, field, script, show, start, wait_for};
 
-/// The lines of a file, none while there is no file.
+/// Returns the lines of a file, or none if it does not exist yet.
 fn lines_of(path: &Path) -> Vec<String> {
     let text = std::fs::read_to_string(path).unwrap_or_default();
     text.lines().map(str::to_owned).collect()
 }
 
-/// A script has the environment and the directory of the sentinel, a path relative to it, and no
-/// descriptor but the first three, whatever the sentinel has open or has inherited.
+/// A script inherits the sentinel's environment and working directory, and its path is relative to
+/// that directory. It gets only the three standard descriptors, whatever the sentinel has open.
 #[test]
 fn a_script_inherits_the_environment_and_three_descriptors() {
     let server = Server::start();
@@ -50,7 +50,7 @@ fn a_script_inherits_the_environment_and_three_descriptors() {
     assert_eq!(lines_of(&out), expected);
 }
 
-/// Runs of one script under shortened times; what the log says of it, without the time.
+/// Runs one script with shortened timeouts, and collects its log lines without timestamps.
 fn told_of(body: &str, done: &str) -> (Vec<String>, usize, String) {
     let dir = tempfile::tempdir().unwrap();
     let (path, runs) = (dir.path().join("s.sh"), dir.path().join("runs"));
@@ -97,12 +97,12 @@ fn a_script_that_hangs_is_killed_and_its_children_with_it() {
     wait_for("no child is left", || sleepers(&nap) == 0);
 }
 
-/// Seconds that only this test sleeps.
+/// Returns a sleep duration that is unique to this test process.
 fn nap(seconds: u32) -> String {
     format!("{seconds}.{}", std::process::id())
 }
 
-/// How many processes sleep for so long.
+/// Counts the processes that sleep for this duration.
 fn sleepers(nap: &str) -> usize {
     let command = format!("sleep\x00{nap}\x00");
     let all = std::fs::read_dir("/proc").unwrap().flatten();
@@ -132,7 +132,7 @@ fn pending_scripts_tells_what_runs_and_what_waits() {
     assert!(first("run-time").parse::<u64>().is_ok());
     let info = show(&sentinel.call("INFO sentinel"));
     assert!(info.contains("sentinel_running_scripts:1"), "{info}");
-    // The limit counts for what runs already.
+    // A new limit applies to running scripts.
     assert_eq!(
         show(&sentinel.call("SENTINEL DEBUG script-max-runtime 1")),
         "+OK"
@@ -145,7 +145,7 @@ fn pending_scripts_tells_what_runs_and_what_waits() {
     assert!((20_000..=30_000).contains(&delay), "{delay}");
 }
 
-/// Every sentinel has scripts of the worst kind; the failover takes no longer for it.
+/// Misbehaving scripts on every sentinel do not slow a failover.
 #[test]
 fn scripts_of_the_worst_kind_delay_no_failover() {
     let mut plain = Quorum::start(&[Kind::Ours; 3], 1, "");
@@ -204,13 +204,14 @@ fn scripts_of_the_worst_kind_delay_no_failover() {
     wait_for("nothing is left of them", || sleepers(&nap) == 0);
 }
 
-/// With `script-stdin-json` each script can read what happened; without it there is nothing.
+/// With `script-stdin-json` each script receives a record of the event; without it, its input is
+/// empty.
 #[test]
 fn scripts_can_read_a_record_of_what_happened() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("s.sh");
     let out = dir.path().join("out");
-    // The line leaves in one write: scripts of three sentinels append to the file at once.
+    // Write the line at once: the scripts of three sentinels append to the file concurrently.
     script(
         &path,
         &format!("line=$(cat)\nprintf '%s\\n' \"$line\" >> {}", out.display()),
@@ -253,7 +254,7 @@ fn scripts_can_read_a_record_of_what_happened() {
     assert_eq!(place(&down["instance"]), old);
     assert_eq!(down["level"], "warning");
     assert_can_be_ended(&quorum.sentinels[0]);
-    // The script reads an end, and writes an empty line.
+    // The script reads end-of-file, and writes an empty line.
     wait_for("nothing can be read", || {
         lines_of(&out).iter().any(String::is_empty)
     });
@@ -272,7 +273,8 @@ fn assert_is_switch(record: &Json, old: &str, new: &str) {
     assert!(record["current_epoch"].as_u64().unwrap() >= 1);
 }
 
-/// The setting is kept in a form that a stock sentinel reads, and can be taken back.
+/// Checks that the setting is stored in a form that a stock sentinel accepts, and can be turned
+/// off.
 fn assert_can_be_ended(sentinel: &Sentinel) {
     let line = "# codis-ha script-stdin-json m yes\n";
     assert!(sentinel.config().contains(line));

@@ -1,8 +1,8 @@
-//! Real servers whose commands are renamed or whose password is another, as hardening guides say.
+//! Real servers with renamed commands or passwords, as hardening guides recommend.
 
 use crate::support::{Kind, Quorum, Sentinel, Server, field, show, wait_for};
 
-/// `CONFIG` and `CLIENT` are off: the change of role is all that is needed.
+/// `CONFIG` and `CLIENT` are disabled; the role change alone is enough.
 #[test]
 fn servers_without_config_are_promoted() {
     let lines = "rename-command CONFIG \"\"\nrename-command CLIENT \"\"\n";
@@ -17,8 +17,8 @@ fn servers_without_config_are_promoted() {
     });
 }
 
-/// `SLAVEOF` has another name that nobody told the sentinel: it says so while the master lives, and
-/// once it knows the name it is used.
+/// `SLAVEOF` is renamed without the sentinel's knowledge. The sentinel reports that while the
+/// master is up, and uses the new name once it is configured.
 #[test]
 fn a_renamed_slaveof_is_told_before_it_is_needed() {
     let mut master = Server::start();
@@ -65,7 +65,8 @@ fn a_renamed_slaveof_is_told_before_it_is_needed() {
     assert_eq!(replica.role(), "master");
 }
 
-/// As stock sentinels show it; and everybody is reached as soon as the password is right.
+/// A wrong password shows as it does in a stock sentinel, and all servers are reached once it is
+/// corrected.
 #[test]
 fn a_wrong_password_is_shown_until_it_is_corrected() {
     let master = Server::with("requirepass secret\nmasterauth secret\n");
@@ -88,8 +89,8 @@ fn a_wrong_password_is_shown_until_it_is_corrected() {
     });
 }
 
-/// A new user of Redis 7 may use no channel, so sentinels do not hear each other through such a
-/// server. It is watched all the same.
+/// A new user in Redis 7 has no channel permissions, so sentinels cannot exchange hellos through
+/// such a server. It is still monitored.
 #[test]
 fn a_server_that_refuses_subscriptions_is_connected() {
     let master = Server::with("user watch on >secret resetchannels +@all\n");
@@ -105,8 +106,8 @@ fn a_server_that_refuses_subscriptions_is_connected() {
     });
 }
 
-/// INFO of a server that is in its place is up to ten seconds old. An order that names a replica
-/// which was added since then is carried out all the same.
+/// An idle server's INFO is up to ten seconds old. A failover to a replica that was added since
+/// then still succeeds.
 #[test]
 fn a_replica_that_was_just_added_can_be_promoted_at_once() {
     let master = Server::start();

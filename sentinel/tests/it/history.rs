@@ -1,4 +1,4 @@
-//! `SENTINEL HISTORY` of a real quorum, over a restart and with a torn file.
+//! `SENTINEL HISTORY` of a real quorum, across a restart and with a truncated file.
 
 use std::io::Write;
 
@@ -12,8 +12,8 @@ fn records(sentinel: &Sentinel, name: &str) -> Vec<Value> {
     reply.as_array().unwrap().to_vec()
 }
 
-/// Every sentinel remembers the failover: the leader with all stages, the others what they saw.
-/// After a restart they still do, also when the last line of the file is torn.
+/// Every sentinel records the failover: the leader with all stages, the others with what they
+/// observed. The records survive a restart, even if the file's last line is truncated.
 #[test]
 fn a_failover_is_remembered_over_a_restart() {
     let mut quorum = Quorum::start(&[Kind::Ours; 3], 2, "");
@@ -77,7 +77,7 @@ fn a_failover_is_remembered_over_a_restart() {
     sentinel.wait_for_log("broken lines of the history");
 }
 
-/// With a state directory the history lives there, and one that cannot be written delays nothing.
+/// With a state directory the history is stored there. An unwritable history delays nothing.
 #[test]
 fn the_history_is_in_the_state_directory_and_harms_nobody() {
     let server = crate::support::Server::start();
@@ -85,7 +85,7 @@ fn the_history_is_in_the_state_directory_and_harms_nobody() {
     let lines = format!("sentinel monitor m {} 1\n", server.words());
     let sentinel = Sentinel::ours_with_state_dir(&lines);
     let path = sentinel.dir.path().join("state/sentinel-history.jsonl");
-    // Nobody can append to a directory.
+    // A directory at that path makes every append fail.
     std::fs::create_dir(&path).unwrap();
     wait_for("the replica is known", || {
         sentinel.master_field("num-slaves") == "1"
@@ -109,7 +109,7 @@ fn the_history_is_in_the_state_directory_and_harms_nobody() {
             .log()
             .contains("Cannot write the history of failovers")
     });
-    // The directory is gone: the next failover is written.
+    // Once the directory is removed, the next failover is written.
     std::fs::remove_dir(&path).unwrap();
     wait_for("the failover back starts", || {
         show(&sentinel.call("SENTINEL FAILOVER m")) == "+OK"

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use crate::support::{Kind, PATIENCE, Quorum, Sentinel, free_port, show, wait_for};
 
-/// The status line and the body of a page.
+/// Returns the status line and the body of a page.
 fn get(port: u16, path: &str) -> (String, String) {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -19,7 +19,7 @@ fn get(port: u16, path: &str) -> (String, String) {
     (head.lines().next().unwrap().to_owned(), body.to_owned())
 }
 
-/// The figures of a page by series, after checking that each line is one that Prometheus takes.
+/// Returns the values by series, after checking that each line is valid for Prometheus.
 fn scrape(port: u16) -> BTreeMap<String, f64> {
     let (status, text) = get(port, "/metrics");
     assert_eq!(status, "HTTP/1.1 200 OK");
@@ -56,7 +56,7 @@ fn scrape(port: u16) -> BTreeMap<String, f64> {
     series
 }
 
-/// The figures before anything has happened.
+/// Checks the metrics of an idle sentinel.
 fn check_quiet(series: &BTreeMap<String, f64>, master: &str) {
     let exporter = [
         ("slaves", 1.0),
@@ -96,7 +96,7 @@ fn check_quiet(series: &BTreeMap<String, f64>, master: &str) {
     assert!(name.contains("message=\"OK 4 usable Sentinels. "), "{name}");
 }
 
-/// The figures of a sentinel that saw a failover.
+/// Checks the metrics of a sentinel that has seen a failover.
 fn check_failover(port: u16) {
     let told = "codis_sentinel_last_failover_stage_seconds{master_name=\"m\"";
     wait_for("the failover is told", || {
@@ -115,7 +115,7 @@ fn check_failover(port: u16) {
     assert!(began > 1.0e9, "{began}");
 }
 
-/// The figures of the exporter and ours are there, and a failover shows in them stage by stage.
+/// A scrape has both redis_exporter's metrics and ours, and shows each stage of a failover.
 #[test]
 fn a_scrape_tells_what_happens() {
     let mut quorum = Quorum::start(&[Kind::Ours; 3], 1, "");
@@ -149,7 +149,7 @@ fn a_scrape_tells_what_happens() {
     assert_eq!(show(&observer.call("PING")), "+PONG");
 }
 
-/// The directives stay in a file that is rewritten, in a form that a stock sentinel reads over.
+/// The directives survive a rewrite, in a form that a stock sentinel ignores.
 #[test]
 fn the_port_is_kept_in_the_file() {
     let port = free_port("127.0.0.1");
@@ -173,7 +173,6 @@ fn the_port_is_kept_in_the_file() {
     assert_eq!(scrape(port)["redis_up"], 1.0);
 }
 
-/// Without the directive there is no port.
 #[test]
 fn a_wrong_address_is_told_at_the_start() {
     let dir = tempfile::tempdir().unwrap();

@@ -33,13 +33,11 @@ fn fails_over(kinds: [Kind; 3]) {
     });
 }
 
-/// Two of ours and one stock.
 #[test]
 fn two_of_ours_and_one_stock_fail_over() {
     fails_over([Kind::Ours, Kind::Ours, Kind::Stock]);
 }
 
-/// One of ours and two stock.
 #[test]
 fn one_of_ours_and_two_stock_fail_over() {
     fails_over([Kind::Ours, Kind::Stock, Kind::Stock]);

@@ -1,6 +1,6 @@
-//! Host names: monitors, replicas and sentinels by name, beside stock sentinels, and resolvers that
-//! change their mind or hang. The names come from an `/etc/hosts` in a mount namespace, so these
-//! tests need root.
+//! Host names for masters, replicas and sentinels: in mixed quorums, and with resolvers that change
+//! their answers or hang. The names come from an `/etc/hosts` in a mount namespace, so these tests
+//! need root.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -55,7 +55,7 @@ impl Named {
         }
     }
 
-    /// Kills the master, and waits until all sentinels say that it is at `host` now.
+    /// Kills the master, and waits until all sentinels report `host` as the new one.
     fn fail_over(&mut self, host: &str) {
         let port = self.servers[1].port;
         self.servers[0].process.kill();
@@ -68,7 +68,7 @@ impl Named {
     }
 }
 
-/// Addresses are announced: what stock and ours say of a master known by name is its address.
+/// Without `announce-hostnames`, both kinds of sentinel report the IP address of a named master.
 #[test]
 fn a_mixed_quorum_that_knows_the_master_by_name_fails_over() {
     let mut named = Named::start([Kind::Ours, Kind::Ours, Kind::Stock], false, 1000);
@@ -76,7 +76,7 @@ fn a_mixed_quorum_that_knows_the_master_by_name_fails_over() {
     let first = format!("{} {port}", named.servers[0].host);
     for sentinel in &named.sentinels {
         assert_eq!(sentinel.master(), first);
-        // Names and addresses of one server are one server.
+        // A server's name and its IP address count as one server.
         assert_eq!(sentinel.master_field("num-slaves"), "1");
     }
     let host = named.servers[1].host.clone();
@@ -87,7 +87,7 @@ fn a_mixed_quorum_that_knows_the_master_by_name_fails_over() {
     });
 }
 
-/// Names are announced, by servers and sentinels, to each other and to clients.
+/// With `announce-hostnames`, servers and sentinels announce names to each other and to clients.
 #[test]
 fn a_mixed_quorum_announces_names() {
     let mut named = Named::start([Kind::Ours, Kind::Stock, Kind::Ours], true, 1000);
@@ -107,7 +107,7 @@ fn a_mixed_quorum_announces_names() {
         sentinel.wait_for_log(&format!("+switch-master m db-1 {port} db-2 {port}"));
     }
     named.servers[0].restart();
-    // A busy machine may look like a dead master to the stock one, which then turns them around.
+    // On a busy machine the stock sentinel may see the master as dead, and swap the roles again.
     wait_for("one follows the other by its name", || {
         let follows = |server: usize, name: &str| {
             let role = show(&named.servers[server].call("ROLE"));
@@ -117,7 +117,7 @@ fn a_mixed_quorum_announces_names() {
     });
 }
 
-/// A master that is started anew at another address is found there, without a failover.
+/// A master that restarts at another IP address is found there, without a failover.
 #[test]
 fn a_master_that_moves_is_followed() {
     let mut named = Named::start([Kind::Ours, Kind::Ours, Kind::Stock], false, 20_000);
@@ -143,8 +143,8 @@ fn a_master_that_moves_is_followed() {
     }
 }
 
-/// A resolver that hangs from some moment on does not delay the failover of servers whose names are
-/// known by then.
+/// A resolver that starts to hang does not delay the failover of servers whose names are already
+/// resolved.
 #[test]
 fn a_hung_resolver_delays_no_failover() {
     let mut named = Named::start([Kind::Ours; 3], true, 1000);
@@ -155,11 +155,11 @@ fn a_hung_resolver_delays_no_failover() {
     named.fail_over("db-2");
     let took = begin.elapsed();
     println!("all sentinels switched {took:?} after the kill (down-after 1 s, resolver hung)");
-    // Whoever waited for the resolver would wait on.
+    // A sentinel that waited for the resolver would never finish.
     assert!(took < Duration::from_secs(20), "{took:?}");
     for sentinel in &mut named.sentinels {
         assert!(!sentinel.log().contains("+tilt"), "{}", sentinel.log());
-        // An unknown name is refused, and nobody waits meanwhile.
+        // An unknown name is refused, and other clients are served meanwhile.
         let mut asker = sentinel.client();
         asker.write("SENTINEL MONITOR x nowhere 30 1");
         let begin = Instant::now();
@@ -171,7 +171,7 @@ fn a_hung_resolver_delays_no_failover() {
     }
 }
 
-/// A sentinel whose resolver hangs, or does not know the name, starts all the same.
+/// A sentinel starts even if its resolver hangs or does not know the name.
 #[test]
 fn a_start_does_not_depend_on_the_resolver() {
     let house = House::new();

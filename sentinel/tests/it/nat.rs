@@ -1,4 +1,4 @@
-//! Addresses that are not where a process listens: NAT, announced addresses, source addresses.
+//! Addresses that differ from the listening address: NAT, announced addresses, source addresses.
 
 use std::net::TcpListener;
 
@@ -6,8 +6,8 @@ use codis_bed::relay::Relay;
 
 use crate::support::{Kind, Sentinel, Server, field, own_host, show, wait_for};
 
-/// Sentinels that can be reached only where they announce themselves find each other there, and
-/// agree on a failover.
+/// Sentinels that are reachable only at their announced addresses discover each other and agree on
+/// a failover.
 #[test]
 fn sentinels_behind_nat_fail_over() {
     let mut master = Server::start();
@@ -58,7 +58,7 @@ fn sentinels_behind_nat_fail_over() {
     }
 }
 
-/// A peer that moves, and a peer that takes another's place, are told as a stock sentinel tells it.
+/// A peer that moves, or replaces another, causes the same events as in a stock sentinel.
 #[test]
 fn peers_that_move_are_told_as_by_a_stock_sentinel() {
     let master = Server::start();
@@ -95,7 +95,7 @@ fn peers_that_move_are_told_as_by_a_stock_sentinel() {
             told(watcher, &[&update, " 1 additional matching instances"])
         });
     }
-    // Another sentinel at the address of this one: it lost its file.
+    // A different sentinel appears at this address, because the peer lost its file.
     assert!(peer.process.stop().success());
     let path = peer.dir.path().join("sentinel.conf");
     let text = format!(
@@ -118,7 +118,7 @@ fn peers_that_move_are_told_as_by_a_stock_sentinel() {
     }
 }
 
-/// Links leave from `bind-source-addr`.
+/// Outgoing connections use `bind-source-addr`.
 #[test]
 fn links_leave_from_the_configured_address() {
     let (master, source) = (Server::start(), own_host());

@@ -1,17 +1,18 @@
-//! The command port under all that may come in.
+//! The command port under all kinds of input.
 
 use std::time::Duration;
 
 use crate::support::{Client, Sentinel, Server, show, wait_for};
 
-/// Bytes that look random, the same in each run.
+/// Returns pseudo-random bytes, the same in each run.
 fn noise(seed: u64, len: usize) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let mut next = || {
         state ^= state << 13;
         state ^= state >> 7;
         state ^= state << 17;
-        // Half of it from the alphabet of the protocol, so that it gets deeper.
+        // Half of the bytes are protocol characters, so that the input gets further into the
+        // parser.
         let byte = (state >> 24) as u8;
         if byte & 1 == 0 {
             b"*$:+-\r\n0123456789 SENTILsentil\""[(byte >> 1) as usize % 31]
@@ -22,7 +23,7 @@ fn noise(seed: u64, len: usize) -> Vec<u8> {
     (0..len).map(|_| next()).collect()
 }
 
-/// Garbage on many connections neither ends the process nor keeps others waiting.
+/// Garbage on many connections neither crashes the process nor blocks other clients.
 #[test]
 fn garbage_does_no_harm() {
     let mut sentinel = Sentinel::ours("sentinel monitor m 127.0.0.1 30 2\n");
@@ -70,7 +71,7 @@ fn garbage_does_no_harm() {
     );
 }
 
-/// Inline commands, pipelines, and commands in pieces get their replies in order.
+/// Inline commands, pipelines and fragmented commands get their replies in order.
 #[test]
 fn requests_are_answered_in_order() {
     let sentinel = Sentinel::ours("sentinel monitor m 127.0.0.1 30 2\n");
@@ -82,7 +83,7 @@ fn requests_are_answered_in_order() {
     assert_eq!(show(&client.read().unwrap()), "+PONG");
     assert_eq!(show(&client.read().unwrap()).len(), 40);
     assert_eq!(show(&client.read().unwrap()), "+PONG");
-    // What a dashboard sends in one go.
+    // The pipeline that a dashboard sends.
     for line in [
         "SENTINEL get-master-addr-by-name d-1",
         "SENTINEL monitor d-1 127.0.0.1 31 2",
@@ -125,7 +126,7 @@ fn a_password_is_asked_for() {
     }
 }
 
-/// Clients over the limit are told so.
+/// Clients over the limit get an error.
 #[test]
 fn the_number_of_clients_is_limited() {
     let sentinel = Sentinel::ours("maxclients 3\n");
@@ -149,7 +150,7 @@ fn the_number_of_clients_is_limited() {
     });
 }
 
-/// A simulated failure ends the process with the status of the original.
+/// A simulated failure exits with the same status as in Redis Sentinel.
 #[test]
 fn a_failure_is_simulated() {
     let master = Server::start();
@@ -171,7 +172,7 @@ fn a_failure_is_simulated() {
     });
 }
 
-/// INFO has its sections, and SHUTDOWN ends the process in order.
+/// INFO has its sections, and SHUTDOWN exits cleanly.
 #[test]
 fn shutdown_and_info_work() {
     let mut sentinel = Sentinel::ours("sentinel monitor m 127.0.0.1 30 2\n");
@@ -192,7 +193,7 @@ fn shutdown_and_info_work() {
     assert!(sentinel.process.wait().success());
 }
 
-/// Names are looked up where that is allowed, and what hellos announce can be changed at run time.
+/// Names are resolved only if enabled, and the announced address can be changed at run time.
 #[test]
 fn names_and_announced_addresses() {
     let master = Server::start();
@@ -221,7 +222,7 @@ fn names_and_announced_addresses() {
     wait_for("the peer announces another port", || {
         shows(7777) && !shows(one.port)
     });
-    // A stock sentinel would say hello from nowhere from now on.
+    // After this command, a stock sentinel would send hellos without a valid address.
     assert_eq!(
         show(&one.call("SENTINEL CONFIG SET announce-ip 127.9.9.9")),
         "+OK"

@@ -10,7 +10,7 @@ use codis_bed::relay::{Mode, Relay};
 const LINES: &str = "sentinel down-after-milliseconds m 30000\n\
                      sentinel refused-after-milliseconds m 300\n";
 
-/// kill -9 with a down-after of 30 s is over within seconds.
+/// After `kill -9`, the failover takes seconds although down-after is 30 s.
 #[test]
 fn a_killed_master_is_replaced_before_down_after() {
     let mut quorum = Quorum::start(&[Kind::Ours; 3], 1, LINES);
@@ -31,7 +31,8 @@ fn a_killed_master_is_replaced_before_down_after() {
     );
 }
 
-/// A stopped process refuses nothing: down-after stands. And the option can be changed at run time.
+/// A stopped process refuses no connections, so down-after applies. The option can also be changed
+/// at run time.
 #[test]
 fn a_frozen_master_is_given_down_after() {
     let quorum = Quorum::start(&[Kind::Ours; 3], 1, LINES);
@@ -53,8 +54,8 @@ fn a_frozen_master_is_given_down_after() {
     );
 }
 
-/// Something between one sentinel and a healthy master resets its connections: it alone calls the
-/// master down, and the others see no reason to agree, even with a quorum of one.
+/// A relay resets one sentinel's connections to a healthy master. Only that sentinel marks the
+/// master down, and no failover happens, even with a quorum of one.
 #[test]
 fn one_sentinel_that_is_refused_moves_nothing() {
     let master = Server::start();
@@ -85,8 +86,8 @@ fn one_sentinel_that_is_refused_moves_nothing() {
     }
 }
 
-/// A master that is out of clients ends each new connection after an error: it is not dead, and is
-/// given down-after although all sentinels lost it.
+/// A master at its client limit closes each new connection after an error. It is not dead, so
+/// down-after applies although all sentinels lost their connections.
 #[test]
 fn a_master_that_is_out_of_clients_is_given_down_after() {
     let quorum = Quorum::start(&[Kind::Ours; 3], 1, LINES);

@@ -1,11 +1,11 @@
-//! A master that is back before down-after: replaced when its data is gone, followed when not.
+//! A master that returns before down-after is replaced if it lost its data, and kept otherwise.
 
 use std::time::{Duration, Instant};
 
 use crate::support::{Kind, Quorum, Server, show, wait_for};
 use codis_bed::process::Signal;
 
-/// The default of Redis: replicas keep their data for that long after they found the master again.
+/// The Redis default: replicas keep their data for this long after they reconnect to the master.
 const REDIS: &str = "repl-diskless-sync-delay 5\n";
 const LINES: &str = "sentinel down-after-milliseconds m 30000\n";
 
@@ -25,8 +25,8 @@ fn logs_with(quorum: &Quorum, text: &str) -> usize {
     logs.count()
 }
 
-/// kill -9 of a master without persistence that is started again at once: it comes back empty, and
-/// a replica with the data takes its place long before down-after.
+/// A master without persistence is killed and restarted at once. It returns empty, and a replica
+/// with the data replaces it long before down-after.
 #[test]
 fn an_empty_master_is_replaced_and_nothing_is_lost() {
     let mut quorum = Quorum::with(Server::with(REDIS), &[Kind::Ours; 3], 2, LINES);
@@ -48,7 +48,8 @@ fn an_empty_master_is_replaced_and_nothing_is_lost() {
     }
 }
 
-/// From an append-only file after kill -9, and from a snapshot after SHUTDOWN: all data is back.
+/// All data is restored, from an append-only file after `kill -9` and from a snapshot after
+/// SHUTDOWN.
 #[test]
 fn a_master_with_its_data_is_followed() {
     for (lines, order) in [
@@ -84,8 +85,8 @@ fn a_master_with_its_data_is_followed() {
     }
 }
 
-/// The only replica has copied the empty master before anybody could look. Nothing better exists:
-/// the master is followed, and it is told.
+/// The only replica resynced from the empty master before a sentinel noticed. No better copy
+/// exists, so the master is kept and the loss is reported.
 #[test]
 fn a_master_that_was_copied_is_followed() {
     let mut quorum = Quorum::start(&[Kind::Ours; 3], 1, LINES);

@@ -1,13 +1,13 @@
-//! The config file that is rewritten, against what a stock sentinel makes of the same file.
+//! Compares our config rewrite with a stock sentinel's rewrite of the same file.
 
 use std::path::{Path, PathBuf};
 
 use crate::support::Client;
 use crate::support::{Sentinel, free_port, own_host, show, start, wait_for};
 
-/// Files as operators have them, without the address that each program gets.
+/// Typical operator files, without the listening address that each program is given.
 const FILES: &[&str] = &[
-    // Nothing.
+    // An empty file.
     "",
     // Comments, blank lines, a value that is the default, and details before the master.
     "# my sentinel\n\n\n# timing\nsentinel down-after-milliseconds m 5000\n\
@@ -21,7 +21,7 @@ const FILES: &[&str] = &[
     // Quoted values and odd spacing.
     "  requirepass   \"x y\"\nmaxclients 100\nsentinel   announce-ip  127.0.0.5\n\
      sentinel monitor m 127.0.0.1 1 1\ntimeout 0\nloglevel verbose\nSENTINEL auth-user m me\n",
-    // What a sentinel has written, with known servers and an id.
+    // A file that a sentinel has written, with known servers and an id.
     "sentinel myid 0123456789012345678901234567890123456789\nport 1\n\
      sentinel deny-scripts-reconfig yes\n\
      sentinel monitor m 127.0.0.1 1 2\nsentinel known-replica m 127.0.0.1 2\n\
@@ -36,10 +36,10 @@ const FILES: &[&str] = &[
      sentinel resolve-hostnames no\n",
 ];
 
-/// What a stock sentinel adds that means nothing to a sentinel, or is the access of ACL users.
+/// Lines that only a stock sentinel adds: one without effect, and the default ACL user.
 const NOT_OURS: &[&str] = &["latency-tracking-info-percentiles ", "user default "];
 
-/// A program on a file of its own.
+/// A program with its own config file.
 struct Run {
     dir: tempfile::TempDir,
     host: String,
@@ -54,7 +54,7 @@ impl Run {
         Self { dir, host, port }
     }
 
-    /// Runs a program until it has saved its file on request; the text of the file.
+    /// Runs a program until it has rewritten its file on request. Returns the file's text.
     fn flush(&self, program: &Path) -> String {
         let config = self.dir.path().join("s.conf");
         let (host, port) = (&self.host, self.port.to_string());
@@ -94,7 +94,7 @@ impl Run {
         std::fs::read_to_string(config).unwrap()
     }
 
-    /// A text with what differs by nature masked: the directory and a random id.
+    /// Masks the parts that always differ: the directory and a random id.
     fn mask(&self, text: &str) -> Vec<String> {
         let dir = self.dir.path().to_str().unwrap();
         let line = |line: &str| match line.strip_prefix("sentinel myid ") {
@@ -105,8 +105,8 @@ impl Run {
     }
 }
 
-/// Without what only stock writes, and with the directives that it adds in a random order in one
-/// order. Words with blanks are quoted by ours, and not always by stock.
+/// Removes the lines that only a stock sentinel writes, and sorts those that it appends in random
+/// order. Ours always quotes words with spaces; a stock sentinel does not.
 fn normal(lines: Vec<String>) -> Vec<String> {
     let mut lines: Vec<String> = lines
         .into_iter()
@@ -124,15 +124,15 @@ fn normal(lines: Vec<String>) -> Vec<String> {
             **place = text;
         }
     }
-    // Each rewrite of stock up to the second adds an empty line; ours may write two at once.
+    // A stock sentinel's first two rewrites each add a blank line; ours may add both at once.
     while lines.last().is_some_and(String::is_empty) {
         lines.pop();
     }
     lines
 }
 
-/// Whether two files say the same with the options in the same places. The lines of several masters
-/// share their places, and stock fills them in the order of a hash.
+/// Returns true if two files have the same lines, with the options in the same positions. The lines
+/// of several masters share positions, which a stock sentinel fills in hash order.
 fn are_alike(ours: &[String], stock: &[String]) -> bool {
     let sorted = |lines: &[String]| {
         let mut lines = lines.to_vec();
@@ -147,7 +147,7 @@ fn are_alike(ours: &[String], stock: &[String]) -> bool {
     sorted(ours) == sorted(stock) && places(ours) == places(stock)
 }
 
-/// Both make the same file of each, and each goes on with the file of the other.
+/// Both programs rewrite each file alike, and each can take over the other's file.
 #[test]
 fn files_become_what_a_stock_sentinel_makes_of_them() {
     let stock = PathBuf::from("redis-sentinel");
@@ -164,7 +164,7 @@ fn files_become_what_a_stock_sentinel_makes_of_them() {
             show(&first),
             show(&second)
         );
-        // Rolling replacement, and back.
+        // A rolling replacement, and the rollback.
         let by_stock = normal(mine.mask(&mine.flush(&stock)));
         let by_ours = normal(theirs.mask(&theirs.flush(&Sentinel::our_program())));
         let mut back = (

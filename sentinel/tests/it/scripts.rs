@@ -1,15 +1,15 @@
-//! Scripts, run by real events.
+//! Scripts triggered by real events.
 
 use crate::support::{Kind, Quorum, Server, script, wait_for};
 
-/// A notification script gets event and text of every warning; the reconfig script gets the
-/// switch once on each sentinel, as leader on one of them.
+/// The notification script gets the name and payload of every warning. The reconfig script runs
+/// once per switch on each sentinel, as leader on one of them.
 #[test]
 fn scripts_run_with_the_arguments_of_the_event() {
     let dir = tempfile::tempdir().unwrap();
     let (notify, reconfig) = (dir.path().join("notify.sh"), dir.path().join("reconfig.sh"));
     let calls = dir.path().join("calls");
-    // The line leaves in one write: scripts of three sentinels append to the file at once.
+    // Write the line at once: the scripts of three sentinels append to the file concurrently.
     let body = format!(
         "line=$(basename \"$0\")$(printf ' [%s]' \"$@\")\nprintf '%s\\n' \"$line\" >> {}",
         calls.display()

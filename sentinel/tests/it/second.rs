@@ -1,5 +1,5 @@
-//! No second failover caused by the first, with a down-after that is shorter than the reconnect
-//! pace of a stock sentinel.
+//! One failover must not cause a second, even with a down-after shorter than a stock sentinel's
+//! reconnect period.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ fn epochs(quorum: &Quorum) -> Vec<usize> {
     all.map(|text| text.parse().unwrap()).collect()
 }
 
-/// Everybody follows the master, and every sentinel has seen it.
+/// Waits until all replicas follow the master, and every sentinel has seen that.
 fn wait_until_calm(quorum: &Quorum, master: usize) {
     let port = quorum.servers[master].port.to_string();
     for (index, server) in quorum.servers.iter().enumerate() {
@@ -53,7 +53,7 @@ fn each_kill_moves_the_master_once() {
         quorum.servers[master].process.kill();
         let old = master;
         (master, _) = quorum.wait_for_switch(old);
-        // A second failover would come within down-after and a little.
+        // A second failover would start shortly after down-after.
         std::thread::sleep(Duration::from_millis(2000));
         let after = epochs(&quorum);
         assert_eq!(after, vec![after[0]; 3]);
@@ -61,7 +61,8 @@ fn each_kill_moves_the_master_once() {
         assert_eq!(count(&quorum, "+switch-master"), 3 * kill);
         let step = after[0] - before;
         println!("kill {kill}: epoch {before} to {}", after[0]);
-        // One step, unless a vote was split under load: then each attempt may cost another.
+        // The epoch rises by one, unless a vote was split under load: then by up to one per
+        // attempt.
         let tried = count(&quorum, "+try-failover") - tries;
         assert!(
             step == 1 || (1..=tried).contains(&step),

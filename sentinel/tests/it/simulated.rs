@@ -1,8 +1,9 @@
-//! `SENTINEL SIMULATE-FAILURE`: the leader ends at the named moment, and another one goes on.
+//! `SENTINEL SIMULATE-FAILURE`: the leader exits at the named point, and another sentinel takes
+//! over.
 
 use crate::support::{Kind, Quorum, show, wait_for};
 
-/// Orders a failover at a sentinel that is to end in it. The number of its place.
+/// Requests a failover at the first sentinel, which is set to exit during it.
 fn end_in_failover(quorum: &mut Quorum, flag: &str) {
     let ending = &mut quorum.sentinels[0];
     let order = format!("SENTINEL SIMULATE-FAILURE {flag}");
@@ -43,7 +44,8 @@ fn a_leader_that_ends_after_the_promotion_is_replaced_by_one_that_ends_it() {
         log.contains("+promoted-slave") && !log.contains("+slave-reconf-sent"),
         "{log}"
     );
-    // Nobody was told: two servers say that they are masters, and the others know one of them.
+    // The promotion was never announced: two servers report the master role, and the other
+    // sentinels know one of them.
     quorum.sentinels.remove(0);
     wait_for("one master, and all follow it", || {
         let roles: Vec<String> = quorum.servers.iter().map(|it| it.role()).collect();
@@ -57,7 +59,7 @@ fn a_leader_that_ends_after_the_promotion_is_replaced_by_one_that_ends_it() {
             .unwrap();
         masters == 1 && agreed && named.role() == "master"
     });
-    // And a failover goes on as ever.
+    // Later failovers work as usual.
     let known = quorum.sentinels[0].master();
     let at = quorum
         .servers

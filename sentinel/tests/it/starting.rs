@@ -1,4 +1,4 @@
-//! Every way in which a redis-sentinel may be started, with ours in its place.
+//! Every way to start a redis-sentinel also works with ours.
 
 use std::io::Write;
 use std::os::unix::net::UnixDatagram;
@@ -8,7 +8,7 @@ use std::process::{Command, Output, Stdio};
 use crate::support::{Client, Process, Sentinel, free_port, own_host, show, start, wait_for};
 use codis_bed::process::Signal;
 
-/// A sentinel that was started with words of the test's choice, in a directory of its own.
+/// A sentinel started with custom arguments, in its own directory.
 struct Started {
     process: Process,
     host: String,
@@ -17,7 +17,8 @@ struct Started {
 }
 
 impl Started {
-    /// `{dir}` in the words is the directory; the file `s.conf` in it has the text.
+    /// Writes `text` to `s.conf` and starts the program. `{dir}` in `words` stands for the
+    /// directory.
     fn with(program: &Path, text: &str, words: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let host = own_host();
@@ -55,7 +56,7 @@ impl Started {
 
 const LISTEN: &[&str] = &["--bind", "{host}", "--port", "{port}"];
 
-/// Runs to the end, with a text on standard input.
+/// Runs the program until it exits, with `input` on standard input.
 fn run(words: &[&str], input: &str) -> Output {
     let mut child = Command::new(Sentinel::our_program())
         .args(words)
@@ -64,12 +65,12 @@ fn run(words: &[&str], input: &str) -> Output {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    // It may end without reading.
+    // It may exit without reading its input.
     let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
     child.wait_with_output().unwrap()
 }
 
-/// Under the name redis-sentinel, with `--sentinel`, with lines as words, on top of a file.
+/// Options override the file, both under the name redis-sentinel and with `--sentinel`.
 #[test]
 fn words_are_lines_on_top_of_the_file() {
     let links = tempfile::tempdir().unwrap();
@@ -98,7 +99,8 @@ fn words_are_lines_on_top_of_the_file() {
     }
 }
 
-/// The path of the file counts from where the program starts, those of log and scripts from `dir`.
+/// The config path is relative to the starting directory; log and script paths are relative to
+/// `dir`.
 #[test]
 fn paths_count_from_where_redis_counts_them() {
     let links = tempfile::tempdir().unwrap();
@@ -135,7 +137,7 @@ fn paths_count_from_where_redis_counts_them() {
     }
 }
 
-/// Standard input is a file after the file; alone it is no place for the state.
+/// Standard input is read after the file. Without a file, there is no place for the state.
 #[test]
 fn lines_come_from_standard_input() {
     let alone = run(&["-"], "port 0\n");
@@ -154,12 +156,12 @@ fn lines_come_from_standard_input() {
     );
 }
 
-/// A file that cannot be written, and one whose directory is gone.
+/// A config file that cannot be written prevents the start.
 #[test]
 fn a_file_that_cannot_be_kept_up_to_date_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let config = dir.path().join("s.conf");
-    // Root may write everything but a directory.
+    // Root can write to any file, so use a directory.
     std::fs::create_dir(&config).unwrap();
     let refused = run(&[config.to_str().unwrap()], "");
     assert_eq!(refused.status.code(), Some(1));
@@ -172,7 +174,7 @@ fn a_file_that_cannot_be_kept_up_to_date_is_refused() {
     }
 }
 
-/// Files with other settings, by name and by pattern.
+/// `include` works with file names and with patterns.
 #[test]
 fn files_are_included() {
     let parts = tempfile::tempdir().unwrap();
@@ -198,8 +200,8 @@ fn files_are_included() {
     );
 }
 
-/// Lines reach the system's log. The sentinel sees a `/dev` of its own, in which `log` is the
-/// test's; that needs root.
+/// Log lines reach syslog. The sentinel gets a private `/dev` with the test's `log` socket, which
+/// needs root.
 #[test]
 fn lines_go_to_the_syslog() {
     let dir = tempfile::tempdir().unwrap();
@@ -239,7 +241,7 @@ fn lines_go_to_the_syslog() {
         first.starts_with("<172>") && first.contains(" my sentinel["),
         "{first}"
     );
-    // A daemon that starts again listens on a new socket.
+    // A restarted syslog daemon listens on a new socket.
     drop(socket);
     std::fs::remove_file(dir.path().join("log")).unwrap();
     let socket = listen("log");
@@ -250,7 +252,7 @@ fn lines_go_to_the_syslog() {
     assert!(started.file("output").contains("+monitor master m"));
 }
 
-/// SIGTERM and SIGINT are an orderly end; SIGHUP is none.
+/// SIGTERM and SIGINT cause a clean exit; SIGHUP does not stop the process.
 #[test]
 fn signals_end_it_with_status_zero() {
     for signal in [Signal::TERM, Signal::INT] {

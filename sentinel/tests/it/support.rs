@@ -1,5 +1,5 @@
-//! What the tests are made of: addresses of their own, processes that end with the test, a client,
-//! and waiting with a deadline.
+//! Test support: private addresses, processes that end with the test, a client, and waits with a
+//! deadline.
 
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,7 +20,7 @@ pub use house::House;
 pub use process::{Sentinel, Server, start};
 pub use quorum::{Kind, Quorum};
 
-/// How long anything may take on a loaded machine.
+/// The timeout of every wait, long enough for a loaded machine.
 pub const PATIENCE: Duration = Duration::from_secs(100);
 
 /// Waits until a condition holds.
@@ -32,7 +32,7 @@ pub fn wait_for(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// A loopback address that no other test uses, in this process or in another.
+/// Returns a loopback address that no other test uses, in this process or in another.
 pub fn own_host() -> String {
     static NEXT: AtomicUsize = AtomicUsize::new(0);
     let number = NEXT.fetch_add(1, Ordering::Relaxed);
@@ -45,7 +45,7 @@ pub fn own_host() -> String {
     )
 }
 
-/// A port that is free on a host.
+/// Returns a free port on `host`.
 pub fn free_port(host: &str) -> u16 {
     let listener = TcpListener::bind((host, 0)).unwrap();
     listener.local_addr().unwrap().port()

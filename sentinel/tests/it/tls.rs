@@ -1,4 +1,4 @@
-//! TLS with real servers and stock sentinels: OpenSSL at the other end.
+//! TLS against real servers and stock sentinels, which use OpenSSL.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,10 +10,10 @@ use crate::support::{
     self, Certs, Kind, Process, Sentinel, field, free_port, own_host, show, start, wait_for,
 };
 
-/// The TLS port of every sentinel: each has an address of its own.
+/// The TLS port of every sentinel; each has its own IP address.
 const TLS_PORT: u16 = 16_379;
 
-/// A server that speaks nothing but TLS.
+/// A server that accepts only TLS.
 struct Server {
     host: String,
     port: u16,
@@ -93,13 +93,13 @@ fn three_of_ours_fail_over_with_tls() {
     fails_over([Kind::Ours; 3]);
 }
 
-/// One of ours and two stock sentinels, which check its certificate as it checks theirs.
+/// One of ours and two stock sentinels verify each other's certificates.
 #[test]
 fn a_mixed_quorum_fails_over_with_tls() {
     fails_over([Kind::Ours, Kind::Stock, Kind::Stock]);
 }
 
-/// Clients on the TLS port: with and without a certificate, and in clear.
+/// Clients on the TLS port: with a certificate, without one, and in plaintext.
 #[test]
 fn clients_without_a_certificate_are_refused_unless_they_may() {
     let certs = Certs::new();
@@ -113,7 +113,7 @@ fn clients_without_a_certificate_are_refused_unless_they_may() {
         assert_eq!(with.len(), 40, "{auth}: {with}");
         let without = certs.cli_anonymous(&sentinel.host, TLS_PORT, "PING");
         assert_eq!(without == "PONG", admitted, "{auth}: {without}");
-        // Long replies and pipelined requests take several records.
+        // Long replies and pipelined requests span several TLS records.
         let help = certs.cli(&sentinel.host, TLS_PORT, "SENTINEL HELP");
         assert!(help.contains("CKQUORUM"), "{help}");
         let mut plain = crate::support::Client::try_connect(&sentinel.host, TLS_PORT).unwrap();
@@ -149,7 +149,8 @@ fn certificates_are_renewed_without_a_restart() {
     assert!(certs.cli_anonymous(&sentinel.host, TLS_PORT, "PING") != "PONG");
 }
 
-/// During a conversion one port takes both kinds of clients, and links follow each server.
+/// During a conversion to TLS, one port accepts both kinds of clients, and each link uses what its
+/// server supports.
 #[test]
 fn a_sentinel_in_the_mode_mixed_works_with_and_without_tls() {
     let certs = Certs::new();
@@ -186,7 +187,7 @@ fn a_wrong_name_is_logged_if_names_are_verified() {
     assert_eq!(sentinel.master_field("runid"), "");
 }
 
-/// A sentinel whose only port is encrypted.
+/// A sentinel can run with only a TLS port.
 #[test]
 fn the_port_in_clear_can_be_off() {
     let certs = Certs::new();
@@ -208,7 +209,7 @@ fn the_port_in_clear_can_be_off() {
     assert!(process.stop().success());
 }
 
-/// What is wrong with certificates is said, with exit status 1, before a port is open.
+/// Certificate errors are reported with exit status 1, before a port is opened.
 #[test]
 fn unusable_certificates_prevent_the_start() {
     let certs = Certs::new();

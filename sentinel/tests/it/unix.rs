@@ -15,8 +15,8 @@ fn cli(path: &Path, line: &str) -> String {
         .to_owned()
 }
 
-/// The socket answers as the port does, shows itself in CLIENT LIST as with a stock sentinel, has
-/// the mode that was asked for, replaces one that a crash left behind, and is gone at the end.
+/// The socket serves the same commands as the port, appears in CLIENT LIST as with a stock
+/// sentinel, has the configured mode, replaces one left by a crash, and is removed at exit.
 #[test]
 fn a_unix_socket_is_a_port_too() {
     let dir = tempfile::tempdir().unwrap();

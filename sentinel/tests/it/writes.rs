@@ -1,12 +1,12 @@
-//! `master-write-check`: a master that answers but takes no writes.
+//! `master-write-check`: a master that answers but refuses writes.
 
 use std::time::Duration;
 
 use crate::support::{Kind, Quorum, Server, show, wait_for};
 
-/// A busy machine stands still for less than this, so nobody is down who is not said to be.
+/// Longer than any stall of a busy machine, so only the intended servers become S_DOWN.
 const DOWN_AFTER: &str = "sentinel down-after-milliseconds m 2500\n";
-/// And a little: whoever is down is called so by then.
+/// Longer than down-after: a server that is down is marked by then.
 const LONGER: Duration = Duration::from_secs(4);
 
 fn all_say(quorum: &Quorum, text: &str) -> bool {
@@ -18,7 +18,7 @@ fn most_say(quorum: &Quorum, text: &str) -> bool {
     logs.count() >= 2
 }
 
-/// Too few replicas are reported and nothing else; a master out of memory is replaced.
+/// Too few replicas are only reported; a master that is out of memory is replaced.
 #[test]
 fn a_master_out_of_memory_is_replaced() {
     let lines = format!("{DOWN_AFTER}sentinel master-write-check m yes\n");
@@ -58,7 +58,7 @@ fn a_master_out_of_memory_is_replaced() {
     });
 }
 
-/// With `report` the same is told, and nobody moves.
+/// With `report`, the same events are emitted but no failover happens.
 #[test]
 fn with_report_it_is_only_told() {
     let lines = format!("{DOWN_AFTER}sentinel master-write-check m report\n");
@@ -79,7 +79,7 @@ fn with_report_it_is_only_told() {
     }
 }
 
-/// A disk that refuses snapshots stops writes, and PING says so.
+/// A failing snapshot blocks writes, and PING reports that.
 #[test]
 fn a_master_whose_disk_refuses_is_replaced() {
     let disk = tempfile::tempdir().unwrap();
@@ -87,7 +87,7 @@ fn a_master_whose_disk_refuses_is_replaced() {
     let yes = "sentinel master-write-check m yes\n";
     let quorum = Quorum::with(Server::with(&lines), &[Kind::Ours; 3], 1, yes);
     disk.close().unwrap();
-    // The one for the replica may still be under way.
+    // The snapshot for the replica's sync may still be in progress.
     wait_for("a snapshot is begun", || {
         !show(&quorum.servers[0].call("BGSAVE")).contains("already in progress")
     });

@@ -1,10 +1,10 @@
-//! The lines of INFO that a sentinel reads.
+//! Parser for the INFO fields that a sentinel uses.
 
 use std::time::Duration;
 
 use codis_core::addr::Addr;
 
-/// What one INFO said.
+/// A parsed INFO reply.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Info {
     /// `run_id`, empty when absent.
@@ -13,10 +13,10 @@ pub struct Info {
     pub role: Role,
     /// The `slaveN:` lines.
     pub replicas: Vec<Addr>,
-    /// Those of them that have confirmed no offset since they connected. A replica does so up to a
-    /// second after its own INFO shows the link as up.
+    /// Replicas that have not acknowledged an offset since they connected. A replica does so up to
+    /// a second after its own INFO shows the link as up.
     pub unconfirmed: Vec<Addr>,
-    /// The offsets that the others have confirmed.
+    /// The offsets that the other replicas have acknowledged.
     pub confirmed: Vec<(Addr, u64)>,
     /// `uptime_in_seconds`.
     pub uptime: Option<Duration>,
@@ -33,55 +33,55 @@ pub struct Info {
     pub offset: u64,
     /// `replica_announced`, true when absent.
     pub announced: bool,
-    /// `loading:1` or `async_loading:1`: what it says of its data is not yet true.
+    /// `loading:1` or `async_loading:1`. The data fields are not valid until loading ends.
     pub loading: bool,
-    /// What it says of its data.
+    /// The replication ids, offsets and key counts.
     pub data: Data,
     /// `aof_current_size`; `None` without an append-only file, or during its rewrite.
     pub aof_bytes: Option<u64>,
-    /// What it says of writes that it refuses or would refuse.
+    /// Conditions under which the server refuses writes.
     pub trouble: Trouble,
     /// `master_failover_state`.
     pub hand_over: HandOver,
-    /// The first number of `redis_version`, 0 when absent.
+    /// The major version in `redis_version`, 0 when absent.
     pub version_major: u32,
-    /// The whole text, for INFO-CACHE.
+    /// The raw reply, for `SENTINEL INFO-CACHE`.
     pub text: String,
 }
 
-/// What a server says of its data.
+/// The INFO fields that identify a server's data set.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Data {
-    /// `master_replid`, the history that its data belongs to; empty when absent.
+    /// `master_replid`: the replication history of the data; empty when absent.
     pub history: String,
-    /// `master_replid2`, the history that it continues; empty when there is none.
+    /// `master_replid2`: the previous history, which the current one continues; empty if none.
     pub history_before: String,
-    /// `second_repl_offset` less one: how much of `history_before` it has.
+    /// `second_repl_offset` minus one: the offset reached in `history_before`.
     pub offset_before: u64,
-    /// `master_repl_offset`: how much of `history` it has. A replica that waits for a full sync
-    /// keeps it, while its `slave_repl_offset` starts anew.
+    /// `master_repl_offset`: the offset reached in `history`. A replica that waits for a full sync
+    /// keeps this value, while its `slave_repl_offset` is reset.
     pub offset: u64,
-    /// The keys of all databases; `None` when there is no keyspace section.
+    /// The number of keys in all databases; `None` when there is no keyspace section.
     pub keys: Option<u64>,
-    /// Those of them that expire some time.
+    /// The number of keys that have an expiry.
     pub expires: u64,
 }
 
-/// What a server says of writes that it refuses, or would refuse as a master.
+/// Conditions under which a server refuses writes, or would refuse them as a master.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Trouble {
     /// `aof_enabled:1` and `aof_last_write_status:err`.
     pub append_failed: bool,
-    /// `rdb_last_bgsave_status:err`. Whether writes stop for it, PING tells.
+    /// `rdb_last_bgsave_status:err`. The reply to PING shows whether this blocks writes.
     pub snapshot_failed: bool,
-    /// More memory used than `maxmemory`, with a policy that evicts nothing.
+    /// Memory use exceeds `maxmemory`, and the policy is `noeviction`.
     pub out_of_memory: bool,
 }
 
-/// Whether a server can hand over to a replica of its own.
+/// The state of a server's own `FAILOVER` command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum HandOver {
-    /// It does not tell: it is older than Redis 6.2.
+    /// The field is absent: the server is older than Redis 6.2.
     #[default]
     Unsupported,
     /// `no-failover`.
@@ -100,16 +100,16 @@ pub enum Role {
     Replica,
 }
 
-/// `slave_priority` of a server that does not tell.
+/// The priority assumed when `slave_priority` is absent.
 const PRIORITY_DEFAULT: u32 = 100;
 
-/// A link that was never up has been down since -1 seconds, or since 1970 before Redis 6.2. This is
-/// half of that time, and longer than any process runs.
+/// For a link that was never up, Redis reports -1 seconds, or before 6.2 the seconds since 1970.
+/// This threshold is about half of the latter, and longer than any process runs.
 const DOWN_SINCE_EVER_SECS: i64 = 1_000_000_000;
 
 impl Info {
-    /// Reads a reply to INFO. Lines that it does not know, or whose value is not of the expected
-    /// kind, are passed over: servers of every version say more than is asked for here.
+    /// Parses an INFO reply. Unknown fields and malformed values are ignored, because the set of
+    /// fields differs between server versions.
     pub fn parse(text: &str) -> Self {
         let mut info = Self {
             priority: PRIORITY_DEFAULT,
@@ -165,7 +165,7 @@ impl Info {
                 }
             }
         }
-        // While the master has written nothing, each replica has confirmed all of that.
+        // Offset 0 counts as acknowledged as long as the master has written nothing.
         if master_offset > 0 {
             info.unconfirmed.extend(without_offset);
         }
@@ -181,7 +181,7 @@ impl Info {
     }
 }
 
-/// The offset in a `slaveN:` line, once the replica has confirmed one.
+/// Returns the offset in a `slaveN:` line, once the replica has acknowledged one.
 fn confirmed_offset(value: &str) -> Option<u64> {
     let offset = value.split(',').find_map(|it| it.strip_prefix("offset="))?;
     let offset = offset.parse().ok()?;
@@ -196,22 +196,22 @@ fn link_down_ms(value: &str) -> i64 {
     }
 }
 
-/// The lines of INFO that have a value.
+/// Iterates over the `key:value` lines of an INFO reply.
 fn fields(text: &str) -> impl Iterator<Item = (&str, &str)> {
     text.lines()
         .filter_map(|line| line.trim_end().split_once(':'))
 }
 
-/// What `master_replid2` says when there is none.
+/// Returns false for the all-zero id that stands for "no replication id".
 fn is_history(id: &str) -> bool {
     id.bytes().any(|byte| byte != b'0')
 }
 
 impl Data {
-    /// Whether `now`, what the server says later, is this data or a continuation of it.
+    /// Returns true if the later report `now` has this data or a continuation of it.
     ///
-    /// A replica that read its append-only file begins a new history, and servers before Redis 4
-    /// name none: then keys are counted.
+    /// Key counts are compared if the replication ids differ or are absent: a replica that loads
+    /// its append-only file gets a new id, and servers before Redis 4 report none.
     pub(crate) fn is_kept_by(&self, now: &Self) -> bool {
         if !self.history.is_empty() && self.history == now.history {
             return self.offset <= now.offset;
@@ -219,8 +219,8 @@ impl Data {
         self.keys_are_in(now) == Some(true)
     }
 
-    /// Whether a server that has `now` can have all the keys of this data: those that expire may be
-    /// gone, and no others. `None` when one of them does not tell.
+    /// Returns whether `now` has enough keys to contain this data. Only keys with an expiry may be
+    /// missing. Returns `None` if either key count is unknown.
     pub(crate) fn keys_are_in(&self, now: &Self) -> Option<bool> {
         let (had, has) = (self.keys?, now.keys?);
         let lasting = had.saturating_sub(self.expires);
@@ -247,7 +247,7 @@ impl Data {
         data
     }
 
-    /// Adds `db0:keys=3,expires=1,...`.
+    /// Adds the counts of a line such as `db0:keys=3,expires=1,...`.
     fn count(&mut self, key: &str, value: &str) {
         let number = key.strip_prefix("db").unwrap_or_default();
         if number.is_empty() || !number.bytes().all(|b| b.is_ascii_digit()) {
@@ -288,7 +288,7 @@ impl Trouble {
     }
 }
 
-/// `slave0:ip=127.0.0.1,port=6380,...`, or `slave0:127.0.0.1,6380,...` of servers before 2.8.
+/// Parses `slave0:ip=127.0.0.1,port=6380,...`, or `slave0:127.0.0.1,6380,...` (before Redis 2.8).
 fn replica_line(key: &str, value: &str) -> Option<Addr> {
     let number = key.strip_prefix("slave")?;
     if number.is_empty() || !number.bytes().all(|b| b.is_ascii_digit()) {
@@ -349,7 +349,8 @@ mod tests {
         assert_eq!((info.offset, info.priority, info.announced), (55, 0, false));
     }
 
-    /// As Redis 3.2, and Redis 6.2 to Valkey 9, say it of a replica that never reached its master.
+    /// Covers how Redis 3.2, and Redis 6.2 to Valkey 9, report a replica that never reached its
+    /// master.
     #[test]
     fn a_link_that_was_never_up_is_the_same_in_each_version() {
         for (told, ms) in [

@@ -1,9 +1,9 @@
-//! Links: the connections to one server process, and the PING that proves it alive.
+//! Links: the connections to one process, and the PING that checks its liveness.
 //!
-//! A lost connection is opened again at once, then soon and less and less often, and after
-//! down-after at the pace of PING. Every time that feeds a
-//! judgement about the server is *awake time* (see [`crate::detection::stall`]): silence counts only while
-//! this process could have heard something.
+//! A lost connection is retried immediately, then with a growing backoff, and once per PING period
+//! after down-after has passed. All times used to judge the server are *awake time* (see
+//! [`crate::detection::stall`]): silence counts only while this process was able to receive
+//! replies.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -25,12 +25,12 @@ mod refusals;
 pub(crate) use pace::Pace;
 pub(crate) use refusals::Refusals;
 
-/// A connection that was open for longer than this was not refused.
+/// A connection that stayed open for longer than this does not count as refused.
 const LONG_OPEN: Duration = pace::CONNECT_TIMEOUT_MIN;
-/// Commands without a reply, for each user of a link, beyond which no more are sent.
+/// The most commands in flight per user of a link.
 const PENDING_MAX: usize = 100;
 
-/// Where orders to the shell wait to be drained.
+/// The queue of effects that the shell drains.
 #[derive(Default, Debug)]
 pub(crate) struct Outbox {
     effects: VecDeque<Effect>,
@@ -52,7 +52,7 @@ impl Outbox {
     }
 }
 
-/// What a command in flight was sent for.
+/// The reason why a command in flight was sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Purpose {
     Ping,
@@ -67,13 +67,13 @@ pub(crate) enum Purpose {
     WriteProbe,
 }
 
-/// What an IS-MASTER-DOWN-BY-ADDR asked.
+/// The context of an IS-MASTER-DOWN-BY-ADDR request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Question {
     pub(crate) master: MasterId,
-    /// Which of the master's addresses it was about.
+    /// Identifies the master address that the request was about.
     pub(crate) era: u64,
-    /// The epoch for which the vote was wanted.
+    /// The epoch in which a vote was requested.
     pub(crate) vote: Option<Epoch>,
 }
 
@@ -81,14 +81,13 @@ pub(crate) struct Question {
 enum State {
     Idle,
     Connecting,
-    /// Open since, and when it was last heard of.
+    /// Open since `since`; `heard` is the time of the last activity.
     Up {
         since: Time,
         heard: Time,
     },
 }
 
-/// One connection.
 #[derive(Debug)]
 struct Conn {
     state: State,
@@ -108,18 +107,18 @@ impl Conn {
     }
 }
 
-/// What PING has shown, in awake time.
+/// PING state. All times are awake time.
 #[derive(Default, Debug)]
 pub(crate) struct Ping {
     in_flight: Option<CommandId>,
     sent: Option<Time>,
     /// When the oldest PING without an acceptable reply was sent.
     pub(crate) waiting_since: Option<Time>,
-    /// When the last acceptable reply came.
+    /// When the last acceptable reply arrived.
     pub(crate) proof: Option<Time>,
-    /// When the last reply of any kind came.
+    /// When the last reply of any kind arrived.
     pub(crate) replied: Option<Time>,
-    /// The last reply was that our password is missing or wrong.
+    /// True if the last reply was an authentication error.
     denied: bool,
 }
 
@@ -130,25 +129,25 @@ pub(crate) struct Link {
     pub(crate) addr: Addr,
     pub(crate) auth: Auth,
     pub(crate) pace: Pace,
-    /// The instances that stand behind it: several masters share the link of a sentinel.
+    /// The instances that use the link. Several masters share the link to a sentinel.
     pub(crate) users: BTreeSet<User>,
-    /// Those of them that are S_DOWN.
+    /// The users that are S_DOWN.
     pub(crate) down: BTreeSet<User>,
     pub(crate) pending: BTreeMap<CommandId, Purpose>,
     pub(crate) ping: Ping,
     /// The local address of the command connection.
     pub(crate) local_ip: String,
-    /// Counts the command connections opened so far.
+    /// The number of command connections opened so far.
     pub(crate) opened: u64,
-    /// Counts the connections that were tried.
+    /// The number of connection attempts.
     pub(crate) attempts: u64,
-    /// Refused connections since the last proof of life.
+    /// Connections refused since the last valid PING reply.
     pub(crate) refusals: Option<Refusals>,
     /// Awake time since which the command connection is down.
     down_since: Option<Time>,
     command: Conn,
     pubsub: Option<Conn>,
-    /// While the writes of the server are checked.
+    /// Present while the write check is enabled for this server.
     probe: Option<probe::Probe>,
 }
 
@@ -181,27 +180,26 @@ impl Link {
         }
     }
 
-    /// Whether commands can be sent.
     pub(crate) fn is_up(&self) -> bool {
         self.command.is_up()
     }
 
-    /// Whether every connection that it should have is open.
+    /// Returns true if the command connection and the pub/sub connection, if any, are open.
     pub(crate) fn is_whole(&self) -> bool {
         self.is_up() && self.pubsub.as_ref().is_none_or(Conn::is_up)
     }
 
-    /// Whether the server refuses our password.
+    /// Returns true if the server rejects our credentials.
     pub(crate) fn is_denied(&self) -> bool {
         self.ping.denied
     }
 
-    /// Whether `command` still waits for its reply.
+    /// Returns true if `command` is still in flight.
     pub(crate) fn waits_for(&self, command: Option<CommandId>) -> bool {
         command.is_some_and(|id| self.pending.contains_key(&id))
     }
 
-    /// Sends a command, unless the link is down or has too many without a reply.
+    /// Sends a command, unless the link is down or has too many commands in flight.
     pub(crate) fn send(
         &mut self,
         out: &mut Outbox,
@@ -222,7 +220,7 @@ impl Link {
         Some(id)
     }
 
-    /// A connection is open.
+    /// Records that a connection has opened.
     pub(crate) fn connected(&mut self, now: Time, channel: Channel, local_ip: String) {
         let up = State::Up {
             since: now,
@@ -232,7 +230,7 @@ impl Link {
             .conn(channel)
             .is_none_or(|it| it.state != State::Connecting)
         {
-            // The report of a connection that was given up meanwhile.
+            // The attempt was abandoned before this report arrived.
             return;
         }
         if channel == Channel::Command {
@@ -247,7 +245,7 @@ impl Link {
         }
     }
 
-    /// A connection is gone, and with it everything in flight on it.
+    /// Records that a connection has closed, and drops its commands in flight.
     pub(crate) fn lost(&mut self, awake: Time, channel: Channel, reason: DisconnectReason) {
         if self.conn(channel).is_none_or(|it| it.state == State::Idle) {
             return;
@@ -281,7 +279,7 @@ impl Link {
             }
             DisconnectReason::Closed => self.refusals,
             DisconnectReason::Answered => None,
-            // What was found dead is not back because its host went silent as well.
+            // A process that was found dead stays dead when its host stops responding too.
             DisconnectReason::TimedOut | DisconnectReason::Other => {
                 let span = self.pace.refused_after;
                 let is_dead = |it: &Refusals| !span.is_zero() && it.lasted(span).is_some();
@@ -290,7 +288,7 @@ impl Link {
         };
     }
 
-    /// Something arrived on the pub/sub connection.
+    /// Records activity on the pub/sub connection.
     pub(crate) fn note_activity(&mut self, now: Time) {
         if let Some(Conn {
             state: State::Up { heard, .. },
@@ -301,7 +299,7 @@ impl Link {
         }
     }
 
-    /// A PING was answered. True when the reply is a proof of life.
+    /// Records a PING reply. Returns true if the reply proves that the server is alive.
     pub(crate) fn pinged(&mut self, awake: Time, command: CommandId, reply: PingReply) -> bool {
         if self.ping.in_flight == Some(command) {
             self.ping.in_flight = None;
@@ -320,7 +318,7 @@ impl Link {
         alive
     }
 
-    /// Closes whatever is open, for instance because the password changed. It opens again at once.
+    /// Closes all connections, for example after a password change. The next sweep reopens them.
     pub(crate) fn close(&mut self, awake: Time, out: &mut Outbox) {
         for channel in CHANNELS {
             self.drop_conn(awake, channel, out);
@@ -338,7 +336,7 @@ impl Link {
         }
     }
 
-    /// Opens, closes and pings as due; the next deadline. True in the second place when the command
+    /// Connects, disconnects and pings as due. Returns the next deadline, and whether the command
     /// connection was closed.
     pub(crate) fn sweep(
         &mut self,
@@ -385,7 +383,7 @@ impl Link {
         }
     }
 
-    /// When the connection has been silent, or opening, for too long.
+    /// Returns when the connection times out, either while opening or for lack of replies.
     fn silent_at(&self, stalled: Duration, channel: Channel) -> Option<Time> {
         let conn = self.conn(channel)?;
         match (conn.state, channel) {
@@ -403,7 +401,7 @@ impl Link {
         }
     }
 
-    /// When an idle connection may be tried again.
+    /// Returns when a closed connection may be retried.
     fn retry_at(&self, stalled: Duration, channel: Channel) -> Option<Time> {
         let conn = self.conn(channel)?;
         let useless = channel == Channel::Probe && !self.is_up();
@@ -422,7 +420,7 @@ impl Link {
         Some(decisive.map_or(attempted + gap, |at| at.min(attempted + gap)))
     }
 
-    /// When a refusal would show that the process is dead.
+    /// Returns the time from which one more refusal proves that the process is dead.
     fn decisive_at(&self, stalled: Duration, channel: Channel) -> Option<Time> {
         let span = self.pace.refused_after;
         let refusals = self.refusals.filter(|_| channel == Channel::Command)?;
@@ -451,7 +449,7 @@ impl Link {
         });
     }
 
-    /// Sends a PING when due; when the next one is, in awake time.
+    /// Sends a PING if one is due. Returns when the next one is due, in awake time.
     fn ping_if_due(&mut self, awake: Time, out: &mut Outbox) -> Option<Time> {
         if !self.is_up() || self.ping.in_flight.is_some() {
             return None;

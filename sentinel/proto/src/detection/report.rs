@@ -1,4 +1,4 @@
-//! INFO: when it is asked for, and what follows from it.
+//! INFO polling: when INFO is requested, and how replies are handled.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,18 +17,18 @@ use crate::master::course::Stage;
 use crate::master::lag::SAMPLE_PERIOD;
 use crate::schedule::{Key, Who};
 
-/// Time between two INFO of a server that is not in its place. No INFO is rarer than info-period.
+/// The INFO period of a server that is not in its expected state. Info-period caps all periods.
 const INFO_PERIOD_ASTRAY: Duration = Duration::from_secs(1);
-/// ... of a replica whose master is down: its offset decides; and of a master that loads its data
-/// after a restart.
+/// The INFO period of a replica whose master is down, because its offset decides the selection, and
+/// of a master that is loading after a restart.
 const INFO_PERIOD_MASTER_DOWN: Duration = Duration::from_millis(100);
-/// ... of the replica that is becoming master.
+/// The INFO period of the replica that is being promoted.
 const INFO_PERIOD_PROMOTION: Duration = Duration::from_millis(10);
-/// ... of a replica that is being led to the master.
+/// The INFO period of a replica that is being reconfigured.
 const INFO_PERIOD_RECONF: Duration = Duration::from_millis(50);
-/// ... while an operator's order waits for what the servers say now.
+/// The INFO period while an operator's command waits for fresh INFO.
 const INFO_PERIOD_REFRESH: Duration = Duration::from_millis(100);
-/// What is expected soon is asked for often only this long.
+/// Fast polling for an expected change stops after this time.
 const EXPECTED_SOON: Duration = Duration::from_secs(10);
 
 impl Master {
@@ -42,7 +42,7 @@ impl Master {
             Who::Master if self.restarts.loading_since().is_some() => INFO_PERIOD_MASTER_DOWN,
             Who::Master if self.server.role == Role::Replica => INFO_PERIOD_ASTRAY,
             Who::Master if self.server.node.s_down.is_some() => INFO_PERIOD_ASTRAY,
-            // Replicas are found through it.
+            // Replicas are discovered through the master's INFO.
             Who::Master if self.replicas.is_empty() => INFO_PERIOD_ASTRAY,
             Who::Master => idle,
             Who::Replica(addr) => self
@@ -88,7 +88,7 @@ impl Master {
         }
     }
 
-    /// Asks for INFO when it is due. When the next one is.
+    /// Requests INFO if it is due. Returns when the next request is due.
     pub(crate) fn info_if_due(&mut self, core: &mut Core, who: &Who) -> Option<Time> {
         let server = self.server_of(who)?;
         if core.link(server.node.link)?.waits_for(server.info_command) {
@@ -105,14 +105,14 @@ impl Master {
         (!sent).then_some(core.now + INFO_PERIOD_ASTRAY)
     }
 
-    /// Asks for INFO, behind whatever is in flight.
+    /// Requests INFO, even if another request is in flight.
     pub(crate) fn ask_info_now(&mut self, core: &mut Core, who: &Who) {
         let now = core.now;
         let Some(server) = self.server_mut(who) else {
             return;
         };
         let sent = core.send(server.node.link, Purpose::Info, Command::Info);
-        // A full link takes nothing, and looking again at once would not change that.
+        // If the link is full, sweeping the instance again now would not help.
         if sent.is_some() {
             server.info_sent = Some(now);
             server.info_command = sent;
@@ -131,7 +131,7 @@ impl Master {
         }
     }
 
-    /// INFO came.
+    /// Handles an INFO reply.
     pub(crate) fn informed(&mut self, core: &mut Core, who: &Who, id: CommandId, info: Arc<Info>) {
         core.touch(Key::Node(self.id, who.clone()));
         if self.failover().is_some() || self.restarts.open().is_some() {
@@ -251,7 +251,7 @@ impl Master {
         core.touch(Key::Master(self.id));
     }
 
-    /// The master spoke: replicas that say they are masters can be judged by it.
+    /// After the master's INFO, checks the replicas that report the master role.
     fn act_on_master_info(&mut self, core: &mut Core, role: Role) {
         if role == Role::Replica {
             return;
@@ -274,7 +274,7 @@ impl Master {
             return;
         }
         if self.course.hands_over() {
-            // Judged together with what the master says.
+            // The hand-over step evaluates this together with the master's INFO.
             return core.touch(Key::Master(self.id));
         }
         let stage = self.failover().map(|failover| &failover.stage);
@@ -291,7 +291,8 @@ impl Master {
     }
 }
 
-/// Whether a replica is as fit as it was, as far as that does not change from moment to moment.
+/// Returns true if two replies agree in the stable fields that decide whether a replica is
+/// eligible.
 fn is_alike(before: &Info, now: &Info) -> bool {
     let state = |it: &Info| (it.priority, it.loading, it.master_link_up);
     state(before) == state(now)
@@ -307,8 +308,8 @@ mod tests {
     use crate::schedule::MasterId;
     use crate::settings::{MasterSettings, Settings};
 
-    /// A link that takes no more commands leaves its instance alone until later: to touch it again
-    /// in the same sweep would never end.
+    /// An instance whose link is full must wait: touching it again in the same sweep would loop
+    /// forever.
     #[test]
     fn a_full_link_is_not_asked_in_a_circle() {
         let now = Time::from_millis(100_000);

@@ -1,12 +1,14 @@
 //! Stalls of this process, and TILT.
 //!
-//! A process that did not run (stopped, starved, paused with its machine) heard nothing, and must
-//! not hold that against others. The sign is a call that comes later than the deadline it was due
-//! at. The time lost is taken out of *awake time*, the clock on which silence is measured, so
-//! S_DOWN waits as much longer. A stall beyond two seconds is TILT as the original reports it: no
-//! judgement and no failover step until each link that was open has answered a PING, or the longest
-//! down-after has passed. The original waits 30 s, because it cannot tell a stall from a wall clock
-//! that jumped.
+//! A process that was stopped, starved or paused with its machine could not receive replies, and
+//! must not blame other instances for that. A stall is detected when the machine is called later
+//! than its deadline. The lost time is excluded from *awake time*, the clock that measures silence,
+//! so S_DOWN is delayed by the same amount.
+//!
+//! A stall of more than two seconds is reported as TILT, as in Redis Sentinel. No instance is
+//! marked down and no failover advances until every open link has answered a PING, or the longest
+//! down-after has passed. Redis Sentinel waits 30 s, because it cannot distinguish a stall from a
+//! jump of the wall clock.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,16 +17,16 @@ use codis_core::time::Time;
 
 use crate::ids::LinkId;
 
-/// Lateness below this is the normal jitter of timers.
+/// A delay below this is normal timer jitter.
 const STALL_MIN: Duration = Duration::from_millis(20);
-/// The machine wants to be called this often: a stall is noticed from the first call that it
-/// misses, and while all answers are late there may be no other deadline for long.
+/// The machine asks to be called at least this often. A stall is measured from the first missed
+/// deadline, and while all replies are late there may be no other deadline for a long time.
 const PULSE: Duration = Duration::from_millis(100);
 
-/// What is known about our own stalls.
+/// Stall tracking for this process.
 #[derive(Default, Debug)]
 pub(crate) struct Stall {
-    /// All the time lost so far.
+    /// The total time lost to stalls.
     pub(crate) lost: Duration,
     called: Time,
     tilt: Option<Tilt>,
@@ -33,13 +35,13 @@ pub(crate) struct Stall {
 #[derive(Debug)]
 struct Tilt {
     until: Time,
-    /// Links that have not yet answered a PING sent since.
+    /// Links that have not answered a PING since TILT began.
     silent: BTreeSet<LinkId>,
 }
 
 impl Stall {
-    /// A call came at `now` while `deadline` was due. True when the stall is longer than
-    /// `trigger`, and so worth a TILT.
+    /// Records a call at `now` that was due at `deadline`. Returns true if the stall exceeds
+    /// `trigger`, which warrants TILT.
     pub(crate) fn called(&mut self, now: Time, deadline: Option<Time>, trigger: Duration) -> bool {
         let expected = deadline.map_or(now, |at| at.max(self.called));
         self.called = now;
@@ -50,24 +52,24 @@ impl Stall {
         late > trigger
     }
 
-    /// When the machine is called at the latest.
+    /// Returns the latest time for the next call.
     pub(crate) fn pulse(&self) -> Time {
         self.called + PULSE
     }
 
-    /// Enters TILT, or starts it again.
+    /// Enters or restarts TILT.
     pub(crate) fn enter_tilt(&mut self, until: Time, silent: BTreeSet<LinkId>) {
         self.tilt = Some(Tilt { until, silent });
     }
 
-    /// Ends a present TILT at `latest`, if not before.
+    /// Shortens the current TILT so that it ends by `latest`.
     pub(crate) fn tilt_no_later(&mut self, latest: Time) {
         if let Some(tilt) = &mut self.tilt {
             tilt.until = tilt.until.min(latest);
         }
     }
 
-    /// A link has answered, or is gone.
+    /// Records that a link has answered or closed.
     pub(crate) fn note_activity(&mut self, link: LinkId) {
         if let Some(tilt) = &mut self.tilt {
             tilt.silent.remove(&link);
@@ -78,12 +80,12 @@ impl Stall {
         self.tilt.is_some()
     }
 
-    /// When TILT ends at the latest.
+    /// Returns the latest time at which TILT ends.
     pub(crate) fn tilt_until(&self) -> Option<Time> {
         self.tilt.as_ref().map(|tilt| tilt.until)
     }
 
-    /// Leaves TILT when there is no more reason for it; true when it just ended.
+    /// Leaves TILT if all links have answered or its time is over. Returns true if it ended now.
     pub(crate) fn leave_tilt(&mut self, now: Time) -> bool {
         let over = self
             .tilt

@@ -1,18 +1,18 @@
-//! Which epochs are believed.
+//! The plausibility check for epochs.
 //!
-//! Epochs only rise, and everybody adopts the highest that anybody speaks of. One false message
-//! with an epoch near the end of the numbers would end all elections of a quorum for ever, so an
-//! epoch that no number of elections can have led to is not believed.
+//! Epochs only increase, and each sentinel adopts the highest one that it receives. A single bogus
+//! epoch near the maximum would make further elections impossible, so an epoch that no realistic
+//! number of elections could reach is ignored.
 
 use codis_core::epoch::Epoch;
 
-/// How far an epoch may be above the highest that was seen before.
+/// How far an epoch may exceed the highest one seen before.
 const JUMP_MAX: u64 = 1 << 32;
 
-/// The highest epoch that a file may hold, with room for all elections to come.
+/// The highest epoch that a file may contain. It leaves room for all future elections.
 pub const STORED_MAX: u64 = 1 << 62;
 
-/// Whether an epoch can be true where `seen` is the highest so far.
+/// Returns true if `epoch` is plausible, given that `seen` is the highest epoch so far.
 pub fn is_plausible(epoch: Epoch, seen: Epoch) -> bool {
     epoch.0 <= seen.0.saturating_add(JUMP_MAX)
 }

@@ -1,19 +1,19 @@
-//! Coming back without the memory of one's votes.
+//! Rejoining after the record of past votes was lost.
 //!
 //! A sentinel whose state was lost or damaged may have voted in an epoch that it no longer knows.
-//! If it voted in that epoch again, two leaders could have a majority each. So it gives no vote
-//! before it must know of every epoch in which its former vote can count.
+//! If it voted in that epoch again, two leaders could each have a majority. It therefore abstains
+//! until it is certain to know every epoch in which its lost vote can count.
 //!
-//! Let `voters` be all sentinels of a master and `needed` the votes that elect. Whoever was elected
-//! with the forgotten vote had at least `needed - 1` votes of others, so `voters - needed + 1`
-//! others cannot all have stayed out of it. An attempt takes no longer than `election_timeout`,
-//! so once that has passed since our start each of those votes was given, and the hello of each
-//! voter from then on carries that epoch or a higher one. We vote again after such late hellos of
-//! so many others, and only above the epoch that they told.
+//! Let `voters` be the number of sentinels of a master, and `needed` the votes that elect a leader.
+//! A leader elected with the lost vote had at least `needed - 1` other votes, so any
+//! `voters - needed + 1` other sentinels include one that took part. An election lasts at most
+//! `election_timeout`. Once that time has passed since our start, all those votes have been cast,
+//! and every later hello of those voters carries that epoch or a higher one. We resume voting after
+//! such hellos from that many peers, and only above the epoch that they reported.
 //!
-//! The price: for some 10 s after such a start a sentinel does not vote, and when too many others
-//! are gone it does not until an operator makes it forget them (`SENTINEL RESET`). A sentinel that
-//! knows nobody and needs nobody (quorum 1) can only clash with itself: the time is enough for it.
+//! The cost is that such a sentinel does not vote for about 10 s after it starts. If too many peers
+//! are gone, it abstains until an operator removes them (`SENTINEL RESET`). A sentinel with no
+//! peers and a quorum of 1 can conflict only with itself, so it just waits for the timeout.
 
 use codis_core::time::Time;
 
@@ -37,13 +37,13 @@ pub(crate) fn has_enough_hellos(core: &Core, peers: &Peers, quorum: u32) -> bool
 }
 
 impl Machine {
-    /// Whether votes are withheld because earlier ones may have been forgotten.
+    /// Returns true if this sentinel abstains because it may have lost earlier votes.
     pub fn is_rejoining(&self) -> bool {
         let forgot = |master: &Master| master.votes.is_abstaining();
         self.core.rejoining && (self.masters.is_empty() || self.masters.values().any(forgot))
     }
 
-    /// Once all masters are clear, those to come are, too.
+    /// Ends the rejoin once no master abstains, so that masters added later can vote immediately.
     pub(crate) fn rejoin(&mut self) {
         if self.core.rejoining && !self.is_rejoining() {
             self.core.rejoining = false;

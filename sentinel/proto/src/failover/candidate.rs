@@ -1,4 +1,4 @@
-//! The choice of the replica to promote, and the reason for every refusal.
+//! Selects the replica to promote, and records why each other replica is refused.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -131,7 +131,7 @@ impl Master {
         reasons.extend(if self.guards_data() {
             self.refusal_by_loss(core, replica)
         } else if self.measures_lag() && self.restarts.lost_data().is_some() {
-            // Any data that the master has lost is better than none.
+            // The master has lost its data, so a replica with any of it is better than none.
             None
         } else {
             let by_link = self.refusal_by_link(core, replica, info);

@@ -1,8 +1,8 @@
-//! A failover that was ordered while the master is up: the replica first gets all that it has.
+//! Lets the chosen replica catch up before a manual failover of a live master.
 //!
-//! Proxies with leases have stopped to write when a leader has its votes. So what the master has
-//! now is all there will be, and a replica that has as much loses nothing. Without leases writes go
-//! on, and the failover does not wait for long.
+//! Proxies with leases have stopped writing by the time a leader is elected. The master's offset is
+//! then final, and a replica that reaches it loses nothing. Without leases, writes continue, so the
+//! failover waits only briefly.
 
 use std::time::Duration;
 
@@ -15,25 +15,25 @@ use crate::master::Master;
 use crate::master::course::Failover;
 use crate::schedule::Who;
 
-/// How long a replica may lag behind a master that takes no writes.
+/// How long to wait for the replica when leases have stopped the writes.
 const LEASED_MAX: Duration = Duration::from_secs(1);
-/// ... and behind one that may take some.
+/// How long to wait for the replica when the master may still accept writes.
 const UNLEASED_MAX: Duration = Duration::from_millis(100);
-/// The pause between two questions.
+/// The interval between INFO requests.
 const ASK_PERIOD: Duration = Duration::from_millis(5);
 
-/// How far the replica is.
+/// The progress of the chosen replica.
 pub(crate) enum Progress {
-    /// It has all that matters.
+    /// The promotion may proceed.
     Ready,
-    /// Look again then.
+    /// Check again at this time.
     Behind(Time),
-    /// It lacks so many bytes, and writes must go on.
+    /// The replica still lacks this many bytes, and writes must resume.
     TooLate(u64),
 }
 
 impl Master {
-    /// Whether the chosen replica has what the master had when the votes were there.
+    /// Checks whether the chosen replica has reached the master's offset as of the election.
     pub(crate) fn catch_up(&mut self, core: &mut Core, failover: &Failover, to: &Addr) -> Progress {
         if !failover.forced || self.server.node.s_down.is_some() {
             return Progress::Ready;
@@ -63,7 +63,7 @@ impl Master {
         Progress::Behind(core.now + ASK_PERIOD)
     }
 
-    /// Asks for INFO unless a question is in flight or was asked just now.
+    /// Requests INFO unless a request is in flight or was sent within `ASK_PERIOD`.
     pub(crate) fn ask_info_if_answered(&mut self, core: &mut Core, who: &Who, since: Time) {
         let now = core.now;
         let is_due = self.server_of(who).is_some_and(|server| {
@@ -78,7 +78,7 @@ impl Master {
     }
 }
 
-/// The offset of a server in an answer to a question that was asked since then.
+/// Returns a server's offset from an INFO that was requested at or after `since`.
 fn offset(server: &Server, since: Time) -> Option<u64> {
     let (at, info) = server.info.as_ref()?;
     let asked = server.info_sent.filter(|sent| *sent >= since)?;

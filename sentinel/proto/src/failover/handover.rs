@@ -1,15 +1,15 @@
 //! The coordinated failover: the master itself hands over to the chosen replica.
 //!
-//! It differs from the other failovers in two stages. Where they tell the replica to be a master,
-//! this one tells the master `FAILOVER TO <replica> TIMEOUT <ms>`: it holds writes back, waits
-//! until the replica has all of them, becomes its replica and makes it a master. So no write that
-//! was acknowledged is lost. The promotion counts when both say so, or when the replica says so
-//! and the master cannot be asked any more.
+//! It differs from other failovers in two stages. Instead of promoting the replica directly, the
+//! leader sends `FAILOVER TO <replica> TIMEOUT <ms>` to the master. The master pauses writes, waits
+//! for the replica to catch up, becomes its replica and promotes it, so no acknowledged write is
+//! lost. The promotion is complete when both servers report their new roles, or when the replica
+//! does and the master is unreachable.
 //!
-//! While writes are held back, a hello that somebody publishes on the master waits too, and
-//! everything behind it on that connection: the master would seem dead. So neither the leader nor
-//! those who voted for it publish there meanwhile. Stock sentinels do; for their sake the pause is
-//! at most half of down-after, but not less than it takes a replica to tell how far it is.
+//! While writes are paused, a hello published on the master blocks, with all later commands on that
+//! connection, and the master would appear dead. The leader and its voters therefore do not publish
+//! there meanwhile. Stock sentinels do, so the pause is limited to half of down-after, but is never
+//! shorter than a replica needs to acknowledge its offset.
 
 use std::time::Duration;
 
@@ -28,35 +28,36 @@ use crate::master::candidacy::PASSIVE_AFTER_VOTE;
 use crate::master::course::{Course, Failover, Order, Stage};
 use crate::schedule::{Key, Who};
 
-/// Of the time that a leader has, this part is left for hearing of the end.
+/// One part in this many of the leader's remaining time is reserved for observing the result.
 const REST_PART: u32 = 6;
-/// How often it is checked whether the master and its replicas are ready for the order.
+/// How often to check whether the master and its replicas are ready for `FAILOVER`.
 const ASKED_AGAIN: Duration = Duration::from_millis(50);
-/// A replica confirms its offset once a second, or a little later under load. After a full sync the
-/// master sends what was written since only after the first of these, so it takes two.
+/// A replica acknowledges its offset once per second, or slightly later under load. After a full
+/// sync, the master sends its buffered writes only after the first acknowledgement, so catching up
+/// takes two.
 const PAUSE_MIN: Duration = Duration::from_millis(2300);
 
 impl Master {
-    /// Whether a hello that is published on the master may wait there: it hands over, or we voted
-    /// for a sentinel that may be telling it to.
+    /// Returns true if a hello published on the master might block: we are running a hand-over, or
+    /// we voted for a sentinel that may be running one.
     pub(crate) fn may_hold_writes_back(&self, core: &Core) -> bool {
         let has_voted = self.votes.is_for_peer_within(core, LEAD_TIME_MAX);
         self.course.hands_over() || (has_voted && self.election_is_open())
     }
 
-    /// Until when a write that hangs is no fault of the master: somebody may have told it to hand
-    /// over, and a leader ends within that time.
+    /// Returns until when a hanging write is not held against the master. A leader may have started
+    /// a hand-over, which ends by that time.
     pub(crate) fn writes_held_until(&self) -> Option<Time> {
         let given = self.votes.cast_at().filter(|_| self.election_is_open());
         given.map(|at| at + PASSIVE_AFTER_VOTE)
     }
 
-    /// We voted while the master was up, and nobody was promoted since.
+    /// Returns true if the master is up and no promotion has followed our last vote.
     fn election_is_open(&self) -> bool {
         self.server.node.s_down.is_none() && self.config.epoch() < self.votes.epoch()
     }
 
-    /// Tells the master to hand over, as soon as its link is up.
+    /// Sends `FAILOVER` to the master as soon as its link is up.
     pub(crate) fn send_hand_over(&mut self, core: &mut Core, to: &Addr, until: Time) -> Next {
         if core.now >= until || self.o_down.is_down() {
             return self.end_hand_over(core, "-failover-abort-master-timeout");
@@ -87,8 +88,8 @@ impl Master {
         Next::At(Some(until))
     }
 
-    /// The address of the replica for the order, once the replica has confirmed an offset to the
-    /// master. Before that the master refuses the order, or holds writes back until it times out.
+    /// Returns the replica's address for `FAILOVER`, once the replica has acknowledged an offset.
+    /// Before that, the master rejects the command or pauses writes until the timeout.
     fn ready_at_master(&mut self, core: &mut Core, to: &Addr) -> Option<Addr> {
         let since = self.failover()?.since;
         let listed = self.name_at_master(to)?;
@@ -100,9 +101,9 @@ impl Master {
         None
     }
 
-    /// The address by which the master lists the replica at `to`: it hands over to no other. A
-    /// server of several addresses is found by its run id. Nothing while one that is listed has not
-    /// yet said who it is.
+    /// Returns the address under which the master lists the replica at `to`; `FAILOVER` accepts no
+    /// other. A server with several addresses is matched by its run id. Returns `None` while the
+    /// run id of a listed replica is unknown.
     fn name_at_master(&self, to: &Addr) -> Option<Addr> {
         let info = self.server.info.as_ref().map(|(_, info)| info);
         let info = info.filter(|info| info.role == Role::Master && !info.replicas.contains(to));
@@ -124,7 +125,7 @@ impl Master {
         (!is_open).then(|| to.clone())
     }
 
-    /// Waits until both have changed places, or the master gave up.
+    /// Waits until the two servers have swapped roles, or the master has given up.
     pub(crate) fn await_hand_over(&mut self, core: &mut Core, failover: &Failover) -> Next {
         let Stage::WaitPromotion { to, until, order } = &failover.stage else {
             return Next::At(None);
@@ -143,7 +144,7 @@ impl Master {
         }
         let replica_down = replica.server.node.s_down.is_some();
         if core.now >= until || replica_down || self.o_down.is_down() {
-            // Harmless when there is nothing to abort any more.
+            // Harmless if no hand-over is in progress.
             core.send(master_link, Purpose::HandOver, Command::AbortHandOver);
             return self.end_hand_over(core, "-failover-abort-slave-timeout");
         }
@@ -153,7 +154,7 @@ impl Master {
                     .link(master_link)
                     .is_some_and(|link| link.waits_for(Some(*command)));
                 if !waits {
-                    // Lost with its connection: what the master does will show.
+                    // The reply was lost with the connection; INFO will show what the master did.
                     self.hand_over_answered(core);
                 }
             }
@@ -165,13 +166,13 @@ impl Master {
         Next::At(Some(until))
     }
 
-    /// What INFO says from now on is about the time after the order.
+    /// Records that the master has processed `FAILOVER`, so later INFO replies reflect it.
     fn hand_over_answered(&mut self, core: &mut Core) {
         self.course.note_hand_over_started(core.now);
         self.ask_info_now(core, &Who::Master);
     }
 
-    /// The master took the order, or refused it.
+    /// Handles the master's reply to `FAILOVER`.
     pub(crate) fn hand_over_replied(&mut self, core: &mut Core, result: Result<(), String>) {
         let Err(error) = result else {
             return self.hand_over_answered(core);
@@ -191,7 +192,7 @@ impl Master {
         Next::Again
     }
 
-    /// Everything is as before, and nobody has to wait for anything.
+    /// Returns to the idle state, without a backoff before the next attempt.
     fn forget_hand_over(&mut self, core: &mut Core) {
         self.course = Course::Idle;
         self.candidacy.resume(core.now);
@@ -200,7 +201,7 @@ impl Master {
     }
 }
 
-/// Whether the master says, after it took the order, that it is a master and hands nothing over.
+/// Returns true if an INFO after `since` shows a master with no hand-over in progress.
 fn gave_up(master: &Server, since: Time) -> bool {
     let heard = master.info.as_ref().filter(|(at, _)| *at > since);
     heard.is_some_and(|(_, info)| info.role == Role::Master && info.hand_over == HandOver::Idle)

@@ -1,12 +1,12 @@
-//! Whether servers take the orders of a failover, and what is done when they take them singly.
+//! Checks in advance whether a server would accept the commands of a failover.
 //!
-//! Hardened servers know `SLAVEOF`, `CONFIG` or `MULTI` by other names or not at all, and the user
-//! of `auth-user` may lack a permission. A change of role goes out as one transaction, so that
-//! clients are cut off in the moment of it; a server that refuses any part of that refuses all.
-//! Then the same commands go out singly, and the change of role is all that has to succeed.
+//! Hardened servers rename or disable `SLAVEOF`, `CONFIG` or `MULTI`, and the `auth-user` may lack
+//! a permission. A role change is sent as one transaction, so that clients are disconnected at the
+//! same moment. If the server rejects any part, the whole transaction fails. The commands are then
+//! sent individually, and only the role change must succeed.
 //!
-//! Whether it can is found out while the master lives: each server is given an order that none
-//! carries out ([`Command::OrderProbe`]) once on a connection, and again while it refuses.
+//! To learn this before the master fails, each server is sent an invalid command
+//! ([`Command::OrderProbe`]) once per connection, and repeatedly while it would refuse.
 
 use std::time::Duration;
 
@@ -19,32 +19,33 @@ use crate::ids::{CommandId, LinkId};
 use crate::info::Info;
 use crate::input::{OrderProbe, OrderRefusal};
 
-/// Time between two questions to a server that would obey: permissions change at run time.
+/// The probe period for a server that accepts the command. Permissions can change at run time.
 const PROBE_PERIOD: Duration = Duration::from_secs(600);
-/// ... and to one that would not, while its master is down. Otherwise it is info-period.
+/// The probe period for a server that refuses while its master is down. With the master up, the
+/// period is info-period.
 const PROBE_PERIOD_URGENT: Duration = Duration::from_secs(1);
-/// Servers have had users, and with them permissions, since this version.
+/// The first Redis version with ACLs.
 const VERSION_WITH_USERS: u32 = 6;
 
-/// What is known of a server's obedience.
+/// Whether a server accepts role changes, and the state of the probe.
 #[derive(Default, Debug)]
 pub(crate) struct Orders {
-    /// When it was asked last on the present connection, and by which command.
+    /// When the last probe was sent on the current connection.
     asked: Option<Time>,
     command: Option<CommandId>,
-    /// Why it refuses `SLAVEOF`, while it is asked about `REPLICAOF`.
+    /// Why the server refuses `SLAVEOF`, while `REPLICAOF` is being probed.
     old_name: Option<OrderRefusal>,
-    /// Why it would refuse both.
+    /// Why the server refuses both commands.
     pub(crate) refusal: Option<OrderRefusal>,
 }
 
 impl Orders {
-    /// The next question is due at once: the connection is another one, or names have changed.
+    /// Makes the next probe due immediately, after a reconnect or a change of command names.
     pub(crate) fn reset_probe(&mut self) {
         (self.asked, self.command, self.old_name) = (None, None, None);
     }
 
-    /// Asks a server whether it would obey, when that is due. When the next question is.
+    /// Sends a probe if one is due. Returns when the next one is due.
     pub(crate) fn probe_if_due(
         &mut self,
         core: &mut Core,
@@ -72,7 +73,7 @@ impl Orders {
         let now = core.now;
 
         (self.asked, self.command) = (Some(now), sent);
-        // A full link is tried again later; otherwise the answer comes first.
+        // If the link is full, retry later. Otherwise the reply triggers the next sweep.
         sent.is_none().then_some(now + period)
     }
 
@@ -88,7 +89,7 @@ impl Orders {
             }
             (OrderProbe::Refused(why), Some(first)) => {
                 self.old_name = None;
-                // That it may not be given says more than that another name is unknown.
+                // A missing permission is more informative than an unknown command name.
                 self.refusal = Some(first.max(why));
             }
             (OrderProbe::NotNow, _) => self.old_name = None,

@@ -1,4 +1,4 @@
-//! Leading replicas to the master: after a failover, and whenever one strays.
+//! Points replicas at the master: after a failover, and whenever one is misconfigured.
 
 use std::time::Duration;
 
@@ -15,18 +15,18 @@ use crate::master::Master;
 use crate::master::course::{Course, Failover, Order, Stage};
 use crate::schedule::{Key, Who, sooner};
 
-/// No second order to follow the master within this time.
+/// The minimum time between two `SLAVEOF` commands to one replica.
 const ORDER_PAUSE: Duration = Duration::from_secs(1);
-/// A hello counts as the present word of a sentinel for this long: hellos are 2 s apart.
+/// How long a hello counts as a sentinel's current view. Hellos are sent every 2 s.
 const HELLO_FRESH: Duration = Duration::from_secs(5);
-/// An election that somebody opened has made its master within this time, or never will: longer
-/// than [`crate::master::candidacy::PASSIVE_AFTER_VOTE`].
+/// An election has led to a promotion within this time, or never will. It is longer than
+/// [`crate::master::candidacy::PASSIVE_AFTER_VOTE`].
 const ELECTION_OVER: Duration = Duration::from_secs(5);
-/// INFO of the master counts as its present word for this long.
+/// How long the master's INFO counts as current.
 const MASTER_INFO_FRESH: Duration = Duration::from_secs(1);
 
 impl Master {
-    /// Goes on with the reconfiguration of the replicas. The next deadline.
+    /// Advances the reconfiguration of the replicas. Returns the next deadline.
     pub(crate) fn reconfigure(&mut self, core: &mut Core, failover: &Failover) -> Option<Time> {
         if core.stall.is_tilt() {
             return None;
@@ -62,7 +62,7 @@ impl Master {
         self.touch_servers(core);
     }
 
-    /// Tells one replica whom to follow, when it is its turn. When its time runs out.
+    /// Reconfigures a replica in its turn. Returns its deadline.
     fn reconfigure_one(&mut self, core: &mut Core, addr: &Addr) -> Option<Time> {
         let timeout = core.timing.replica_reconf_timeout;
         let replica = self.replicas.get_mut(addr)?;
@@ -84,7 +84,7 @@ impl Master {
         None
     }
 
-    /// Time is up: tells all that are left at once.
+    /// After the failover timeout, reconfigures all remaining replicas at once.
     fn reconfigure_the_rest(&mut self, core: &mut Core) {
         let left = self
             .replicas
@@ -95,8 +95,8 @@ impl Master {
         }
     }
 
-    /// Tells a replica to follow the master, asks for INFO right behind, and tells `event`. False
-    /// when its link is down.
+    /// Points a replica at the master, emits `event` and requests INFO. Returns false if the
+    /// command cannot be sent.
     pub(crate) fn order_to_follow(
         &mut self,
         core: &mut Core,
@@ -121,7 +121,7 @@ impl Master {
         true
     }
 
-    /// A server refused to change its role in a transaction, or answered about it otherwise.
+    /// Handles the reply to a role change. A rejected transaction is retried as single commands.
     pub(crate) fn reconfigured(
         &mut self,
         core: &mut Core,
@@ -136,7 +136,7 @@ impl Master {
         core.touch(Key::Master(self.id));
     }
 
-    /// Gives the order again, without a transaction; false when it cannot be sent.
+    /// Resends a role change without a transaction. Returns false if it cannot be sent.
     fn reconfigure_singly(&mut self, core: &mut Core, who: &Who, refused: CommandId) -> bool {
         let Some(server) = self.server_of(who) else {
             return false;
@@ -156,7 +156,7 @@ impl Master {
         true
     }
 
-    /// INFO of a replica that says it follows somebody: whether its reconfiguration moved on.
+    /// Updates a replica's reconfiguration state from its latest INFO.
     pub(crate) fn follow_reconf(&mut self, core: &mut Core, addr: &Addr) {
         let master = self.addr().clone();
         let who = Who::Replica(addr.clone());
@@ -179,7 +179,7 @@ impl Master {
         core.touch(Key::Master(self.id));
     }
 
-    /// Whether the master is fit to be followed.
+    /// Returns true if the master is up and has recently reported the master role.
     fn looks_sane(&self, core: &Core, info_age_max: Duration) -> bool {
         let server = &self.server;
         let fresh = server.info_age(core).is_some_and(|age| age < info_age_max);
@@ -187,7 +187,7 @@ impl Master {
         fresh && up && server.role == Role::Master
     }
 
-    /// A replica says that it is a master, and perhaps it just came back.
+    /// Handles a replica that reports the master role. It may be a former master that has returned.
     pub(crate) fn judge_returned(&mut self, core: &mut Core, addr: &Addr) {
         let server = &self.server;
         let stale = server
@@ -196,13 +196,13 @@ impl Master {
         let link = core.link(server.node.link);
         let asked = link.is_some_and(|link| link.waits_for(server.info_command));
         if self.config.is_former(addr) && stale && !asked {
-            // Judged when the master's own word arrives.
+            // The decision is made when the master's INFO arrives.
             self.ask_info_now(core, &Who::Master);
         }
         self.convert_if_due(core, addr);
     }
 
-    /// A hello came: perhaps the one that a returned master waits for.
+    /// Re-evaluates returned former masters after a hello, which may complete the needed majority.
     pub(crate) fn judge_all_returned(&mut self, core: &mut Core) {
         if core.stall.is_tilt() {
             return;
@@ -222,11 +222,13 @@ impl Master {
         }
     }
 
-    /// A replica says that it is a master. One that we know to be deposed is converted as soon as
-    /// the present master says that it is master, most sentinels have said hello since without a
-    /// later configuration, and nobody may be promoting it right now: one of those who voted for
-    /// its promotion would be among them. Any other is converted after 8 s, in which a switch that
-    /// we have not heard of would have reached us.
+    /// Converts a replica that reports the master role, once that is safe.
+    ///
+    /// A known former master is converted as soon as the current master reports the master role, a
+    /// majority of sentinels has since sent hellos without a newer configuration, and no promotion
+    /// can be in progress. If the server had been promoted again, that majority would include one
+    /// of its voters. Any other server is converted after 8 s, by which time a switch that we
+    /// missed would have reached us.
     pub(crate) fn convert_if_due(&mut self, core: &mut Core, addr: &Addr) {
         let Some(replica) = self.replicas.get(addr) else {
             return;
@@ -251,8 +253,8 @@ impl Master {
         }
     }
 
-    /// Whether somebody may be promoting a replica now: we elect or voted, an epoch rose lately
-    /// that did not become that of the master, or we have not listened for long enough to know.
+    /// Returns true if a promotion may be in progress: we are in an election or have just voted,
+    /// the epoch recently rose above the master's, or this process started too recently to know.
     pub(crate) fn expects_switch(&self, core: &Core) -> bool {
         let ours = match &self.course {
             Course::Idle => false,
@@ -272,7 +274,8 @@ impl Master {
             || (self.votes.epoch() <= self.config.epoch() && self.most_agree(core, since))
     }
 
-    /// Whether most sentinels said hello after `since` and lately, with no epoch above ours.
+    /// Returns true if a majority has sent a recent hello after `since`, with no config epoch above
+    /// ours.
     fn most_agree(&self, core: &Core, since: Time) -> bool {
         let agreeing = self.peers.count_hellos(|hello| {
             let is_recent = hello.at > since && core.age(hello.at) <= HELLO_FRESH;
@@ -281,8 +284,8 @@ impl Master {
         agreeing + 1 >= self.majority()
     }
 
-    /// A replica follows somebody else: after failover-timeout, in which a leader would have led
-    /// it, it is led to the master.
+    /// Reconfigures a replica that follows the wrong master. Waits for failover-timeout first,
+    /// because a failover leader would reconfigure it within that time.
     pub(crate) fn fix_if_due(&mut self, core: &mut Core, addr: &Addr) {
         let Some(replica) = self.replicas.get(addr) else {
             return;

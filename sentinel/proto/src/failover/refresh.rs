@@ -1,9 +1,9 @@
-//! Asking the servers of a master anew, before an operator's order is refused.
+//! Refreshes INFO before an operator's command is refused.
 //!
-//! INFO of a server of which nothing is expected is up to ten seconds old. A replica that was
-//! started, added or brought into step since then is fit, and an order that names it would be
-//! refused for what is no longer true. So the shell holds such a refusal back, has everybody asked,
-//! and gives the order again when they have spoken.
+//! The INFO of an idle server is up to ten seconds old. A replica may have been started, added or
+//! synced since then, and a command that names it would be refused on stale data. The shell
+//! therefore defers such a refusal, requests INFO from all servers, and retries the command when
+//! they have replied.
 
 use std::time::Duration;
 
@@ -14,12 +14,12 @@ use crate::instance::Server;
 use crate::machine::{Machine, OrderError};
 use crate::schedule::Who;
 
-/// How long a refusal is held back at most. A replica connects to its master once in a second, and
-/// only then does the master tell of it.
+/// The longest time that a refusal is deferred. A replica tries to connect to its master once per
+/// second, and the master lists it only after that.
 pub const HELD_MAX: Duration = Duration::from_millis(1500);
 
 impl OrderError {
-    /// Whether it may rest on what servers said some time ago.
+    /// Returns true if the error may be caused by stale INFO.
     pub const fn may_be_outdated(&self) -> bool {
         match self {
             Self::NoGoodReplica | Self::NoGoodPrimary | Self::BadCandidate { .. } => true,
@@ -32,7 +32,7 @@ impl OrderError {
 }
 
 impl Machine {
-    /// Asks the master and its replicas for INFO, and again soon, up to [`HELD_MAX`].
+    /// Requests INFO from the master and its replicas now, and polls faster for [`HELD_MAX`].
     pub fn ask_anew(&mut self, now: Time, name: &str) {
         self.enter(now);
         let id = self.names.get(name);
@@ -48,8 +48,8 @@ impl Machine {
         self.settle();
     }
 
-    /// Whether the master, and the replica that is to be promoted (any, without `to`), have spoken
-    /// after `since`, or cannot be heard.
+    /// Returns true if the master and the replica `to` (all replicas, without `to`) have each
+    /// answered INFO after `since` or are S_DOWN.
     pub fn has_spoken(&self, name: &str, to: Option<&Addr>, since: Time) -> bool {
         let id = self.names.get(name);
         let Some(master) = id.and_then(|id| self.masters.get(id)) else {

@@ -37,7 +37,7 @@ const FRESH_INFO_MAX: Duration = Duration::from_millis(100);
 const FINAL_OFFSETS_MAX: Duration = Duration::from_millis(500);
 /// The most refusals that are listed in the event when no replica can be promoted.
 const REASONS_MAX: usize = 8;
-/// A course takes fewer steps than this in one sweep.
+/// An upper bound on the steps in one sweep.
 const STEPS_MAX: usize = 16;
 
 /// The result of a step.

@@ -13,7 +13,7 @@ use crate::master::course::{Course, Stage};
 use crate::schedule::{Key, Who};
 
 impl Master {
-    /// The chosen replica says that it is a master: it is the master from here on.
+    /// Completes the promotion once the chosen replica reports the master role.
     pub(crate) fn promoted(&mut self, core: &mut Core, to: &Addr) {
         let Course::Failover(mut failover) = self.course.clone() else {
             return;
@@ -54,7 +54,7 @@ impl Master {
         self.publish_topology(core);
 
         if coordinated {
-            // It is master already; what is left is its file, and its clients' idea of it.
+            // It is already a master, but must still rewrite its config and disconnect its clients.
             let command = Command::Reconfigure { follow: None };
             core.send(self.server.node.link, Purpose::Reconfigure, command);
         }
@@ -62,8 +62,8 @@ impl Master {
             let event = (!coordinated).then_some("+convert-to-slave");
             self.order_to_follow(core, &old, event);
         }
-        // A master writes each hello to its replication log. With one more there than the replica
-        // had, the old master would have to copy all data again.
+        // Publish last: a hello extends a master's replication stream. If the old master got one
+        // that the promoted replica lacks, it would need a full resync.
         self.publish_everywhere(core);
     }
 
@@ -87,9 +87,9 @@ impl Master {
         }));
     }
 
-    /// Makes `to` the master and goes on with `course`. Connections are kept: the replica that
-    /// became master is reachable in the same moment. What was concluded about the old address is
-    /// forgotten, silence counts from now, and the old master is a replica like the others.
+    /// Makes `to` the master and continues with `course`. Connections are kept, so the new master
+    /// is reachable immediately. Conclusions about the old address are discarded, silence is
+    /// measured from now, and the old master becomes an ordinary replica.
     pub(crate) fn switch(&mut self, core: &mut Core, to: &Addr, course: Course) {
         let old = self.addr().clone();
         assert!(old != *to, "a switch changes the address");
@@ -125,7 +125,7 @@ impl Master {
         }
     }
 
-    /// Puts the server at `to` in the master's place, and the master among the replicas.
+    /// Makes the server at `to` the master, and moves the old master to the replicas.
     fn swap_servers(&mut self, core: &mut Core, old: &Addr, to: &Addr) {
         let (master, replica) = (Who::Master, Who::Replica(to.clone()));
         let demoted = Who::Replica(old.clone());
@@ -162,7 +162,7 @@ impl Master {
             if is_old_master {
                 replica.server.change_role(core, Role::Replica);
             } else {
-                // Silence counts from now; what it said stays true.
+                // Silence is measured from now; its last INFO stays valid.
                 replica.server.node.restart_watch(core);
             }
             if let Some(link) = core.links.get_mut(&replica.server.node.link) {

@@ -1,32 +1,32 @@
-//! Why a replica may not be promoted: in a word that programs read, and in words for people.
+//! Reasons why a replica cannot be promoted, each with a machine-readable code and a message.
 
 use crate::input::OrderRefusal;
 
-/// One reason.
+/// A reason to refuse a replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Unfit {
-    /// One of [`crate::views::blocked`]'s words.
+    /// The code that [`crate::views::blocked`] reports.
     pub(crate) word: &'static str,
     pub(crate) text: String,
-    /// It could be promoted, at the price of data: a forced promotion ignores this reason.
+    /// True if promotion is possible but loses data. A forced promotion ignores such a reason.
     pub(crate) is_lossy: bool,
 }
 
-/// Its link to the master is down for too long, or was never up.
+/// The replica's link to the master has been down for too long, or was never up.
 pub(crate) const NOT_IN_SYNC: &str = "no-replica-in-step";
-/// It may lack data, and the master still has time to return.
+/// The replica may lack data, and the master still has time to return.
 pub(crate) const WAITING: &str = "waiting-for-master";
-/// It may lack data that only an operator may give up.
+/// The replica may lack data, and only an operator may accept that loss.
 pub(crate) const NEEDS_FORCE: &str = "needs-force";
-/// Its `replica-priority` is 0.
+/// The replica's `replica-priority` is 0.
 pub(crate) const PRIORITY_ZERO: &str = "priority-zero";
-/// It is not reached.
+/// The replica is unreachable.
 pub(crate) const DOWN: &str = "replica-down";
-/// It loads its data.
+/// The replica is loading its data.
 pub(crate) const LOADING: &str = "replica-loading";
-/// It refuses our password.
+/// The replica rejects our password.
 pub(crate) const WRONG_PASSWORD: &str = "wrong-password";
-/// Any other reason, which the text tells.
+/// Any other reason; the message has the details.
 pub(crate) const OTHER: &str = "replica-unfit";
 
 impl Unfit {
@@ -64,7 +64,7 @@ impl From<OrderRefusal> for Unfit {
     }
 }
 
-/// The next step of an operator, where a reason has one.
+/// Returns advice for the operator, if the reason has a known fix.
 pub(crate) fn advice(word: &str) -> Option<&'static str> {
     Some(match word {
         "renamed-commands" => {

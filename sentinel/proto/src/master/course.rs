@@ -1,4 +1,5 @@
-//! The stage of this sentinel's own failover. [`crate::failover::steps`] has the steps between the stages.
+//! The stage of this sentinel's own failover. [`crate::failover::steps`] has the steps between the
+//! stages.
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
@@ -21,7 +22,7 @@ pub(crate) enum Course {
     Failover(Failover),
 }
 
-/// A failover in progress.
+/// A failover in progress, from the vote request to the last reconfigured replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Failover {
     pub(crate) epoch: Epoch,

@@ -1,4 +1,5 @@
-//! The leases that this sentinel has granted for one master. [`crate::safety::leases`] has the rules.
+//! The leases that this sentinel has granted for one master. [`crate::safety::leases`] has the
+//! rules.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -5,7 +5,6 @@ use codis_core::topology::Topology;
 use crate::core::Core;
 use crate::effect::Effect;
 
-/// The last published record.
 #[derive(Debug, Default)]
 pub(crate) struct Published(Option<Topology>);
 

@@ -1,5 +1,5 @@
-//! What is known about restarts of a master. [`crate::safety::restart`] compares its data with that of the
-//! replicas.
+//! What is known about restarts of a master. [`crate::safety::restart`] compares its data with that
+//! of the replicas.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

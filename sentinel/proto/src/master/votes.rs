@@ -27,7 +27,8 @@ pub(crate) struct Votes {
     earlier: Epoch,
     /// The epoch of our last attempt that ended without a majority.
     withdrawn: Epoch,
-    /// Earlier votes may have been lost with the state, so none is cast ([`crate::election::rejoin`]).
+    /// Earlier votes may have been lost with the state, so none is cast
+    /// ([`crate::election::rejoin`]).
     is_abstaining: bool,
 }
 

@@ -1,4 +1,5 @@
-//! Hellos: how sentinels find each other, and how a switch reaches those that did not lead it.
+//! Hello processing: how sentinels discover each other, and learn of a switch that they did not
+//! lead.
 
 use std::net::IpAddr;
 
@@ -17,7 +18,7 @@ use crate::master::{INSTANCES_MAX, Master};
 use crate::schedule::{Key, MasterId, Who};
 
 impl Machine {
-    /// A hello came, over whichever connection.
+    /// Handles a hello from any connection.
     pub(crate) fn hello(&mut self, hello: &Hello) {
         let known = self.names.contains_key(&hello.master_name);
         if known && !self.waits_for_names(hello) {
@@ -25,7 +26,7 @@ impl Machine {
         }
     }
 
-    /// Takes a hello whose names are known, or cannot be.
+    /// Applies a hello whose host names are resolved, or could not be.
     pub(crate) fn heard(&mut self, hello: &Hello) {
         let Some(&id) = self.names.get(&hello.master_name) else {
             return;
@@ -61,7 +62,7 @@ impl Machine {
         }
     }
 
-    /// Makes sure that a sentinel is known, at this address and only there.
+    /// Registers a sentinel at this address, replacing its earlier address or a previous occupant.
     fn meet(&mut self, id: MasterId, peer: &SentinelId, addr: &Addr) {
         let Some(master) = self.masters.get_mut(&id) else {
             return;
@@ -104,14 +105,15 @@ impl Machine {
         self.core.disk.want();
     }
 
-    /// The address of a sentinel: as told, or as its link knows it when that is the same.
+    /// Returns the address to use for a sentinel: its link's address if that is equivalent to the
+    /// announced one, else the announced one.
     fn addr_of_peer(&self, peer: &SentinelId, told: &Addr) -> Addr {
         let link = self.core.peer_links.get(peer);
         let linked = link.and_then(|id| self.core.link(*id));
         self.core.hosts.peer_addr(linked.map(|it| &it.addr), told)
     }
 
-    /// A known sentinel has another address, under every master that knows it.
+    /// Changes the address of a known sentinel, under every master that knows it.
     fn move_peer(&mut self, id: MasterId, peer: &SentinelId, addr: &Addr) {
         let awake = self.core.awake();
         let Some(link) = self.core.peer_links.get(peer).copied() else {
@@ -150,8 +152,8 @@ impl Machine {
 }
 
 impl Master {
-    /// Forgets replicas that turn out to be servers which are known by name. Two names may share an
-    /// address for a while, when one of them moves; then nobody is forgotten.
+    /// Removes replicas that turn out to be the same server as one known by name. Two names are
+    /// never merged, because they may share an IP address temporarily while one of them moves.
     pub(crate) fn merge_twins(&mut self, core: &mut Core) {
         let chosen = self.course.chosen();
         let is_literal = |addr: &Addr| addr.host().parse::<IpAddr>().is_ok();
@@ -173,15 +175,15 @@ impl Master {
         }
     }
 
-    /// Adds replicas that the master told of by names which were unknown then.
+    /// Adds the replicas in the master's last INFO whose names were unresolved at the time.
     pub(crate) fn find_replicas(&mut self, core: &mut Core) {
         let info = self.server.info.as_ref().map(|(_, info)| info);
         let told = info.map(|info| info.replicas.clone()).unwrap_or_default();
         self.meet_replicas(core, &told);
     }
 
-    /// Adds the replicas that the master tells of. Those with unknown names are added once the name
-    /// is looked up.
+    /// Adds the replicas that the master lists. One with an unresolved name is added after the
+    /// lookup.
     pub(crate) fn meet_replicas(&mut self, core: &mut Core, told: &[Addr]) {
         for addr in told {
             if core.hosts.is_unknown(addr.host()) {
@@ -193,7 +195,7 @@ impl Master {
         }
     }
 
-    /// Takes the master of a hello, if it is of a later epoch.
+    /// Adopts the master in a hello, if its config epoch is higher than ours.
     fn adopt(&mut self, core: &mut Core, hello: &Hello) {
         let (epoch, set) = (hello.config_epoch, hello.set.clone());
         let to = self.known(core, &hello.master);
@@ -212,7 +214,7 @@ impl Master {
         self.run_reconfig_script(core, false, &old, &to);
     }
 
-    /// Takes a later configuration of the present master, or the set that ours lacks.
+    /// Adopts a newer configuration of the current master, or the in-sync set that ours lacks.
     pub(crate) fn adopt_configuration(&mut self, core: &mut Core, known: Configuration) {
         let Configuration { epoch, set } = known;
         if epoch == self.config.epoch() && self.in_sync.set().is_none() && set.is_some() {
@@ -241,7 +243,7 @@ impl Master {
         core.touch(Key::Master(self.id));
     }
 
-    /// Another failover was completed: one of ours at the same or a lower epoch is over.
+    /// Aborts our own attempt at the same or a lower epoch, after another failover has completed.
     fn yield_to(&mut self, core: &mut Core) {
         match &self.course {
             Course::Idle => {}
@@ -256,7 +258,7 @@ impl Master {
     }
 }
 
-/// Whether an address can be connected to.
+/// Returns true if the address has both a host and a port.
 fn is_address(addr: &Addr) -> bool {
     !addr.host().is_empty() && addr.port() != 0
 }

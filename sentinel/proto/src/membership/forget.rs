@@ -1,12 +1,14 @@
-//! Forgetting replicas and sentinels that have been gone for longer than `forget-after`.
+//! Removes replicas and sentinels that have been unreachable for longer than `forget-after`.
 //!
-//! A replica matters little: it is forgotten when the master lives and no longer lists it. A
-//! sentinel is a voter, and without it fewer votes elect a leader. So one at a time is forgotten,
-//! only by sentinels that reach a majority of all voters, the lost ones counted, and while nothing
-//! is decided about the master. Whoever was forgotten and returns is found anew under the same
-//! rules, and until then gets no vote: a minority that was cut off for long must not elect a leader
-//! with the votes of those that went on without it. The reasoning, and what is left to the
-//! operator, is in `docs/design/0002-forgetting-peers.md`.
+//! A replica is forgotten when the master is up and no longer lists it. Forgetting a sentinel
+//! lowers the number of votes that elect a leader, so stricter rules apply: only one at a time,
+//! only while a majority of all voters (including the lost ones) is reachable, and only while no
+//! failover may be in progress.
+//!
+//! A forgotten sentinel that returns is readmitted under the same rules, and gets no vote until
+//! then. Otherwise a minority that was partitioned for long could elect a leader with the votes of
+//! sentinels that had continued without it. See `docs/design/0002-forgetting-peers.md` for the
+//! reasoning and the operator's part.
 
 use std::time::Duration;
 
@@ -20,13 +22,13 @@ use crate::master::Master;
 use crate::master::course::Course;
 use crate::schedule::{Who, sooner};
 
-/// Between two changes of the voters: all sentinels have made the first one by then, or nearly.
+/// The minimum time between two changes of the voters, so that all sentinels can apply the first.
 const VOTERS_PAUSE: Duration = Duration::from_secs(10);
-/// What could not be forgotten is looked at again after this.
+/// The retry interval for an instance that is due but may not be forgotten yet.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
 impl Master {
-    /// Forgets who has been gone for too long. When to look again.
+    /// Forgets the instances that have been gone for too long. Returns when to check again.
     pub(crate) fn forget_gone(&mut self, core: &mut Core) -> Option<Time> {
         if self.settings.forget_after.is_zero() || core.stall.is_tilt() {
             return None;
@@ -47,8 +49,8 @@ impl Master {
         next
     }
 
-    /// When an instance will have been unreachable for forget-after: no proof of life, and of a
-    /// sentinel no hello.
+    /// Returns when an instance will have been silent for forget-after. For a sentinel, hellos
+    /// count as well as PING replies.
     fn gone_at(&self, core: &Core, who: &Who) -> Option<Time> {
         let after = self.settings.forget_after;
         let silent = core.real(self.node(who)?.silent_since(core) + after);
@@ -75,13 +77,13 @@ impl Master {
         down && may && self.is_calm(core)
     }
 
-    /// Whether nothing is being decided about the master, as far as we can know.
+    /// Returns true if the master is up and, as far as we know, no failover is in progress.
     fn is_calm(&self, core: &Core) -> bool {
         let lives = self.server.node.s_down.is_none() && !self.o_down.is_down();
         lives && self.course == Course::Idle && !self.expects_switch(core)
     }
 
-    /// Whether the master may still have this replica: only its fresh word says no.
+    /// Returns true unless a recent INFO of the master shows that it no longer has this replica.
     fn is_listed(&self, core: &Core, addr: &Addr) -> bool {
         let fresh = 2 * core.timing.info_period;
         let server = &self.server;
@@ -92,8 +94,8 @@ impl Master {
         !(denies && fresh)
     }
 
-    /// Whether one voter may go or come: most of the present ones are with us, and the last change
-    /// has had time to be made by them too.
+    /// Returns true if a voter may be removed or readmitted: a majority of the current voters is
+    /// reachable, and they have had time to apply the previous change.
     fn may_change_voters(&self, core: &Core) -> bool {
         let pause = self.settings.forget_after.min(VOTERS_PAUSE);
         self.peers.reachable_voters(core) >= self.majority()
@@ -115,8 +117,8 @@ impl Master {
         core.disk.want();
     }
 
-    /// Whether a sentinel that says hello may be a voter: one that was forgotten may when most of
-    /// the present ones are with us and nothing is being decided.
+    /// Returns true if the sender of a hello may become a voter. A forgotten sentinel is readmitted
+    /// only if a majority is reachable and no failover is in progress.
     pub(crate) fn admits(&mut self, core: &mut Core, id: &SentinelId) -> bool {
         if !self.peers.forgotten().contains(id) {
             return true;

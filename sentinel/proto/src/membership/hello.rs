@@ -11,17 +11,17 @@ use codis_core::in_sync::InSyncSet;
 
 use crate::ids::SentinelId;
 
-/// The channel.
+/// The pub/sub channel on which hellos are published.
 pub const CHANNEL: &str = "__sentinel__:hello";
 
-/// One hello.
+/// A sentinel's announcement of itself and of its configuration for one master.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Hello {
-    /// Where the speaker listens.
+    /// The sender's address.
     pub from: Addr,
-    /// The speaker.
+    /// The sender's id.
     pub id: SentinelId,
-    /// The speaker's current epoch.
+    /// The sender's current epoch.
     pub current_epoch: Epoch,
     /// The monitored name.
     pub master_name: String,
@@ -29,14 +29,14 @@ pub struct Hello {
     pub master: Addr,
     /// The config epoch of that address.
     pub config_epoch: Epoch,
-    /// The speaker's `in-sync-min`, if it is configured to use an in-sync set.
+    /// The sender's `in-sync-min`, if it is configured to use an in-sync set.
     pub wanted_min: Option<u8>,
     /// The in-sync set of the config epoch.
     pub set: Option<InSyncSet>,
 }
 
 impl Hello {
-    /// Reads a payload; `None` unless it has eight or ten fields of the right kinds.
+    /// Parses a payload. Returns `None` unless it has eight or ten valid fields.
     pub fn parse(payload: &str) -> Option<Self> {
         let mut fields: Vec<&str> = payload.split(',').collect();
         if fields.len() == 8 {

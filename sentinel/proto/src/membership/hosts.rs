@@ -1,12 +1,12 @@
-//! Host names and what they stand for.
+//! Host names and their IP addresses.
 //!
-//! An address is known by the text under which it was first heard of, a name or an IP address, and
-//! keeps it: that text is its identity inside the machine. This table says where a name leads now,
-//! so that two texts for one server can be told to be the same, and what the world is shown: names
-//! with `announce-hostnames`, IP addresses without. The shell looks names up
-//! ([`crate::Effect::Resolve`]) and a name keeps its last good answer.
+//! Inside the machine, an address is identified by the text under which it was first seen, whether
+//! that is a name or an IP address. This table maps names to their current IP addresses. It is used
+//! to recognize two spellings of one server, and to display addresses: names with
+//! `announce-hostnames`, IP addresses without. The shell resolves names
+//! ([`crate::Effect::Resolve`]), and a name keeps its last successful result.
 //!
-//! While names are neither resolved nor known, all of this is the comparison of text.
+//! If name resolution is off and the table is empty, addresses are compared as text.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -15,48 +15,48 @@ use codis_core::addr::Addr;
 
 use crate::hello::Hello;
 
-/// What `resolve-hostnames` and `announce-hostnames` say.
+/// The `resolve-hostnames` and `announce-hostnames` settings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Names {
-    /// Names are looked up.
+    /// Resolve host names.
     pub resolve: bool,
-    /// Names are shown, rather than the addresses that they stand for.
+    /// Display host names instead of their IP addresses.
     pub announce: bool,
 }
 
-/// Names that are remembered. Beyond that, new ones stay unresolved.
+/// The most names in the table. Further names stay unresolved.
 const HOSTS_MAX: usize = 8192;
-/// Hellos that may wait for one name.
+/// The most hellos that may wait for one name.
 const HELLOS_MAX: usize = 64;
 
 /// The table of names.
 #[derive(Debug, Default)]
 pub(crate) struct Hosts {
     pub(crate) names: Names,
-    /// Where a name, in lower case, leads.
+    /// The IP address of each name, keyed in lower case.
     ips: BTreeMap<String, IpAddr>,
-    /// Hellos that wait for a name in them.
+    /// Hellos that wait for a name to be resolved.
     waiting: BTreeMap<String, Vec<Hello>>,
 }
 
 impl Hosts {
-    /// Where a host is, as far as that is known.
+    /// Returns the IP address of a host, if it is a literal or has been resolved.
     pub(crate) fn ip_of(&self, host: &str) -> Option<IpAddr> {
         let literal = host.parse().ok();
         literal.or_else(|| self.ips.get(&host.to_ascii_lowercase()).copied())
     }
 
-    /// Whether a host is a name that may be looked up.
+    /// Returns true if `host` is a name and name resolution is on.
     pub(crate) fn is_name(&self, host: &str) -> bool {
         self.names.resolve && host.parse::<IpAddr>().is_err()
     }
 
-    /// Whether a host must be looked up before anything can be done with it.
+    /// Returns true if `host` must be resolved before it can be used.
     pub(crate) fn is_unknown(&self, host: &str) -> bool {
         self.is_name(host) && !self.ips.contains_key(&host.to_ascii_lowercase())
     }
 
-    /// Whether two texts mean the same server.
+    /// Returns true if two addresses refer to the same server.
     pub(crate) fn same(&self, a: &Addr, b: &Addr) -> bool {
         if a == b {
             return true;
@@ -69,7 +69,7 @@ impl Hosts {
         by_name || ips.is_some_and(|(a, b)| a == b)
     }
 
-    /// Where to connect to; `None` while the name is unknown.
+    /// Returns the address to connect to; `None` while the name is unresolved.
     pub(crate) fn reachable(&self, addr: &Addr) -> Option<Addr> {
         match self.ip_of(addr.host()) {
             Some(ip) => Some(Addr::new(ip.to_string(), addr.port())),
@@ -78,7 +78,8 @@ impl Hosts {
         }
     }
 
-    /// What is shown. Of a name that never resolved that is an empty host, as in the original.
+    /// Returns the address to display. A name that never resolved is shown as an empty host, as in
+    /// Redis Sentinel.
     pub(crate) fn shown(&self, addr: &Addr) -> Addr {
         let host = addr.host();
         if self.names.announce || host.parse::<IpAddr>().is_ok() {
@@ -91,7 +92,8 @@ impl Hosts {
         }
     }
 
-    /// What servers and files are told: what is shown, or the name when there is nothing to show.
+    /// Returns the address to send to servers and write to files: the displayed one, or the name if
+    /// it is unresolved.
     pub(crate) fn announced(&self, addr: &Addr) -> Addr {
         let shown = self.shown(addr);
         if shown.host().is_empty() {
@@ -100,16 +102,15 @@ impl Hosts {
         shown
     }
 
-    /// The address of a sentinel that is told to be at `told`: the one where its link leads when
-    /// that is the same.
+    /// Returns the address of a sentinel's existing link if it is equivalent to the announced
+    /// address, else the announced one.
     pub(crate) fn peer_addr(&self, linked: Option<&Addr>, told: &Addr) -> Addr {
         let same = linked.filter(|linked| self.same(linked, told));
         same.unwrap_or(told).clone()
     }
 
-    /// Takes the answers for a name; true when the name leads somewhere else than before. One of
-    /// several answers is kept as long as it is among them: names with several addresses come back
-    /// in any order.
+    /// Stores a lookup result. Returns true if the name's address changed. The current address is
+    /// kept while it is among the answers, because resolvers return them in any order.
     pub(crate) fn learn(&mut self, host: &str, answers: &[IpAddr]) -> bool {
         let host = host.to_ascii_lowercase();
         let known = self.ips.get(&host);
@@ -126,7 +127,7 @@ impl Hosts {
         true
     }
 
-    /// Keeps a hello until a name in it is known, or gives it back when too many wait.
+    /// Queues a hello until `host` is resolved. Returns false if the queue is full.
     pub(crate) fn park(&mut self, host: &str, hello: &Hello) -> bool {
         let host = host.to_ascii_lowercase();
         if self.waiting.len() >= HOSTS_MAX && !self.waiting.contains_key(&host) {
@@ -140,7 +141,7 @@ impl Hosts {
         true
     }
 
-    /// The hellos that waited for a name.
+    /// Removes and returns the hellos that waited for a name.
     pub(crate) fn unpark(&mut self, host: &str) -> Vec<Hello> {
         self.waiting
             .remove(&host.to_ascii_lowercase())

@@ -14,7 +14,7 @@ use crate::instance::{Replica, Server};
 use crate::master::{INSTANCES_MAX, Master};
 use crate::schedule::Who;
 
-/// Addresses, written with commas between them.
+/// A comma-separated list of addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServerList(Vec<Addr>);
 
@@ -39,8 +39,8 @@ impl fmt::Display for ServerList {
 }
 
 impl Master {
-    /// Returns the replicas on record that we do not monitor. If we know as many as the record
-    /// has, they are taken for the same servers under other addresses.
+    /// Returns the replicas on record that we do not monitor. If we know as many as the record has,
+    /// they are assumed to be the same servers under other addresses.
     pub(crate) fn unmonitored(&self, core: &Core) -> Vec<Addr> {
         let recorded = &self.settings.product_servers.0;
         if recorded.len() <= self.replicas.len() + 1 {
@@ -95,8 +95,8 @@ impl Master {
         }
     }
 
-    /// Monitors the replicas on record if the master is down and has named none. They are also
-    /// where the other sentinels are found.
+    /// Monitors the replicas on record if the master is down and has listed none. The other
+    /// sentinels are then discovered through them.
     pub(crate) fn fall_back_on_record(&mut self, core: &mut Core) {
         if self.server.node.s_down.is_none() || !self.replicas.is_empty() {
             return;

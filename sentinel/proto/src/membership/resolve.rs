@@ -1,4 +1,4 @@
-//! What follows from the answers of a resolver.
+//! Applies the results of name lookups.
 
 use std::net::IpAddr;
 
@@ -17,7 +17,7 @@ use crate::schedule::{Key, Who};
 use crate::settings::{MasterSettings, Settings};
 
 impl Machine {
-    /// A sentinel that starts with names that are already looked up.
+    /// Creates a sentinel with host names that are already resolved.
     pub fn with_names(
         now: Time,
         settings: Settings,
@@ -33,7 +33,7 @@ impl Machine {
         Self::start(core, snapshot)
     }
 
-    /// Changes what is done with names.
+    /// Changes the `resolve-hostnames` and `announce-hostnames` settings.
     pub fn set_names(&mut self, now: Time, names: Names) {
         self.enter(now);
         if self.core.hosts.names != names {
@@ -43,22 +43,22 @@ impl Machine {
         self.settle();
     }
 
-    /// Where an address of [`Effect::Connect`] is to be found.
+    /// Returns the address to dial for an [`Effect::Connect`]; `None` while its name is unresolved.
     pub fn reachable(&self, addr: &Addr) -> Option<Addr> {
         self.core.hosts.reachable(addr)
     }
 
-    /// An address of [`Effect::Connect`] as views show it.
+    /// Returns the address of an [`Effect::Connect`] as views display it.
     pub fn shown(&self, addr: &Addr) -> Addr {
         self.core.hosts.shown(addr)
     }
 
-    /// Whether a host is an IP address, or a name whose address is known.
+    /// Returns true if `host` is an IP address or a resolved name.
     pub fn knows_host(&self, host: &str) -> bool {
         self.core.hosts.ip_of(host).is_some()
     }
 
-    /// The settings of the master to which the server behind a link belongs; `None` for a sentinel.
+    /// Returns the settings of the master to which a link's server belongs; `None` for a sentinel.
     pub fn settings_behind(&self, link: LinkId) -> Option<&MasterSettings> {
         let (id, who) = self.core.link(link)?.users.first()?;
         match who {
@@ -67,7 +67,7 @@ impl Machine {
         }
     }
 
-    /// A name was looked up; no answers when that failed.
+    /// Handles a lookup result; `answers` is empty if the lookup failed.
     pub(crate) fn resolved(&mut self, host: &str, answers: &[IpAddr]) {
         if self.core.hosts.learn(host, answers) {
             self.reconnect_to(host);
@@ -82,7 +82,7 @@ impl Machine {
         }
     }
 
-    /// Keeps a hello back while a name in it is unknown. True when it waits.
+    /// Defers a hello while one of its names is unresolved. Returns true if it was deferred.
     pub(crate) fn waits_for_names(&mut self, hello: &Hello) -> bool {
         for host in [hello.from.host(), hello.master.host()] {
             if self.core.hosts.is_unknown(host) && self.core.hosts.park(host, hello) {
@@ -93,7 +93,7 @@ impl Machine {
         false
     }
 
-    /// Opens the links to a name anew: it leads somewhere else.
+    /// Reconnects the links to a name whose IP address has changed.
     fn reconnect_to(&mut self, host: &str) {
         let awake = self.core.awake();
         let concerned = |addr: &Addr| addr.host().eq_ignore_ascii_case(host);
@@ -101,7 +101,7 @@ impl Machine {
         for link in self.core.links.values_mut() {
             if concerned(&link.addr) {
                 link.close(awake, &mut self.core.out);
-                // They were refused elsewhere.
+                // The refusals came from the previous address.
                 link.refusals = None;
                 ids.push(link.id);
             }
@@ -130,7 +130,7 @@ impl Machine {
 }
 
 impl Core {
-    /// Asks for a name to be looked up. Literal addresses need no looking up.
+    /// Requests a lookup, unless `host` is an IP address.
     pub(crate) fn resolve(&mut self, host: &str) {
         if self.hosts.is_name(host) {
             self.out.push(Effect::Resolve {

@@ -1,8 +1,8 @@
-//! For how long a replica has been without its master's data.
+//! Estimates how old a replica's data is.
 //!
-//! It says how long its link has been down. One that started anew says that the link was never up,
-//! which may mean that it is empty, or that it has all but the last moments from its own disk. The
-//! sentinel remembers when the same data was last in step, and believes that.
+//! A replica reports how long its link has been down. After a restart it reports that the link was
+//! never up, although it may be empty or may have loaded nearly everything from disk. In that case
+//! the sentinel uses the time at which it last saw the same data in sync.
 
 use std::time::Duration;
 
@@ -14,20 +14,21 @@ use crate::instance::{Replica, Server};
 use crate::safety::restart::linked_at;
 use crate::schedule::Who;
 
-/// INFO has whole seconds: by so much others may seem to have been in step later.
+/// INFO reports whole seconds, so other replicas may appear up to this much more recent.
 const ROUNDED: Duration = Duration::from_secs(1);
 
-/// What a replica lacks, in time.
+/// How far a replica is behind, in time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Behind {
-    /// Its data is from this long ago.
+    /// Its data is this old.
     For(Duration),
-    /// Nobody knows that it ever had the data of the master.
+    /// It is not known to have ever had the master's data.
     Ever,
 }
 
 impl Server {
-    /// It was master for as long as it answered: INFO may be older than that.
+    /// Records that it was the master until its last valid PING reply, which may be later than its
+    /// last INFO.
     pub(crate) fn was_master_until(&mut self, heard: Time) {
         let info = self.info.as_ref().map(|(_, info)| info);
         let info = info.filter(|info| info.role == Role::Master && !info.loading);
@@ -49,7 +50,7 @@ impl Server {
 }
 
 impl Replica {
-    /// How old the data of a replica is.
+    /// Returns the age of the replica's data.
     pub(crate) fn behind(&self, core: &Core, info: &Info) -> Behind {
         let age = |known: &Option<(Time, Data)>| {
             let known = known.as_ref();
@@ -64,7 +65,7 @@ impl Replica {
         } else {
             age(&self.server.in_sync)
         };
-        // A former master may count from the last link that it had as a replica.
+        // A former master may report the downtime of the last link that it had as a replica.
         let deposed = age(&self.server.deposed).map(|span| span.saturating_sub(ROUNDED));
         let span = told.into_iter().chain(deposed).min();
         span.map_or(Behind::Ever, Behind::For)

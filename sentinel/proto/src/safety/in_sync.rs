@@ -124,8 +124,8 @@ impl Master {
     }
 
     /// Returns true if only members may be promoted without an operator. Otherwise the rules of
-    /// [`crate::safety::loss`] apply: sets are off, or no member is left and either the operator allows
-    /// the loss or the master has lost the data.
+    /// [`crate::safety::loss`] apply: sets are off, or no member is left and either the operator
+    /// allows the loss or the master has lost the data.
     pub(crate) fn promotes_members_only(&self, core: &Core) -> bool {
         let may_lose = self.in_sync.is_waived() || self.restarts.lost_data().is_some();
         self.uses_set() && !(may_lose && self.holders(core).is_empty())
@@ -151,7 +151,7 @@ impl Master {
 
     /// Applies `unclean-after-milliseconds`. Returns when it passes.
     pub(crate) fn update_waiver(&mut self, core: &mut Core) -> Option<Time> {
-        // From O_DOWN: a master that only this sentinel cannot reach still takes writes.
+        // Counted from O_DOWN: a master that only this sentinel cannot reach still accepts writes.
         let (limit, down) = (self.settings.unclean_after, self.o_down.since());
         let due = down.map(|since| since + limit);
         let due = due.filter(|_| !limit.is_zero() && self.uses_set());

@@ -61,8 +61,8 @@ impl Machine {
     /// Handles a proxy's claims: lease requests, releases and reports. The answers are in the same
     /// order.
     ///
-    /// A holder numbers its requests. One that arrives out of order changes nothing, because it
-    /// might release a lease that a later one requested.
+    /// A holder numbers its requests. One that arrives out of order is ignored, because it might
+    /// release a lease that a later one requested.
     pub fn lease(
         &mut self,
         now: Time,
@@ -144,8 +144,8 @@ impl Master {
         }
     }
 
-    /// Returns true if a majority of so many sentinels shares one with every majority of those on
-    /// record. A proxy that has missed added sentinels may count too few.
+    /// Returns true if a majority of `sentinels` intersects every majority of those on record. A
+    /// proxy that has missed added sentinels may count too few.
     fn majorities_overlap(&self, sentinels: usize) -> bool {
         let recorded = self.settings.product_sentinels as usize;
         (sentinels / 2 + 1) + (recorded / 2 + 1) > recorded

@@ -1,10 +1,9 @@
-//! A master that restarted: whether it still has the data that its replicas have.
+//! Checks whether a restarted master still has the data that its replicas have.
 //!
-//! A stock sentinel follows it, and its replicas, which look for it once in a second, throw their
-//! data away for what is left of the master's. Here the first INFO of the new run is set against
-//! what the replicas then say, and a master that lacks something is S_DOWN in that moment. The
-//! verdict is given anew with each INFO: it falls when no replica that could be promoted has more
-//! than the master any longer.
+//! A stock sentinel keeps such a master. Its replicas reconnect within a second and replace their
+//! data with whatever the master has left. Here, the first INFO of the new run is compared with the
+//! replicas' INFO, and a master that lacks data becomes S_DOWN immediately. The verdict is
+//! re-evaluated with each INFO, and withdrawn once no promotable replica has more than the master.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,24 +24,24 @@ mod compare;
 pub(crate) use aof::Aof;
 use compare::{continues, follows_present_run, missing};
 
-/// A master that has run no longer than this when it is first seen started together with us.
+/// A master whose uptime is at most this when it is first seen is assumed to have started with us.
 const JUST_STARTED: Duration = Duration::from_secs(2);
 
-/// What the evidence says now.
+/// The result of comparing a restarted master with its replicas.
 enum Finding {
-    /// Somebody has yet to speak.
+    /// A needed INFO reply is outstanding.
     Open,
-    /// A replica that could be promoted has more.
+    /// A promotable replica has more data.
     Lacks(String),
-    /// Others have or had more, but cannot be promoted.
+    /// Data was lost, and no promotion can restore it.
     Gone(String),
     /// Nothing is known to be missing.
     Whole,
 }
 
 impl Master {
-    /// Looks at the connection to the master. When it is lost the replicas are asked what they
-    /// have, so that it is known even if they lose it before the next question.
+    /// Tracks the connection to the master. When it is lost, requests the replicas' INFO at once,
+    /// so that their data is on record even if they resync before the next poll.
     pub(crate) fn note_presence(&mut self, core: &mut Core) {
         if !self.restarts.note_connection(core, &self.server.node) {
             return;
@@ -52,16 +51,18 @@ impl Master {
         }
     }
 
-    /// The master was elected without our vote, and another one may have been in between: what is
-    /// known of an earlier run says nothing of this one.
+    /// Ends the restart check after the master was elected without our vote. There may have been
+    /// another master in between, so data from an earlier run proves nothing.
     pub(crate) fn drop_restart(&mut self, core: &mut Core) {
         self.accept(core, "the other sentinels elected it since");
         self.restarts.reset(core, &self.server.node);
     }
 
-    /// The master has another run id than before. `server.info` is still that of the run before.
-    /// One that was not heard as master yet may have restarted before it was promoted: nothing of
-    /// what its replicas have was ever its own.
+    /// Starts a restart check after the master's run id changed. `server.info` is still that of the
+    /// previous run.
+    ///
+    /// A server that has not answered INFO as the master is skipped. It may have restarted before
+    /// its promotion, and then never had what its replicas have.
     pub(crate) fn note_restart(&mut self, core: &Core) {
         if !self.restarts.has_seen_as_master(&self.server) {
             return;
@@ -81,8 +82,8 @@ impl Master {
         }
     }
 
-    /// The first INFO of the master since we started. If it has just started too, as after a power
-    /// cut, it is compared with the replicas that were stored as in sync.
+    /// Handles the master's first INFO since we started. If the master has just started too, as
+    /// after a power cut, it is compared with the replicas that were stored as in sync.
     pub(crate) fn note_first_run(&mut self, core: &Core, info: &Info) {
         let is_new = info.loading || info.uptime.is_some_and(|span| span <= JUST_STARTED);
         let has_witness = self.replicas.values().any(|it| it.lag.is_in_sync());
@@ -91,8 +92,8 @@ impl Master {
         }
     }
 
-    /// What a replica has that the restarted master lacks. A replica that restarted too has a new
-    /// history; its stored lag then shows that its data is this group's.
+    /// Describes what a replica has that the restarted master lacks. A replica that restarted too
+    /// has a new history; its stored lag then shows that its data is this group's.
     fn surplus(&self, restart: &Restart, master: &Data, replica: &Replica) -> Option<String> {
         let info = replica.info()?;
         if self.has_better_aof(replica) && !follows_present_run(master, &info.data) {
@@ -108,7 +109,7 @@ impl Master {
         missing(master, &info.data, histories)
     }
 
-    /// Sets the word of the master against that of its replicas.
+    /// Compares a restarted master with its replicas, and updates the verdict.
     pub(crate) fn check_restart(&mut self, core: &mut Core) {
         if self.restarts.open().is_none() || core.stall.is_tilt() {
             return;
@@ -163,9 +164,10 @@ impl Master {
         core.touch(Key::Node(self.id, Who::Master));
     }
 
-    /// Whether the verdict has stood for failover-timeout and the others do not share it: they do
-    /// not know the replica that has more. The master serves its clients all the time, so what it
-    /// lost is not coming back, and one that is held down by us alone cannot be told to anybody.
+    /// Returns true if the verdict has stood for failover-timeout without O_DOWN, as happens when
+    /// the other sentinels do not know the replica with more data. The master has served clients
+    /// all that time, so the lost data will not return, and our S_DOWN alone only keeps us from
+    /// advertising it.
     fn is_alone_in_verdict(&self, core: &Core) -> bool {
         let old = |at: Time| core.age(at) > self.settings.failover_timeout;
         self.restarts.lost_data().is_some_and(old)
@@ -255,9 +257,9 @@ impl Master {
             && !self.in_sync.excludes(replica)
     }
 
-    /// Whether a replica's surplus shows that the restarted master lost data. The extra keys of one
-    /// that is behind may have been deleted since, so it counts only against an emptied master, or
-    /// where offsets decide.
+    /// Returns true if a replica's surplus shows that the restarted master lost data. The extra
+    /// keys of a lagging replica may have been deleted since, so it counts only against an emptied
+    /// master, or where offsets decide.
     fn is_witness(
         &self,
         replica: &Replica,
@@ -273,7 +275,7 @@ impl Master {
         }
     }
 
-    /// Whether a replica could be promoted, as far as that does not change from moment to moment.
+    /// Returns true if a replica passes the promotion checks that do not fluctuate.
     pub(crate) fn is_usable(&self, core: &Core, replica: &Replica) -> bool {
         let node = &replica.server.node;
         let failed = replica.failed_until.is_some_and(|until| core.now < until);
@@ -281,8 +283,8 @@ impl Master {
         node.s_down.is_none() && core.link_is_up(node.link) && !failed && !never
     }
 
-    /// Why a replica is no way out of the loss of the master's data. A master that went silent
-    /// since gives nothing at all: then one that has what is left is better than none.
+    /// Refuses a replica that would not restore the data that the master lost. If the master has
+    /// since stopped responding and no usable replica has more, any replica is better than none.
     pub(crate) fn refusal_by_data(&self, core: &Core, replica: &Replica) -> Option<Unfit> {
         self.restarts.lost_data()?;
         let restart = self.restarts.open()?;
@@ -302,14 +304,14 @@ impl Master {
     }
 }
 
-/// When the link of a replica was up last, by its INFO of `at`.
+/// Returns when a replica's link was last up, according to its INFO received at `at`.
 pub(crate) fn linked_at(at: Time, info: &Info) -> Option<Time> {
     let down = Duration::from_millis(info.master_link_down_ms.max(0).unsigned_abs());
     let ever = info.role == Role::Replica && info.master_link_down_ms >= 0;
     ever.then(|| at.before(down))
 }
 
-/// What a replica had before it took over the data of the restarted master.
+/// Describes the surplus that a replica had before it resynced from the restarted master.
 fn had_more(master: &Data, replica: &Replica, restart: &Restart) -> Option<String> {
     let (linked_at, before) = replica.data_before.as_ref()?;
     let now = &replica.info()?.data;

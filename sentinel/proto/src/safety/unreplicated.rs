@@ -1,8 +1,8 @@
-//! Writes that a master took while no sentinel could reach it.
+//! Detects writes that a master accepted while no sentinel could reach it.
 //!
-//! They are unknown when it is replaced. If its process returns, its replication stream is compared
-//! with that of its successor before it is reconfigured, and the surplus is reported as a loss.
-//! Hellos are part of the stream, so a surplus that they could explain is not reported.
+//! These writes are unknown at the failover. If the old master's process returns, its replication
+//! stream is compared with its successor's before it is reconfigured, and the surplus is reported
+//! as a loss. Hellos are part of the stream, so a surplus that they could explain is not reported.
 
 use codis_core::addr::Addr;
 use codis_core::history::Loss;
@@ -13,18 +13,18 @@ use crate::instance::Replica;
 use crate::master::Master;
 use crate::schedule::Who;
 
-/// More than one hello takes in a replication stream.
+/// An upper bound on the size of one hello in a replication stream.
 const HELLO_BYTES: u64 = 200;
 
 impl Master {
-    /// With `write_ack` no client has had such writes acknowledged. With an in-sync set a loss is
-    /// reported at the promotion.
+    /// Returns true if such writes are reported. With `write_ack` they were never acknowledged, and
+    /// with an in-sync set the loss is reported at the promotion.
     const fn reports_unreplicated(&self) -> bool {
         self.measures_lag() && self.settings.write_ack == 0 && self.in_sync.set().is_none()
     }
 
-    /// Whether a replica last reported the role of a master, and so must not be reconfigured before
-    /// its present INFO has been compared.
+    /// Returns true if a replica last reported the master role, and so must not be reconfigured
+    /// before its current INFO has been compared.
     pub(crate) fn may_have_unreplicated(&self, addr: &Addr) -> bool {
         let info = self.replicas.get(addr).and_then(Replica::info);
         self.reports_unreplicated() && info.is_some_and(|info| info.role == Role::Master)
@@ -64,8 +64,8 @@ impl Master {
         })
     }
 
-    /// The most that hellos can have added to the stream of a replaced master. A sentinel that
-    /// never saw it as master counts from down-after before it listed it as a replica.
+    /// Returns the most bytes that hellos can have added to a replaced master's stream. If we never
+    /// saw it as master, the period starts one down-after before we listed it as a replica.
     fn hello_bytes(&self, core: &Core, old: &Replica) -> u64 {
         let span = match &old.server.deposed {
             Some((heard, _)) => core.age(*heard),
@@ -76,7 +76,8 @@ impl Master {
     }
 }
 
-/// The offset up to which `new` has the stream of `old`. None if their histories are unrelated.
+/// Returns the offset up to which `new` has the stream of `old`; `None` if their histories are
+/// unrelated.
 fn shared_offset(old: &Data, new: &Data, was_master: bool) -> Option<u64> {
     if old.history == new.history_before {
         Some(new.offset_before)

@@ -1,8 +1,8 @@
-//! What would leave a name without a master if its master died now.
+//! Reports what would prevent a failover if the master died now.
 //!
-//! The rules that refuse a replica in a failover are applied all the time, so that an operator
-//! learns of an obstacle while there is no hurry. What lasts for a moment, as when a replica
-//! restarts, is not told.
+//! The rules that refuse a replica in a failover are evaluated continuously, so that an operator
+//! learns of an obstacle before it matters. Brief conditions, such as a replica's restart, are not
+//! reported.
 
 use codis_core::api::Blocked;
 use codis_core::time::Time;
@@ -15,11 +15,11 @@ use crate::master::course::Course;
 use crate::master::obstacles::Change;
 use crate::schedule::Who;
 
-/// Obstacles that are told at once: each of many replicas may have its own.
+/// The most obstacles in one report. Each replica may contribute one.
 const REPORTED_MAX: usize = 8;
 
 impl Master {
-    /// Looks for obstacles, reports them and their end. When to look again.
+    /// Checks for obstacles, and reports when they appear or clear. Returns when to check again.
     pub(crate) fn check_obstacles(&mut self, core: &mut Core) -> Option<Time> {
         if core.stall.is_tilt() || self.course != Course::Idle {
             return None;
@@ -42,7 +42,8 @@ impl Master {
         Some(core.now + core.timing.info_period)
     }
 
-    /// All that would prevent a failover now; nothing when one replica could be promoted.
+    /// Returns everything that would prevent a failover now. Replicas are listed only if none of
+    /// them could be promoted.
     fn find_obstacles(&self, core: &Core) -> Vec<Blocked> {
         let mut found = Vec::new();
         found.extend(self.too_few_sentinels());

@@ -1,46 +1,45 @@
-//! Events: what a sentinel says about what it saw and did. Names and payloads are those of Redis
-//! Sentinel; subscribers and scripts rely on them.
+//! Events that report what a sentinel observed and did. Names and payloads match Redis Sentinel,
+//! because subscribers and scripts rely on them.
 
 use crate::effect::ScriptFacts;
 
-/// One event.
+/// An event to log, publish and pass to the notification script.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Event {
-    /// `+sdown`, `+switch-master`, ...: also the channel.
+    /// The name, such as `+sdown` or `+switch-master`. It is also the pub/sub channel.
     pub name: &'static str,
     /// The text after the name.
     pub payload: String,
-    /// How loud it is. Debug events are logged but not published.
+    /// The log level. Debug events are logged but not published.
     pub level: Level,
-    /// The notification script to run, when the master concerned has one and the event is a
-    /// warning.
+    /// The notification script to run, if the event is a warning and its master has a script.
     pub script: Option<Notification>,
 }
 
-/// A run of a notification script.
+/// An invocation of a notification script.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct Notification {
-    /// The script.
     pub path: String,
-    /// What it is told on its standard input, when its master asks for that.
+    /// The script's standard input, if `script-stdin-json` is enabled for the master.
     pub stdin: Option<ScriptFacts>,
 }
 
-/// Log levels of the original.
+/// The log levels of Redis Sentinel.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Level {
     /// Not published.
     Debug,
-    /// Chatter.
+    /// Routine details.
     Verbose,
     /// Normal changes.
     Notice,
-    /// What wakes an operator.
+    /// Needs an operator's attention.
     Warning,
 }
 
 impl Event {
-    /// An event about a master (or none), with the level that its name has.
+    /// Creates an event with the level that belongs to its name.
     pub(crate) fn new(name: &'static str, payload: String, script: Option<Notification>) -> Self {
         let level = level(name);
         Self {
@@ -52,8 +51,7 @@ impl Event {
     }
 }
 
-/// The level of each event. What wakes an operator is the default, so a name missing here is
-/// noticed.
+/// Returns the level of an event. The default is `Warning`, so that an unlisted name is noticed.
 fn level(name: &str) -> Level {
     match name {
         "-cmd-link-reconnection" | "-pubsub-link-reconnection" => Level::Debug,

@@ -1,10 +1,9 @@
-//! The history of failovers, drawn from the events in one place: what a sentinel tells is what it
-//! records, so no step can be taken unrecorded. It is told when a failover ends, and decides
-//! nothing.
+//! Builds the failover history from the emitted events, so that no step can go unrecorded. A record
+//! is emitted when its failover ends. The history affects no decision.
 //!
-//! Attempts that fail one after the other while a master is down are one record that counts them;
-//! it is told at the first, second, fourth, ... attempt, so a master that cannot be failed over for
-//! an hour does not push the rest out of the history.
+//! Consecutive failed attempts during one outage share a record that counts them. It is emitted at
+//! the first, second, fourth, ... attempt, so a master that cannot be failed over for an hour does
+//! not push other records out of the history.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,17 +21,17 @@ use crate::machine::Machine;
 use crate::master::Master;
 use crate::schedule::MasterId;
 
-/// Stages of one record: a master may have many replicas.
+/// The most stages in a record. Each reconfigured replica adds one.
 const STAGES_MAX: usize = 64;
-/// Candidates of one record.
+/// The most candidates in a record.
 const CANDIDATES_MAX: usize = 32;
 const ABORT: &str = "-failover-abort-";
 const IN_PROGRESS: &str = "in-progress";
 const FIRST_WRITE: &str = "first-write";
-/// A first write that comes later says how seldom clients write, and nothing of the failover.
+/// A later first write is not recorded: it reflects how rarely clients write, not the failover.
 const FIRST_WRITE_MAX: Duration = Duration::from_mins(1);
 
-/// The failovers under way, the last that failed, and the last that did not.
+/// For each master: the failover in progress, the last failed one, and the last successful one.
 #[derive(Default, Debug)]
 pub(crate) struct History {
     open: BTreeMap<MasterId, Open>,
@@ -40,10 +39,10 @@ pub(crate) struct History {
     done: BTreeMap<MasterId, Open>,
 }
 
-/// A record while it is written.
+/// A record that is being built.
 #[derive(Clone, Debug)]
 struct Open {
-    /// The moment from which its stages count.
+    /// The time to which its stages are relative.
     zero: Time,
     /// When the master became O_DOWN, if it did.
     o_down: Option<Time>,
@@ -80,13 +79,13 @@ impl Open {
     }
 }
 
-/// The address in the name that a proxy has for its leases.
+/// Extracts a proxy's address from its lease holder name.
 fn address(holder: &str) -> Option<Addr> {
     holder.split('/').next().and_then(|addr| addr.parse().ok())
 }
 
 impl Machine {
-    /// The failovers under way: the moment from which their stages count, and the record so far.
+    /// Returns the failovers in progress: each one's start time and its record so far.
     pub fn failovers_in_progress(&self) -> Vec<(Time, Record)> {
         let open = self.core.history.open.values();
         open.map(|it| (it.zero, it.record.clone())).collect()
@@ -94,7 +93,7 @@ impl Machine {
 }
 
 impl Master {
-    /// An event about this master is told: writes down what it means.
+    /// Updates the history for an event about this master.
     pub(crate) fn record(&self, core: &mut Core, event: &str) {
         match event {
             "+try-failover" => {
@@ -148,7 +147,8 @@ impl Master {
         core.history.open.insert(self.id, open);
     }
 
-    /// A hello brought another master: the present one is still in its place, the epoch is new.
+    /// Opens the record of a switch announced by a hello. At this point the config epoch is already
+    /// the new one, but the address is still the old one.
     fn open_as_observer(&self, core: &mut Core) {
         let voted = (self.votes.epoch() == self.config.epoch())
             .then(|| self.votes.leader().zip(self.votes.cast_at()))
@@ -223,7 +223,7 @@ impl Master {
         core.history.open.insert(self.id, open);
     }
 
-    /// Why the master is down.
+    /// Returns why the master is down.
     fn down_cause(&self, core: &Core) -> &'static str {
         let unwritable = self.write_unfit_at(core);
         if (self.settings.lost_data_failover && self.restarts.lost_data().is_some())
@@ -237,7 +237,7 @@ impl Master {
         }
     }
 
-    /// A failover that was ordered has that cause, whatever else is true.
+    /// Sets the cause of an operator's failover, which overrides any other cause.
     fn note_order(&self, open: &mut Open) {
         let order = self.failover().filter(|failover| failover.forced);
         if let Some(failover) = order {
@@ -263,15 +263,15 @@ impl Master {
         }
     }
 
-    /// A proxy has stopped to write to the old master.
+    /// Records that a proxy has stopped writing to the old master.
     pub(crate) fn note_stopped(&self, core: &mut Core, holder: &str) {
         if let Some(open) = core.history.open.get_mut(&self.id) {
             open.mark("proxy-stopped", core.now, address(holder));
         }
     }
 
-    /// A client has written to the new master through a proxy. The failover is most often over by
-    /// then, so its record is stored again with that.
+    /// Records a proxy's first write to the new master. The failover has usually ended by then, so
+    /// its record is emitted again.
     pub(crate) fn note_first_write(&self, core: &mut Core, holder: &str, epoch: Epoch) {
         let history = &mut core.history;
         let is_meant = |open: &&mut Open| open.record.epoch == epoch;
@@ -289,7 +289,7 @@ impl Master {
         core.history.done.insert(self.id, done);
     }
 
-    /// The old master has returned with more than its successor got: the record is stored again.
+    /// Adds the unreplicated writes of a returned old master to the record, and emits it again.
     pub(crate) fn note_loss(&self, core: &mut Core, loss: Loss) {
         let Some(mut done) = core.history.done.remove(&self.id) else {
             return;
@@ -302,7 +302,7 @@ impl Master {
         core.history.done.insert(self.id, done);
     }
 
-    /// A failover is given up: what was known then.
+    /// Records the votes and candidates known when a failover is aborted.
     fn note_abort(&self, core: &mut Core) {
         let Some(mut open) = core.history.open.remove(&self.id) else {
             return;
@@ -315,7 +315,7 @@ impl Master {
         core.history.open.insert(self.id, open);
     }
 
-    /// Ends the record that is open, if one is, and tells it.
+    /// Closes the open record, if any, and emits it.
     pub(crate) fn close_record(&self, core: &mut Core, outcome: &str) {
         let Some(mut open) = core.history.open.remove(&self.id) else {
             return;
@@ -344,7 +344,7 @@ impl Master {
         kept.insert(self.id, open);
     }
 
-    /// Ends the record of a switch that a hello brought; the new master is in its place.
+    /// Closes the record of a switch announced by a hello, after the address has changed.
     pub(crate) fn close_observed(&self, core: &mut Core) {
         if let Some(open) = core.history.open.get_mut(&self.id) {
             open.record.to = Some(self.server.node.shown.clone());
@@ -352,7 +352,7 @@ impl Master {
         self.close_record(core, "promoted");
     }
 
-    /// The votes of the record's epoch that we know of.
+    /// Returns the known votes in the record's epoch.
     fn known_votes(&self, core: &Core, open: &Open) -> Vec<Vote> {
         let epoch = open.record.epoch;
         let own = self.votes.leader().filter(|_| self.votes.epoch() == epoch);

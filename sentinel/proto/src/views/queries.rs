@@ -1,4 +1,4 @@
-//! The answers to questions about instances.
+//! Queries about the monitored instances.
 
 use std::time::Duration;
 
@@ -27,18 +27,18 @@ impl Machine {
         self.masters.get(self.names.get(name)?)
     }
 
-    /// The monitored names, sorted.
+    /// Returns the monitored names, sorted.
     pub fn master_names(&self) -> Vec<String> {
         self.names.keys().cloned().collect()
     }
 
-    /// The epoch and the address of a master, as clients are told.
+    /// Returns a master's config epoch, and its address as shown to clients.
     pub fn current(&self, name: &str) -> Option<(Epoch, &Addr)> {
         let master = self.find(name)?;
         Some((master.config.epoch(), &master.server.node.shown))
     }
 
-    /// One monitored master.
+    /// Returns the view for `SENTINEL MASTER`.
     pub fn master(&self, now: Time, name: &str) -> Option<MasterView> {
         let master = self.find(name)?;
         let settings = &master.settings;
@@ -81,14 +81,14 @@ impl Machine {
         })
     }
 
-    /// The replicas of a master.
+    /// Returns the views for `SENTINEL REPLICAS`.
     pub fn replicas(&self, now: Time, name: &str) -> Option<Vec<ReplicaView>> {
         let master = self.find(name)?;
         let view = |replica| master.replica_view(&self.core, now, replica);
         Some(master.replicas.values().map(view).collect())
     }
 
-    /// The replicas of a master, the one that would be promoted first and the refused ones last.
+    /// Returns a master's replicas in promotion order, with the refused ones last.
     pub fn candidates(&mut self, now: Time, name: &str) -> Option<Vec<CandidateView>> {
         self.enter(now);
         self.settle();
@@ -96,7 +96,7 @@ impl Machine {
         Some(master.candidates(&self.core))
     }
 
-    /// The other sentinels of a master.
+    /// Returns the views for `SENTINEL SENTINELS`.
     pub fn sentinels(&self, now: Time, name: &str) -> Option<Vec<SentinelView>> {
         let master = self.find(name)?;
         let view = |(id, peer): (&_, &Peer)| {
@@ -115,18 +115,18 @@ impl Machine {
         Some(master.peers.iter().map(view).collect())
     }
 
-    /// The settings and the quorum of a master.
+    /// Returns the settings and the quorum of a master.
     pub fn settings_of(&self, name: &str) -> Option<(&MasterSettings, u32)> {
         self.find(name).map(|it| (&it.settings, it.quorum))
     }
 
-    /// The topology record of a master.
+    /// Returns the topology record of a master.
     pub fn topology(&self, now: Time, name: &str) -> Option<Topology> {
         self.find(name).map(|it| it.topology(&self.core, now))
     }
 
-    /// The texts of the last INFO of a master (first, without an address) and of its replicas, with
-    /// their age: what INFO-CACHE tells.
+    /// Returns the age and text of the last INFO of a master and then of its replicas, for
+    /// `SENTINEL INFO-CACHE`.
     pub fn info_cache(&self, now: Time, name: &str) -> Option<Vec<(Duration, Option<String>)>> {
         let master = self.find(name)?;
         let replicas = master.replicas.values().map(|it| &it.server);
@@ -142,36 +142,37 @@ impl Machine {
         )
     }
 
-    /// Peers not S_DOWN plus us, voters, quorum: what CKQUORUM judges.
+    /// Returns the inputs of `SENTINEL CKQUORUM`: voters that are not S_DOWN (including us), all
+    /// voters, and the quorum.
     pub fn usable_sentinels(&self, name: &str) -> Option<(usize, usize, u32)> {
         let master = self.find(name)?;
         let usable = master.peers.usable_voters();
         Some((usable, master.peers.voters(), master.quorum))
     }
 
-    /// The time constants.
+    /// Returns the time constants in effect.
     pub fn timing(&self) -> &Timing {
         &self.core.timing
     }
 
-    /// The highest epoch seen.
+    /// Returns the highest epoch seen.
     pub fn current_epoch(&self) -> Epoch {
         self.core.current_epoch
     }
 
-    /// Whether this sentinel suspends its judgement after a stall.
+    /// Returns true while this sentinel suspends its decisions after a stall.
     pub fn is_tilt(&self) -> bool {
         self.core.stall.is_tilt()
     }
 
-    /// Whether the disk refused the last snapshot: then this sentinel does not vote.
+    /// Returns true if the last snapshot write failed. This sentinel does not vote meanwhile.
     pub fn is_disk_refusing(&self) -> bool {
         self.core.disk.refuses()
     }
 }
 
 impl Master {
-    /// The present record.
+    /// Builds the current topology record.
     pub(crate) fn topology(&self, core: &Core, now: Time) -> Topology {
         let text = |flags: Vec<&'static str>| flags.into_iter().map(str::to_owned).collect();
         let record = |replica: &Replica| {
@@ -206,8 +207,8 @@ impl Master {
         }
     }
 
-    /// How many sentinels monitor the master. A dashboard knows of a removal before we forget the
-    /// removed one; our own count is complete only after we have reached a server.
+    /// Returns how many sentinels monitor the master. A dashboard's count is preferred, because it
+    /// knows of a removal first. Our own count is complete only after we have reached a server.
     fn counted_sentinels(&self) -> Option<usize> {
         let has_met = !self.server.run_id.is_empty() || !self.replicas.is_empty();
         match self.settings.product_sentinels {
@@ -216,7 +217,7 @@ impl Master {
         }
     }
 
-    /// The flags of `SENTINEL MASTER`, and those that a stock sentinel does not have.
+    /// Returns the flags of `SENTINEL MASTER`, plus those that a stock sentinel does not have.
     fn topology_flags(&self, core: &Core) -> Vec<&'static str> {
         let mut flags = self.master_flags(core);
         if self.server.node.s_down.is_some() && self.refused_until(core).is_some() {
@@ -238,7 +239,7 @@ impl Master {
         flags
     }
 
-    /// Every replica as a candidate, in the order of their ranks; the refused ones last.
+    /// Returns every replica as a candidate, in rank order, with the refused ones last.
     pub(crate) fn candidates(&self, core: &Core) -> Vec<CandidateView> {
         let offsets = self.replicas.values().filter_map(Replica::info);
         let best = offsets.map(|info| info.offset).max().unwrap_or(0);

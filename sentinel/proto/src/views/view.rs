@@ -1,5 +1,5 @@
-//! What a sentinel tells about its instances, in the terms of `SENTINEL MASTER` and its kin. Ages
-//! are counted up to the moment of the question.
+//! The data behind `SENTINEL MASTER` and related commands. Ages are relative to the time of the
+//! query.
 
 use std::time::Duration;
 
@@ -11,20 +11,20 @@ use codis_core::table::Floor;
 
 use crate::ids::SentinelId;
 
-/// What masters, replicas and sentinels have in common.
+/// The fields common to masters, replicas and sentinels.
 #[derive(Clone, PartialEq, Debug)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct InstanceView {
     /// The configured name, `ip:port`, or the sentinel's id.
     pub name: String,
-    /// Where it listens.
     pub addr: Addr,
-    /// Its run id (a sentinel's: its id); empty while unknown.
+    /// The run id, or a sentinel's id; empty while unknown.
     pub run_id: String,
-    /// Comma-joined by the shell, in this order.
+    /// The flags, in the order in which the shell joins them with commas.
     pub flags: Vec<&'static str>,
-    /// Commands without a reply yet.
+    /// The number of commands in flight.
     pub pending_commands: usize,
-    /// Masters that share the link.
+    /// The number of masters that share the link.
     pub link_refcount: usize,
     /// Age of the oldest unanswered PING; zero when there is none.
     pub last_ping_sent: Duration,
@@ -36,29 +36,28 @@ pub struct InstanceView {
     pub s_down: Option<Duration>,
     /// How long it has been O_DOWN.
     pub o_down: Option<Duration>,
-    /// Its down-after.
     pub down_after: Duration,
 }
 
-/// The role part of masters and replicas.
+/// The role that a master or replica reports.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RoleView {
     /// Age of the last INFO; zero when there was none.
     pub info_refresh: Duration,
-    /// It says that it is a master.
+    /// True if it reports the master role.
     pub reported_master: bool,
-    /// How long it has said so.
+    /// How long it has reported its current role.
     pub reported_for: Duration,
 }
 
 /// The in-sync set of a master.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct InSyncView {
-    /// Its write-ack-sync.
+    /// `write-ack-sync`.
     pub is_wanted: bool,
-    /// Its in-sync-min.
+    /// `in-sync-min`.
     pub min: u8,
-    /// Its unclean-after; zero is never.
+    /// `unclean-after-milliseconds`; zero means never.
     pub unclean_after: Duration,
     /// The set of the config epoch.
     pub set: Option<InSyncSet>,
@@ -68,10 +67,10 @@ pub struct InSyncView {
 
 /// A monitored master.
 #[derive(Clone, PartialEq, Debug)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct MasterView {
-    /// The common part. Its address is the configured one until the switch.
+    /// The common fields. The address is the configured one until the switch.
     pub instance: InstanceView,
-    /// The role it reports.
     pub role: RoleView,
     /// The address to give clients: the promoted replica's once it is master.
     pub current: Addr,
@@ -80,37 +79,32 @@ pub struct MasterView {
     pub failover_state: Option<&'static str>,
     /// The epoch of the address.
     pub config_epoch: Epoch,
-    /// Known replicas.
+    /// The number of known replicas.
     pub replicas: usize,
-    /// Known sentinels but us.
+    /// The number of known sentinels, excluding this one.
     pub other_sentinels: usize,
-    /// Votes of S_DOWN that make O_DOWN.
+    /// The number of S_DOWN reports needed for O_DOWN.
     pub quorum: u32,
-    /// Its failover-timeout.
     pub failover_timeout: Duration,
-    /// Its parallel-syncs.
     pub parallel_syncs: u32,
-    /// Its refused-after; zero is off.
+    /// `refused-after-milliseconds`; zero is off.
     pub refused_after: Duration,
     /// How long leases last; zero is off.
     pub lease: Duration,
     /// The lowest revision of the slot table that may get a lease.
     pub lease_floor: Floor,
-    /// Its master-wait; zero is off.
+    /// `master-wait-milliseconds`; zero is off.
     pub master_wait: Duration,
-    /// Its failover-paused-until.
+    /// `failover-paused-until`, in seconds since 1970.
     pub paused_until: u64,
-    /// Its write-ack-replicas.
+    /// `write-ack-replicas`.
     pub write_ack: u32,
-    /// Its in-sync set, and the settings for it.
     pub in_sync: InSyncView,
-    /// Its product-sentinels; zero is unknown.
+    /// The number of sentinels that a dashboard has on record; zero if unknown.
     pub product_sentinels: u32,
-    /// Its product-servers.
+    /// The comma-separated servers that a dashboard has on record.
     pub product_servers: String,
-    /// Its notification-script.
     pub notification_script: Option<String>,
-    /// Its client-reconfig-script.
     pub client_reconfig_script: Option<String>,
     /// What would prevent a failover now.
     pub blocked: Vec<Blocked>,
@@ -120,16 +114,14 @@ pub struct MasterView {
 
 /// A replica.
 #[derive(Clone, PartialEq, Debug)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct ReplicaView {
-    /// The common part.
     pub instance: InstanceView,
-    /// The role it reports.
     pub role: RoleView,
-    /// How long its link to its master has been down; zero when up, negative never.
+    /// How long its link to the master has been down; zero if the link is up or was never up.
     pub master_link_down: Duration,
-    /// Its link to its master is up.
     pub master_link_up: bool,
-    /// Whom it follows; `None` is shown as `?` and port 0.
+    /// The master that it replicates from; `None` is shown as `?` and port 0.
     pub master: Option<Addr>,
     /// `slave_priority`.
     pub priority: u32,
@@ -137,29 +129,29 @@ pub struct ReplicaView {
     pub offset: u64,
     /// `replica_announced`.
     pub announced: bool,
-    /// Why it may not be promoted now, in stable words.
+    /// Stable codes of the reasons why it cannot be promoted now.
     pub refused_words: Vec<&'static str>,
 }
 
 /// Another sentinel of a master.
 #[derive(Clone, PartialEq, Debug)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct SentinelView {
-    /// The common part.
     pub instance: InstanceView,
     /// Age of its last hello.
     pub last_hello: Duration,
-    /// Whom it voted for last.
+    /// The candidate that it last voted for.
     pub voted_leader: Option<SentinelId>,
-    /// At which epoch.
+    /// The epoch of that vote.
     pub voted_leader_epoch: Epoch,
 }
 
 /// A replica as a candidate for promotion.
 #[derive(Clone, PartialEq, Debug)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct CandidateView {
-    /// Where it listens.
     pub addr: Addr,
-    /// 1 would be promoted; `None` when it is refused.
+    /// Its place in the promotion order, from 1; `None` if it is refused.
     pub rank: Option<u32>,
     /// `slave_priority`; `None` before its first INFO.
     pub priority: Option<u32>,
@@ -169,28 +161,27 @@ pub struct CandidateView {
     pub behind: u64,
     /// Its run id; empty while unknown.
     pub run_id: String,
-    /// Its link to its master is up.
     pub link_up: bool,
-    /// How long that link has been down, as it says.
+    /// How long its link to the master has been down, by its own report.
     pub link_down: Duration,
     /// Age of its last INFO; `None` before the first.
     pub info_age: Option<Duration>,
     /// Age of its last acceptable PING reply.
     pub ok_ping: Duration,
-    /// Why it may not be promoted; empty when it may.
+    /// Why it cannot be promoted; empty if it can.
     pub refused: Vec<String>,
-    /// The kind of each of these reasons, in a stable word.
+    /// The stable code of each of these reasons.
     pub refused_words: Vec<&'static str>,
-    /// Why the last failover passed it over.
+    /// Why the last failover skipped it.
     pub last_refused: Option<PastRefusal>,
 }
 
-/// Why the last failover passed a replica over.
+/// Why the last failover skipped a replica.
 #[derive(Clone, PartialEq, Debug)]
 pub struct PastRefusal {
-    /// The rule, in words.
+    /// The reason, as a message.
     pub reason: String,
-    /// How long ago.
+    /// The time since that failover's selection.
     pub age: Duration,
     /// The epoch of that failover.
     pub epoch: Epoch,

@@ -1,11 +1,11 @@
-//! A last look before something is done or refused.
+//! Servers are checked again before a failover is started or refused.
 
 use codis_sentinel_proto::machine::OrderError;
 
 use crate::world::{NAME, World, ms, server};
 
-/// Five sentinels see the master down, and a quorum of six keeps them from acting. It is back when
-/// the quorum is corrected.
+/// Five sentinels see the master down, but a quorum of six keeps them from acting. The master has
+/// returned by the time the quorum is corrected.
 #[test]
 fn a_master_that_is_back_is_not_replaced() {
     for seed in 0..40 {
@@ -39,8 +39,8 @@ fn set_quorum(world: &mut World, quorum: u32) {
     }
 }
 
-/// A replica comes into step right after its last INFO: an order that names it is refused for what
-/// is no longer true, until everybody has been asked.
+/// A replica syncs just after its last INFO. A failover to it is refused on stale data until INFO
+/// is refreshed.
 #[test]
 fn an_order_is_judged_by_what_servers_say_now() {
     let mut world = World::new(1, 2, 1);
@@ -64,7 +64,7 @@ fn an_order_is_judged_by_what_servers_say_now() {
     assert_eq!(machine.failover(world.now, NAME, to), Ok(()));
 }
 
-/// A server that the master does not list yet is waited for.
+/// The refresh waits for a replica that the master does not list yet.
 #[test]
 fn a_server_that_was_just_added_is_found() {
     let mut world = World::new(1, 2, 1);

@@ -1,4 +1,4 @@
-//! Epochs neither fall nor get stuck.
+//! Epochs never decrease and never get stuck.
 
 use codis_core::epoch::Epoch;
 use codis_sentinel_proto::Input;
@@ -92,7 +92,7 @@ fn a_hello_moves_the_master_only_with_a_higher_epoch() {
     assert!(world.all_say(&server(2)), "and the others follow");
 }
 
-/// A hello that it got before it follows its successor would cost it a copy of all data.
+/// A hello that arrived before it follows its successor would force a full resync.
 #[test]
 fn a_replaced_master_gets_no_hello_right_after_the_switch() {
     let mut world = World::new(3, 2, 6);
@@ -147,7 +147,7 @@ fn a_sentinel_that_moved_is_followed_and_one_that_was_displaced_is_forgotten() {
         ]
     );
     world.events.clear();
-    // Sentinel 1 speaks from another address.
+    // Sentinel 1 announces another address.
     world.inject(0, hello(1, 0));
     let id = sentinel_id(1);
     let expected = format!(

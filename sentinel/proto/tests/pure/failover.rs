@@ -1,11 +1,11 @@
-//! A master dies: one leader, in time, told in the right order.
+//! A master dies: one leader is elected in time, and events come in the right order.
 
 use codis_core::epoch::Epoch;
 use codis_sentinel_proto::machine::OrderError;
 
 use crate::world::{NAME, World, ms, sentinel_id, server};
 
-/// From kill to the moment the first sentinel names the new master.
+/// Returns the time from the kill until the first sentinel reports the new master.
 fn promotion_time(world: &mut World, kill: impl Fn(&mut World)) -> u64 {
     let at = world.now;
     kill(world);

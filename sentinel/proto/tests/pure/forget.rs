@@ -1,4 +1,5 @@
-//! `forget-after`: who is gone for long is forgotten, but never so that two sides could elect.
+//! `forget-after`: long-lost instances are forgotten, but never so that both sides of a partition
+//! could elect a leader.
 
 use codis_core::epoch::Epoch;
 use codis_sentinel_proto::Input;
@@ -6,7 +7,7 @@ use codis_sentinel_proto::ids::RequestId;
 
 use crate::world::{NAME, World, ms, sentinel, sentinel_id, server};
 
-/// Sentinels that forget after 20 s what is gone.
+/// Builds a world whose sentinels forget lost instances after 20 s.
 fn world(sentinels: usize, servers: u8) -> World {
     let mut world = World::with(sentinels, servers, 7, |settings| {
         settings.forget_after = ms(20_000);
@@ -21,8 +22,7 @@ fn peers(world: &World, n: usize) -> usize {
     view.unwrap().other_sentinels
 }
 
-/// Cuts every connection between two groups of sentinels, and between the second group and the
-/// servers, or heals all.
+/// Cuts the sentinels in `other` off from those in `one` and from all servers.
 fn part(world: &mut World, one: &[usize], other: &[usize]) {
     for a in other {
         for b in one {
@@ -126,8 +126,8 @@ fn a_minority_forgets_nobody_and_nobody_is_forgotten_while_the_master_is_down() 
     assert_eq!(world.count("-sentinel "), 0, "{}", world.log());
 }
 
-/// Three of five go on without two. Then one of the three changes sides: it must not make the two a
-/// majority of the five that they still believe in.
+/// Three of five sentinels forget the other two. Then one of the three changes sides. It must not
+/// complete a majority for the two, which still count five voters.
 #[test]
 fn those_that_were_forgotten_get_no_vote_until_a_majority_has_them_back() {
     let mut world = world(5, 2);
@@ -142,7 +142,7 @@ fn those_that_were_forgotten_get_no_vote_until_a_majority_has_them_back() {
         world.cut.remove(&(sentinel(n), server(1)));
         world.cut.remove(&(sentinel(n), server(2)));
     }
-    // Also not when it forgets in a restart that it forgot.
+    // The list of forgotten sentinels also survives a restart.
     world.crash(2);
     world.restart(2, 9);
     world.run(ms(10_000));
@@ -157,7 +157,7 @@ fn those_that_were_forgotten_get_no_vote_until_a_majority_has_them_back() {
     world.run(ms(100));
     assert_eq!(world.votes.get(&(2, Epoch(50))), None);
     assert_eq!(world.count("+vote-for-leader"), 0, "{}", world.log());
-    // All are together again: the next hellos bring them back, one after the other.
+    // The partition heals, and the next hellos readmit them one at a time.
     world.cut.clear();
     world.run(ms(40_000));
     for n in 0..5 {

@@ -1,4 +1,4 @@
-//! The master hands over by itself, or everything stays as it was.
+//! A coordinated failover either completes or changes nothing.
 
 use codis_core::epoch::Epoch;
 use codis_sentinel_proto::machine::OrderError;
@@ -28,7 +28,7 @@ fn sent(world: &World, n: u8, command: &'static str) -> usize {
     count.copied().unwrap_or(0)
 }
 
-/// Nothing has changed, and a master that dies now is replaced as always.
+/// Asserts that nothing has changed, and that an ordinary failover still works.
 fn assert_as_before(mut world: World) {
     assert!(world.all_say(&server(1)));
     assert_eq!(world.config_epoch(0), Epoch::ZERO);
@@ -80,7 +80,7 @@ fn both_change_places_and_the_rest_follows() {
     assert_eq!(shown.0, world.first("+promoted-slave").unwrap().0);
     assert_eq!(sent(&world, 1, "FAILOVER"), 1);
     let n = if new == server(2) { 2 } else { 3 };
-    // Its file is rewritten and its clients are dropped; it was never told to become master.
+    // Its only SLAVEOF is the one after the hand-over, which rewrites its config and drops clients.
     assert_eq!(sent(&world, n, "SLAVEOF"), 1);
     world.run(ms(500));
     assert!(world.all_say(&new));
@@ -126,7 +126,7 @@ fn writes_that_wait_meanwhile_are_no_fault_of_the_master() {
     world.servers.get_mut(&server(1)).unwrap().writes = WriteProbe::Accepted;
     world.run(ms(3000));
     assert_eq!(world.count("+sdown master"), 0, "{}", world.log());
-    // Writes that hang afterwards are.
+    // Writes that hang after the hand-over do count against the master.
     world.servers.get_mut(&server(1)).unwrap().writes = hang;
     for n in [2, 3] {
         world.servers.get_mut(&server(n)).unwrap().lags = false;
@@ -145,7 +145,7 @@ fn a_replica_that_hangs_is_given_up_and_the_master_is_told_so() {
     for n in [2, 3] {
         world.servers.get_mut(&server(n)).unwrap().frozen = true;
     }
-    // The master does not notice either: it is in the last step, which has no limit.
+    // The master does not notice either: it is in the last step, which has no timeout.
     world.servers.get_mut(&server(1)).unwrap().stuck = true;
     let abort = "-failover-abort-slave-timeout";
     world.until(ms(1000), "the end", |it| it.count(abort) == 1);
@@ -177,8 +177,7 @@ fn a_master_that_refuses_says_why() {
     assert_as_before(world);
 }
 
-/// A replica that has just loaded its data shows its link as up before the master has an offset of
-/// it.
+/// A replica that has just loaded its data shows its link as up before the master knows its offset.
 #[test]
 fn a_replica_that_has_just_connected_is_waited_for() {
     let mut world = settled(1000);
@@ -219,7 +218,7 @@ fn without_the_votes_of_a_majority_the_master_is_told_nothing() {
     }
     order(&mut world).unwrap();
     let lost = "-failover-abort-not-elected";
-    // Slow disks have seconds to write an ordered vote down: nobody orders it again.
+    // A manual failover is not retried, so slow disks get several seconds to store their votes.
     world.run(ms(700));
     assert_eq!(world.count(lost), 0);
     world.until(ms(2500), "the end", |it| it.count(lost) == 1);

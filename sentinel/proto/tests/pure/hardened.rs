@@ -4,7 +4,7 @@ use codis_sentinel_proto::{OrderProbe, OrderRefusal};
 
 use crate::world::{NAME, World, ms, server};
 
-/// `CONFIG` or `CLIENT` has another name there: the transaction fails, and `SLAVEOF` alone does it.
+/// `CONFIG` or `CLIENT` is renamed, so the transaction fails and `SLAVEOF` alone changes the role.
 #[test]
 fn a_change_of_role_is_all_that_is_needed() {
     for seed in 0..20 {
@@ -26,7 +26,7 @@ fn a_change_of_role_is_all_that_is_needed() {
     }
 }
 
-/// What each sentinel says of a failover, by reason and server.
+/// Returns the obstacles to a failover that sentinel `n` reports, by reason and server.
 fn blocked(world: &World, n: usize) -> Vec<String> {
     let topology = world.sentinels[n]
         .machine

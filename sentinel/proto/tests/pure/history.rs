@@ -1,4 +1,4 @@
-//! The history: every failover leaves one record at each sentinel, with what it saw of it.
+//! Every failover leaves one history record at each sentinel, with what that sentinel observed.
 
 use codis_core::epoch::Epoch;
 use codis_core::history::{Record, Role};
@@ -63,7 +63,7 @@ fn the_leader_records_all_stages_and_the_others_what_they_saw() {
     }
 }
 
-/// The record is complete before a client writes, and is told again with that.
+/// The record is complete before a client writes, and is emitted again with the first write.
 #[test]
 fn the_first_write_through_each_proxy_is_added_to_the_record() {
     let mut world = World::new(3, 2, 1);

@@ -1,9 +1,9 @@
-//! Replicas whose link to the master was never up: what they hold is not what the master had.
+//! Replicas whose link to the master was never up, and which may therefore lack its data.
 
 use crate::server::Stored;
 use crate::world::{World, ms, server};
 
-/// Server 2 never reached its master, and has nothing.
+/// Server 2 never reached its master, and is empty.
 fn never_synced(servers: u8, seed: u64) -> World {
     let mut world = World::new(3, servers, seed);
     let empty = world.servers.get_mut(&server(2)).unwrap();
@@ -30,7 +30,7 @@ fn it_is_not_promoted_over_data_that_only_the_dead_master_has() {
     world.kill(1);
     world.run(ms(20_000));
     assert_eq!(world.count("+switch-master"), 0, "{}", world.log());
-    // The operator takes what there is.
+    // The operator promotes the empty replica by hand.
     world.servers.get_mut(&server(2)).unwrap().master = None;
     world.until(ms(15_000), "a switch", |world| world.all_say(&server(2)));
 }
@@ -48,8 +48,9 @@ fn it_is_as_good_as_any_other_while_nobody_has_data() {
     world.until(ms(1500), "a switch", |world| world.all_say(&server(2)));
 }
 
-/// Both lose power, and only the replica comes back, with all that it had. From a snapshot it goes
-/// on with the history; from an append-only file it begins a new one, and its keys are counted.
+/// Both servers lose power, and only the replica returns, with all its data. After loading a
+/// snapshot it keeps its replication id; after an append-only file it has a new one, so keys are
+/// counted.
 #[test]
 fn a_replica_that_kept_its_data_over_a_restart_was_in_step() {
     let table = [
@@ -76,7 +77,7 @@ fn a_replica_that_kept_its_data_over_a_restart_was_in_step() {
     }
 }
 
-/// Starts server `n` again as a replica of `of`, which is dead.
+/// Restarts server `n` as a replica of the dead server `of`.
 fn return_with(world: &mut World, n: u8, of: u8, (history, offset, keys): (&str, u64, u64)) {
     world.revive(n);
     let back = world.servers.get_mut(&server(n)).unwrap();
@@ -85,7 +86,7 @@ fn return_with(world: &mut World, n: u8, of: u8, (history, offset, keys): (&str,
     back.offset = offset;
 }
 
-/// The way out is the same for a server that was master some time ago.
+/// A manual promotion also works for a former master.
 #[test]
 fn an_operator_takes_a_former_master_that_lacks_data() {
     let mut world = World::new(3, 2, 1);

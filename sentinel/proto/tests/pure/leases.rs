@@ -1,4 +1,5 @@
-//! Leases: a proxy stops to write before another master opens, and is not kept from one that stays.
+//! Leases: a proxy stops writing before a new master is promoted, and is not locked out of a master
+//! that stays.
 
 use std::time::Duration;
 
@@ -14,14 +15,14 @@ use crate::world::{NAME, World, ms, sentinel_id, server};
 const LEASE: Duration = Duration::from_millis(500);
 const GROUP: u32 = 1;
 
-/// A proxy that writes whenever it may.
+/// A proxy that writes whenever it has a lease.
 struct Proxy {
     name: String,
     leases: Leases,
     target: (Epoch, Addr),
-    /// Sentinels that it reaches.
+    /// The sentinels that it can reach.
     reaches: Vec<usize>,
-    /// It does not run.
+    /// True while its process is paused.
     stopped: bool,
     renew_at: Time,
     last_write: Time,
@@ -99,8 +100,8 @@ fn world(seed: u64) -> World {
     world
 }
 
-/// Runs world and proxies together. Nobody may write anywhere but to the latest master that was
-/// promoted.
+/// Runs the world and the proxies together, and checks that all writes go to the latest promoted
+/// master.
 fn run(world: &mut World, proxies: &mut [Proxy], span: Duration) {
     let end = world.now + span;
     while world.now < end {
@@ -162,7 +163,7 @@ fn proxies_that_answer_delay_no_election_and_dead_ones_until_their_lease_ends() 
     }
 }
 
-/// Somebody gathered votes and promoted nobody: the master goes on, at a new epoch.
+/// A candidate collects votes but promotes no replica. The master is confirmed at a new epoch.
 #[test]
 fn an_election_without_a_result_ends_with_the_present_master() {
     for seed in 0..30 {
@@ -190,7 +191,7 @@ fn an_election_without_a_result_ends_with_the_present_master() {
     }
 }
 
-/// The votes of a sentinel that restarts wait for the leases that it may have granted.
+/// A restarted sentinel withholds its votes until any lease of its previous run has expired.
 #[test]
 fn a_restarted_sentinel_waits_for_leases_that_it_does_not_know() {
     let mut world = world(1);
@@ -225,7 +226,7 @@ fn leases_are_granted_for_the_present_epoch_alone() {
     assert_eq!(answer.verdict, Verdict::Off);
 }
 
-/// Sentinels that were set up anew know less than the proxies: these are not shut out for ever.
+/// Rebuilt sentinels have a lower epoch than the proxies, which must not be locked out permanently.
 #[test]
 fn proxies_with_a_higher_epoch_get_their_leases_after_a_while() {
     let mut world = world(1);
@@ -239,8 +240,7 @@ fn proxies_with_a_higher_epoch_get_their_leases_after_a_while() {
     assert!(proxies[0].target.0 > Epoch(9));
 }
 
-/// What a proxy gave back, and asked for again since, is not given back by the first message when
-/// that was late.
+/// A delayed release must not cancel a lease that the proxy has since requested again.
 #[test]
 fn a_request_that_was_overtaken_changes_nothing() {
     let mut world = world(1);

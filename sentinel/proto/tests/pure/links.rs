@@ -1,4 +1,4 @@
-//! One machine fed by hand: what it sends and when.
+//! A single machine driven directly by the test: what it sends, and when.
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
@@ -79,7 +79,7 @@ fn a_sentinel_known_under_two_masters_has_one_link() {
     assert_eq!(machine.poll_timeout(), None, "nothing is left to do");
 }
 
-/// A machine with one open master link; what it sent on it so far.
+/// Returns a machine with an open master link, and its effects so far.
 fn connected(down_after: u64) -> (Machine, LinkId, Vec<Effect>) {
     let mut machine = machine();
     let now = Time::from_millis(1);
@@ -167,8 +167,8 @@ fn a_busy_script_is_killed_once_in_each_s_down() {
     assert!(view.instance.flags.contains(&"script_kill_sent"));
 }
 
-/// The pub/sub connection is lost first and the command connection a moment later: silence still
-/// counts from the last proof of life, and both are opened again at once.
+/// The pub/sub connection is lost, then the command connection. Silence still counts from the last
+/// valid reply, and both reconnect immediately.
 #[test]
 fn losing_one_connection_after_the_other_makes_no_early_s_down() {
     let (mut machine, link, sent) = connected(300);
@@ -217,14 +217,14 @@ fn losing_one_connection_after_the_other_makes_no_early_s_down() {
         let view = machine.master(now, "a").unwrap();
         view.instance.s_down.is_some()
     };
-    // The proof of life came at 2 ms.
+    // The last valid reply arrived at 2 ms.
     advance(&mut machine, &mut now, 301);
     assert!(!down(&machine, now));
     advance(&mut machine, &mut now, 302);
     assert!(down(&machine, now));
 }
 
-/// Lets time pass; nothing arrives.
+/// Advances time without any input.
 fn advance(machine: &mut Machine, now: &mut Time, to: u64) {
     let to = Time::from_millis(to);
     while *now < to {

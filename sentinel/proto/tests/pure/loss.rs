@@ -219,7 +219,8 @@ fn the_writes_of_a_master_that_was_cut_off_are_reported_after_a_second_failover(
     assert!(is_return_reported(&mut world), "{}", world.log());
 }
 
-/// The master was accepted with 60 keys and may have taken writes. Only a further loss counts.
+/// The master was accepted with 60 keys and may have received writes since. Only a further loss
+/// counts.
 #[test]
 fn a_replica_that_missed_a_run_of_the_master_replaces_it_only_if_it_lost_keys() {
     for (keys, master) in [(60, 1), (30, 2)] {

@@ -17,11 +17,11 @@ use codis_sentinel_proto::{Channel, Effect, Input, Machine, Opinion, Reply};
 
 use crate::world::{ms, sentinel_id};
 
-/// A sentinel that monitors `m` at `db-1:6379`, fed by hand.
+/// A sentinel that monitors `m` at `db-1:6379`, driven directly by the test.
 struct Fed {
     machine: Machine,
     now: Time,
-    /// Everything that it ordered so far.
+    /// All its effects so far.
     seen: Vec<Effect>,
 }
 
@@ -73,7 +73,7 @@ impl Fed {
         self.feed(Input::Resolved { host, answers });
     }
 
-    /// Lets time pass without an answer from anybody.
+    /// Advances time without any replies.
     fn pass(&mut self, span: u64) {
         let until = self.now + ms(span);
         while let Some(at) = self.machine.poll_timeout().filter(|at| *at <= until) {
@@ -84,7 +84,7 @@ impl Fed {
         self.now = until;
     }
 
-    /// The link to an address, opened by hand.
+    /// Reports the connection to `host` as open, and returns its link.
     fn open(&mut self, host: &str) -> LinkId {
         let to = |it: &Effect| match it {
             Effect::Connect { link, addr, .. } if addr.host() == host => Some(*link),
@@ -134,7 +134,7 @@ impl Fed {
         }));
     }
 
-    /// Whether it says that the master at a host is down.
+    /// Asks whether the master at `host` is down.
     fn ask(&mut self, number: u64, host: &str) -> Option<bool> {
         self.feed(Input::Asked {
             request: RequestId(number),
@@ -180,7 +180,7 @@ impl Fed {
         views.into_iter().map(|view| view.instance.name).collect()
     }
 
-    /// The address of the master in the last snapshot.
+    /// Returns the master's address in the current snapshot.
     fn stored(&self) -> Addr {
         self.machine.snapshot().masters["m"].addr.clone()
     }
@@ -217,7 +217,7 @@ fn a_name_that_moves_is_connected_to_anew_and_a_failure_changes_nothing() {
     assert_eq!(fed.connects_to("db-1"), before + 2, "without a wait");
     assert_eq!(fed.current(), "10.0.0.2:6379");
     assert_eq!(fed.stored(), Addr::new("10.0.0.2", 6379));
-    // A connection that is lost may have been lost because the server moved.
+    // A lost connection triggers a lookup, because the server may have moved.
     fed.open("db-1");
     let asked = fed.asks_for("db-1");
     fed.feed(Input::Disconnected {
@@ -274,7 +274,7 @@ fn replicas_with_names_are_added_once_the_name_is_known_and_only_once() {
         told[1].starts_with("slave 10.0.0.2:6379 10.0.0.2 6379 @ m 10.0.0.1 6379"),
         "{told:?}"
     );
-    // The same servers by other texts, and the master itself.
+    // The same servers under other spellings, and the master itself.
     fed.pass(31_000);
     fed.open("db-1");
     let again = "run_id:a\r\nrole:master\r\nslave0:ip=10.0.0.2,port=6379\r\n\
@@ -333,7 +333,7 @@ fn a_hello_waits_for_the_names_in_it() {
     fed.resolved("db-2", &["10.0.0.2"]);
     fed.hello("10.0.0.51", Addr::new("db-2", 6379), 7);
     assert_eq!(fed.events("+switch-master").len(), 1);
-    // The sentinel said its address instead of its name: nobody moved.
+    // The sentinel announced its IP address instead of its name, which is not an address change.
     assert!(fed.events("+sentinel-address-switch").is_empty());
     assert_eq!(fed.events("+sentinel").len(), 1);
 }

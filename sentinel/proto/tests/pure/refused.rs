@@ -1,4 +1,4 @@
-//! A dead process is told from a slow network: connections to it are refused.
+//! Refused connections distinguish a dead process from a slow network.
 
 use crate::votes::ask;
 use crate::world::{World, ms, server};
@@ -39,8 +39,8 @@ fn without_the_setting_down_after_stands() {
     world.until(ms(5000), "a switch", |world| world.all_say(&server(2)));
 }
 
-/// Something refuses the connections of one sentinel to a healthy master. A quorum of one would do
-/// for O_DOWN; for this it does not, until down-after has passed.
+/// Only one sentinel's connections to a healthy master are refused. A quorum of one normally
+/// suffices for O_DOWN, but for refusals it does not until down-after has passed.
 #[test]
 fn one_sentinel_that_is_refused_decides_nothing() {
     let mut world = world(3, 2);
@@ -71,8 +71,7 @@ fn one_sentinel_that_is_refused_decides_nothing() {
     });
 }
 
-/// A server that was down for less than the span is not S_DOWN, although its last refused try is
-/// not much older than it.
+/// A server that was down for slightly less than refused-after does not become S_DOWN.
 #[test]
 fn a_short_absence_is_forgiven() {
     for seed in 0..20 {
@@ -85,13 +84,13 @@ fn a_short_absence_is_forgiven() {
     }
 }
 
-/// All three find the master dead, and one reaches it again before anybody is elected: the other
-/// two are a majority, and yet nothing happens until down-after has passed.
+/// All three find the master dead, and one reaches it again before a leader is elected. The other
+/// two are a majority, but nothing happens until down-after has passed.
 #[test]
 fn a_word_that_was_taken_back_outweighs_a_majority() {
     let mut world = world(3, 5);
     for sentinel in 0..3 {
-        // Nobody stands while its disk refuses a vote.
+        // A sentinel does not become a candidate while its disk fails.
         world.sentinels[sentinel].disk_works = false;
         world.inject(sentinel, ask(1, (sentinel + 1) % 3, 1_000_001));
         world.refuse(sentinel, &server(1));
@@ -108,8 +107,8 @@ fn a_word_that_was_taken_back_outweighs_a_majority() {
     world.until(ms(10_000), "a switch", |world| !world.all_say(&server(1)));
 }
 
-/// The process starts again at once, with all its data: it stays master, even where a sentinel
-/// found it dead in the same moment.
+/// The process restarts quickly with all its data. It stays master, even if a sentinel found it
+/// dead at the same moment.
 #[test]
 fn a_master_that_is_back_before_the_vote_stays() {
     for seed in 0..20 {

@@ -1,4 +1,4 @@
-//! Sentinels that lost their state: no second vote in an epoch that they forgot.
+//! A sentinel that lost its state never votes twice in an epoch that it forgot.
 
 use codis_core::epoch::Epoch;
 use codis_sentinel_proto::Input;
@@ -16,7 +16,7 @@ fn ask(epoch: u64, candidate: usize, request: u64) -> Input {
     }
 }
 
-/// Starts a sentinel again with nothing but its configuration.
+/// Restarts a sentinel with only its configuration.
 fn restart_without_state(world: &mut World, n: usize, seed: u64) {
     world.crash(n);
     let durable = &mut world.sentinels[n].durable;
@@ -58,7 +58,7 @@ fn a_forgotten_vote_is_not_given_to_another() {
     assert_eq!(world.votes.get(&(0, Epoch(9))), Some(&sentinel_id(2)));
 }
 
-/// Whoever may have been elected with the forgotten vote must be among those that were heard.
+/// Enough peers must report that one of them knows any election won with the lost vote.
 #[test]
 fn too_few_others_are_not_enough() {
     let mut world = World::new(3, 2, 2);
@@ -75,11 +75,11 @@ fn too_few_others_are_not_enough() {
     world.inject(0, ask(50, 2, 2));
     world.run(ms(10));
     assert_eq!(world.votes.get(&(0, Epoch(50))), None);
-    // A restart does not end the abstinence.
+    // It still abstains after a restart.
     world.crash(0);
     world.restart(0, 8);
     assert!(world.sentinels[0].machine.is_rejoining());
-    // An operator who knows that the other is gone for good says so.
+    // An operator who knows that the peer is permanently gone resets the master.
     world.run(ms(20_000));
     let now = world.now;
     world.sentinels[0].machine.reset(now, &[NAME.to_owned()]);
@@ -87,7 +87,7 @@ fn too_few_others_are_not_enough() {
     assert!(!world.sentinels[0].machine.is_rejoining());
 }
 
-/// The others fail over without it, and it follows.
+/// The others fail over without it, and it adopts the result.
 #[test]
 fn the_others_go_on_without_it() {
     for seed in 0..10 {
@@ -101,7 +101,7 @@ fn the_others_go_on_without_it() {
     }
 }
 
-/// A quorum that is wholly new, or lost everything, works after the time that it takes.
+/// A quorum that is new, or has lost all its state, works after the waiting period.
 #[test]
 fn all_may_have_lost_their_state() {
     let mut world = World::new(3, 2, 4);
@@ -115,7 +115,7 @@ fn all_may_have_lost_their_state() {
     world.until(ms(9000), "a switch", |world| world.all_say(&server(2)));
 }
 
-/// A sentinel that needs nobody else waits for the time alone.
+/// A single sentinel only waits for the election timeout.
 #[test]
 fn a_single_sentinel_rejoins_by_itself() {
     let mut world = World::new(1, 2, 5);

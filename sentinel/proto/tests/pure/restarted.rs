@@ -1,4 +1,4 @@
-//! A master that restarts before down-after: followed with all its data, replaced without.
+//! A master that restarts within down-after is kept if it has all its data, and replaced otherwise.
 
 use crate::server::Server;
 use crate::world::{NAME, World, ms, server};
@@ -42,8 +42,8 @@ fn an_empty_master_is_replaced_before_its_replicas_copy_it() {
 
 #[test]
 fn a_master_with_all_its_data_is_followed() {
-    // From an append-only file: another history, all keys. From a snapshot made at the end: the
-    // same history, all of it. And one whose data expired, or that had none.
+    // The cases: an append-only file (new history, all keys), a final snapshot (the whole previous
+    // history), and data that expired or never existed.
     let whole: [fn(&mut Server); 3] = [
         |server| server.offset = 0,
         |server| {
@@ -88,7 +88,8 @@ fn a_master_that_loads_is_waited_for() {
     world.until(ms(1000), "a switch", |world| !world.all_say(&server(1)));
 }
 
-/// Both replicas copied the empty master before anybody looked: nothing better exists.
+/// Both replicas resynced from the empty master before a sentinel noticed, so no better copy
+/// exists.
 #[test]
 fn a_master_that_was_copied_by_all_is_followed_and_it_is_told() {
     let mut world = world(3, 3);
@@ -105,8 +106,8 @@ fn a_master_that_was_copied_by_all_is_followed_and_it_is_told() {
     assert!(world.all_say(&server(1)));
 }
 
-/// One replica copied the empty master, the other did not: that one is chosen, and the first is
-/// refused with the reason.
+/// One replica resynced from the empty master and the other did not. The second is chosen, and the
+/// first is refused with a reason.
 #[test]
 fn a_replica_that_was_wiped_is_no_candidate() {
     let mut world = world(3, 4);
@@ -146,7 +147,7 @@ fn a_replica_that_must_not_be_promoted_saves_nothing() {
     assert_eq!(world.count("+sdown"), 0);
 }
 
-/// An operator may want it otherwise: it is told and nothing else.
+/// With `master-lost-data-failover no`, the loss is only reported.
 #[test]
 fn with_the_setting_off_it_is_only_told() {
     let mut world = World::with(3, 3, 6, |settings| {
@@ -171,7 +172,7 @@ fn with_the_setting_off_it_is_only_told() {
     assert!(!flags.contains(&"lost_data".to_owned()));
 }
 
-/// A replica that was cut off long before holds data that was deleted since.
+/// A replica that was disconnected long ago has keys that have since been deleted.
 #[test]
 fn a_replica_out_of_step_is_no_evidence() {
     let mut world = world(2, 7);

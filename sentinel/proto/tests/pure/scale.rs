@@ -70,7 +70,7 @@ fn answer(command: &Command, addr: &Addr) -> Reply {
     }
 }
 
-/// Answers everything at once, for `span` of the machine's time; how many inputs that took.
+/// Answers every effect immediately, for `span` of machine time. Returns the number of inputs.
 fn serve(machine: &mut Machine, from: Time, span: u64) -> usize {
     let mut addrs: BTreeMap<LinkId, Addr> = BTreeMap::new();
     let (mut now, mut inputs) = (from, 0);

@@ -1,12 +1,12 @@
-//! No second failover caused by the first: weaknesses of a stock sentinel with a down-after of a
-//! second and less, which this one does not have.
+//! One failover must not cause a second, as it can in a stock sentinel with a down-after of a
+//! second or less.
 
 use codis_core::epoch::Epoch;
 
 use crate::world::{World, ms, sentinel, server};
 
-/// After a switch the new master is neither S_DOWN for a connection that was not yet made, nor
-/// O_DOWN for what peers said of the old one.
+/// After a switch, the new master is neither S_DOWN for a connection that is not open yet, nor
+/// O_DOWN for the peers' opinions of the old master.
 #[test]
 fn a_switch_does_not_cause_another() {
     for down_after in [60, 100, 300, 1000] {
@@ -48,7 +48,7 @@ fn a_switch_does_not_cause_another() {
     }
 }
 
-/// Five masters die one after the other; each costs one promotion.
+/// Five masters die in sequence, and each death causes exactly one promotion.
 #[test]
 fn each_death_moves_the_master_once() {
     for seed in 0..10 {
@@ -75,8 +75,8 @@ fn each_death_moves_the_master_once() {
     }
 }
 
-/// The leader loses the new master in the moment of the switch. What its peers said of the old one
-/// a moment ago is no word about the new one.
+/// The leader loses the new master at the moment of the switch. Its peers' opinions of the old
+/// master must not count against the new one.
 #[test]
 fn words_about_the_old_master_are_void() {
     for seed in 0..20 {
@@ -97,7 +97,7 @@ fn words_about_the_old_master_are_void() {
     }
 }
 
-/// A sentinel that could not reach the replica before it was promoted gives it down-after anew.
+/// A sentinel that could not reach the replica before its promotion waits a full down-after again.
 #[test]
 fn silence_counts_from_the_switch() {
     let mut world = World::with(3, 2, 1, |settings| settings.down_after = ms(1000));

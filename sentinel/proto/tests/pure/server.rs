@@ -1,4 +1,4 @@
-//! A data server that obeys: enough of Redis for a sentinel.
+//! A simulated data server: as much of Redis as a sentinel needs.
 
 use std::sync::Arc;
 
@@ -10,19 +10,19 @@ use codis_sentinel_proto::{OrderProbe, PingReply, Reply, WriteProbe, WriteRefusa
 pub struct Server {
     pub alive: bool,
     pub frozen: bool,
-    /// To whom it is handing over.
+    /// The target of its `FAILOVER` in progress.
     pub hands_over: Option<Addr>,
-    /// What it answers to the order to hand over: `None` before Redis 6.2.
+    /// Its reply to `FAILOVER`; `None` before Redis 6.2.
     pub failover: Option<Result<(), String>>,
-    /// It does not give up to hand over by itself.
+    /// True if its hand-over never times out.
     pub stuck: bool,
-    /// As a replica: it never catches up with its master.
+    /// True if, as a replica, it never catches up with its master.
     pub lags: bool,
-    /// It obeys no order to become master.
+    /// True if it ignores `SLAVEOF NO ONE`.
     pub stubborn: bool,
-    /// It does not know `CONFIG`, say, and so refuses the whole transaction.
+    /// True if it rejects the whole transaction, as when `CONFIG` is renamed.
     pub refuses_transactions: bool,
-    /// Whether it takes `SLAVEOF` at all.
+    /// Whether it accepts `SLAVEOF` at all.
     pub orders: OrderProbe,
     pub run_id: String,
     pub master: Option<Addr>,
@@ -30,19 +30,19 @@ pub struct Server {
     pub offset: u64,
     pub priority: u32,
     pub replicas: Vec<Addr>,
-    /// Whether they have confirmed an offset.
+    /// True if its replicas have acknowledged an offset.
     pub has_offsets: bool,
     pub loading: bool,
-    /// What a write is answered; it hangs with `Hang`.
+    /// Its reply to a write; with `Hang` there is none.
     pub writes: WriteProbe,
-    /// More lines of INFO.
+    /// Additional INFO lines.
     pub trouble: String,
     /// -1000 when the link was never up.
     pub link_down_ms: i64,
     pub data: Stored,
 }
 
-/// What a server holds.
+/// A server's data set.
 #[derive(Clone, Default)]
 pub struct Stored {
     pub history: String,
@@ -188,7 +188,7 @@ impl Server {
         }
     }
 
-    /// Only a master refuses PING for its disk.
+    /// Only a master fails PING because of a disk error.
     fn disk_refuses(&self) -> bool {
         self.master.is_none() && self.writes == WriteProbe::Refused(WriteRefusal::Disk)
     }

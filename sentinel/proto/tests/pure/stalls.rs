@@ -1,8 +1,8 @@
-//! A sentinel that did not run holds its own silence against nobody.
+//! A sentinel does not blame other instances for its own stalls.
 
 use crate::world::{NAME, World, ms};
 
-/// Stops sentinel 0 for `span` while the rest of the world goes on.
+/// Stops sentinel 0 for `span` while everything else keeps running.
 fn stall(world: &mut World, span: u64) {
     world.stall(0);
     world.run(ms(span));

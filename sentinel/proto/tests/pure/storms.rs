@@ -1,10 +1,11 @@
-//! Storms: random faults, then calm. Whatever happened, one master remains, and all agree on it.
+//! Random faults, followed by a quiet period. One master must remain, and all sentinels must agree
+//! on it.
 
 use codis_core::epoch::Epoch;
 
 use crate::world::{World, ms, sentinel, server};
 
-/// A small generator of its own, so that a storm depends on its seed alone.
+/// A small local generator, so that a run depends only on its seed.
 struct Dice(u64);
 
 impl Dice {
@@ -20,7 +21,7 @@ impl Dice {
 const SENTINELS: usize = 3;
 const SERVERS: u8 = 3;
 const STRIKES: usize = 25;
-/// The simulator has thousands, of more kinds.
+/// The simulator runs thousands, with more kinds of faults.
 const STORMS: u64 = 60;
 
 fn strike(world: &mut World, dice: &mut Dice) {

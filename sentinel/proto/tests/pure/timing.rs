@@ -1,4 +1,4 @@
-//! Each time constant governs what its name says, from the moment at which it is set.
+//! Each time constant controls the behaviour that it names, as soon as it is set.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ fn set(world: &mut World, n: usize, change: impl Fn(&mut Timing)) {
     world.drain(n);
 }
 
-/// How often sentinel 0 sends a command to an address in 20 s.
+/// Returns how often sentinel 0 sends a command to an address in 20 s.
 fn rate(world: &mut World, to: &Addr, command: &'static str) -> usize {
     world.sent.clear();
     world.run(ms(20_000));
@@ -51,7 +51,7 @@ fn the_periods_of_ping_info_and_hello_are_followed_at_once() {
         assert!((fast..=fast + 6).contains(&after), "{command}: {after}");
         set(&mut world, 0, |timing| change(timing, ms(15_000)));
         let slow = rate(&mut world, &to, command);
-        // PING follows down-after too, which is 30 s here.
+        // The PING period also depends on down-after, which is 30 s here.
         let most = if command == "PING" { 8 } else { 2 };
         assert!(slow <= most, "{command}: {slow}");
     }
@@ -59,7 +59,7 @@ fn the_periods_of_ping_info_and_hello_are_followed_at_once() {
 
 #[test]
 fn sentinels_are_asked_again_each_ask_period() {
-    // No replica: the master stays down, and everybody keeps saying so.
+    // Without a replica the master stays down, so the sentinels keep asking each other.
     let asked = |period: u64| {
         let mut world = World::new(3, 1, 1);
         world.settle();
@@ -125,7 +125,7 @@ fn tilt_has_a_trigger_and_a_longest_time() {
             timing.tilt_trigger = ms(trigger);
             timing.tilt_period = ms(period);
         });
-        // Nobody answers, so only the period ends it.
+        // No server answers, so only tilt-period ends TILT.
         for n in [1, 2] {
             world.servers.get_mut(&server(n)).unwrap().frozen = true;
         }

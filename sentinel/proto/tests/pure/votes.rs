@@ -1,4 +1,4 @@
-//! Votes: durable before told, one in each epoch, and splits that cost little.
+//! Votes are durable before they are sent and unique per epoch, and split votes resolve quickly.
 
 use codis_core::epoch::Epoch;
 use codis_sentinel_proto::Input;
@@ -32,7 +32,7 @@ fn a_vote_waits_for_the_disk() {
     assert_eq!(world.votes.get(&(0, Epoch(5))), Some(&sentinel_id(1)));
 }
 
-/// It says what is true when it is told, not when it was asked for.
+/// The down state is that at the time of the answer, not of the request.
 #[test]
 fn a_vote_that_waited_says_that_the_master_is_back() {
     let mut world = World::new(3, 2, 1);
@@ -109,7 +109,7 @@ fn a_restarted_sentinel_does_not_vote_twice() {
 
 #[test]
 fn a_split_vote_is_over_within_a_second() {
-    // Two of five are dead, one of them after it got a vote of this epoch.
+    // Two of five sentinels are dead, one of them after it received a vote in this epoch.
     let mut splits = 0;
     for seed in 0..100 {
         let mut world = World::new(5, 2, seed);
@@ -150,7 +150,7 @@ fn calm_elections_have_one_candidate() {
         world.until(ms(5000), "a switch", |world| world.all_say(&server(2)));
         contested += usize::from(world.count("+try-failover") > 1);
     }
-    // A random wait of 50 ms made it 14 of 100.
+    // For comparison, a purely random delay of up to 50 ms leaves 14 of 100 elections contested.
     assert!(contested <= 6, "{contested} of 200");
 }
 
@@ -166,7 +166,7 @@ fn the_first_in_the_order_stands_and_a_dead_one_costs_its_step() {
         });
         let (at, leader) = world.first("+elected-leader").unwrap();
         leaders.insert(leader);
-        // The same again, and the first one's host is silent from the same moment on.
+        // Repeat with the first candidate's host going silent at the same moment.
         let mut world = World::new(5, 2, seed);
         world.settle();
         for n in (0..5).filter(|n| *n != leader) {

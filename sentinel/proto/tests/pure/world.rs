@@ -1,7 +1,7 @@
-//! A small perfect network: sentinels, servers that obey, and one clock for all.
+//! A small fault-free network of sentinels and simulated servers that share one clock.
 //!
-//! Every message takes `LATENCY`; every snapshot takes `FSYNC`. The world checks after each step
-//! what must always hold, so every test checks it.
+//! Every message takes `LATENCY`, and every snapshot takes `FSYNC`. The invariants are checked
+//! after each step, so every test checks them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -28,12 +28,12 @@ pub fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// The address of server `n`.
+/// Returns the address of server `n`.
 pub fn server(n: u8) -> Addr {
     Addr::new(format!("10.0.0.{n}"), 6379)
 }
 
-/// The address of sentinel `n`.
+/// Returns the address of sentinel `n`.
 pub fn sentinel(n: usize) -> Addr {
     Addr::new(format!("10.0.1.{n}"), 26379)
 }
@@ -47,10 +47,10 @@ mod wire;
 
 type Socket = (usize, LinkId, Channel);
 
-/// Something on its way.
+/// A scheduled event.
 enum Arrival {
     Input(usize, u64, Input),
-    /// An input of one connection: dropped when that connection is not the present one.
+    /// An input from one connection. It is dropped if that connection has been replaced.
     OnSocket(Socket, u64, Input),
     Command(Socket, u64, CommandId, Command),
     Persisted(usize, u64, PersistId, Box<Snapshot>),
@@ -63,10 +63,10 @@ pub struct Sentinel {
     pub machine: Machine,
     pub running: bool,
     pub disk_works: bool,
-    /// Snapshots are taken in but not finished.
+    /// True if snapshot writes start but do not complete.
     pub disk_hangs: bool,
     hung: Vec<(PersistId, Box<Snapshot>)>,
-    /// The process does not run; what arrives waits.
+    /// True while the process is paused; its inputs are queued.
     stalled: bool,
     backlog: Vec<Input>,
     life: u64,
@@ -78,21 +78,21 @@ pub struct World {
     pub now: Time,
     pub sentinels: Vec<Sentinel>,
     pub servers: BTreeMap<Addr, Server>,
-    /// What sentinels said: when, who, what.
+    /// The emitted events: time, sentinel and text.
     pub events: Vec<(Time, usize, String)>,
     pub topologies: Vec<(Time, usize, Topology)>,
     pub scripts: Vec<(usize, bool, Addr, Addr)>,
-    /// Records of failovers: from when, whose, what.
+    /// The failover records: start time, sentinel and record.
     pub failovers: Vec<(Time, usize, Record)>,
     /// How many commands of each kind each sentinel sent to each address.
     pub sent: BTreeMap<(usize, Addr, &'static str), usize>,
-    /// Votes told to others: (voter, epoch) to leader.
+    /// The votes that were sent, from (voter, epoch) to leader.
     pub votes: BTreeMap<(usize, Epoch), SentinelId>,
-    /// Whether the master was down, as each said with its vote.
+    /// Whether each vote reported the master as down.
     pub words: BTreeMap<(usize, Epoch), bool>,
-    /// Pairs that cannot talk, by address.
+    /// Pairs of addresses that cannot reach each other.
     pub cut: BTreeSet<(Addr, Addr)>,
-    /// Sentinels whose connections to a server are refused by something between them.
+    /// Sentinels whose connections to a server are refused by the network.
     pub refused: BTreeSet<(usize, Addr)>,
     sockets: BTreeMap<Socket, (u64, Addr)>,
     asked: BTreeMap<(usize, RequestId), (Socket, u64, CommandId)>,
@@ -101,7 +101,8 @@ pub struct World {
 }
 
 impl World {
-    /// `sentinels` sentinels that watch server 1 with replicas 2.. of `servers`.
+    /// Creates `sentinels` sentinels that monitor server 1. Servers 2 to `servers` are its
+    /// replicas.
     pub fn new(sentinels: usize, servers: u8, seed: u64) -> Self {
         Self::with(sentinels, servers, seed, |_| {})
     }
@@ -192,7 +193,7 @@ impl World {
         self.drain(n);
     }
 
-    /// kill -9 of a sentinel; its files stay.
+    /// Kills a sentinel as `kill -9` does; its files stay.
     pub fn crash(&mut self, n: usize) {
         self.sentinels[n].running = false;
         self.close_where(|socket, to| socket.0 == n || *to == sentinel(n));
@@ -203,13 +204,13 @@ impl World {
         self.boot(n, snapshot, seed);
     }
 
-    /// kill -9 of a server.
+    /// Kills a server as `kill -9` does.
     pub fn kill(&mut self, n: u8) {
         self.servers.get_mut(&server(n)).unwrap().alive = false;
         self.close_where(|_, to| *to == server(n));
     }
 
-    /// Kills the first server that thinks itself master.
+    /// Kills the first live server that has the master role.
     pub fn kill_master(&mut self) {
         let mut servers = 1..=self.servers.len() as u8;
         let is_master = |n: &u8| {
@@ -221,7 +222,7 @@ impl World {
         }
     }
 
-    /// Something between sentinel `n` and a server resets and refuses their connections.
+    /// Resets and from now on refuses the connections from sentinel `n` to a server.
     pub fn refuse(&mut self, n: usize, to: &Addr) {
         self.refused.insert((n, to.clone()));
         let hit = |(socket, (_, at)): &(&Socket, &(u64, Addr))| socket.0 == n && at == to;
@@ -231,12 +232,12 @@ impl World {
         }
     }
 
-    /// SIGSTOP of a sentinel.
+    /// Pauses a sentinel as SIGSTOP does.
     pub fn stall(&mut self, n: usize) {
         self.sentinels[n].stalled = true;
     }
 
-    /// SIGCONT: what arrived meanwhile is read at once.
+    /// Resumes a sentinel as SIGCONT does, and delivers its queued inputs.
     pub fn unstall(&mut self, n: usize) {
         self.sentinels[n].stalled = false;
         for input in std::mem::take(&mut self.sentinels[n].backlog) {
@@ -244,7 +245,7 @@ impl World {
         }
     }
 
-    /// A killed server starts again, as a master with what it had.
+    /// Restarts a killed server as a master, with its initial data.
     pub fn revive(&mut self, n: u8) {
         let found = self.servers.get_mut(&server(n)).unwrap();
         *found = Server::new(n, None);
@@ -259,7 +260,7 @@ impl World {
         }
     }
 
-    /// The far end is gone: the near end hears of it.
+    /// Notifies a sentinel that the other end of a connection is gone.
     fn close(&mut self, socket: Socket, reason: DisconnectReason) {
         let Some((generation, _)) = self.sockets.get(&socket).cloned() else {
             return;
@@ -389,7 +390,7 @@ impl World {
         }
     }
 
-    /// A replica takes over the data of its master.
+    /// Copies a master's data to its replica.
     fn sync(&mut self, addr: &Addr) {
         let Some(replica) = self.servers.get(addr) else {
             return;
@@ -399,7 +400,7 @@ impl World {
             .filter(|it| it.alive && !it.loading)
             .map(|it| (it.data.clone(), it.offset))
         else {
-            // Replicas look once in a second.
+            // Replicas retry once per second.
             let waits = replica.master.is_some() && !replica.link_up;
             if waits {
                 self.arrive(ms(1000), Arrival::Sync(addr.clone()));
@@ -413,8 +414,8 @@ impl World {
         }
     }
 
-    /// Server 1 dies and starts again after `pause` with what `change` leaves of its data; its
-    /// replicas take that over `resync` later, if they still follow it.
+    /// Kills server 1 and restarts it after `pause`, with its data modified by `change`. Replicas
+    /// that still follow it copy that data `resync` later.
     pub fn restart_server(
         &mut self,
         pause: Duration,
@@ -441,7 +442,7 @@ impl World {
         }
     }
 
-    /// The disk goes on after it hung.
+    /// Lets a hung disk complete its writes.
     pub fn unhang(&mut self, n: usize) {
         self.sentinels[n].disk_hangs = false;
         for (id, snapshot) in std::mem::take(&mut self.sentinels[n].hung) {

@@ -1,4 +1,4 @@
-//! A master that answers but takes no writes.
+//! A master that answers but refuses writes.
 
 use codis_sentinel_proto::settings::WriteCheck;
 use codis_sentinel_proto::{CannotTell, WriteProbe, WriteRefusal};
@@ -76,8 +76,8 @@ fn too_few_replicas_are_no_reason() {
     assert_eq!(world.count("+sdown"), 0);
 }
 
-/// Without the check nothing is probed; PING and INFO tell all the same, and a PING that is no
-/// proof of life makes S_DOWN as ever.
+/// Without the check no write is probed. PING and INFO still reveal refusals, and an invalid PING
+/// reply causes S_DOWN as usual.
 #[test]
 fn without_the_check_ping_and_info_are_believed() {
     let mut world = world(3, 3, WriteCheck::No);
@@ -104,7 +104,7 @@ fn a_probe_that_cannot_tell_is_mentioned_once() {
     assert_eq!(world.count("+sdown"), 0);
 }
 
-/// When the replicas would refuse too, another master helps nobody.
+/// A failover does not help if the replicas would refuse writes too.
 #[test]
 fn a_replica_that_would_refuse_too_is_no_candidate() {
     let mut world = world(3, 5, WriteCheck::Yes);
@@ -124,7 +124,7 @@ fn a_replica_that_would_refuse_too_is_no_candidate() {
     world.until(ms(15_000), "a switch", |world| world.all_say(&server(3)));
 }
 
-/// A refusal that every server shows one after the other moves the master once.
+/// If every server refuses writes once it is master, only one failover happens.
 #[test]
 fn refusals_do_not_chase_the_master_around() {
     let mut world = world(3, 6, WriteCheck::Yes);

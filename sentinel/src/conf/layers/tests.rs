@@ -20,7 +20,7 @@ fn load(text: &str) -> Config {
     loader.finish().unwrap()
 }
 
-/// The state after a run that began with `operator` and in which `change` happened.
+/// Returns the state file after a run that started from `operator` and applied `change`.
 fn state_after(operator: &str, change: impl FnOnce(&mut Config)) -> String {
     let config = load(operator);
     let written = Written {

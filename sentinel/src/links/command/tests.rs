@@ -1,4 +1,4 @@
-//! Commands on the wire, and what their replies mean.
+//! Unit tests of command encoding and reply decoding.
 
 use super::*;
 

@@ -1,14 +1,14 @@
-//! Which clients a CLIENT KILL means.
+//! The filters of CLIENT KILL.
 
 use super::Client;
 use crate::pubsub::SessionId;
 
-/// What Redis calls the type of a client.
+/// A client type, as Redis defines it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Type {
-    /// One that asks.
+    /// A client without subscriptions.
     Normal,
-    /// One that subscribed.
+    /// A client with at least one subscription.
     PubSub,
     /// A replica; a sentinel has none.
     Replica,
@@ -17,7 +17,7 @@ pub enum Type {
 }
 
 impl Type {
-    /// The type of that name.
+    /// Parses a type name, ignoring case.
     pub fn from_name(name: &str) -> Option<Self> {
         match name.to_ascii_lowercase().as_str() {
             "normal" => Some(Self::Normal),
@@ -28,7 +28,7 @@ impl Type {
         }
     }
 
-    /// The type of a client.
+    /// Returns the type of a client.
     pub fn of(client: &Client) -> Self {
         if client.subscriptions.all() > 0 {
             Self::PubSub
@@ -38,27 +38,25 @@ impl Type {
     }
 }
 
-/// Conditions, of which all must hold.
+/// Conditions that a session must all meet.
 #[derive(Debug, Default)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct Filter {
-    /// Its number.
     pub id: Option<SessionId>,
     /// The address of the peer.
     pub addr: Option<String>,
     /// The local address.
     pub local: Option<String>,
-    /// Its type.
     pub kind: Option<Type>,
-    /// Its user.
     pub user: Option<String>,
-    /// Seconds for which it is connected, at least.
+    /// The minimum age of the connection, in seconds.
     pub age_min: u64,
-    /// Not whoever asks.
+    /// Exclude the requesting session (`SKIPME`).
     pub skip_own: bool,
 }
 
 impl Filter {
-    /// Whether a session is meant by the session `own`.
+    /// Returns true if a session matches. `own` is the requesting session.
     pub fn selects(&self, id: SessionId, client: &Client, own: SessionId) -> bool {
         let Self {
             id: wanted,

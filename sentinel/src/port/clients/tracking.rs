@@ -1,31 +1,30 @@
-//! CLIENT TRACKING. A sentinel has no keys to track, so this is bookkeeping: what a client sets is
-//! what it reads back, and nothing is ever invalidated.
+//! CLIENT TRACKING. A sentinel has no keys to track, so the options are only stored and reported
+//! back, and no invalidation is ever sent.
 
-/// Whether keys are tracked only, or but for, those read after CLIENT CACHING.
+/// How CLIENT CACHING selects the keys to track.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub enum Choice {
-    /// All are.
+    /// All keys are tracked.
     #[default]
     All,
-    /// OPTIN.
+    /// OPTIN: only keys read after `CLIENT CACHING YES`.
     OptIn,
-    /// OPTOUT.
+    /// OPTOUT: all keys except those read after `CLIENT CACHING NO`.
     OptOut,
 }
 
-/// What the last CLIENT CACHING said, until the next command.
+/// The argument of the last CLIENT CACHING, valid until the next command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub enum Caching {
-    /// YES.
     Yes,
-    /// NO.
     No,
 }
 
-/// The tracking of one session.
+/// The tracking options of one session.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Tracking {
-    /// The session that would be told; 0 is the one itself.
+    /// The session that would receive invalidations; 0 means this one.
     pub redirect: i64,
     /// BCAST.
     pub broadcast: bool,
@@ -40,7 +39,7 @@ pub struct Tracking {
 }
 
 impl Tracking {
-    /// Turns tracking on over what was on before; an error is complete.
+    /// Enables tracking on top of the previous options. An error is the full text of the reply.
     pub fn turned_on(self, before: Option<&Self>) -> Result<Self, String> {
         if !self.broadcast && !self.prefixes.is_empty() {
             return Err("ERR PREFIX option requires BCAST mode to be enabled".into());
@@ -67,7 +66,7 @@ impl Tracking {
         self.with_prefixes_of(before)
     }
 
-    /// Adds the prefixes that were there before; none may overlap another.
+    /// Merges in the previous prefixes. Fails if any two overlap.
     fn with_prefixes_of(mut self, before: Option<&Self>) -> Result<Self, String> {
         let old = before.map_or(&[][..], |before| before.prefixes.as_slice());
         for (index, prefix) in self.prefixes.iter().enumerate() {
@@ -87,7 +86,7 @@ impl Tracking {
         Ok(self)
     }
 
-    /// The words of CLIENT TRACKINGINFO.
+    /// Returns the flags of CLIENT TRACKINGINFO.
     pub fn words(&self) -> Vec<&'static str> {
         let words = [
             ("on", true),

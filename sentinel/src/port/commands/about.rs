@@ -1,4 +1,4 @@
-//! `COMMAND`: what the command table says, in the shapes of Redis.
+//! `COMMAND`: reports the command table in Redis's reply format.
 
 use bytes::Bytes;
 use codis_core::resp::Value;
@@ -8,7 +8,7 @@ use super::super::table::{self, Argument, Spec};
 use super::text;
 use crate::glob;
 
-/// Answers a request whose name and number of words are right.
+/// Answers a request whose name and arity are already validated.
 pub(super) fn run(args: &[Bytes]) -> Value {
     let Some(subcommand) = args.get(1) else {
         return Value::array(table::top_level().map(describe));
@@ -29,7 +29,7 @@ pub(super) fn run(args: &[Bytes]) -> Value {
     }
 }
 
-/// The names of what Redis lists. No command of a sentinel comes from a module.
+/// `COMMAND LIST`. The MODULE filter matches nothing, because a sentinel has no modules.
 fn list(words: &[Bytes]) -> Value {
     let words: Vec<String> = words.iter().map(text).collect();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
@@ -55,7 +55,7 @@ fn names(wanted: impl Fn(&Spec) -> bool) -> Value {
     Value::array(wanted.map(|spec| bulk(spec.name.as_str())))
 }
 
-/// No command of a sentinel has keys.
+/// `COMMAND GETKEYS` always fails, because no sentinel command has keys.
 fn keys(request: &[Bytes]) -> Value {
     let command = table::resolve(request);
     Value::error(match command {
@@ -72,7 +72,7 @@ fn statuses(words: impl IntoIterator<Item = String>) -> Value {
     Value::Set(words.into_iter().map(Value::simple).collect())
 }
 
-/// The parts of a container that are listed.
+/// Returns the subcommands of a container command, without our extensions.
 fn parts(spec: &Spec) -> Vec<&'static Spec> {
     let parts = table::subcommands(spec);
     parts.filter(|part| !part.extension).collect()
@@ -83,7 +83,7 @@ fn describe(spec: &Spec) -> Value {
         .categories
         .iter()
         .map(|category| format!("@{category}"));
-    // As in Redis, a set while there is none.
+    // As in Redis, an empty list of subcommands is a set.
     let parts: Vec<Value> = parts(spec).into_iter().map(describe).collect();
     let subcommands = if parts.is_empty() {
         Value::Set(parts)
@@ -105,7 +105,7 @@ fn describe(spec: &Spec) -> Value {
     ])
 }
 
-/// Pairs of which those without a value are left out.
+/// The entries of a map reply; absent values are omitted.
 #[derive(Default)]
 struct Pairs(Vec<(Value, Value)>);
 

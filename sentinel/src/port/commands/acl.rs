@@ -1,4 +1,4 @@
-//! `ACL`: users and their rules, in the words and shapes of Redis.
+//! `ACL`: users and their rules, with the replies of Redis.
 
 use bytes::Bytes;
 use codis_core::resp::Value;
@@ -13,7 +13,7 @@ use crate::random;
 pub mod change;
 pub mod file;
 
-/// Answers what changes no user; the name and the number of words are right.
+/// Answers the subcommands that change no user. The name and arity are already validated.
 pub(super) fn answer(session: &Session, subcommand: &str, args: &[Bytes]) -> Value {
     let access = &session.shared.access;
     let rest = &args[2..];
@@ -40,7 +40,7 @@ pub(super) fn answer(session: &Session, subcommand: &str, args: &[Bytes]) -> Val
     }
 }
 
-/// The error for a number of words that the table allows and the subcommand does not.
+/// Returns the error for an argument count that the table allows but the subcommand does not.
 fn wrong_words(subcommand: &Bytes) -> Value {
     let word = text(subcommand);
     error(format!(

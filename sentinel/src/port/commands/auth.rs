@@ -1,4 +1,4 @@
-//! `AUTH`, and whether a request is let through.
+//! `AUTH`, and the permission check for requests.
 
 use bytes::Bytes;
 use codis_core::resp::Value;
@@ -32,17 +32,18 @@ pub(super) fn run(session: &mut Session, args: &[Bytes]) -> Value {
     }
 }
 
-/// Makes a session another user; `word` is the command that carried the password.
+/// Authenticates a session as `user`. `word` is the command that carried the password.
 ///
 /// # Errors
-/// The error reply, after the refusal was noted for ACL LOG.
+///
+/// Returns the error reply, after recording the failure in ACL LOG.
 pub fn authenticate(
     session: &mut Session,
     word: &Bytes,
     user: &Bytes,
     password: &Bytes,
 ) -> Result<(), Value> {
-    // A name that is not UTF-8 is the name of nobody.
+    // A name that is not UTF-8 matches no user.
     let name = text(user);
     let accepted = session.shared.access.state().users.accepts(&name, password);
     if !accepted {
@@ -58,10 +59,11 @@ pub fn authenticate(
     Ok(())
 }
 
-/// Whether the user of a session may send a request.
+/// Checks whether the session's user may run a request.
 ///
 /// # Errors
-/// The text of the error reply, after the refusal was noted for ACL LOG.
+///
+/// Returns the text of the error reply. A missing permission is recorded in ACL LOG.
 pub(super) fn permit(session: &Session, spec: &Spec, args: &[Bytes]) -> Result<(), String> {
     let access = &session.shared.access;
     let refused = match access.check(&session.user, session.authenticated, spec, args) {
@@ -69,7 +71,7 @@ pub(super) fn permit(session: &Session, spec: &Spec, args: &[Bytes]) -> Result<(
         Err(refused) => refused,
     };
     if let Refused::Denied(denied) = &refused {
-        // The line of the client tells the command at hand.
+        // The client info in the log entry must show the refused command.
         let update = |client: &mut Client| client.command.clone_from(&spec.name);
         session.shared.clients().update(session.id, update);
         note(session, denied.reason(), &denied.object(), &session.user);

@@ -1,4 +1,4 @@
-//! `SENTINEL CANDIDATES`: who would be promoted now, and why others would not.
+//! `SENTINEL CANDIDATES`: which replica would be promoted now, and why others would not.
 
 use std::time::SystemTime;
 

@@ -1,4 +1,4 @@
-//! `CLIENT`: what a session tells about itself and others, and how they are ended or held up.
+//! `CLIENT`: inspects, configures, closes and pauses sessions.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ use crate::pubsub::SessionId;
 mod kill;
 mod tracking;
 
-/// Answers `CLIENT`; the subcommand is known and has the number of words that it needs.
+/// Answers `CLIENT`. The subcommand and arity are already validated.
 pub fn run(session: &mut Session, subcommand: &str, args: &[Bytes]) -> Local {
     let rest = &args[2..];
     Local::Answer(match (subcommand, rest) {
@@ -49,7 +49,7 @@ pub fn run(session: &mut Session, subcommand: &str, args: &[Bytes]) -> Local {
     })
 }
 
-/// The number of a session as a reply.
+/// Returns a session id as a reply.
 pub fn id_value(id: SessionId) -> Value {
     integer(usize::try_from(id).unwrap_or(usize::MAX))
 }
@@ -62,7 +62,7 @@ fn syntax_error() -> Value {
     Value::error("ERR syntax error")
 }
 
-/// The error for a number of words that the table allows and the subcommand does not.
+/// Returns the error for an argument count that the table allows but the subcommand does not.
 fn wrong_words(subcommand: &Bytes) -> Value {
     let word = text(subcommand);
     error(format!(
@@ -78,7 +78,7 @@ fn own_name(session: &Session) -> Value {
     }
 }
 
-/// Names the session; names have no blanks, as CLIENT LIST separates by them.
+/// Sets the session's name. Spaces are not allowed, because they separate CLIENT LIST fields.
 pub fn set_name(session: &Session, name: &Bytes) -> Value {
     if !name.iter().all(u8::is_ascii_graphic) {
         return error("ERR Client names cannot contain spaces, newlines or special characters.");
@@ -182,7 +182,7 @@ fn no_evict(session: &Session, switch: &Bytes) -> Value {
     Value::ok()
 }
 
-/// Nothing in a sentinel blocks a client so that another could unblock it.
+/// `CLIENT UNBLOCK` only validates its arguments: a sentinel has no blocking commands.
 fn unblock(subcommand: &Bytes, words: &[Bytes]) -> Value {
     let (id, reason) = match words {
         [id] => (id, "timeout".to_owned()),

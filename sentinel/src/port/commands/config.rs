@@ -1,5 +1,5 @@
-//! `SENTINEL CONFIG`: settings of the whole sentinel, in the form of Redis 7.2: several at a time,
-//! all of them or none.
+//! `SENTINEL CONFIG`: global settings, with the syntax of Redis 7.2. One command can change
+//! several, and applies all or none.
 
 use codis_core::resp::Value;
 
@@ -13,7 +13,7 @@ use crate::log::Level;
 const USAGE: &str = "ERR Only SENTINEL CONFIG GET <param> [<param> <param> ...] / SET <param> \
 <value> [<param> <value> ...] are supported.";
 
-/// What a request changes.
+/// A working copy of the settings that a request can change.
 #[derive(Clone, PartialEq, Debug)]
 struct Draft {
     globals: Globals,
@@ -78,7 +78,7 @@ impl Draft {
         )
     }
 
-    /// The settings with all of the changes, or what is wrong with the first wrong one.
+    /// Returns the settings with all changes applied, or the error for the first invalid one.
     fn with(mut self, options: &[String]) -> Result<Self, String> {
         let mut seen: Vec<String> = Vec::new();
         for pair in options.chunks(2) {
@@ -107,7 +107,7 @@ impl Draft {
         Ok(self)
     }
 
-    /// Changes one setting; `None` when the value is none.
+    /// Changes one setting. Returns `None` if the value is invalid.
     fn set(&mut self, option: &str, value: &str) -> Option<()> {
         let text = || (!value.is_empty()).then(|| value.to_owned());
         let globals = &mut self.globals;

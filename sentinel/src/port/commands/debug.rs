@@ -1,4 +1,4 @@
-//! `SENTINEL DEBUG`: the time constants. Changes count at once and until the next start.
+//! `SENTINEL DEBUG`: the time constants. Changes apply immediately and last until a restart.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use super::{Context, Outcome};
 use crate::conf::server::number;
 use crate::scripts::Limits;
 
-/// Where the value of a name is kept.
+/// An accessor for one time constant.
 type Field = fn(&mut Draft) -> &mut Duration;
 
-/// All names, in the order in which Redis tells them.
+/// All parameters, in the order in which Redis lists them.
 const FIELDS: [(&str, Field); 13] = [
     ("INFO-PERIOD", |it| &mut it.timing.info_period),
     ("PING-PERIOD", |it| &mut it.timing.ping_period),
@@ -36,7 +36,6 @@ const FIELDS: [(&str, Field); 13] = [
     ("SCRIPT-RETRY-DELAY", |it| &mut it.scripts.retry_delay),
 ];
 
-/// All values.
 struct Draft {
     timing: Timing,
     scripts: Limits,
@@ -55,7 +54,7 @@ pub(super) fn run(context: &mut Context<'_>, words: &[String]) -> Outcome {
         return Value::from(map).into();
     }
     let result = draft.apply(words);
-    // What stands before a wrong word counts.
+    // Changes that precede an invalid argument are still applied.
     context.scripts.limits = draft.scripts;
     if draft.timing != *context.machine.timing() {
         context.machine.set_timing(context.now, draft.timing);

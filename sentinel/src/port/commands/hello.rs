@@ -1,4 +1,4 @@
-//! `HELLO`: the greeting, which chooses the version of the protocol.
+//! `HELLO`: the handshake that selects the protocol version.
 
 use bytes::Bytes;
 use codis_core::resp::{Protocol, Value};
@@ -12,7 +12,7 @@ const UNAUTHENTICATED: &str = "NOAUTH HELLO must be called with the client alrea
 otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and \
 select the RESP protocol version at the same time";
 
-/// What a greeting asks for.
+/// The parsed arguments of `HELLO`.
 #[derive(Debug, Default)]
 struct Greeting {
     protocol: Option<Protocol>,
@@ -20,7 +20,8 @@ struct Greeting {
     name: Option<Bytes>,
 }
 
-/// Answers `HELLO`. Nothing is changed unless all of it can be.
+/// Answers `HELLO`. The arguments are parsed before anything changes, and the protocol changes only
+/// if all options succeed.
 pub fn run(session: &mut Session, args: &[Bytes]) -> Value {
     let greeting = match parse(&args[1..]) {
         Ok(greeting) => greeting,

@@ -1,4 +1,4 @@
-//! `SENTINEL HISTORY`: the last failovers, newest first, those under way before all others.
+//! `SENTINEL HISTORY`: the failovers in progress, then the recent ones, newest first.
 
 use std::time::SystemTime;
 

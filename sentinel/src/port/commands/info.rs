@@ -1,5 +1,5 @@
-//! `INFO`: the fields that Redis 7 shows in sentinel mode, in its order. Those that can only be
-//! zero in a sentinel are there too, since monitoring may ask for them.
+//! `INFO`: the fields that Redis 7 shows in sentinel mode, in the same order. Fields that are
+//! always zero in a sentinel are included, because monitoring tools may expect them.
 
 use std::fmt::{Display, Write};
 
@@ -21,7 +21,7 @@ const SECTIONS: [(&str, Section); 5] = [
     ("sentinel", sentinel),
 ];
 
-/// The sections of those names, or all of them.
+/// Renders the named sections, or all of them.
 pub(super) fn text(context: &Context<'_>, names: &[Bytes]) -> String {
     let names: Vec<String> = names
         .iter()
@@ -38,7 +38,7 @@ pub(super) fn text(context: &Context<'_>, names: &[Bytes]) -> String {
     texts.join("\r\n")
 }
 
-/// The text of a section.
+/// A builder for the text of one section.
 struct Fields(String);
 
 impl Fields {
@@ -51,7 +51,7 @@ impl Fields {
         let _ = write!(self.0, "{key}:{value}\r\n");
     }
 
-    /// Fields that are always zero.
+    /// Adds fields that are always zero.
     fn zeros(&mut self, keys: &str) {
         for key in keys.split_ascii_whitespace() {
             self.add(key, 0);
@@ -98,7 +98,7 @@ fn sentinel(context: &Context<'_>) -> String {
     fields.add("sentinel_scripts_queue_length", queue);
     let simulated = context.simulated.bits();
     fields.add("sentinel_simulate_failure_flags", simulated);
-    // A stock sentinel has none of these: they are told only when there is something to tell.
+    // A stock sentinel does not have these fields, so they appear only while they are true.
     let troubles = [
         ("sentinel_disk_refuses", context.machine.is_disk_refusing()),
         ("sentinel_rejoining", context.machine.is_rejoining()),

@@ -13,7 +13,7 @@ const SYNTAX: &str = "ERR syntax error: SENTINEL LEASE <holder> <number> \
                       [TABLE <name> <epoch>/<revision>/<sentinels>] \
                       [LATE <name> <epoch>/<member>] ...";
 const FENCE_SYNTAX: &str = "ERR syntax error: SENTINEL FENCE <name> <epoch> <term>.<count>";
-/// A holder is named by a token or an address.
+/// The maximum length of a holder's name, which is a token or an address.
 const HOLDER_BYTES_MAX: usize = 256;
 
 pub(super) fn lease(context: &mut Context<'_>, words: &[String]) -> Outcome {

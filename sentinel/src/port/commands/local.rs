@@ -8,22 +8,22 @@ use super::super::session::Session;
 use super::super::table;
 use super::{about, acl, auth, client, hello};
 
-/// What a session does with a request.
+/// How a session handles a request.
 #[derive(Debug)]
 pub enum Local {
-    /// Answer it.
+    /// Send this reply.
     Answer(Value),
-    /// Say nothing.
+    /// Send no reply.
     Silent,
-    /// Ask the event loop.
+    /// Forward the request to the event loop.
     Forward,
-    /// Read the file of users.
+    /// Read the ACL file.
     LoadUsers,
-    /// Write it.
+    /// Write the ACL file.
     SaveUsers,
 }
 
-/// Answers an admissible request, or passes it on when it is not the session's to answer.
+/// Answers a request that [`admit`] accepted, or says who must handle it.
 pub fn run(session: &mut Session, command: &str, args: &[Bytes]) -> Local {
     let (name, subcommand) = command.split_once('|').unwrap_or((command, ""));
     Local::Answer(match name {
@@ -42,8 +42,8 @@ pub fn run(session: &mut Session, command: &str, args: &[Bytes]) -> Local {
     })
 }
 
-/// Whether a request may be carried out, by its name, its number of words and its user: the name in
-/// full, with the subcommand after a `|`, or an error.
+/// Checks a request's name, arity and permissions. Returns the full command name
+/// (`command|subcommand`), or the text of the error reply.
 pub fn admit(session: &Session, args: &[Bytes]) -> Result<&'static str, String> {
     const WHILE_SUBSCRIBED: &[&str] = &[
         "ping",

@@ -1,4 +1,4 @@
-//! Questions about masters, replicas and sentinels.
+//! Queries about masters, replicas and sentinels.
 
 use codis_core::resp::Value;
 use codis_sentinel_proto::machine::OrderError;
@@ -22,7 +22,7 @@ pub(super) fn master(context: &Context<'_>, name: &str) -> Outcome {
     }
 }
 
-/// The replicas that announce themselves.
+/// Lists the replicas, except those with `replica-announced no`.
 pub(super) fn replicas(context: &Context<'_>, name: &str) -> Outcome {
     match context.machine.replicas(context.now, name) {
         Some(views) => {
@@ -63,7 +63,7 @@ pub(super) fn topology(context: &Context<'_>, words: &[String]) -> Outcome {
     let records = names
         .iter()
         .filter_map(|name| context.machine.topology(context.now, name));
-    // A record is plain data with text keys: it always has a JSON form.
+    // Serialization cannot fail: a record is plain data with string keys.
     let texts = records.filter_map(|record| serde_json::to_string(&record).ok());
     Value::array(texts.map(bulk)).into()
 }

@@ -1,4 +1,4 @@
-//! Orders about masters as a whole.
+//! Commands that add, remove, reset or fail over a master.
 
 use std::net::IpAddr;
 
@@ -10,7 +10,7 @@ use super::super::render::integer;
 use super::{Context, NO_SUCH_HOST, Outcome};
 use crate::glob;
 
-/// The reply to an order that must be on disk first.
+/// Replies OK once the change is on disk, or with the error.
 fn durable(result: Result<(), OrderError>) -> Outcome {
     match result {
         Ok(()) => Outcome::Durable(Value::ok()),
@@ -57,8 +57,8 @@ pub(super) fn reset(context: &mut Context<'_>, pattern: &str) -> Outcome {
     integer(names.len()).into()
 }
 
-/// `FAILOVER name [COORDINATED] [TO ip port [FORCE]]`: the master hands over by itself, the replica
-/// is chosen by the operator, and it may lack data.
+/// `FAILOVER name [COORDINATED] [TO ip port [FORCE]]`. COORDINATED lets the master hand over, TO
+/// names the replica, and FORCE accepts that it lacks data.
 pub(super) fn failover(context: &mut Context<'_>, words: &[String]) -> Outcome {
     let Some((name, options)) = words.split_first() else {
         return failover_arity();

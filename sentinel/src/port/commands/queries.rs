@@ -1,4 +1,4 @@
-//! Questions about the quorum, the servers' INFO, and scripts.
+//! Queries about the quorum, the servers' INFO, and scripts.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ pub(super) fn is_master_down(context: &Context<'_>, words: &[String]) -> Outcome
         return not_an_integer();
     }
     Outcome::Asked {
-        // A port out of range names no master, and port 0 is the address of none.
+        // An out-of-range port becomes 0, which matches no master.
         master: Addr::new(host, u16::try_from(port).unwrap_or(0)),
         epoch,
         candidate: (id != "*").then(|| SentinelId::new(id.as_str())),
@@ -45,7 +45,7 @@ pub(super) fn ckquorum(context: &Context<'_>, name: &str) -> Outcome {
     }
 }
 
-/// The text of `CKQUORUM`: whether the usable sentinels could agree on a failover.
+/// Returns the text of `CKQUORUM`: `Ok` if the usable sentinels could authorize a failover.
 pub fn quorum_verdict(usable: usize, voters: usize, quorum: u32) -> Result<String, String> {
     let mut reasons = Vec::new();
     if usable < usize::try_from(quorum).unwrap_or(usize::MAX) {
@@ -69,7 +69,7 @@ pub(super) fn info_cache(context: &Context<'_>, names: &[String]) -> Outcome {
     let mut out = Vec::new();
     let mut told = BTreeSet::new();
     for name in names {
-        // As in Redis, a name is told once.
+        // As in Redis, a repeated name is reported once.
         if !told.insert(name) {
             continue;
         }

@@ -1,4 +1,4 @@
-//! `SENTINEL`: finding the handler of a subcommand.
+//! `SENTINEL`: dispatches the subcommands.
 
 use bytes::Bytes;
 use codis_core::resp::Value;

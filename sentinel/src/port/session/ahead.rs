@@ -1,8 +1,8 @@
-//! Requests that went to the event loop without a wait for the answers before them.
+//! Pipelining: requests sent to the event loop without waiting for earlier answers.
 //!
-//! A peer asks for votes about many masters at once, and each vote waits for the disk. Asked one
-//! after the other they would cost a write each, and the PINGs behind them would come too late. So
-//! the requests of a peer go ahead together; their answers keep their order.
+//! A peer may request votes for many masters at once, and each vote waits for the disk. Handled one
+//! at a time, each would cost a write, and the PINGs behind them would be answered too late. A
+//! peer's requests are therefore forwarded together, and their answers are sent in order.
 
 use std::collections::VecDeque;
 
@@ -10,13 +10,13 @@ use tokio::sync::oneshot;
 
 use crate::port::Answer;
 
-/// Answers that may be outstanding.
+/// The most outstanding answers per session.
 pub const LEN_MAX: usize = 1024;
 
-/// What a peer sends all the time, and what neither changes nor depends on the session.
+/// The commands that peers send constantly. They neither change nor depend on session state.
 const QUICK: &[&str] = &["ping", "publish", "sentinel|is-master-down-by-addr"];
 
-/// Whether a command may go ahead.
+/// Returns true if a command may be pipelined.
 pub fn may(command: &str) -> bool {
     QUICK.contains(&command)
 }
@@ -32,27 +32,27 @@ enum Pending {
 }
 
 impl Ahead {
-    /// Answers that are outstanding.
+    /// Returns the number of outstanding answers.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there is none.
+    /// Returns true if no answer is outstanding.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Puts an answer behind those that are outstanding.
+    /// Queues a ready answer behind the outstanding ones.
     pub fn push(&mut self, answer: Answer) {
         self.0.push_back(Pending::Ready(answer));
     }
 
-    /// Waits for an answer behind those that are outstanding.
+    /// Queues a pending answer behind the outstanding ones.
     pub fn wait_for(&mut self, answer: oneshot::Receiver<Answer>) {
         self.0.push_back(Pending::Waiting(answer));
     }
 
-    /// The next answer; for ever when none is outstanding. Nothing is lost when this is dropped.
+    /// Waits for the next answer, forever if none is outstanding. This is cancel safe.
     pub async fn next(&mut self) -> Answer {
         let answer = match self.0.front_mut() {
             None => std::future::pending().await,
@@ -61,12 +61,12 @@ impl Ahead {
         };
         match (self.0.pop_front(), answer) {
             (Some(Pending::Ready(answer)), _) | (_, Some(Ok(answer))) => answer,
-            // The loop has ended, and with it the process soon.
+            // The event loop has ended, so the process is exiting.
             _ => Answer::closing(),
         }
     }
 
-    /// The next answer, when it is there.
+    /// Returns the next answer if it is ready.
     pub fn try_next(&mut self) -> Option<Answer> {
         let answer = match self.0.front_mut()? {
             Pending::Ready(_) => None,

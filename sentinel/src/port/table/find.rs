@@ -1,16 +1,17 @@
-//! Finding the command that a request means, or what is wrong with the request.
+//! Finds the command of a request, or the error to reply with.
 
 use bytes::Bytes;
 
 use super::{Spec, get};
 
-/// Bytes of a wrong request that are repeated in the error.
+/// The most bytes of an invalid request that an error echoes.
 const ECHO_BYTES_MAX: usize = 128;
 
-/// The row that a request means, when its name and its number of words are right.
+/// Returns the row of a request whose name and arity are valid.
 ///
 /// # Errors
-/// The text of the error reply, in the words of Redis.
+///
+/// Returns the text of the error reply, as Redis words it.
 pub fn find(args: &[Bytes]) -> Result<&'static Spec, String> {
     let spec = resolve(args)?;
     if spec.fits(args.len()) {
@@ -22,11 +23,11 @@ pub fn find(args: &[Bytes]) -> Result<&'static Spec, String> {
     ))
 }
 
-/// The same whatever the number of words.
+/// Like [`find`], without the arity check.
 pub fn resolve(args: &[Bytes]) -> Result<&'static Spec, String> {
     let name = args.first().map(|name| String::from_utf8_lossy(name));
     let name = name.unwrap_or_default();
-    // The bar is for rules and documentation, not for requests.
+    // The `command|subcommand` form is valid in rules and documentation, but not in requests.
     let known = get(&name).filter(|spec| !spec.is_subcommand());
     let container = known.ok_or_else(|| unknown(args))?;
     let Some(word) = args.get(1) else {
@@ -42,7 +43,7 @@ pub fn resolve(args: &[Bytes]) -> Result<&'static Spec, String> {
     })
 }
 
-/// The error for a command that does not exist.
+/// Returns the error for an unknown command.
 pub fn unknown(args: &[Bytes]) -> String {
     let name = args
         .first()
@@ -59,7 +60,7 @@ pub fn unknown(args: &[Bytes]) -> String {
     format!("ERR unknown command '{name}', with args beginning with: {echoed}")
 }
 
-/// The beginning of a word of a request, for an error.
+/// Truncates a word of a request for use in an error.
 fn echo(bytes: &[u8], bytes_max: usize) -> String {
     String::from_utf8_lossy(&bytes[..bytes.len().min(bytes_max)]).into_owned()
 }

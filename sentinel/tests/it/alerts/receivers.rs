@@ -1,4 +1,4 @@
-//! Receivers of messages that keep what they get: an HTTP server and a mail server.
+//! An HTTP server and a mail server that record the messages that they receive.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -11,36 +11,36 @@ use crate::support::own_host;
 
 /// One request or one mail.
 #[derive(Clone, Debug)]
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct Received {
-    /// The path of the request; for mail the login and the envelope.
+    /// The request path; for mail, the login and the envelope.
     pub path: String,
-    /// Its head, or that of the mail.
+    /// The HTTP or mail headers.
     pub head: String,
-    /// What it contains.
     pub body: String,
 }
 
 impl Received {
-    /// The body as JSON.
+    /// Parses the body as JSON.
     pub fn json(&self) -> Json {
         serde_json::from_str(&self.body).unwrap()
     }
 }
 
-/// A server on an address of its own, until the test program ends.
+/// A server on its own address, which runs until the test program ends.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 pub struct Receiver {
-    /// Where it listens.
     pub addr: String,
     received: Arc<Mutex<Vec<Received>>>,
 }
 
 impl Receiver {
-    /// Takes POST requests. A path that begins with a number is answered with that status.
+    /// Accepts POST requests. A path that begins with a number is answered with that status.
     pub fn http() -> Self {
         Self::start(read_request)
     }
 
-    /// Takes mail, also from users that log in.
+    /// Accepts mail, with or without a login.
     pub fn smtp() -> Self {
         Self::start(read_mail)
     }
@@ -55,7 +55,7 @@ impl Receiver {
                 stream
                     .set_read_timeout(Some(Duration::from_secs(20)))
                     .unwrap();
-                // It is kept before the sender gets its answer, and may end.
+                // Record it before replying, because the sender may exit right after the reply.
                 if let Some((one, answer)) = read(&stream) {
                     kept.lock().unwrap().push(one);
                     let _ = (&stream).write_all(answer.as_bytes());
@@ -65,12 +65,12 @@ impl Receiver {
         Self { addr, received }
     }
 
-    /// All that it has got, in order.
+    /// Returns everything received, in order.
     pub fn all(&self) -> Vec<Received> {
         self.received.lock().unwrap().clone()
     }
 
-    /// What came to one path, in order.
+    /// Returns the requests to one path, in order.
     pub fn at(&self, path: &str) -> Vec<Received> {
         let mut all = self.all();
         all.retain(|one| one.path == path);

@@ -1,8 +1,8 @@
-//! Every command and subcommand with too few and too many words.
+//! Every command and subcommand, with too few and too many arguments.
 
 use super::script::Step;
 
-/// The commands of a sentinel, and those of a server that it does not have.
+/// The sentinel commands, and data server commands that a sentinel lacks.
 const COMMANDS: &str = "
     acl auth client command hello info ping psubscribe publish punsubscribe role sentinel
     subscribe unsubscribe
@@ -31,17 +31,17 @@ const CONTAINERS: &[(&str, &str)] = &[
     ),
 ];
 
-/// Requests of `name` with `count` more words.
+/// Returns a request of `name` with `count` arguments.
 fn step(name: &str, count: usize) -> Step {
     let line = [name, &" x".repeat(count)].concat();
     Step::Say(Box::leak(line.into_boxed_str()), 1)
 }
 
-/// The script.
+/// Returns the steps of the arity comparison.
 pub fn all() -> Vec<Step> {
     let mut steps = Vec::new();
     for name in COMMANDS.split_ascii_whitespace() {
-        // A subscription is answered by name; one that lasts limits what may follow.
+        // Each argument gets its own reply, and an active subscription restricts later commands.
         if matches!(
             name,
             "psubscribe" | "subscribe" | "punsubscribe" | "unsubscribe"
@@ -49,14 +49,14 @@ pub fn all() -> Vec<Step> {
             steps.push(step(name, 0));
             continue;
         }
-        // Its sections are compared elsewhere, and its words are a map of all commands.
+        // Without arguments, these return large replies that are compared elsewhere.
         let least = usize::from(matches!(name, "info" | "command" | "hello"));
         steps.extend((least..8).map(|count| step(name, count)));
     }
     for (container, names) in CONTAINERS {
         for name in names.split_ascii_whitespace() {
             let full = format!("{container} {name}");
-            // These reply without words, and what they reply is compared elsewhere or random.
+            // Without arguments these succeed, with replies that are random or compared elsewhere.
             let replies = matches!(
                 full.as_str(),
                 "acl genpass"
@@ -67,7 +67,7 @@ pub fn all() -> Vec<Step> {
                     | "command list"
             );
             let pauses = full == "client pause";
-            // More words are the options of Valkey 9 there.
+            // Ours treats further arguments as the options of Valkey 9.
             let most = if full == "sentinel failover" { 2 } else { 8 };
             let least = usize::from(replies || pauses);
             steps.extend((least..most).map(|count| step(&full, count)));

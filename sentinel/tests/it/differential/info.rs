@@ -62,7 +62,7 @@ pub fn check(bed: &Bed) {
     }
     let [ours, stock] = both("INFO sentinel").map(|text| {
         let lines = text.split("\r\n").map(|line| match line.split_once(':') {
-            // The order of masters is that of a hash table.
+            // A stock sentinel lists masters in hash table order.
             Some((key, facts)) if key.starts_with("master") => facts.to_owned(),
             _ => line.to_owned(),
         });
@@ -74,7 +74,7 @@ pub fn check(bed: &Bed) {
     assert_eq!(ours, stock);
 }
 
-/// The fields of stock are among ours in the same order, and what is equal is equal.
+/// Checks that ours has all stock fields in the same order, with equal values for those in `EQUAL`.
 fn compare(line: &str, ours: &str, stock: &str) {
     let mut rest = ours.split("\r\n");
     for wanted in stock.split("\r\n") {
@@ -84,7 +84,7 @@ fn compare(line: &str, ours: &str, stock: &str) {
         if EQUAL.contains(&key) || key.starts_with("sentinel_") {
             assert_eq!(found, wanted, "{line}");
         }
-        // A number is a number in both.
+        // A field that is numeric in one must be numeric in the other.
         let is_number = |line: &str| line.split_once(':').map(|(_, v)| v.parse::<f64>().is_ok());
         if key != "executable" && key != "redis_build_id" {
             assert_eq!(is_number(found), is_number(wanted), "{line}: {key}");

@@ -1,14 +1,12 @@
-//! Where ours is not like the stock sentinel that is here (7.0.15), and why.
+//! Where our replies differ from the installed stock sentinel (7.0.15), and why.
 
 use super::{Bed, Pair, exchange, script};
 
-/// A known difference.
 struct Known {
-    /// The request.
     request: &'static str,
-    /// What ours says contains this.
+    /// A substring of our reply.
     ours: &'static str,
-    /// What stock says contains this.
+    /// A substring of the stock reply.
     stock: &'static str,
     /// Why ours is right.
     #[expect(dead_code, reason = "for whoever reads the list")]
@@ -176,8 +174,8 @@ const ALL: &[Known] = &[
     ),
 ];
 
-/// Stock clears the flag `disconnected` when it begins to connect, once a second, and sets it again
-/// when that has failed. Ours keeps it until there is a connection.
+/// A stock sentinel clears the `disconnected` flag when it starts to connect, once per second, and
+/// sets it again on failure. Ours keeps the flag until it is connected.
 fn is_stock_connecting(ours: &str, stock: &str) -> bool {
     const FLAG: &str = ",disconnected";
     ours.matches(FLAG).count() > stock.matches(FLAG).count()
@@ -185,12 +183,12 @@ fn is_stock_connecting(ours: &str, stock: &str) -> bool {
         && ours.matches(FLAG).count() == never_reached(ours)
 }
 
-/// How many of the instances in a reply have an empty run id.
+/// Counts the instances in a reply that have an empty run id.
 fn never_reached(reply: &str) -> usize {
     reply.matches("$runid=$ ").count() + reply.matches("$runid $ ").count()
 }
 
-/// Whether a difference is known.
+/// Returns true if the replies are equal or their difference is known.
 pub fn explains(request: &str, ours: &str, stock: &str) -> bool {
     ours == stock
         || is_stock_connecting(ours, stock)
@@ -207,7 +205,7 @@ pub fn explains(request: &str, ours: &str, stock: &str) -> bool {
         })
 }
 
-/// Each known difference is there.
+/// Asserts that each known difference still occurs.
 pub fn assert_used(bed: &Bed) {
     let masks = bed.masks();
     let mut pair = Pair::of(bed);

@@ -1,11 +1,10 @@
-//! What two sentinels cannot say alike, by named rules.
+//! Named rules that mask the values in which two sentinels necessarily differ.
 
 use codis_core::resp::Value;
 
 use crate::support::{Sentinel, field, show};
 
-/// Rule "time": how long ago something was, or an offset that moves. The value behind the name
-/// must be a number in both.
+/// Rule "time": ages and moving offsets. The value must be a number in both replies.
 const TIMES: &[&str] = &[
     "link-pending-commands",
     "last-ping-sent",
@@ -21,7 +20,7 @@ const TIMES: &[&str] = &[
     "id",
 ];
 
-/// Rule "own field": what ours says of a master or a replica behind all that stock says.
+/// Rule "own field": the fields that ours appends to a master or a replica.
 const OWN_FIELDS: &[&str] = &[
     "failover-blocked",
     "in-sync-min",
@@ -58,16 +57,16 @@ const CLIENT_FIELDS: &[&str] = &[
     "resp",
 ];
 
-/// The rules, and the addresses and ids that they are about.
+/// The masking rules, with the addresses and ids to replace.
 pub struct Masks {
-    /// Texts and what stands for them.
+    /// Strings and their placeholders.
     replacements: Vec<(String, &'static str)>,
 }
 
 impl Masks {
-    /// Rule "address": who is which sentinel.
+    /// Rule "address": replaces each sentinel's address and id with a placeholder.
     pub fn new(sentinels: &[&Sentinel]) -> Self {
-        // Ours lists what 7.2 lists, and says so.
+        // Ours reports version 7.2, whose commands it lists.
         let mut replacements = vec![
             ("7.2.4".to_owned(), "<version>"),
             ("7.0.15".to_owned(), "<version>"),
@@ -81,7 +80,7 @@ impl Masks {
         Self { replacements }
     }
 
-    /// A reply as text, with what cannot be equal masked.
+    /// Returns a reply as text, with the masks applied.
     pub fn apply(&self, request: &str, value: &Value) -> String {
         let request = request.to_ascii_lowercase();
         if request.ends_with(" help") && request.matches(' ').count() == 1 {
@@ -98,7 +97,7 @@ impl Masks {
         } else {
             value
         };
-        // Rule "own id": the number of a connection.
+        // Rule "own id": the connection id.
         if request == "client id" {
             return typed(&number(&value));
         }
@@ -117,14 +116,14 @@ impl Masks {
     }
 }
 
-/// Rule "help": texts for people differ; each form of a command that stock lists must be listed.
+/// Rule "help": the wording may differ, but the listed subcommands must match.
 fn help(value: &Value) -> String {
     let lines = value.as_array().unwrap_or_default();
     let forms = lines
         .iter()
         .map(show)
         .filter(|line| !line.starts_with("+ "));
-    // What a text is about is its first word.
+    // The first word of a line names the subcommand.
     let mut forms: Vec<String> = forms
         .map(|line| line.split(' ').next().unwrap_or_default().to_owned())
         .collect();
@@ -133,14 +132,14 @@ fn help(value: &Value) -> String {
     forms.join(" ")
 }
 
-/// Rule "order": instances come in the order of their names, which are random ids.
+/// Rule "order": sorts instances, whose order depends on random ids.
 fn sorted(value: &Value) -> Value {
     let Some(views) = value.as_array().filter(|views| views.iter().all(is_view)) else {
         return value.clone();
     };
     let mut views = views.to_vec();
     views.sort_by_key(|view| field(view, "ip").zip(field(view, "name")));
-    // The ids are masked later; what is left of two peers is alike.
+    // The ids are masked later, after which two peers look the same.
     Value::array(views)
 }
 
@@ -148,7 +147,7 @@ fn is_view(value: &Value) -> bool {
     field(value, "name").is_some() && field(value, "ip").is_some()
 }
 
-/// The same for the names of masters in ROLE.
+/// Sorts the master names in a ROLE reply.
 fn with_sorted_names(mut value: Value) -> Value {
     if let Value::Array(Some(parts)) = &mut value
         && let Some(Value::Array(Some(names))) = parts.last_mut()
@@ -158,7 +157,7 @@ fn with_sorted_names(mut value: Value) -> Value {
     value
 }
 
-/// Rule "cached INFO": its age and its text change.
+/// Rule "cached INFO": masks the age and the text, which change constantly.
 fn infos(value: &Value) -> Value {
     match value {
         Value::Integer(_) => Value::simple("<age>"),
@@ -168,7 +167,7 @@ fn infos(value: &Value) -> Value {
     }
 }
 
-/// A value with its type, and the types of what is in it.
+/// Formats a value and its elements with their RESP types.
 fn typed(value: &Value) -> String {
     let list = |values: &[Value]| values.iter().map(typed).collect::<Vec<_>>().join(" ");
     match value {
@@ -227,7 +226,7 @@ fn is_own_field(name: &Value) -> bool {
     name.as_str().is_some_and(|name| OWN_FIELDS.contains(&name))
 }
 
-/// What stands for a number.
+/// Replaces a number with a placeholder.
 fn number(value: &Value) -> Value {
     match value {
         Value::Integer(_) => Value::simple("<integer>"),
@@ -236,7 +235,7 @@ fn number(value: &Value) -> Value {
     }
 }
 
-/// Lines of CLIENT LIST with what is the same in both; other texts as they are.
+/// Reduces CLIENT LIST lines to the comparable fields. Other texts are unchanged.
 fn client_lines(text: &[u8]) -> Vec<u8> {
     let Some(text) = std::str::from_utf8(text)
         .ok()

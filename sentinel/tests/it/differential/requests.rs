@@ -1,8 +1,8 @@
-//! Requests with the right number of words, right and wrong.
+//! Valid and invalid requests, all with the right arity.
 
 use super::script::{Step, lines};
 
-/// What a session says about itself.
+/// Commands that concern only the session.
 const SESSION: &str = r#"
     PING
     PING hello
@@ -315,8 +315,8 @@ const SENTINEL: &str = r#"
     SENTINEL CONFIG SET sentinel-user ""
 "#;
 
-/// Subscriptions: the request and how many replies it gets. In RESP2 the connection is limited
-/// while it has any.
+/// Subscription requests, each with its number of replies. In RESP2, a subscribed connection
+/// accepts only a few commands.
 const PUBSUB: &[(&str, usize)] = &[
     ("UNSUBSCRIBE", 1),
     ("PUNSUBSCRIBE", 1),
@@ -346,7 +346,7 @@ const PUBSUB: &[(&str, usize)] = &[
     ("PING", 1),
 ];
 
-/// The script.
+/// Returns the steps of the request comparison.
 pub fn all() -> Vec<Step> {
     let pubsub = PUBSUB.iter().map(|&(line, count)| Step::Say(line, count));
     lines(SESSION)

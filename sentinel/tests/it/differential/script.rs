@@ -1,20 +1,20 @@
-//! What a script is made of, and the scripts of bytes.
+//! The steps of a comparison script, and the scripts of raw bytes.
 
 /// One step of a script.
 pub enum Step {
-    /// A request on the connection that the script has, and how many replies it gets.
+    /// A request on the script's connection, and its number of replies.
     Say(&'static str, usize),
-    /// Bytes on a connection of their own, which is closed behind them.
+    /// Raw bytes on a separate connection, which is then closed.
     Raw(Vec<u8>),
 }
 
-/// A request with one reply, for each line.
+/// Turns each line into a request with one reply.
 pub fn lines(text: &'static str) -> impl Iterator<Item = Step> {
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     lines.map(|line| Step::Say(line, 1))
 }
 
-/// The words of a line; double quotes hold one together.
+/// Splits a line into words; double quotes group a word.
 pub fn words(line: &str) -> Vec<Vec<u8>> {
     let mut words = Vec::new();
     let mut rest = line.trim();
@@ -29,7 +29,7 @@ pub fn words(line: &str) -> Vec<Vec<u8>> {
     words
 }
 
-/// What is sent as it is.
+/// Raw input that is sent unchanged.
 const TEXTS: &[&str] = &[
     "PING\r\n",
     "PING\n",
@@ -93,7 +93,7 @@ const TEXTS: &[&str] = &[
     "CLIENT REPLY FOO\r\nCLIENT REPLY\r\n",
     "SUBSCRIBE a\r\nCLIENT ID\r\nPING\r\nPING x\r\nUNSUBSCRIBE\r\nPING\r\n",
 ];
-/// Inline requests, pipelines, and what is no request.
+/// Returns steps with inline requests, pipelines and malformed input.
 pub fn bytes() -> Vec<Step> {
     let texts = TEXTS.iter().map(|text| text.as_bytes().to_vec());
     let long = [

@@ -1,4 +1,4 @@
-//! What is said to clients that have not given the password.
+//! Replies to unauthenticated clients.
 
 use super::exchange;
 use crate::support::Sentinel;
@@ -38,7 +38,7 @@ const TEXTS: &[&str] = &[
     "AUTH s3cret\r\n*11\r\n$4\r\nPING\r\n$1\r\n1\r\n",
 ];
 
-/// Compares them.
+/// Compares our replies to unauthenticated clients with a stock sentinel's.
 pub fn check() {
     let lines = "requirepass s3cret\n";
     let (ours, stock) = (Sentinel::ours(lines), Sentinel::stock(lines));
@@ -52,7 +52,7 @@ pub fn check() {
     let mut differences = Vec::new();
     for bytes in texts.chain([long]) {
         let [ours, stock] = [&ours, &stock].map(|peer| exchange(peer, &bytes));
-        // Redis 7.2 and later name the version.
+        // Redis 7.2 and later include `<proto>` in this message.
         let stock = stock.replace("the HELLO AUTH <user>", "the HELLO <proto> AUTH <user>");
         if ours != stock {
             let shown = bytes[..bytes.len().min(80)].escape_ascii();

@@ -1,4 +1,4 @@
-//! An authority, certificates of it, and what is made with them.
+//! A test certificate authority, its certificate, and clients that use them.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -6,7 +6,7 @@ use std::process::Command;
 use codis_bed::certs::Authority;
 use tempfile::TempDir;
 
-/// An authority with one certificate for all processes. It names no host.
+/// An authority with one certificate for all processes. The certificate names no host.
 pub struct Certs {
     dir: TempDir,
 }
@@ -30,12 +30,12 @@ impl Certs {
         }
     }
 
-    /// Where a file is.
+    /// Returns the path of one of the files.
     pub fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
-    /// The directives that use them everywhere.
+    /// Returns the directives that enable these certificates for all connections.
     pub fn lines(&self) -> String {
         let path = |name| self.path(name).display().to_string();
         format!(
@@ -46,13 +46,13 @@ impl Certs {
         )
     }
 
-    /// What `redis-cli` prints for a command.
+    /// Returns the output of `redis-cli` for a command, using the client certificate.
     pub fn cli(&self, host: &str, port: u16, line: &str) -> String {
         let (cert, key) = (self.path("it.crt"), self.path("it.key"));
         self.cli_with(host, port, &[("--cert", &cert), ("--key", &key)], line)
     }
 
-    /// The same for a client that shows no certificate.
+    /// Like [`Self::cli`], without a client certificate.
     pub fn cli_anonymous(&self, host: &str, port: u16, line: &str) -> String {
         self.cli_with(host, port, &[], line)
     }

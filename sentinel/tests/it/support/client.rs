@@ -1,4 +1,4 @@
-//! The shared client with commands as lines, and replies as text that shows their types.
+//! Wraps the shared client: commands are given as lines, and replies are shown with their types.
 
 use std::io::ErrorKind;
 use std::net::TcpStream;
@@ -9,7 +9,7 @@ use codis_core::resp::Value;
 
 use super::PATIENCE;
 
-/// One connection.
+/// A connection to a server or sentinel.
 pub struct Client(plain::Client);
 
 impl Client {
@@ -61,7 +61,7 @@ impl Client {
         }
     }
 
-    /// The next message: channel and payload.
+    /// Returns the channel and payload of the next message.
     pub fn message(&mut self) -> Option<(String, String)> {
         let value = self.read()?;
         let parts = value.as_array()?;
@@ -70,7 +70,8 @@ impl Client {
     }
 }
 
-/// The text of a reply, for comparison: strings as they are, aggregates in brackets of their own.
+/// Formats a reply for comparison: strings unchanged, and each aggregate type with its own
+/// brackets.
 pub fn show(value: &Value) -> String {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let list = |values: &[Value]| values.iter().map(show).collect::<Vec<_>>().join(", ");
@@ -101,7 +102,7 @@ pub fn show(value: &Value) -> String {
     }
 }
 
-/// A field of a map, or of a flat array of names and values.
+/// Returns a field of a map, or of a flat array of names and values.
 pub fn field(map: &Value, name: &str) -> Option<String> {
     if let Some(pairs) = map.as_map() {
         let pair = pairs.iter().find(|(key, _)| key.as_str() == Some(name))?;

@@ -1,4 +1,4 @@
-//! A small disk of its own, that can be filled, made read-only and repaired. It needs root.
+//! A small private file system that can be filled, made read-only and repaired. It needs root.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,15 +6,14 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-/// A mounted file system; it is unmounted with this.
+/// A mounted file system, unmounted on drop.
 pub struct Disk {
     _place: TempDir,
     path: PathBuf,
 }
 
 impl Disk {
-    /// Mounts one of 256 KiB. Panics without root: nothing that must be tested is left out
-    /// silently.
+    /// Mounts a tmpfs of 256 KiB. Panics without root, so that no test is skipped silently.
     pub fn mount() -> Self {
         let place = tempfile::tempdir().unwrap();
         let path = place.path().to_owned();
@@ -31,12 +30,12 @@ impl Disk {
         }
     }
 
-    /// Where it is.
+    /// Returns the mount point.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Leaves no room for another byte.
+    /// Fills the file system completely.
     pub fn fill(&self) {
         for size in [64 * 1024, 4096, 1] {
             for number in 0.. {
@@ -48,7 +47,7 @@ impl Disk {
         }
     }
 
-    /// Gives the room back.
+    /// Removes the files that [`Self::fill`] created.
     pub fn empty(&self) {
         for entry in fs::read_dir(&self.path).unwrap() {
             let path = entry.unwrap().path();
@@ -63,7 +62,7 @@ impl Disk {
         }
     }
 
-    /// `ro` or `rw`.
+    /// Remounts with `mode`, which is `ro` or `rw`.
     pub fn remount(&self, mode: &str) {
         let options = format!("remount,{mode}");
         run(
@@ -77,7 +76,7 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // A process of the test may still be about to end: the last to leave closes it.
+        // Unmount lazily, because a process of the test may still be exiting.
         let _ = Command::new("umount").arg("-l").arg(&self.path).status();
     }
 }

@@ -1,4 +1,4 @@
-//! Programs that see an `/etc/hosts` of the test's own, by a mount namespace.
+//! Runs programs with the test's own `/etc/hosts`, in a mount namespace.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,13 +7,13 @@ use tempfile::TempDir;
 
 use super::{Process, script};
 
-/// The names that some programs see.
+/// A private hosts file for the programs that are started through it.
 pub struct House {
     dir: TempDir,
 }
 
 impl House {
-    /// No names yet.
+    /// Creates an empty hosts file.
     pub fn new() -> Self {
         let house = Self {
             dir: tempfile::tempdir().unwrap(),
@@ -21,26 +21,26 @@ impl House {
         let path = |name| house.dir.path().join(name);
         std::fs::write(path("hosts"), "").unwrap();
         std::fs::write(path("nsswitch.conf"), "hosts: files\n").unwrap();
-        // Whoever opens it waits for ever.
+        // Opening this FIFO blocks forever.
         let made = Command::new("mkfifo").arg(path("fifo")).status();
         assert!(made.unwrap().success());
         house
     }
 
-    /// Says where names lead from now on.
+    /// Replaces the entries with these names and IP addresses.
     pub fn names(&self, names: &[(&str, &str)]) {
         let line = |(name, ip): &(&str, &str)| format!("{ip} {name}\n");
         let text: String = names.iter().map(line).collect();
-        // In place: what is mounted is the file, not its path.
+        // Write in place: the bind mount refers to the inode, not the path.
         std::fs::write(self.dir.path().join("hosts"), text).unwrap();
     }
 
-    /// A program that starts another one with these names.
+    /// Returns a wrapper that starts `program` with this hosts file.
     pub fn program(&self, name: &str, program: &Path) -> PathBuf {
         self.wrap(name, program, "hosts")
     }
 
-    /// The same, with a resolver that hangs.
+    /// Like [`Self::program`], with a resolver that hangs.
     pub fn program_that_hangs(&self, name: &str, program: &Path) -> PathBuf {
         self.wrap(name, program, "fifo")
     }

@@ -18,7 +18,7 @@ pub fn start(program: &Path, args: &[&str], output: &Path) -> Process {
     Process::start(command, output)
 }
 
-/// A Redis server.
+/// A Redis server process on its own loopback address.
 pub struct Server {
     pub host: String,
     pub port: u16,
@@ -38,24 +38,24 @@ impl Server {
             .sync_at_once()
     }
 
-    /// Starts an empty one.
+    /// Starts an empty server.
     pub fn start() -> Self {
         Self::with("")
     }
 
-    /// Starts one with these lines in its config file. A password, if any, is `secret`.
+    /// Starts a server with these lines in its config file. A password, if any, must be `secret`.
     pub fn with(lines: &str) -> Self {
         Self::run_by(Path::new("redis-server"), lines)
     }
 
-    /// Starts one with another program, which may start a server in an environment of its own.
+    /// Starts a server through `program`, which may be a wrapper.
     pub fn run_by(program: &Path, lines: &str) -> Self {
         let host = own_host();
         let port = free_port(&host);
         Self::at(program, host, port, lines)
     }
 
-    /// The same at a given place.
+    /// Like [`Self::run_by`], at a given address.
     pub fn at(program: &Path, host: String, port: u16, lines: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let spec = Self::spec(program, dir.path(), &host, port).lines(lines);
@@ -69,7 +69,7 @@ impl Server {
         }
     }
 
-    /// Starts a replica of another.
+    /// Starts a replica of `master`, and waits until it is in sync.
     pub fn replica_of(master: &Self) -> Self {
         let replica = Self::with(&master.lines);
         let order = format!("REPLICAOF {} {}", master.host, master.port);
@@ -80,12 +80,12 @@ impl Server {
         replica
     }
 
-    /// Starts it again after it was killed.
+    /// Restarts the server after it was killed.
     pub fn restart(&mut self) {
         self.process = self.spec.up_blocking();
     }
 
-    /// A connection.
+    /// Opens a connection, authenticated if needed.
     pub fn client(&self) -> Client {
         self.try_client().unwrap()
     }
@@ -99,8 +99,8 @@ impl Server {
         Some(client)
     }
 
-    /// Sends a command that changes nothing. It is sent again when a sentinel that reconfigures
-    /// the server closes the connection of its clients.
+    /// Sends an idempotent command. It is retried if a sentinel that reconfigures the server closes
+    /// the connection.
     pub fn call(&self, line: &str) -> Value {
         let mut reply = None;
         wait_for("a server replies", || {
@@ -113,13 +113,13 @@ impl Server {
         reply.unwrap()
     }
 
-    /// `master` or `slave`.
+    /// Returns `master` or `slave`.
     pub fn role(&self) -> String {
         let role = self.call("ROLE");
         role.as_array().unwrap()[0].as_str().unwrap().to_owned()
     }
 
-    /// `host port`, as in events.
+    /// Returns `host port`, as in events.
     pub fn words(&self) -> String {
         format!("{} {}", self.host, self.port)
     }
@@ -131,10 +131,10 @@ pub struct Sentinel {
     pub port: u16,
     pub process: Process,
     pub dir: TempDir,
-    /// Where its output goes: not to the disk of its state.
+    /// The directory for its output, separate from the disk of its state.
     logs: TempDir,
     spec: Spec,
-    /// Its default user has the password `secret`.
+    /// True if its default user has the password `secret`.
     secret: bool,
 }
 
@@ -144,7 +144,7 @@ impl Sentinel {
         Self::with(Self::our_program(), lines, &[])
     }
 
-    /// Starts one of ours whose config file is below a directory.
+    /// Starts one of ours with its config file under `place`.
     pub fn ours_in(place: &Path, lines: &str) -> Self {
         let dir = tempfile::tempdir_in(place).unwrap();
         Self::at(dir, Self::our_program(), lines, &[])
@@ -160,12 +160,12 @@ impl Sentinel {
         Self::with(PathBuf::from("redis-sentinel"), lines, &[])
     }
 
-    /// Starts one by another program.
+    /// Starts a sentinel through `program`, which may be a wrapper.
     pub fn run_by(program: &Path, lines: &str) -> Self {
         Self::with(program.to_owned(), lines, &[])
     }
 
-    /// Our program.
+    /// Returns the path of the `codis-sentinel` binary.
     pub fn our_program() -> PathBuf {
         PathBuf::from(env!("CARGO_BIN_EXE_codis-sentinel"))
     }
@@ -196,7 +196,7 @@ impl Sentinel {
         }
     }
 
-    /// Starts it again after it ended.
+    /// Restarts the sentinel after it has exited.
     pub fn restart(&mut self) {
         assert!(self.spec.config_file().unwrap().exists(), "no config file");
         self.process = self.spec.up_blocking();
@@ -215,7 +215,7 @@ impl Sentinel {
         self.restart();
     }
 
-    /// A connection.
+    /// Opens a connection, authenticated if needed.
     pub fn client(&self) -> Client {
         let mut client = Client::try_connect(&self.host, self.port)
             .unwrap_or_else(|| panic!("no connection; log:\n{}", self.log()));
@@ -230,12 +230,12 @@ impl Sentinel {
         self.client().call(line)
     }
 
-    /// A field of `SENTINEL MASTER m`.
+    /// Returns a field of `SENTINEL MASTER m`.
     pub fn master_field(&self, name: &str) -> String {
         field(&self.call("SENTINEL MASTER m"), name).unwrap_or_default()
     }
 
-    /// `host port` of the master `m`.
+    /// Returns `host port` of the master `m`.
     pub fn master(&self) -> String {
         let addr = self.call("SENTINEL GET-MASTER-ADDR-BY-NAME m");
         let parts: Vec<String> = addr
@@ -247,17 +247,18 @@ impl Sentinel {
         parts.join(" ")
     }
 
-    /// The text of its config file.
+    /// Returns the text of its config file.
     pub fn config(&self) -> String {
         std::fs::read_to_string(self.dir.path().join("sentinel.conf")).unwrap()
     }
 
-    /// The text of its log.
+    /// Returns the text of its log.
     pub fn log(&self) -> String {
         self.process.log()
     }
 
-    /// Waits for a text in the log, which a thread of its own writes: replies may come earlier.
+    /// Waits for `text` in the log. A separate thread writes the log, so replies may arrive
+    /// earlier.
     pub fn wait_for_log(&self, text: &str) {
         wait_for(&format!("the log has `{text}`"), || {
             self.log().contains(text)

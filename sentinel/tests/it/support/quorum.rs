@@ -7,29 +7,29 @@ use super::{Sentinel, Server, wait_for};
 /// The `failover-timeout` of quorums.
 const FAILOVER_TIMEOUT_MILLIS: u32 = 15_000;
 
-/// Whose sentinel.
+/// Which implementation a sentinel runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
     Ours,
     Stock,
 }
 
-/// Everything that a failover needs.
+/// The servers and sentinels of one monitored master.
 pub struct Quorum {
     pub servers: Vec<Server>,
     pub sentinels: Vec<Sentinel>,
 }
 
 impl Quorum {
-    /// Starts it, and waits until everybody knows everybody. The first server is the master `m`.
+    /// Starts a quorum, and waits until discovery is complete. The first server is the master `m`.
     pub fn start(kinds: &[Kind], replicas: usize, lines: &str) -> Self {
         Self::with(Server::start(), kinds, replicas, lines)
     }
 
-    /// The same around a given master.
+    /// Like [`Self::start`], with a given master.
     pub fn with(master: Server, kinds: &[Kind], replicas: usize, lines: &str) -> Self {
-        // Votes that were split are repeated after twice the time of a failover, which is minutes
-        // if nobody says otherwise.
+        // A stock sentinel retries a split vote after twice the failover-timeout, which is minutes
+        // by default.
         let lines = format!(
             "sentinel monitor m {} 2\nsentinel down-after-milliseconds m 1000\n\
              sentinel failover-timeout m {FAILOVER_TIMEOUT_MILLIS}\n{lines}",
@@ -50,7 +50,7 @@ impl Quorum {
         quorum
     }
 
-    /// Waits until everybody knows everybody.
+    /// Waits until every sentinel knows all peers and replicas.
     pub fn wait_until_complete(&self) {
         let peers = (self.sentinels.len() - 1).to_string();
         let replicas = (self.servers.len() - 1).to_string();
@@ -74,8 +74,8 @@ impl Quorum {
         }
     }
 
-    /// Waits until all sentinels name one of the surviving servers as master, and it is one. Its
-    /// index, and how long that took.
+    /// Waits until all sentinels report a surviving server as master, and it has that role. Returns
+    /// its index and the time taken.
     pub fn wait_for_switch(&self, from: usize) -> (usize, Duration) {
         let begin = Instant::now();
         let old = self.servers[from].words();

@@ -1,11 +1,11 @@
-//! Looks at a server before they are due: because somebody is about to act on its state, or has
-//! reported that it is gone.
+//! Unscheduled liveness checks, made before a sentinel acts on a server's state or after a report
+//! that the server is down.
 
 use super::{Link, State};
 
 impl Link {
-    /// Tries to connect at once where the answer comes at once: the last try was refused, so the
-    /// host is there. False when there is nothing to learn so soon.
+    /// Retries the connection immediately if the last attempt was refused: the host is up, so the
+    /// result takes one round trip. Returns false if no quick result can be expected.
     pub(crate) fn probe_again(&mut self) -> bool {
         let looks = self.command.state == State::Idle && self.refusals.is_some();
         if looks {
@@ -14,12 +14,12 @@ impl Link {
         looks
     }
 
-    /// Whether that look is not over: the server has neither refused nor answered.
+    /// Returns true while that attempt is pending or the command connection is open.
     pub(crate) fn is_probing(&self) -> bool {
         self.command.state != State::Idle || self.command.attempted.is_none()
     }
 
-    /// Sends a PING at once, or tries to connect. False while an earlier look has no answer yet.
+    /// Sends a PING or reconnects immediately. Returns false if either is already in progress.
     pub(crate) fn probe_now(&mut self) -> bool {
         match self.command.state {
             State::Up { .. } if self.ping.in_flight.is_none() => self.ping.sent = None,

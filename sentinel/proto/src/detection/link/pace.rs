@@ -1,37 +1,35 @@
-//! How often and how patiently a link is probed.
+//! The periods and timeouts of a link.
 
 use std::time::Duration;
 
 use crate::timing::Timing;
 
-/// PING is sent this many times within down-after, so that the last proof of life is young when
-/// the server dies.
+/// PINGs per down-after. Frequent PINGs keep the last valid reply close to the time of a failure.
 const PINGS_IN_DOWN_AFTER: u32 = 10;
 /// The shortest time between two PINGs, unless ping-period is even shorter.
 const PING_PERIOD_MIN: Duration = Duration::from_millis(50);
-/// Limits of the time that a connection may take to open.
+/// Bounds of the connect timeout.
 pub(super) const CONNECT_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(5);
-/// Limits of the time between two tries of a connection that was lost within the last down-after.
-/// A server that starts again is seen before its replicas, which look once in a second.
+/// Bounds of the retry interval during the first down-after without a connection. They let the
+/// sentinel see a restarted server before its replicas do, which retry once per second.
 const RETRY_GAP_MIN: Duration = Duration::from_millis(20);
 const RETRY_GAP_MAX: Duration = Duration::from_millis(250);
 
-/// How often and how patiently a link is probed: by the most demanding of its users.
+/// The periods and timeouts of a link, taken from the user with the shortest down-after.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Pace {
     pub(super) ping_period: Duration,
-    /// The down-after.
+    /// `down-after-milliseconds`.
     pub(super) patience: Duration,
-    /// A connection that is younger is not closed for its silence.
+    /// A connection younger than this is not closed for being silent.
     pub(super) age_min: Duration,
     pub(super) pubsub_silence_max: Duration,
-    /// The refused-after of the master behind the link; zero is off.
+    /// The master's refused-after setting; zero disables the check.
     pub(super) refused_after: Duration,
 }
 
 impl Pace {
-    /// The pace for a down-after.
     pub(crate) fn of(down_after: Duration, timing: &Timing) -> Self {
         let period = (down_after / PINGS_IN_DOWN_AFTER).max(PING_PERIOD_MIN);
         Self {
@@ -43,7 +41,7 @@ impl Pace {
         }
     }
 
-    /// The same, for a master whose process counts as dead after refusals of this length.
+    /// Sets how long connections must be refused before the master counts as dead.
     pub(crate) fn with_refused_after(self, span: Duration) -> Self {
         Self {
             refused_after: span,
@@ -51,7 +49,7 @@ impl Pace {
         }
     }
 
-    /// The more demanding of two.
+    /// Returns the pace with the shorter down-after.
     pub(crate) fn stricter(self, other: Self) -> Self {
         if other.patience < self.patience {
             other
@@ -68,8 +66,8 @@ impl Pace {
         self.age_min.min(self.patience * 4)
     }
 
-    /// The time between two tries of a connection that has been down for `down`: a quarter of
-    /// that within limits, and the pace of PING once down-after has passed.
+    /// Returns the retry interval for a connection that has been down for `down`: a quarter of that
+    /// time, within bounds, and the PING period once down-after has passed.
     pub(super) fn retry_gap(self, down: Duration) -> Duration {
         if down >= self.patience {
             return self.ping_period;

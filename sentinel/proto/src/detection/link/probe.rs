@@ -1,30 +1,30 @@
-//! The write that changes nothing, on a connection of its own.
+//! The write probe: a no-op write, sent on a separate connection.
 //!
-//! A write that hangs holds back whatever follows on the same connection: on that of PING a check
-//! that may only report would make the master look dead.
+//! A blocked write delays all later commands on its connection. On the PING connection, even a
+//! check that is configured only to report would make the master look dead.
 
 use super::{Channel, Command, CommandId, Conn, Duration, Effect, Link, Outbox, Purpose, Time};
 
-/// Writes are tried this many times within down-after.
+/// Write probes per down-after.
 const PROBES_IN_DOWN_AFTER: u32 = 4;
-/// The longest time between two of them.
+/// The longest time between two write probes.
 const PROBE_PERIOD_MAX: Duration = Duration::from_secs(1);
-/// A write hangs when PING was answered this much later than the write was sent.
+/// A write counts as hanging if a PING reply arrives this long after the write was sent.
 const HANG_MIN: Duration = Duration::from_secs(1);
 
 /// The write probe of a link, in awake time.
 #[derive(Debug)]
 pub(super) struct Probe {
     pub(super) conn: Conn,
-    /// The one without an answer, and when it was sent.
+    /// The probe in flight, and when it was sent.
     in_flight: Option<(CommandId, Time)>,
     sent: Option<Time>,
-    /// Since when nothing was answered, also on a connection before this one.
+    /// When the first unanswered probe was sent, possibly on an earlier connection.
     silent_since: Option<Time>,
 }
 
 impl Link {
-    /// Starts or ends the check of writes.
+    /// Enables or disables the write probe.
     pub(crate) fn watch_writes(&mut self, on: bool, awake: Time, out: &mut Outbox) {
         match (on, &self.probe) {
             (true, None) => {
@@ -43,7 +43,7 @@ impl Link {
         }
     }
 
-    /// The connection for writes is gone. When we closed it for its silence, that goes on.
+    /// Records that the probe connection has closed. If it timed out, `silent_since` is kept.
     pub(super) fn lost_probe(&mut self, for_silence: bool) {
         self.pending
             .retain(|_, purpose| *purpose != Purpose::WriteProbe);
@@ -54,38 +54,38 @@ impl Link {
         }
     }
 
-    /// PING is not answered either: what is silent is the server, not its writes.
+    /// Clears the hang when PING fails too: the whole server is unresponsive, not only its writes.
     pub(super) fn forget_hang(&mut self) {
         if let Some(probe) = &mut self.probe {
             probe.silent_since = None;
         }
     }
 
-    /// A write probe was answered.
     pub(crate) fn write_probed(&mut self) {
         if let Some(probe) = &mut self.probe {
             (probe.in_flight, probe.silent_since) = (None, None);
         }
     }
 
-    /// When the connection for writes has been silent for too long.
+    /// Returns when the probe in flight times out.
     pub(super) fn probe_silent_at(&self, stalled: Duration) -> Option<Time> {
         let (_, sent) = self.probe.as_ref()?.in_flight?;
         Some(sent + self.pace.patience / 2 + stalled)
     }
 
-    /// Since when writes hang while PING is answered: on two connections, if it lasts down-after.
+    /// Returns since when writes hang although PING is answered. A hang that lasts for down-after
+    /// has been seen on two connections.
     pub(crate) fn writes_hang_since(&self) -> Option<Time> {
         let probe = self.probe.as_ref()?;
         let since = probe.silent_since?;
         let (_, sent) = probe.in_flight?;
-        // The one on the present connection, which may be young, has to hang as well.
+        // The current connection may be new, so its own probe must be overdue too.
         let margin = HANG_MIN.min(self.pace.patience / PROBES_IN_DOWN_AFTER);
         let answers = self.ping.proof.is_some_and(|at| at >= sent + margin);
         answers.then_some(since)
     }
 
-    /// Sends a write probe when due; when the next one is, in awake time.
+    /// Sends a write probe if one is due. Returns when the next one is due, in awake time.
     pub(super) fn probe_if_due(&mut self, awake: Time, out: &mut Outbox) -> Option<Time> {
         let period = (self.pace.patience / PROBES_IN_DOWN_AFTER).min(PROBE_PERIOD_MAX);
         let probe = self.probe.as_mut()?;

@@ -1,10 +1,10 @@
-//! Refused and reset connections: what they say of a process that is dead.
+//! Tracks refused and reset connections, which indicate a dead process.
 
 use std::time::Duration;
 
 use codis_core::time::Time;
 
-/// Tries to connect that were refused or reset, in awake time, without a proof of life between.
+/// A series of refused or reset connections without a valid PING reply in between, in awake time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Refusals {
     first: Time,
@@ -12,7 +12,7 @@ pub(crate) struct Refusals {
 }
 
 impl Refusals {
-    /// One more. A connection that was open for long says that nothing was refused before it.
+    /// Adds a refusal. A connection that was open for a long time starts a new series.
     pub(crate) fn more(before: Option<Self>, awake: Time, was_long_open: bool) -> Self {
         let first = before.filter(|_| !was_long_open).map(|it| it.first);
         Self {
@@ -21,12 +21,12 @@ impl Refusals {
         }
     }
 
-    /// When one more would complete `span`.
+    /// Returns the time from which one more refusal makes the series last for `span`.
     pub(super) fn decisive_at(&self, span: Duration) -> Time {
         self.first + span
     }
 
-    /// When they had lasted for `span`: nobody knows before one comes that late.
+    /// Returns when the series reached `span`, if a refusal at or after that time has confirmed it.
     pub(crate) fn lasted(&self, span: Duration) -> Option<Time> {
         let at = self.decisive_at(span);
         (self.last >= at).then_some(at)

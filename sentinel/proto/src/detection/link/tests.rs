@@ -1,4 +1,4 @@
-//! Connections and PING of one link, step by step.
+//! Unit tests of a link's connections and PING.
 
 use super::*;
 use crate::timing::Timing;
@@ -99,7 +99,7 @@ fn one_ping_is_in_flight_and_silence_closes_an_old_connection() {
         "the pub/sub connection is still opening"
     );
     drain(&mut out);
-    // Four down-afters old, and half a down-after silent.
+    // The connection is older than four down-afters, and silent for over half a down-after.
     let (_, closed) = link.sweep(ms(5000), NO_STALL, &mut out);
     assert!(closed && !link.is_up() && link.pending.is_empty());
 }
@@ -140,8 +140,7 @@ fn a_young_connection_is_not_closed_for_its_silence() {
     }
 }
 
-/// Only refusals that go on for the whole span tell of a dead process, and a proof of life ends
-/// them.
+/// A process counts as dead only if refusals last for the whole span. A valid reply resets them.
 #[test]
 fn refusals_count_from_the_first_to_one_that_comes_late_enough() {
     let (mut link, mut out) = data_link(30_000);
@@ -171,7 +170,7 @@ fn refusals_count_from_the_first_to_one_that_comes_late_enough() {
     assert_eq!(lasted(&link), None);
 }
 
-/// The try that decides is made in time, not when the next one is due.
+/// The deciding attempt is made when the span ends, not at the next regular retry.
 #[test]
 fn a_dead_process_is_tried_when_its_time_is_over() {
     let (mut link, mut out) = data_link(30_000);

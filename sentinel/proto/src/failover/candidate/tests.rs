@@ -1,4 +1,4 @@
-//! Who is chosen, and why others are not.
+//! Unit tests of replica selection and the reasons for refusals.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::settings::{MasterSettings, Settings};
 
 const NOW: Time = Time::from_millis(100_000);
 
-/// A master that is S_DOWN for a second, with replicas h1.. that tell these INFO.
+/// Builds a master that has been S_DOWN for a second, with replicas h1.. that report `infos`.
 fn case(infos: &[&str]) -> (Core, Master) {
     let settings = Settings {
         myid: SentinelId::new("me"),
@@ -151,7 +151,7 @@ fn every_refusal_has_its_reason() {
     }
 }
 
-/// Makes the master say that it is a replica of `of`, since `span` ago.
+/// Makes the master report that it has been a replica of `of` for `span`.
 fn demote(master: &mut Master, of: &str, span: Duration) {
     let info = Info::parse(&format!("role:slave\nmaster_host:{of}\nmaster_port:1"));
     master.server.role = Role::Replica;

@@ -1,7 +1,7 @@
 //! Changes of the in-sync set. Each is an election that confirms the master at a new epoch.
 //!
-//! The leader decides on the new set only when it has its votes: no lease lasts then, so the
-//! acknowledged writes are fixed. Whatever it cannot verify in time stays as it was.
+//! The leader decides on the new set only when it has its votes: no lease is valid then, so the
+//! acknowledged writes are final. Whatever it cannot verify in time is left unchanged.
 
 use std::time::Duration;
 
@@ -38,7 +38,8 @@ pub(super) fn empty_set(min: u8, master: &Info) -> Option<InSyncSet> {
 
 impl Master {
     /// Returns the minimum size of the next set; `None` if there should be no set. It changes only
-    /// when a majority is configured alike, so that sentinels do not take turns.
+    /// when a majority has the same setting, so that sentinels do not keep reverting each other's
+    /// change.
     pub(super) fn next_min(&self) -> Option<u8> {
         let wanted = self.settings.wanted_min();
         if self.peers.count_hellos(|it| it.wanted_min == wanted) + 1 >= self.majority() {
@@ -99,7 +100,7 @@ impl Master {
         due.map(|(addr, _)| addr.clone()).collect()
     }
 
-    /// Returns true if a member should leave. That this sentinel cannot reach it is no reason.
+    /// Returns true if a member should leave. Being unreachable from this sentinel is not enough.
     fn is_leaving(&self, core: &Core, member: &Member) -> bool {
         let Some(replica) = self.replica_of(core, member) else {
             return true;

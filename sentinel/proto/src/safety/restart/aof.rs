@@ -16,7 +16,7 @@ pub(crate) struct Aof {
 }
 
 impl Aof {
-    /// Takes a report of the server.
+    /// Records an INFO reply of the server.
     pub(crate) fn note(&mut self, info: &Info) {
         if info.loading {
             self.lost = self.lost.filter(|_| self.run_id == info.run_id);

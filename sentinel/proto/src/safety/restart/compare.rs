@@ -1,17 +1,17 @@
-//! Which of two servers has more data: a replica, or its master that restarted.
+//! Compares the data of a replica with that of its restarted master.
 
 use crate::info::Data;
 
-/// What of a replica's data the restarted master does not have, in words; `None` when nothing is
-/// known to be missing. `histories` are those that the master had before.
+/// Describes the data that a replica has and the restarted master lacks; `None` if nothing is known
+/// to be missing. `histories` are the master's earlier replication ids.
 ///
-/// A master that restarts from a snapshot tells which history it continues, and from where: then
-/// offsets decide. Any other starts a new history, and keys have to be counted: it may lack those
-/// that expired meanwhile, and no others. Both counts are of this moment, and nobody deletes keys
-/// on a replica, so a master that has all its data again is never found to lack some.
+/// A master that restarts from a snapshot reports which history it continues and from which offset,
+/// so offsets decide. Any other starts a new history, and key counts decide: only keys with an
+/// expiry may be missing. Both counts are current, and clients cannot delete keys on a replica, so
+/// a master that recovered all its data is never reported.
 ///
-/// A master that continues a history which it did not have when it was last heard was a replica in
-/// between: what the master of then has more was never its own.
+/// If the master continues a history that it did not have when we last saw it, it was a replica in
+/// between. The surplus of that interim master was never its own.
 pub(super) fn missing(master: &Data, replica: &Data, histories: &[String]) -> Option<String> {
     if follows_present_run(master, replica) {
         return None;
@@ -30,12 +30,12 @@ pub(super) fn missing(master: &Data, replica: &Data, histories: &[String]) -> Op
     lacks.then(|| format!("has {has} keys, the master {left}"))
 }
 
-/// Whether a replica is in step with the present run of the master, and so has nothing else.
+/// Returns true if a replica has synced with the master's current run, and so has no other data.
 pub(super) fn follows_present_run(master: &Data, replica: &Data) -> bool {
     !replica.history.is_empty() && replica.history == master.history
 }
 
-/// Whether the replica's data continues what the master restarted from.
+/// Returns true if the replica's data continues the history from which the master restarted.
 pub(super) fn continues(master: &Data, replica: &Data) -> bool {
     let base = &master.history_before;
     let same = replica.history == *base;
@@ -87,7 +87,7 @@ mod tests {
         let replica = data("old", 500, 1, 0);
         assert!(!lacks(&snapshot("old", 500), &replica), "a clean restart");
         assert!(lacks(&snapshot("old", 499), &replica));
-        // The replica went on from the history that the snapshot is of.
+        // The replica's history continues that of the snapshot.
         let later = Data {
             history_before: "base".into(),
             offset_before: 300,
@@ -100,7 +100,7 @@ mod tests {
         );
     }
 
-    /// It handed over to another server and was promoted again, and nobody said so.
+    /// The master handed over to another server and was promoted again, unseen by this sentinel.
     #[test]
     fn a_master_lacks_nothing_of_the_one_that_it_replaced() {
         let histories = ["old".to_owned()];

@@ -1,17 +1,17 @@
-//! What tests ask of a world.
+//! Queries and helpers for tests of a [`World`].
 
 use codis_core::lease::{Answer, Claim};
 
 use super::*;
 
 impl World {
-    /// A proxy claims something of the monitored master at sentinel `n`.
+    /// Sends a proxy's claim about the monitored master to sentinel `n`.
     pub fn lease(&mut self, n: usize, holder: &str, claim: Claim) -> Answer {
         self.counter += 1;
         self.lease_late(n, (holder, self.counter), claim)
     }
 
-    /// A dashboard raises the floor of the monitored master at sentinel `n`.
+    /// Raises the lease floor of the monitored master at sentinel `n`, as a dashboard does.
     pub fn fence(
         &mut self,
         n: usize,
@@ -24,7 +24,7 @@ impl World {
         verdict
     }
 
-    /// The same as [`World::lease`], with a number that may be older than others.
+    /// Like [`World::lease`], with an explicit request number that may be out of order.
     pub fn lease_late(&mut self, n: usize, request: (&str, u64), claim: Claim) -> Answer {
         let machine = &mut self.sentinels[n].machine;
         let answers = machine.lease(self.now, request, &[(NAME.to_owned(), claim)]);
@@ -41,13 +41,13 @@ impl World {
         self.sentinels[n].machine.current(NAME).unwrap().1.clone()
     }
 
-    /// Every running sentinel names this master.
+    /// Returns true if every running sentinel reports this master.
     pub fn all_say(&self, addr: &Addr) -> bool {
         let running = (0..self.sentinels.len()).filter(|n| self.sentinels[*n].running);
         running.into_iter().all(|n| self.master_at(n) == *addr)
     }
 
-    /// Everybody knows everybody.
+    /// Runs until every sentinel has discovered all peers and replicas.
     pub fn settle(&mut self) {
         let (peers, replicas) = (self.sentinels.len() - 1, self.servers.len() - 1);
         self.until(ms(3000), "discovery", |world| {
@@ -75,13 +75,13 @@ impl World {
         hits.count()
     }
 
-    /// The cause of each failover that was led to its end.
+    /// Returns the cause of each failover that its leader completed.
     pub fn causes(&self) -> Vec<&str> {
         let led = self.failovers.iter().filter(|it| it.2.outcome == "end");
         led.map(|(_, _, record)| record.cause.as_str()).collect()
     }
 
-    /// What one sentinel said, without times.
+    /// Returns one sentinel's events, without times.
     pub fn said(&self, n: usize) -> Vec<&str> {
         let own = self.events.iter().filter(|(_, by, _)| *by == n);
         own.map(|(_, _, text)| text.as_str()).collect()

@@ -1,4 +1,4 @@
-//! What becomes of effects: sockets, commands, answers.
+//! Executes effects: connections, commands and answers.
 
 use codis_sentinel_proto::{WriteProbe, WriteRefusal};
 
@@ -90,7 +90,7 @@ impl World {
         self.reply(socket, generation, id, reply);
     }
 
-    /// A master that hands over changes places with a replica that has everything.
+    /// Completes a hand-over, if the replica has caught up.
     pub(super) fn change_places(&mut self, addr: &Addr) {
         let Some(to) = self.servers[addr].hands_over.clone() else {
             return;
@@ -108,7 +108,7 @@ impl World {
         self.refresh_replicas();
     }
 
-    /// Masters list the replicas that follow them and live.
+    /// Updates each master's list of the live replicas that follow it.
     fn refresh_replicas(&mut self) {
         let follows: Vec<(Addr, Addr)> = self
             .servers
@@ -144,7 +144,7 @@ impl World {
                 addr,
                 ..
             } => self.connect((n, link, channel), addr),
-            // The hosts of this world are no names that are looked up.
+            // This world uses only IP addresses.
             Effect::Resolve { .. } => {}
             Effect::Disconnect { link, channel } => {
                 self.sockets.remove(&(n, link, channel));
@@ -221,7 +221,7 @@ impl World {
         }
     }
 
-    /// Feeds an input that comes from nowhere in this world.
+    /// Delivers an input that has no sender in this world.
     pub fn inject(&mut self, n: usize, input: Input) {
         let life = self.sentinels[n].life;
         self.arrive(Duration::ZERO, Arrival::Input(n, life, input));

@@ -1,5 +1,5 @@
-//! Changes of users, and the sessions that they end. They are made by the event loop, which knows
-//! who is subscribed to what.
+//! Changes users and closes the affected sessions. This runs in the event loop, which knows the
+//! subscriptions.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use super::error;
 use crate::acl::{DEFAULT, Lost, Users};
 use crate::pubsub::{Hub, SessionId};
 
-/// Carries out SETUSER or DELUSER.
+/// Executes SETUSER or DELUSER.
 pub fn run(context: &mut Context<'_>, request: &Request) -> Outcome {
     let args = &request.args;
     let deletes = args
@@ -30,7 +30,7 @@ pub fn run(context: &mut Context<'_>, request: &Request) -> Outcome {
     })
 }
 
-/// Puts other users in the place of all; whether the session that asked is to end, too.
+/// Replaces all users. Returns true if the requesting session must close too.
 pub fn replace(shared: &Shared, hub: &Hub, own: SessionId, users: Users) -> bool {
     let mut state = shared.access.state();
     let old = std::mem::replace(&mut state.users, users);
@@ -67,7 +67,7 @@ fn set(context: &Context<'_>, own: SessionId, name: &Bytes, rules: &[Bytes]) -> 
     (Value::ok(), closing)
 }
 
-/// Removes users: all of the names, or none when `default` is among them.
+/// Deletes the named users, or none if `default` is among them.
 fn delete(context: &Context<'_>, own: SessionId, names: &[Bytes]) -> (Value, bool) {
     if names.iter().any(|name| name == DEFAULT) {
         let refused = Value::error("ERR The 'default' user cannot be removed");
@@ -83,7 +83,8 @@ fn delete(context: &Context<'_>, own: SessionId, names: &[Bytes]) -> (Value, boo
     (integer(removed.len()), closing)
 }
 
-/// Ends sessions by number and user; whether `own` is among them, which ends by itself.
+/// Closes the sessions that `concerned` selects by id and user. Returns true if it selects `own`,
+/// which must close itself.
 fn end(shared: &Shared, own: SessionId, concerned: impl Fn(SessionId, &str) -> bool) -> bool {
     let mut own_too = false;
     for (id, client) in shared.clients().all() {

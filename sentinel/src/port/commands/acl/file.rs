@@ -1,4 +1,4 @@
-//! `ACL LOAD` and `ACL SAVE`. The file is read and written on a thread that may block.
+//! `ACL LOAD` and `ACL SAVE`. The file is read and written on a blocking thread.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,32 +15,32 @@ use super::error;
 use crate::acl::{PubsubDefault, Users, file_text, parse_file};
 use crate::state;
 
-/// Why the users of a file cannot be used. The text follows the code of the error reply.
+/// Why an ACL file cannot be loaded. The text follows the error code in the reply.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
-    /// It cannot be read.
+    /// The file cannot be read.
     #[error("Error loading ACLs, opening file '{}': {}", path.display(), in_words(error))]
     Read {
-        /// The file, as the operator wrote it.
+        /// The path as the operator wrote it.
         path: PathBuf,
-        /// What the system says.
+        /// The underlying error.
         error: io::Error,
     },
-    /// It has no users, so the default user would need no password.
+    /// The file has no users, so the default user would need no password.
     #[error(
         "{} is empty, so the port would need no password: add the users, or the line 'user default \
          on nopass ~* &* +@all' to run without one", .0.display()
     )]
     Empty(PathBuf),
-    /// It is not text.
+    /// The file is not valid text.
     #[error("{}: {}", .0.display(), .1)]
     Encoding(PathBuf, TextError),
-    /// It is wrong.
+    /// The file has invalid lines.
     #[error(transparent)]
     Content(#[from] crate::acl::FileErrors),
 }
 
-/// What the system says, without the number that the standard library adds.
+/// Returns the error text without the `(os error N)` suffix.
 fn in_words(error: &io::Error) -> String {
     let text = error.to_string();
     text.split(" (os error")
@@ -49,15 +49,16 @@ fn in_words(error: &io::Error) -> String {
         .to_owned()
 }
 
-/// Reads a file of users.
+/// Reads an ACL file.
 ///
 /// # Errors
-/// It cannot be read, or is wrong; the text has every problem.
+///
+/// Fails if the file is unreadable or invalid. The message lists every problem.
 pub fn read(path: &Path, pubsub: PubsubDefault) -> Result<Users, LoadError> {
     read_protecting(path, pubsub, false)
 }
 
-/// Like [`read`]. An empty file is an error if it `would_open` the port.
+/// Like [`read`], but rejects an empty file if it would remove the port's password (`would_open`).
 pub(crate) fn read_protecting(
     path: &Path,
     pubsub: PubsubDefault,
@@ -97,7 +98,7 @@ pub async fn load(session: &Session) -> Answer {
         users,
         answer,
     };
-    // Neither can fail while the loop lives, and with the loop the process ends.
+    // Both operations fail only after the event loop has ended, when the process is exiting.
     let _ = shared.calls.send(call).await;
     answered.await.unwrap_or_else(|_| Value::ok().into())
 }

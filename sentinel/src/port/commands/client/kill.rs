@@ -27,7 +27,7 @@ pub(super) fn run(session: &mut Session, words: &[Bytes]) -> Value {
     }
 }
 
-/// Ends what the filter selects; this session after its reply.
+/// Closes the matching sessions. This session, if it matches, closes after its reply.
 fn kill(session: &mut Session, filter: &Filter) -> usize {
     let (count, own_too) = session.shared.clients().kill(filter, session.id);
     session.closing |= own_too;

@@ -1,4 +1,4 @@
-//! `CLIENT TRACKING` and its kin.
+//! `CLIENT TRACKING`, `TRACKINGINFO`, `GETREDIR` and `CACHING`.
 
 use bytes::Bytes;
 use codis_core::resp::Value;

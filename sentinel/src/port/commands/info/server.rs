@@ -1,4 +1,4 @@
-//! The process and the time that it took.
+//! The `Server` and `CPU` sections of INFO.
 
 use std::fs;
 use std::path::Path;
@@ -8,10 +8,10 @@ use super::super::Context;
 use super::Fields;
 use crate::process::VERSION_COMPATIBLE;
 
-/// The clock by which Redis orders keys: seconds, of which 24 bits are kept.
+/// The mask of Redis's LRU clock, which counts seconds in 24 bits.
 const LRU_CLOCK_MAX: u64 = 0x00ff_ffff;
 
-/// The frequency that Redis is configured with; nothing here ticks.
+/// Redis's default `hz`. It is only reported: this sentinel has no periodic tick.
 const HZ: u32 = 10;
 
 pub(super) fn server(context: &Context<'_>) -> String {
@@ -57,7 +57,7 @@ pub(super) fn server(context: &Context<'_>) -> String {
     fields.0
 }
 
-/// 16 hexadecimal digits that differ between builds: an FNV-1a hash of what the build tells.
+/// Returns 16 hex digits that identify the build: an FNV-1a hash of its version text.
 fn build_id() -> String {
     let text = codis_runtime::build::text();
     let hash = text.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
@@ -85,10 +85,11 @@ pub(super) fn cpu(_: &Context<'_>) -> String {
     fields.0
 }
 
-/// Seconds of user and system time, own and of children that ended: the fields 14 to 17.
+/// Reads fields 14 to 17 of a `stat` file: user and system seconds of the process, then of its
+/// exited children.
 fn seconds(path: &str) -> Option<[f64; 4]> {
     let stat = fs::read_to_string(path).ok()?;
-    // The second field is the name in brackets, and may contain anything.
+    // The second field is the process name in parentheses, and may contain any character.
     let mut fields = stat.rsplit_once(')')?.1.split_ascii_whitespace().skip(11);
     let per_second = rustix::param::clock_ticks_per_second() as f64;
     let mut next = || Some(fields.next()?.parse::<f64>().ok()? / per_second);

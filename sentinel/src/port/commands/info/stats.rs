@@ -1,10 +1,10 @@
-//! What was counted since the start.
+//! The `Stats` section of INFO.
 
 use super::super::super::Stats;
 use super::super::Context;
 use super::Fields;
 
-/// Counters of data servers, between those that a sentinel has.
+/// Counters that only data servers have, reported as zero in their usual positions.
 const BEFORE_PUBSUB: &str = "
     sync_full sync_partial_ok sync_partial_err expired_keys expired_stale_perc
     expired_time_cap_reached_count expire_cycle_cpu_milliseconds evicted_keys evicted_clients
