@@ -200,7 +200,7 @@ impl Node {
             self.execute_effects();
             self.take_deferred();
             for event in self.scripts.advance() {
-                self.tell(&event);
+                self.emit_event(&event);
             }
             if let Some(end) = self.end {
                 return end;
@@ -216,7 +216,7 @@ impl Node {
                 Some(answer) = inlets.names.recv() => self.resolved(answer),
                 Some(report) = inlets.scripts.recv() => {
                     for event in self.scripts.handle(report) {
-                        self.tell(&event);
+                        self.emit_event(&event);
                     }
                 }
                 () = tokio::time::sleep_until(self.next_wake()) => {}
@@ -228,7 +228,7 @@ impl Node {
                     }
                 }
             }
-            self.be_on_time();
+            self.run_due_timers();
         }
     }
 
@@ -250,7 +250,7 @@ impl Node {
         wakes.min().unwrap_or_else(|| Instant::now() + FAR)
     }
 
-    fn be_on_time(&mut self) {
+    fn run_due_timers(&mut self) {
         let now = self.now();
         if self.machine.poll_timeout().is_some_and(|due| due <= now) {
             self.machine.handle_timeout(now);
@@ -354,7 +354,7 @@ impl Node {
                 self.requested(request);
             } else {
                 let error = codis_core::resp::Value::error(commands::NO_SUCH_HOST);
-                waits::give(request.answer, error.into());
+                waits::respond(request.answer, error.into());
             }
         }
     }
@@ -372,7 +372,7 @@ impl Node {
             } => {
                 let closing = change::replace(&self.shared, &self.hub, session, users);
                 let reply = codis_core::resp::Value::ok().into();
-                waits::give(answer, Answer { closing, ..reply });
+                waits::respond(answer, Answer { closing, ..reply });
             }
         }
     }
@@ -409,7 +409,7 @@ impl Node {
     fn conclude(&mut self, now: Time, outcome: Outcome, request: Request) {
         let Request { answer, .. } = request;
         match outcome {
-            Outcome::Answer(value) => waits::give(answer, value),
+            Outcome::Answer(value) => waits::respond(answer, value),
             Outcome::Durable(value) => {
                 self.refresh_renames();
                 let id = self.machine.last_persist();
@@ -430,7 +430,7 @@ impl Node {
                 self.machine.handle_input(now, input);
             }
             Outcome::Hello(hello) => {
-                waits::give(answer, codis_core::resp::Value::Integer(1).into());
+                waits::respond(answer, codis_core::resp::Value::Integer(1).into());
                 if let Some(hello) = hello {
                     self.handle_hello(now, hello);
                 }

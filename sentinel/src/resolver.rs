@@ -63,7 +63,7 @@ pub struct Answer {
 pub struct Resolver {
     source: Arc<dyn LookUp>,
     permits: Arc<Semaphore>,
-    under_way: BTreeMap<String, Progress>,
+    in_progress: BTreeMap<String, Progress>,
     ended: BTreeMap<String, Instant>,
     answers: mpsc::Sender<Answer>,
 }
@@ -83,7 +83,7 @@ impl Resolver {
         let resolver = Self {
             source,
             permits: Arc::new(Semaphore::new(LOOKUPS_MAX)),
-            under_way: BTreeMap::new(),
+            in_progress: BTreeMap::new(),
             ended: BTreeMap::new(),
             answers,
         };
@@ -94,13 +94,13 @@ impl Resolver {
     /// if an earlier lookup of this name has timed out and still hangs.
     pub fn resolve(&mut self, host: &str) -> bool {
         let key = host.to_ascii_lowercase();
-        if let Some(progress) = self.under_way.get(&key) {
+        if let Some(progress) = self.in_progress.get(&key) {
             return *progress == Progress::Awaited;
         }
         let now = Instant::now();
         self.ended.retain(|_, at| *at + PAUSE > now);
         let begin = self.ended.get(&key).map_or(now, |at| *at + PAUSE);
-        self.under_way.insert(key, Progress::Awaited);
+        self.in_progress.insert(key, Progress::Awaited);
         let job = Job {
             host: host.to_owned(),
             source: Arc::clone(&self.source),
@@ -115,10 +115,10 @@ impl Resolver {
     pub fn answered(&mut self, answer: &Answer) {
         let key = answer.host.to_ascii_lowercase();
         if answer.is_last {
-            self.under_way.remove(&key);
+            self.in_progress.remove(&key);
             self.ended.insert(key, Instant::now());
         } else {
-            self.under_way.insert(key, Progress::GivenUp);
+            self.in_progress.insert(key, Progress::GivenUp);
         }
     }
 

@@ -101,7 +101,7 @@ enum Error {
 }
 
 /// The listeners of the command port, with their TLS configuration and users.
-struct Doors {
+struct Endpoints {
     listeners: Vec<Listener>,
     tls: Tls,
     users: Users,
@@ -190,7 +190,7 @@ fn run(arguments: &Arguments, words: &[String]) -> Result<ExitCode, Error> {
         said,
         store,
         config_file: arguments.file.clone(),
-        doors: Doors {
+        endpoints: Endpoints {
             listeners,
             tls,
             users,
@@ -240,7 +240,7 @@ struct Start {
     said: Vec<Line>,
     store: Store,
     config_file: Option<PathBuf>,
-    doors: Doors,
+    endpoints: Endpoints,
     signals: Signals,
     supervisor: Option<Supervisor>,
     log: Log,
@@ -287,9 +287,9 @@ async fn serve(start: Start) -> Result<End, Error> {
     let origin = Instant::now();
     let machine = machine(&config, myid, &known)?;
     let (calls, call_receiver) = mpsc::channel(REQUESTS_LEN);
-    let shared = Arc::new(shared(&config, start.doors.users, calls, &log));
-    let hall = hall(&shared, start.doors.tls, &log)?;
-    for listener in start.doors.listeners {
+    let shared = Arc::new(shared(&config, start.endpoints.users, calls, &log));
+    let hall = hall(&shared, start.endpoints.tls, &log)?;
+    for listener in start.endpoints.listeners {
         server::start(listener, hall.clone()).map_err(system("cannot use the port"))?;
     }
     serve_metrics(&config, &shared, &log).await?;

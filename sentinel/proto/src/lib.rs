@@ -9,6 +9,7 @@
 #![warn(clippy::wildcard_enum_match_arm)]
 
 mod core;
+mod deprecated;
 mod detection;
 mod disk;
 mod election;
@@ -29,9 +30,11 @@ pub mod persist;
 pub mod settings;
 pub mod timing;
 
+#[allow(deprecated, reason = "this path is the deprecated one")]
+pub use deprecated::anew;
 pub use detection::info;
 pub use election::epochs;
-pub use failover::refresh as anew;
+pub use failover::refresh;
 pub use membership::{hello, hosts, recorded};
 pub use views::{event, view};
 

@@ -249,7 +249,7 @@ impl Machine {
                 if let Some((user, info)) = self.server_behind(id).zip(info)
                     && let Some(master) = self.masters.get_mut(&user.0)
                 {
-                    master.informed(&mut self.core, &user.1, command, info);
+                    master.handle_info(&mut self.core, &user.1, command, info);
                 }
             }
             Reply::Published(accepted) => {

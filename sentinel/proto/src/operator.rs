@@ -156,7 +156,7 @@ impl Machine {
     }
 
     /// Reconnects to the other sentinels, after the credentials have changed.
-    pub fn greet_sentinels_anew(&mut self, now: Time) {
+    pub fn reconnect_sentinels(&mut self, now: Time) {
         self.enter(now);
         let awake = self.core.awake();
         let ids: Vec<_> = self.core.peer_links.values().copied().collect();

@@ -35,7 +35,7 @@ mod tests {
     }
 
     #[test]
-    fn every_error_is_told_in_the_words_of_redis() {
+    fn every_error_has_the_text_of_redis() {
         let text = "user alice on +foo\nusr x\n\nuser alice on\nuser bob nope >pw\nuser bob on";
         let errors = parse("users.acl", text, PubsubDefault::default()).unwrap_err();
         assert_eq!(

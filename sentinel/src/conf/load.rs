@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn every_problem_is_told_with_its_line() {
+    fn every_problem_is_reported_with_its_line() {
         let problems = load("port x\n\nsentinel parallel-syncs m 1\ndir \"open\n").unwrap_err();
         let lines: Vec<usize> = problems.0.iter().map(|p| p.line).collect();
         assert_eq!(lines, [1, 4, 3]);

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_process_is_told_from_a_slow_network() {
+    fn a_dead_process_is_distinguished_from_a_slow_network() {
         let of = |kind: io::ErrorKind| reason(&kind.into());
         assert_eq!(
             of(io::ErrorKind::ConnectionRefused),

@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_an_answer_only_that_is_told() {
+    fn without_an_answer_only_redis_up_is_reported() {
         let text = text(None, &Metrics::new("sentinel")).unwrap();
         assert!(text.contains("redis_up 0.0\n"), "{text}");
         assert!(!text.contains("redis_sentinel_masters"), "{text}");

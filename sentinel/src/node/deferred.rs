@@ -1,9 +1,9 @@
 //! Failover requests that are deferred until the servers send fresh INFO; see
-//! [`codis_sentinel_proto::anew`].
+//! [`codis_sentinel_proto::refresh`].
 
 use codis_core::addr::Addr;
 use codis_core::time::Time;
-use codis_sentinel_proto::anew::HELD_MAX;
+use codis_sentinel_proto::refresh::HELD_MAX;
 
 use super::Node;
 use crate::port::Request;
@@ -21,7 +21,7 @@ impl Node {
     /// Requests fresh INFO and holds the request until it arrives. The number of clients bounds the
     /// queue.
     pub(super) fn defer(&mut self, now: Time, request: Request, master: String, to: Option<Addr>) {
-        self.machine.ask_anew(now, &master);
+        self.machine.refresh_info(now, &master);
         self.deferred.push(DeferredFailover {
             request,
             master,
@@ -41,7 +41,7 @@ impl Node {
         let machine = &self.machine;
         let is_due = |deferred: &mut DeferredFailover| {
             let late = now >= deferred.since + HELD_MAX;
-            late || machine.has_spoken(&deferred.master, deferred.to.as_ref(), deferred.since)
+            late || machine.has_fresh_info(&deferred.master, deferred.to.as_ref(), deferred.since)
         };
         let due: Vec<DeferredFailover> = self.deferred.extract_if(.., is_due).collect();
         for deferred in due {

@@ -30,11 +30,11 @@ impl Node {
             let Some(effect) = self.machine.poll_effect() else {
                 return;
             };
-            self.carry_out(effect);
+            self.execute_effect(effect);
         }
     }
 
-    fn carry_out(&mut self, effect: Effect) {
+    fn execute_effect(&mut self, effect: Effect) {
         match effect {
             Effect::Connect {
                 link,
@@ -66,7 +66,7 @@ impl Node {
                 self.writer.write(id, lines);
             }
             Effect::Answer { request, opinion } => self.waits.answered(request, opinion),
-            Effect::Event(event) => self.tell(&event),
+            Effect::Event(event) => self.emit_event(&event),
             Effect::Topology(topology) => self.publish_topology(&topology),
             Effect::ReconfigScript(script) => self.reconfigure_clients(script),
             Effect::Failover { zero, mut record } => {
@@ -78,7 +78,7 @@ impl Node {
     }
 
     /// Logs an event, publishes it, and runs its notification script.
-    pub(super) fn tell(&mut self, event: &Event) {
+    pub(super) fn emit_event(&mut self, event: &Event) {
         let Event {
             name,
             payload,

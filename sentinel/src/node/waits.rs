@@ -28,7 +28,7 @@ pub(super) struct Waits {
 }
 
 /// Sends an answer, unless the client has disconnected.
-pub(super) fn give(waiter: Waiter, answer: Answer) {
+pub(super) fn respond(waiter: Waiter, answer: Answer) {
     let _ = waiter.send(answer);
 }
 
@@ -36,9 +36,9 @@ impl Waits {
     /// Replies once a snapshot is on disk, or with an error if its write fails.
     pub(super) fn until_persisted(&mut self, id: PersistId, value: Value, waiter: Waiter) {
         if id <= self.saved {
-            give(waiter, value.into());
+            respond(waiter, value.into());
         } else if id <= self.tried {
-            give(waiter, Value::error(NOT_SAVED).into());
+            respond(waiter, Value::error(NOT_SAVED).into());
         } else {
             self.durable.entry(id).or_default().push((value, waiter));
         }
@@ -54,7 +54,7 @@ impl Waits {
         let reached = std::mem::replace(&mut self.durable, later);
         for (value, waiter) in reached.into_values().flatten() {
             let value = if ok { value } else { Value::error(NOT_SAVED) };
-            give(waiter, value.into());
+            respond(waiter, value.into());
         }
     }
 
@@ -89,7 +89,7 @@ impl Waits {
             return;
         };
         let value = opinion.map_or_else(|| Value::error(NOT_SAVED), render_opinion);
-        give(waiter, value.into());
+        respond(waiter, value.into());
     }
 }
 

@@ -163,10 +163,10 @@ impl Session {
 
     /// Returns the idle timeout. Subscribers never time out.
     fn idle_limit(&self) -> Duration {
-        const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 3600);
+        const FOREVER: Duration = Duration::from_secs(365 * 24 * 3600);
         match self.shared.timeout_secs {
-            0 => FOR_EVER,
-            _ if self.subscriptions.all() > 0 => FOR_EVER,
+            0 => FOREVER,
+            _ if self.subscriptions.all() > 0 => FOREVER,
             seconds => Duration::from_secs(seconds),
         }
     }

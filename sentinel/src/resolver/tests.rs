@@ -45,7 +45,7 @@ async fn a_name_is_looked_up_once_at_a_time_and_not_too_often() {
 /// A hanging lookup is reported as a failure, blocks no other name and is not started twice. Its
 /// late answer still counts.
 #[tokio::test]
-async fn a_lookup_that_hangs_delays_nobody() {
+async fn a_lookup_that_hangs_delays_no_other() {
     let fake = Arc::new(Fake::default());
     let held = fake.clone();
     let (free, freed) = std::sync::mpsc::channel();

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_tells_its_instance_epoch_and_time() {
+    fn an_event_record_has_its_instance_epoch_and_time() {
         let found = record("+sdown", "slave 10.0.0.2:7 10.0.0.2 7 @ m 10.0.0.1 6379");
         let expected = json!({
             "type": "event", "event": "+sdown", "level": "warning",
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reconfiguration_tells_role_state_and_both_addresses() {
+    fn a_reconfig_record_has_role_state_and_both_addresses() {
         let script = ReconfigScript {
             path: "/s".into(),
             master: "m".into(),

@@ -72,7 +72,7 @@ fn servers_with_a_user_of_minimal_permissions_are_failed_over() {
 
 /// A sentinel that rejects a peer's PING is down for that peer, because it could not vote.
 #[test]
-fn a_sentinel_that_lets_nobody_in_is_down() {
+fn a_sentinel_that_rejects_its_peers_is_down() {
     let quorum = Quorum::start(&[Kind::Ours; 3], 1, "requirepass secret\n");
     let mut closed = quorum.sentinels[0].client();
     for rule in [

@@ -93,7 +93,7 @@ fn commands_wait_for_the_end_of_a_pause() {
 /// Changing `sentinel-pass` reconnects the links to sentinels, and changing a master's `auth-pass`
 /// those to its servers.
 #[test]
-fn links_are_opened_anew_for_another_password() {
+fn links_reconnect_after_a_password_change() {
     let quorum = Quorum::start(&[Kind::Ours, Kind::Ours], 1, "");
     let [one, other] = &quorum.sentinels[..] else {
         panic!("two sentinels");

@@ -189,7 +189,7 @@ fn a_daemon_runs_in_the_background() {
 
 /// systemd is notified when the sentinel is ready.
 #[test]
-fn a_supervisor_is_told_of_the_start() {
+fn a_supervisor_is_notified_of_the_start() {
     let dir = tempfile::tempdir().unwrap();
     let socket = std::os::unix::net::UnixDatagram::bind(dir.path().join("notify")).unwrap();
     socket

@@ -95,7 +95,7 @@ impl Pair {
     }
 
     /// Reads the next reply from each.
-    fn hear(&mut self, request: &str) -> [Value; 2] {
+    fn read(&mut self, request: &str) -> [Value; 2] {
         [("ours", &mut self.ours), ("stock", &mut self.stock)].map(|(name, client)| {
             let reply = client.read();
             reply.unwrap_or_else(|| panic!("no reply of {name} to {request}"))
@@ -133,7 +133,7 @@ fn compare(bed: &Bed, protocol: u8, steps: &[Step]) -> Vec<String> {
     let mut pair = Pair::of(bed);
     if protocol == 3 {
         pair.say(&[b"HELLO".to_vec(), b"3".to_vec()]);
-        pair.hear("HELLO 3");
+        pair.read("HELLO 3");
     }
     let mut differences = Vec::new();
     for step in steps {
@@ -142,7 +142,7 @@ fn compare(bed: &Bed, protocol: u8, steps: &[Step]) -> Vec<String> {
                 pair.say(&script::words(line));
                 let mut said = [String::new(), String::new()];
                 for _ in 0..*replies {
-                    for (said, value) in said.iter_mut().zip(pair.hear(line)) {
+                    for (said, value) in said.iter_mut().zip(pair.read(line)) {
                         *said += &(masks.apply(line, &value) + "\n");
                     }
                 }
@@ -186,7 +186,7 @@ fn replies_are_those_of_a_stock_sentinel() {
 
 /// Arity errors match those of a stock sentinel.
 #[test]
-fn wrong_numbers_of_words_are_told_as_by_a_stock_sentinel() {
+fn arity_errors_are_those_of_a_stock_sentinel() {
     run(&arity::all());
 }
 
@@ -198,7 +198,7 @@ fn bytes_are_taken_as_by_a_stock_sentinel() {
 
 /// Unauthenticated clients get the replies of a stock sentinel.
 #[test]
-fn strangers_are_told_what_a_stock_sentinel_tells_them() {
+fn unauthenticated_clients_get_the_replies_of_a_stock_sentinel() {
     secured::check();
 }
 

@@ -84,7 +84,7 @@ fn ask(sentinel: &Sentinel, epoch: u64, id: &str) -> Value {
 /// A vote is in the file when its reply arrives. It is never cast twice, even after a crash or
 /// after the master was removed and added again.
 #[test]
-fn a_vote_is_durable_before_it_is_told() {
+fn a_vote_is_durable_before_it_is_sent() {
     let (one, other) = ("1".repeat(40), "2".repeat(40));
     let mut sentinel = Sentinel::ours("sentinel monitor m 127.0.0.1 30 2\n");
     for epoch in 1..=20 {

@@ -140,7 +140,7 @@ fn a_replica_that_hangs_costs_a_short_pause_and_nothing_else() {
 
 /// The operator may name the replica. The master refuses if our user may not run FAILOVER.
 #[test]
-fn the_replica_can_be_named_and_a_refusal_is_told() {
+fn the_replica_can_be_named_and_a_refusal_is_reported() {
     // The master pauses writes for half of down-after, and then aborts the hand-over.
     let lines = "sentinel auth-user m watch\nsentinel auth-pass m secret\n\
                  sentinel down-after-milliseconds m 10000\n";
@@ -194,7 +194,7 @@ fn a_mixed_quorum_hands_over() {
 }
 
 #[test]
-fn wrong_words_are_told_as_valkey_does() {
+fn wrong_arguments_get_the_errors_of_valkey() {
     let server = Server::start();
     let lines = format!("sentinel monitor m {} 1\n", server.words());
     let sentinel = Sentinel::ours(&lines);

@@ -51,7 +51,7 @@ fn a_script_inherits_the_environment_and_three_descriptors() {
 }
 
 /// Runs one script with shortened timeouts, and collects its log lines without timestamps.
-fn told_of(body: &str, done: &str) -> (Vec<String>, usize, String) {
+fn script_log(body: &str, done: &str) -> (Vec<String>, usize, String) {
     let dir = tempfile::tempdir().unwrap();
     let (path, runs) = (dir.path().join("s.sh"), dir.path().join("runs"));
     script(&path, &format!("echo $$ >> {}\n{body}", runs.display()));
@@ -74,13 +74,13 @@ fn told_of(body: &str, done: &str) -> (Vec<String>, usize, String) {
 
 #[test]
 fn exit_code_one_is_tried_ten_times_and_three_once() {
-    let (told, runs, path) = told_of("exit 1", "-script-error");
+    let (told, runs, path) = script_log("exit 1", "-script-error");
     assert_eq!(runs, 10);
     assert_eq!(told.last().unwrap(), &format!("-script-error {path} 0 1"));
     let ended = told.iter().filter(|it| it.starts_with("-script-child"));
     assert!(ended.clone().all(|it| it.ends_with(" 1 0")));
     assert_eq!(ended.count(), 10);
-    let (told, runs, path) = told_of("exit 3", "-script-error");
+    let (told, runs, path) = script_log("exit 3", "-script-error");
     assert_eq!(runs, 1);
     assert_eq!(told.last().unwrap(), &format!("-script-error {path} 0 3"));
 }
@@ -89,7 +89,7 @@ fn exit_code_one_is_tried_ten_times_and_three_once() {
 fn a_script_that_hangs_is_killed_and_its_children_with_it() {
     let nap = nap(611);
     let body = format!("trap '' TERM INT HUP\nsleep {nap} &\nwait");
-    let (told, runs, path) = told_of(&body, "-script-error");
+    let (told, runs, path) = script_log(&body, "-script-error");
     assert_eq!(runs, 10);
     let timeouts = told.iter().filter(|it| it.starts_with("-script-timeout"));
     assert_eq!(timeouts.count(), 10);
@@ -111,7 +111,7 @@ fn sleepers(nap: &str) -> usize {
 }
 
 #[test]
-fn pending_scripts_tells_what_runs_and_what_waits() {
+fn pending_scripts_lists_what_runs_and_what_waits() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("s.sh");
     script(&path, "[ \"$2\" = waits ] || exec sleep 612\nexit 1");

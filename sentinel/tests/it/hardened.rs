@@ -20,7 +20,7 @@ fn servers_without_config_are_promoted() {
 /// `SLAVEOF` is renamed without the sentinel's knowledge. The sentinel reports that while the
 /// master is up, and uses the new name once it is configured.
 #[test]
-fn a_renamed_slaveof_is_told_before_it_is_needed() {
+fn a_renamed_slaveof_is_reported_before_it_is_needed() {
     let mut master = Server::start();
     let lines = format!(
         "replicaof {}\nrename-command SLAVEOF hidden\nrename-command REPLICAOF \"\"\n",

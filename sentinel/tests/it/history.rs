@@ -79,7 +79,7 @@ fn a_failover_is_remembered_over_a_restart() {
 
 /// With a state directory the history is stored there. An unwritable history delays nothing.
 #[test]
-fn the_history_is_in_the_state_directory_and_harms_nobody() {
+fn the_history_is_in_the_state_directory_and_delays_nothing() {
     let server = crate::support::Server::start();
     let replica = crate::support::Server::replica_of(&server);
     let lines = format!("sentinel monitor m {} 1\n", server.words());

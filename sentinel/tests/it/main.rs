@@ -1,6 +1,6 @@
 //! The sentinel as a process, with real Redis servers and stock sentinels on loopback addresses.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod acl;
 mod acl_quorum;

@@ -117,7 +117,7 @@ fn check_failover(port: u16) {
 
 /// A scrape has both redis_exporter's metrics and ours, and shows each stage of a failover.
 #[test]
-fn a_scrape_tells_what_happens() {
+fn a_scrape_shows_what_happens() {
     let mut quorum = Quorum::start(&[Kind::Ours; 3], 1, "");
     let port = free_port("127.0.0.1");
     let lines = format!(
@@ -174,7 +174,7 @@ fn the_port_is_kept_in_the_file() {
 }
 
 #[test]
-fn a_wrong_address_is_told_at_the_start() {
+fn a_wrong_address_is_reported_at_the_start() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("s.conf");
     std::fs::write(&path, "port 0\nsentinel metrics-bind nowhere\n").unwrap();

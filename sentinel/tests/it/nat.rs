@@ -60,7 +60,7 @@ fn sentinels_behind_nat_fail_over() {
 
 /// A peer that moves, or replaces another, causes the same events as in a stock sentinel.
 #[test]
-fn peers_that_move_are_told_as_by_a_stock_sentinel() {
+fn peers_that_move_are_reported_as_by_a_stock_sentinel() {
     let master = Server::start();
     let lines = format!(
         "sentinel monitor m {0} 2\nsentinel monitor n {0} 2\n",

@@ -15,7 +15,7 @@ fn end_in_failover(quorum: &mut Quorum, flag: &str) {
 }
 
 #[test]
-fn a_leader_that_ends_after_its_election_has_promoted_nobody() {
+fn a_leader_that_ends_after_its_election_has_promoted_no_replica() {
     let mut quorum = Quorum::start(&[Kind::Ours; 3], 1, "");
     end_in_failover(&mut quorum, "crash-after-election");
     let log = quorum.sentinels[0].log();

@@ -60,7 +60,7 @@ fn a_master_out_of_memory_is_replaced() {
 
 /// With `report`, the same events are emitted but no failover happens.
 #[test]
-fn with_report_it_is_only_told() {
+fn with_report_no_failover_happens() {
     let lines = format!("{DOWN_AFTER}sentinel master-write-check m report\n");
     let quorum = Quorum::start(&[Kind::Ours; 3], 1, &lines);
     let master = &quorum.servers[0];

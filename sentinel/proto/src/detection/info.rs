@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_tells_whom_it_follows_and_how_far_it_is() {
+    fn a_replica_reports_its_master_and_offset() {
         let info = Info::parse(
             "role:slave\nmaster_host:127.0.0.2\nmaster_port:6379\nmaster_link_status:down\n\
              master_link_down_since_seconds:-1\nslave_repl_offset:55\nslave_priority:0\n\
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_tells_of_its_data() {
+    fn a_server_reports_its_data() {
         let info = Info::parse(
             "loading:0\r\nasync_loading:0\r\nmaster_replid:ab\r\nmaster_replid2:cd\r\n\
              master_repl_offset:70\r\nsecond_repl_offset:51\r\n\r\n# Keyspace\r\n\
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_tells_why_it_takes_no_writes() {
+    fn a_server_reports_why_it_refuses_writes() {
         let trouble = |text: &str| Info::parse(text).trouble;
         assert!(trouble("aof_enabled:1\naof_last_write_status:err").append_failed);
         assert!(!trouble("aof_enabled:0\naof_last_write_status:err").append_failed);
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_tells_whether_it_can_hand_over() {
+    fn a_server_reports_whether_it_can_hand_over() {
         let told = |text: &str| Info::parse(text).hand_over;
         assert_eq!(told("role:master"), HandOver::Unsupported);
         assert_eq!(told("master_failover_state:no-failover"), HandOver::Idle);

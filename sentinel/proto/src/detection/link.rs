@@ -17,9 +17,9 @@ use crate::ids::{CommandId, LinkId};
 use crate::input::{Channel, DisconnectReason, PingReply};
 use crate::schedule::{MasterId, User, sooner};
 
-mod again;
 mod pace;
 mod probe;
+mod recheck;
 mod refusals;
 
 pub(crate) use pace::Pace;

@@ -18,7 +18,7 @@ use crate::master::lag::SAMPLE_PERIOD;
 use crate::schedule::{Key, Who};
 
 /// The INFO period of a server that is not in its expected state. Info-period caps all periods.
-const INFO_PERIOD_ASTRAY: Duration = Duration::from_secs(1);
+const INFO_PERIOD_UNSETTLED: Duration = Duration::from_secs(1);
 /// The INFO period of a replica whose master is down, because its offset decides the selection, and
 /// of a master that is loading after a restart.
 const INFO_PERIOD_MASTER_DOWN: Duration = Duration::from_millis(100);
@@ -40,10 +40,10 @@ impl Master {
             }
             Who::Master if self.course.hands_over() => INFO_PERIOD_PROMOTION,
             Who::Master if self.restarts.loading_since().is_some() => INFO_PERIOD_MASTER_DOWN,
-            Who::Master if self.server.role == Role::Replica => INFO_PERIOD_ASTRAY,
-            Who::Master if self.server.node.s_down.is_some() => INFO_PERIOD_ASTRAY,
+            Who::Master if self.server.role == Role::Replica => INFO_PERIOD_UNSETTLED,
+            Who::Master if self.server.node.s_down.is_some() => INFO_PERIOD_UNSETTLED,
             // Replicas are discovered through the master's INFO.
-            Who::Master if self.replicas.is_empty() => INFO_PERIOD_ASTRAY,
+            Who::Master if self.replicas.is_empty() => INFO_PERIOD_UNSETTLED,
             Who::Master => idle,
             Who::Replica(addr) => self
                 .replicas
@@ -62,7 +62,11 @@ impl Master {
     fn replica_period(&self, core: &Core, replica: &Replica) -> Duration {
         let soon = |at: Time, often| {
             let expected = core.age(at) < EXPECTED_SOON;
-            if expected { often } else { INFO_PERIOD_ASTRAY }
+            if expected {
+                often
+            } else {
+                INFO_PERIOD_UNSETTLED
+            }
         };
         let in_place = replica.server.role == Role::Replica
             && replica.follows.as_ref() == Some(self.addr())
@@ -84,7 +88,7 @@ impl Master {
                 soon(since, INFO_PERIOD_MASTER_DOWN)
             }
             (Some(_) | None, _, None) if in_place => core.timing.info_period,
-            (Some(_) | None, _, None) => INFO_PERIOD_ASTRAY,
+            (Some(_) | None, _, None) => INFO_PERIOD_UNSETTLED,
         }
     }
 
@@ -102,7 +106,7 @@ impl Master {
         self.ask_info_now(core, who);
         let server = self.server_of(who)?;
         let sent = core.link(server.node.link)?.waits_for(server.info_command);
-        (!sent).then_some(core.now + INFO_PERIOD_ASTRAY)
+        (!sent).then_some(core.now + INFO_PERIOD_UNSETTLED)
     }
 
     /// Requests INFO, even if another request is in flight.
@@ -132,7 +136,13 @@ impl Master {
     }
 
     /// Handles an INFO reply.
-    pub(crate) fn informed(&mut self, core: &mut Core, who: &Who, id: CommandId, info: Arc<Info>) {
+    pub(crate) fn handle_info(
+        &mut self,
+        core: &mut Core,
+        who: &Who,
+        id: CommandId,
+        info: Arc<Info>,
+    ) {
         core.touch(Key::Node(self.id, who.clone()));
         if self.failover().is_some() || self.restarts.open().is_some() {
             core.touch(Key::Master(self.id));
@@ -145,7 +155,7 @@ impl Master {
         self.note_run_id(core, who, &info);
         if *who == Who::Master {
             self.writes.note_trouble(core.awake(), &info);
-            self.meet_replicas(core, &info.replicas);
+            self.add_listed_replicas(core, &info.replicas);
             self.replicas.note_successor(&self.config, &info);
         }
         let now = core.now;

@@ -31,7 +31,7 @@ use crate::schedule::{Key, Who};
 /// One part in this many of the leader's remaining time is reserved for observing the result.
 const REST_PART: u32 = 6;
 /// How often to check whether the master and its replicas are ready for `FAILOVER`.
-const ASKED_AGAIN: Duration = Duration::from_millis(50);
+const READY_POLL_PERIOD: Duration = Duration::from_millis(50);
 /// A replica acknowledges its offset once per second, or slightly later under load. After a full
 /// sync, the master sends its buffered writes only after the first acknowledgement, so catching up
 /// takes two.
@@ -67,7 +67,7 @@ impl Master {
             return Next::At(Some(until));
         }
         let Some(listed) = self.ready_at_master(core, to) else {
-            return Next::At(Some(until.min(core.now + ASKED_AGAIN)));
+            return Next::At(Some(until.min(core.now + READY_POLL_PERIOD)));
         };
         let left = until.since(core.now);
         let pause = (self.settings.down_after / 2).max(PAUSE_MIN);

@@ -33,7 +33,7 @@ impl OrderError {
 
 impl Machine {
     /// Requests INFO from the master and its replicas now, and polls faster for [`HELD_MAX`].
-    pub fn ask_anew(&mut self, now: Time, name: &str) {
+    pub fn refresh_info(&mut self, now: Time, name: &str) {
         self.enter(now);
         let id = self.names.get(name);
         if let Some(master) = id.and_then(|id| self.masters.get_mut(id)) {
@@ -50,25 +50,25 @@ impl Machine {
 
     /// Returns true if the master and the replica `to` (all replicas, without `to`) have each
     /// answered INFO after `since` or are S_DOWN.
-    pub fn has_spoken(&self, name: &str, to: Option<&Addr>, since: Time) -> bool {
+    pub fn has_fresh_info(&self, name: &str, to: Option<&Addr>, since: Time) -> bool {
         let id = self.names.get(name);
         let Some(master) = id.and_then(|id| self.masters.get(id)) else {
             return true;
         };
-        let spoke = |server: &Server| {
-            let told = server.info.as_ref().is_some_and(|(at, _)| *at > since);
-            told || server.node.s_down.is_some()
+        let is_fresh = |server: &Server| {
+            let has_replied = server.info.as_ref().is_some_and(|(at, _)| *at > since);
+            has_replied || server.node.s_down.is_some()
         };
         let of_replicas = match to {
             Some(addr) => {
                 let replica = master.replicas.get(&master.known(&self.core, addr));
-                replica.is_some_and(|it| spoke(&it.server))
+                replica.is_some_and(|it| is_fresh(&it.server))
             }
             None => {
                 let mut all = master.replicas.values();
-                !master.replicas.is_empty() && all.all(|it| spoke(&it.server))
+                !master.replicas.is_empty() && all.all(|it| is_fresh(&it.server))
             }
         };
-        spoke(&master.server) && of_replicas
+        is_fresh(&master.server) && of_replicas
     }
 }

@@ -22,12 +22,12 @@ impl Machine {
     pub(crate) fn hello(&mut self, hello: &Hello) {
         let known = self.names.contains_key(&hello.master_name);
         if known && !self.waits_for_names(hello) {
-            self.heard(hello);
+            self.apply_hello(hello);
         }
     }
 
     /// Applies a hello whose host names are resolved, or could not be.
-    pub(crate) fn heard(&mut self, hello: &Hello) {
+    pub(crate) fn apply_hello(&mut self, hello: &Hello) {
         let Some(&id) = self.names.get(&hello.master_name) else {
             return;
         };
@@ -41,7 +41,7 @@ impl Machine {
         {
             return;
         }
-        self.meet(id, &hello.id, &hello.from);
+        self.register_peer(id, &hello.id, &hello.from);
         let Some(master) = self.masters.get_mut(&id) else {
             return;
         };
@@ -63,7 +63,7 @@ impl Machine {
     }
 
     /// Registers a sentinel at this address, replacing its earlier address or a previous occupant.
-    fn meet(&mut self, id: MasterId, peer: &SentinelId, addr: &Addr) {
+    fn register_peer(&mut self, id: MasterId, peer: &SentinelId, addr: &Addr) {
         let Some(master) = self.masters.get_mut(&id) else {
             return;
         };
@@ -179,12 +179,12 @@ impl Master {
     pub(crate) fn find_replicas(&mut self, core: &mut Core) {
         let info = self.server.info.as_ref().map(|(_, info)| info);
         let told = info.map(|info| info.replicas.clone()).unwrap_or_default();
-        self.meet_replicas(core, &told);
+        self.add_listed_replicas(core, &told);
     }
 
     /// Adds the replicas that the master lists. One with an unresolved name is added after the
     /// lookup.
-    pub(crate) fn meet_replicas(&mut self, core: &mut Core, told: &[Addr]) {
+    pub(crate) fn add_listed_replicas(&mut self, core: &mut Core, told: &[Addr]) {
         for addr in told {
             if core.hosts.is_unknown(addr.host()) {
                 core.resolve(addr.host());

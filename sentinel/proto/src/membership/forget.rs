@@ -25,7 +25,7 @@ use crate::schedule::{Who, sooner};
 /// The minimum time between two changes of the voters, so that all sentinels can apply the first.
 const VOTERS_PAUSE: Duration = Duration::from_secs(10);
 /// The retry interval for an instance that is due but may not be forgotten yet.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const RECHECK_PERIOD: Duration = Duration::from_secs(1);
 
 impl Master {
     /// Forgets the instances that have been gone for too long. Returns when to check again.
@@ -39,7 +39,7 @@ impl Master {
                 continue;
             };
             let due = at <= core.now;
-            let again = core.now + LOOK_AGAIN;
+            let again = core.now + RECHECK_PERIOD;
             if due && self.may_forget(core, &who) {
                 self.forget_instance(core, &who);
             } else {

@@ -78,7 +78,7 @@ impl Machine {
             self.refresh_shown_addresses();
         }
         for hello in self.core.hosts.unpark(host) {
-            self.heard(&hello);
+            self.apply_hello(&hello);
         }
     }
 

@@ -85,7 +85,7 @@ fn s_down_never_comes_before_down_after_without_a_proof_of_life() {
 }
 
 #[test]
-fn the_leader_tells_its_failover_in_the_order_of_the_original() {
+fn the_leader_emits_events_in_the_order_of_redis_sentinel() {
     let mut world = World::new(3, 3, 1);
     world.settle();
     world.events.clear();
@@ -220,7 +220,7 @@ fn nothing_happens_when_only_one_sentinel_loses_sight() {
 }
 
 #[test]
-fn a_minority_of_sentinels_promotes_nobody() {
+fn a_minority_of_sentinels_promotes_no_replica() {
     let mut world = World::new(3, 2, 7);
     world.settle();
     world.crash(1);

@@ -107,7 +107,7 @@ fn dead_sentinels_are_forgotten_one_at_a_time_down_to_the_quorum() {
 }
 
 #[test]
-fn a_minority_forgets_nobody_and_nobody_is_forgotten_while_the_master_is_down() {
+fn no_sentinel_is_forgotten_by_a_minority_or_while_the_master_is_down() {
     let mut world = world(5, 2);
     part(&mut world, &[0, 1, 2], &[3, 4]);
     world.run(ms(60_000));

@@ -135,7 +135,7 @@ fn writes_that_wait_meanwhile_are_no_fault_of_the_master() {
 }
 
 #[test]
-fn a_replica_that_hangs_is_given_up_and_the_master_is_told_so() {
+fn a_replica_that_hangs_aborts_the_hand_over_at_the_master() {
     let mut world = settled(400);
     for n in [2, 3] {
         world.servers.get_mut(&server(n)).unwrap().lags = true;
@@ -211,7 +211,7 @@ fn what_cannot_be_is_refused_at_once() {
 }
 
 #[test]
-fn without_the_votes_of_a_majority_the_master_is_told_nothing() {
+fn without_the_votes_of_a_majority_the_master_gets_no_command() {
     let mut world = settled(1000);
     for n in [1, 2] {
         world.cut.insert((sentinel(0), sentinel(n)));

@@ -38,7 +38,7 @@ fn blocked(world: &World, n: usize) -> Vec<String> {
 }
 
 #[test]
-fn a_replica_that_would_not_obey_is_told_while_the_master_lives() {
+fn a_replica_that_would_refuse_is_reported_while_the_master_is_up() {
     for (refusal, reason) in [
         (OrderRefusal::Unknown, "renamed-commands"),
         (OrderRefusal::NoPermission, "no-permission"),

@@ -93,7 +93,7 @@ fn the_first_write_through_each_proxy_is_added_to_the_record() {
 }
 
 #[test]
-fn attempts_that_fail_alike_are_one_record_told_ever_more_rarely() {
+fn attempts_that_fail_alike_share_a_record_emitted_ever_more_rarely() {
     let mut world = World::new(3, 2, 1);
     world.settle();
     world.servers.get_mut(&server(2)).unwrap().priority = 0;

@@ -2,18 +2,18 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod anew;
 mod epochs;
 mod failover;
 mod forget;
 mod handover;
 mod hardened;
 mod history;
-mod in_step;
 mod leases;
 mod links;
 mod loss;
 mod names;
+mod never_synced;
+mod refresh;
 mod refused;
 mod rejoin;
 mod restarted;

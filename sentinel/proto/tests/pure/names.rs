@@ -206,7 +206,7 @@ fn an_unknown_name_is_looked_up_before_it_is_connected_to() {
 }
 
 #[test]
-fn a_name_that_moves_is_connected_to_anew_and_a_failure_changes_nothing() {
+fn a_name_that_moves_is_reconnected_and_a_failure_changes_nothing() {
     let mut fed = Fed::new(false, &[("db-1", "10.0.0.1")]);
     let link = fed.open("db-1");
     let before = fed.connects_to("db-1");

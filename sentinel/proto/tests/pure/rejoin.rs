@@ -89,7 +89,7 @@ fn too_few_others_are_not_enough() {
 
 /// The others fail over without it, and it adopts the result.
 #[test]
-fn the_others_go_on_without_it() {
+fn the_others_continue_without_it() {
     for seed in 0..10 {
         let mut world = World::new(3, 2, seed);
         world.settle();

@@ -91,7 +91,7 @@ fn a_master_that_loads_is_waited_for() {
 /// Both replicas resynced from the empty master before a sentinel noticed, so no better copy
 /// exists.
 #[test]
-fn a_master_that_was_copied_by_all_is_followed_and_it_is_told() {
+fn a_master_that_was_copied_by_all_is_kept_and_the_loss_reported() {
     let mut world = world(3, 3);
     world.restart_server(ms(400), ms(0), empty);
     world.run(ms(10_000));
@@ -149,7 +149,7 @@ fn a_replica_that_must_not_be_promoted_saves_nothing() {
 
 /// With `master-lost-data-failover no`, the loss is only reported.
 #[test]
-fn with_the_setting_off_it_is_only_told() {
+fn with_the_setting_off_the_loss_is_only_reported() {
     let mut world = World::with(3, 3, 6, |settings| {
         settings.down_after = ms(30_000);
         settings.lost_data_failover = false;
@@ -174,7 +174,7 @@ fn with_the_setting_off_it_is_only_told() {
 
 /// A replica that was disconnected long ago has keys that have since been deleted.
 #[test]
-fn a_replica_out_of_step_is_no_evidence() {
+fn a_replica_out_of_sync_is_no_evidence() {
     let mut world = world(2, 7);
     world.servers.get_mut(&server(2)).unwrap().link_down_ms = 60_000;
     world.servers.get_mut(&server(1)).unwrap().data.keys = 7;

@@ -10,7 +10,7 @@ fn stall(world: &mut World, span: u64) {
 }
 
 #[test]
-fn a_short_stall_makes_nobody_s_down() {
+fn a_short_stall_causes_no_s_down() {
     for seed in 0..50 {
         let mut world = World::new(3, 3, seed);
         world.settle();

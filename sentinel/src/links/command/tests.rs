@@ -115,7 +115,7 @@ fn an_order_that_no_server_carries_out_shows_whether_it_would_obey() {
 }
 
 #[test]
-fn a_master_is_told_to_whom_it_hands_over_and_how_long_it_may_take() {
+fn a_hand_over_names_the_replica_and_a_timeout() {
     let renames = BTreeMap::from([("FAILOVER".to_owned(), "fo".to_owned())]);
     let command = Command::HandOver {
         to: Addr::new("127.0.0.1", 6379),
@@ -159,7 +159,7 @@ fn only_the_change_of_role_counts() {
 }
 
 #[test]
-fn a_write_that_changes_nothing_tells_whether_writes_are_taken() {
+fn the_write_probe_shows_whether_writes_are_accepted() {
     let renames = BTreeMap::from([("SETRANGE".to_owned(), "sr".to_owned())]);
     let out = encode(CommandId(1), &Command::WriteProbe, &renames);
     let key = WRITE_PROBE_KEY;
@@ -198,7 +198,7 @@ fn a_write_that_changes_nothing_tells_whether_writes_are_taken() {
 }
 
 #[test]
-fn replies_are_told_apart() {
+fn replies_are_classified() {
     let of = |value| match Expect::Ping.reply(&[value], false) {
         Reply::Ping(ping) => ping,
         other => panic!("{other:?}"),

@@ -45,7 +45,7 @@ fn apply(context: &mut Context<'_>, draft: Draft) -> Outcome {
     context.shared.log.set_threshold(draft.loglevel);
     context.announce();
     if must_reconnect {
-        context.machine.greet_sentinels_anew(context.now);
+        context.machine.reconnect_sentinels(context.now);
     }
     context.machine.flush(context.now);
     Outcome::Durable(Value::ok())

@@ -28,7 +28,7 @@ pub fn check(bed: &Bed) {
     let mut pair = Pair::of(bed);
     let mut both = |line: &'static str| {
         pair.say(&script::words(line));
-        pair.hear(line).map(|value| {
+        pair.read(line).map(|value| {
             assert!(
                 matches!(value, codis_core::resp::Value::Bulk(Some(_))),
                 "{line}: {value:?}"

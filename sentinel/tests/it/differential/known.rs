@@ -9,7 +9,7 @@ struct Known {
     /// A substring of the stock reply.
     stock: &'static str,
     /// Why ours is right.
-    #[expect(dead_code, reason = "for whoever reads the list")]
+    #[expect(dead_code, reason = "it documents the entry")]
     reason: &'static str,
 }
 
@@ -216,7 +216,7 @@ pub fn assert_used(bed: &Bed) {
             [&bed.ours, &bed.stock].map(|peer| exchange(peer, &bytes))
         } else {
             pair.say(&script::words(request));
-            pair.hear(request).map(|value| masks.apply(request, &value))
+            pair.read(request).map(|value| masks.apply(request, &value))
         };
         let is_known = ours != stock && explains(request, &ours, &stock);
         assert!(is_known, "{request}\n  ours:  {ours}\n  stock: {stock}");

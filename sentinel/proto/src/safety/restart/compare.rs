@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_decide_where_the_history_goes_on() {
+    fn offsets_decide_where_the_history_continues() {
         let lacks = |master: &Data, replica: &Data| missing(master, replica, &[]).is_some();
         let replica = data("old", 500, 1, 0);
         assert!(!lacks(&snapshot("old", 500), &replica), "a clean restart");

@@ -53,12 +53,13 @@ fn an_order_is_judged_by_what_servers_say_now() {
     let machine = &mut world.sentinels[0].machine;
     let refused = machine.failover(since, NAME, to.clone()).unwrap_err();
     assert!(matches!(&refused, OrderError::BadCandidate { .. }) && refused.may_be_outdated());
-    assert!(!machine.has_spoken(NAME, to.as_ref(), since));
-    machine.ask_anew(since, NAME);
+    assert!(!machine.has_fresh_info(NAME, to.as_ref(), since));
+    machine.refresh_info(since, NAME);
     world.drain(0);
     world.until(ms(5), "everybody has spoken", |world| {
         let machine = &world.sentinels[0].machine;
-        machine.has_spoken(NAME, Some(&server(2)), since) && machine.has_spoken(NAME, None, since)
+        machine.has_fresh_info(NAME, Some(&server(2)), since)
+            && machine.has_fresh_info(NAME, None, since)
     });
     let machine = &mut world.sentinels[0].machine;
     assert_eq!(machine.failover(world.now, NAME, to), Ok(()));
@@ -73,19 +74,19 @@ fn a_server_that_was_just_added_is_found() {
     let since = world.now;
     let machine = &mut world.sentinels[0].machine;
     assert!(machine.failover(since, NAME, Some(server(2))).is_err());
-    machine.ask_anew(since, NAME);
+    machine.refresh_info(since, NAME);
     world.drain(0);
     world.run(ms(300));
     assert!(
         !world.sentinels[0]
             .machine
-            .has_spoken(NAME, Some(&server(2)), since)
+            .has_fresh_info(NAME, Some(&server(2)), since)
     );
     world.servers.get_mut(&server(2)).unwrap().master = Some(server(1));
     world.until(ms(1000), "it is known", |world| {
         world.sentinels[0]
             .machine
-            .has_spoken(NAME, Some(&server(2)), since)
+            .has_fresh_info(NAME, Some(&server(2)), since)
     });
     let machine = &mut world.sentinels[0].machine;
     assert_eq!(machine.failover(world.now, NAME, Some(server(2))), Ok(()));

@@ -36,7 +36,7 @@ fn it_is_not_promoted_over_data_that_only_the_dead_master_has() {
 }
 
 #[test]
-fn it_is_as_good_as_any_other_while_nobody_has_data() {
+fn it_is_as_good_as_any_other_while_no_server_has_data() {
     let mut world = World::new(3, 2, 1);
     for new in world.servers.values_mut() {
         new.data.keys = 0;
@@ -52,7 +52,7 @@ fn it_is_as_good_as_any_other_while_nobody_has_data() {
 /// snapshot it keeps its replication id; after an append-only file it has a new one, so keys are
 /// counted.
 #[test]
-fn a_replica_that_kept_its_data_over_a_restart_was_in_step() {
+fn a_replica_that_kept_its_data_over_a_restart_was_in_sync() {
     let table = [
         ("first", 1000, 100, true),
         ("first", 999, 100, false),
