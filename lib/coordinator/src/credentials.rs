@@ -5,7 +5,7 @@
 pub struct Credentials {
     /// Never empty.
     pub user: String,
-    /// May hold colons.
+    /// May contain colons.
     pub password: String,
 }
 
@@ -15,10 +15,10 @@ pub struct Credentials {
 pub struct InvalidAuth;
 
 impl Credentials {
-    /// Reads `user:password`, split at the first colon; an empty text is nobody.
+    /// Parses `user:password`, split at the first colon. Returns `None` for an empty string.
     ///
     /// # Errors
-    /// There is no colon, or no user.
+    /// The colon or the user is missing.
     pub fn parse(text: &str) -> Result<Option<Self>, InvalidAuth> {
         if text.is_empty() {
             return Ok(None);

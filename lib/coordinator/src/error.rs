@@ -1,4 +1,4 @@
-//! What can go wrong with a store, told so that an operator knows where to look.
+//! The errors of a store. Their messages name the operation, the record and the store.
 
 use std::fmt;
 use std::io;
@@ -7,59 +7,40 @@ use std::time::Duration;
 
 use super::{COMMIT_GUARDS_MAX, COMMIT_WRITES_MAX, InvalidAuth, VALUE_BYTES_MAX};
 
-/// Why a store did not do what it was asked.
+/// Why an operation on a store failed.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The record to create is there.
+    /// The record to create already exists.
     #[error("create {path}: it already exists")]
-    Exists {
-        /// The record.
-        path: String,
-    },
-    /// A record does not hold what a conditional write expects.
+    Exists { path: String },
+    /// A record does not have the value that a conditional write expects.
     #[error("{path} has an unexpected value: another process changed it")]
-    Changed {
-        /// The record.
-        path: String,
-    },
-    /// The text is not a path of a record.
+    Changed { path: String },
+    /// The string is not a valid record path.
     #[error("invalid path `{path}`: {reason}")]
     Path {
-        /// The text.
         path: String,
-        /// The rule that it breaks.
+        /// The rule that the path violates.
         reason: &'static str,
     },
-    /// The path names a directory where a record is needed, or the other way round.
+    /// The path names a directory where a record is needed, or vice versa.
     #[error("{operation} {path}: {reason}")]
     Kind {
-        /// What was asked for.
         operation: &'static str,
-        /// The path.
         path: String,
-        /// What stands in the way.
         reason: &'static str,
     },
-    /// The value, or those of a commit together, are larger than [`VALUE_BYTES_MAX`].
+    /// The value, or the sum of a commit's values, is larger than [`VALUE_BYTES_MAX`].
     #[error("{path}: a value of {len} bytes is over the limit of {VALUE_BYTES_MAX}")]
-    TooLarge {
-        /// The record.
-        path: String,
-        /// The size of the value.
-        len: usize,
-    },
-    /// More was asked for in one commit than every store can do.
+    TooLarge { path: String, len: usize },
+    /// The commit exceeds the limits that all stores support.
     #[error(
         "a commit of {writes} writes and {guards} guards is over the limit of \
          {COMMIT_WRITES_MAX} and {COMMIT_GUARDS_MAX}"
     )]
-    TooMany {
-        /// The records to change.
-        writes: usize,
-        /// The others to check.
-        guards: usize,
-    },
-    /// Another process kept the store to itself for too long.
+    TooMany { writes: usize, guards: usize },
+    /// Another process held the store's lock for too long.
     #[error(
         "{} has been locked for {waited:?} by {holder}: try again, or stop that process",
         .file.display()
@@ -67,72 +48,60 @@ pub enum Error {
     Busy {
         /// The lock file of the store.
         file: PathBuf,
-        /// How long was waited.
         waited: Duration,
-        /// What the holder wrote about itself.
+        /// The holder's description of itself, from the lock file.
         holder: String,
     },
-    /// This process did not move while it had the store to itself, for so long that another one
-    /// took it. Nothing was changed.
+    /// This process stalled while holding the store's lock, and another process took the lock over.
+    /// Nothing was changed.
     #[error(
         "another process took over the lock of {}, because this process had stalled: nothing was \
          changed, try again",
         .store.display()
     )]
-    Taken {
-        /// The directory of the store.
-        store: PathBuf,
-    },
-    /// The operating system refused.
+    Taken { store: PathBuf },
+    /// A file system call failed.
     #[error("{operation} {}: {source}", .file.display())]
     Io {
-        /// What was being done.
         operation: &'static str,
-        /// The file in question.
         file: PathBuf,
-        /// Why not.
         source: io::Error,
     },
-    /// No server was reached, so nothing was done.
+    /// No server was reachable, so nothing was changed.
     #[error("{at}: cannot reach it: {reason}")]
     Unreachable {
-        /// What was asked of whom.
         at: At,
-        /// What the last try ended with.
+        /// The error of the last attempt.
         reason: String,
     },
-    /// A server was asked, and its answer did not come.
+    /// The request was sent but no reply arrived, so its outcome is unknown.
     #[error("{at}: no answer: {reason}; a change may or may not have been made")]
     Unanswered {
-        /// What was asked of whom.
         at: At,
-        /// How the wait ended.
+        /// A timeout or a connection error.
         reason: String,
     },
-    /// The server answered that it will not: rights, quotas, its version.
+    /// The server rejected the request, for example because of permissions, quotas or its version.
     #[error("{at}: it refused: {reason}")]
     Refused {
-        /// What was asked of whom.
         at: At,
-        /// What the server said.
+        /// The server's message.
         reason: String,
     },
-    /// This kind of store cannot do it.
+    /// This kind of store does not support the operation.
     #[error("{operation} {path}: not supported in a directory, use `etcd` or `zookeeper`")]
     Unsupported {
-        /// What was asked for.
         operation: &'static str,
-        /// The record.
         path: String,
     },
 }
 
-/// What was asked of which store.
+/// The operation, record and store that an error refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct At {
-    /// The verb.
+    /// A verb for the message, such as `read`.
     pub operation: &'static str,
-    /// The record.
+    /// The path of the record.
     pub path: String,
     /// The kind of store and its addresses.
     pub store: String,
@@ -144,26 +113,24 @@ impl fmt::Display for At {
     }
 }
 
-/// Why no coordinator was opened.
+/// Why a coordinator could not be opened.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// No store has this name.
     #[error("invalid coordinator name = {0}")]
     Name(String),
-    /// The address does not lead to a store of that kind.
+    /// The address is not valid for that kind of store.
     #[error("invalid address `{addr}` of coordinator `{name}`: {reason}")]
     Address {
-        /// The kind of store.
         name: String,
-        /// The text.
         addr: String,
-        /// What is wrong with it.
         reason: String,
     },
     /// The credentials are not `user:password`.
     #[error(transparent)]
     Auth(#[from] InvalidAuth),
-    /// The store is there and cannot be used.
+    /// The address is valid, but the store cannot be used.
     #[error("open coordinator: {0}")]
     Store(#[from] Error),
 }

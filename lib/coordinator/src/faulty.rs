@@ -1,8 +1,8 @@
-//! A store before which, and behind which, a process dies when a test wants it: see
+//! A store wrapper with fault points, at which tests kill the process: see
 //! [`fault`](codis_runtime::fault).
 //!
-//! The points are `store.write.before` and `store.write.after` each change, and
-//! `store.write.unanswered` for one that is made while its answer is lost.
+//! `store.write.before` and `store.write.after` surround each change. `store.write.unanswered`
+//! applies the change but discards its reply.
 
 use async_trait::async_trait;
 
@@ -11,13 +11,13 @@ use super::{
 };
 use codis_runtime::fault;
 
-/// The store itself.
+/// Wraps the real store.
 #[derive(Debug)]
 pub struct Faulty(pub Shared);
 
-/// Waits for a change, unless the process dies before it or after it.
+/// Awaits a change between the fault points.
 async fn change<T>(path: &str, made: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-    // The audit log is on nobody's path: the writes of an operation are counted without it.
+    // No operation waits for the audit log, so its writes are not counted at the fault points.
     if path.contains("/ha/audit/") {
         return made.await;
     }

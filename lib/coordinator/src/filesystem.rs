@@ -1,23 +1,23 @@
-//! A directory as the store, in the layout of the original:
+//! A directory as the store, in the layout of Codis 3.2:
 //!
 //! ```text
 //! {root}/data/<path>   one file for each record
 //! {root}/temp/         a directory for each process that writes, with records being written
-//! {root}/data.lck      flock(LOCK_EX) by whoever reads or writes, original or not
+//! {root}/data.lck      flock(LOCK_EX) by any process that reads or writes, Codis 3.2 included
 //! {root}/queue.lck     flock(LOCK_EX) by processes of Codis HA that wait for data.lck
 //! {root}/takeover.lck  flock(LOCK_EX) by the process that takes the store over from a stalled one
-//! {root}/journal       the commit of several records that is being carried out
+//! {root}/journal       the commit of several records that is being applied
 //! {root}/locks/        one file for each lock that a process of Codis HA holds or held
 //! ```
 //!
-//! Three things are done better than there. Others that use the store are waited for, in a queue,
-//! where the original fails at once. A record is on disk before an operation reports success: file
-//! synced, renamed into place, directory synced. And a lock ends with its process, or with its
-//! lease when the process hangs. A process that stalls while it holds the store is waited for a few
-//! seconds, and can change nothing after that.
+//! It differs from Codis 3.2 in three ways. Processes queue for the store, whereas Codis 3.2 fails
+//! immediately. A record is on disk before an operation reports success: file synced, renamed into
+//! place, directory synced. And a lock ends with its process, or with its lease when the process
+//! hangs. A process that stalls while it holds the store loses it after a few seconds, and can
+//! change nothing afterwards.
 //!
-//! All of it blocks, so it runs on other threads: one for each store, which enters it for one
-//! operation after another, and those that bring values to the disk before that.
+//! All operations block, so they run on other threads: one per store, which locks it for each
+//! operation in turn, and others that first sync the values to disk.
 
 mod commit;
 mod entry;
@@ -48,7 +48,7 @@ use operations::OperationQueue;
 use store_guard::StoreGuard;
 use tree::{Look, Tree};
 
-/// What settings call it.
+/// The names, flags and help of this backend.
 pub(super) const BACKEND: Backend = Backend {
     names: &["filesystem", "fs"],
     value: "ROOT",
@@ -67,11 +67,11 @@ pub(super) const BACKEND: Backend = Backend {
     },
 };
 
-/// How long an operation whose turn it is waits for an original to leave the store.
+/// How long the operation at the head of the queue waits for Codis 3.2 to unlock the store.
 pub const BUSY_WAIT_MAX: Duration = Duration::from_secs(20);
-/// How often a watched path is looked at: a directory tells nobody of changes.
+/// How often a watched path is polled.
 const WATCH_PERIOD: Duration = Duration::from_millis(500);
-/// How long a destructor waits for its turn: it may run on a thread that others need.
+/// How long a destructor waits for its turn. It is short because it may block a runtime thread.
 const ABANDON_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// A store in a directory. Clones share it.
@@ -83,16 +83,16 @@ pub struct FileSystem {
 }
 
 impl FileSystem {
-    /// Opens the store in `root`, which is made when missing, with locks that outlive a process
-    /// that hangs by [`SESSION`].
+    /// Opens the store in `root`, creating it if necessary. The locks of a hung process expire
+    /// after [`SESSION`].
     ///
     /// # Errors
-    /// The directories cannot be made, or a commit that a dead process left cannot be finished.
+    /// The directories cannot be created, or the commit of a dead process cannot be completed.
     pub async fn open(root: impl AsRef<Path>) -> Result<Self, Error> {
         Self::open_with(root, SESSION).await
     }
 
-    /// The same with locks that outlive a process that hangs by `lease`.
+    /// Like [`FileSystem::open`], but the locks of a hung process expire after `lease`.
     ///
     /// # Errors
     /// As [`FileSystem::open`].
@@ -109,7 +109,7 @@ impl FileSystem {
         })
     }
 
-    /// Runs `operation` while nobody else uses the store.
+    /// Runs `operation` with the store locked.
     async fn run_locked<T: Send + 'static>(
         &self,
         operation: impl FnOnce(&StoreGuard<'_>) -> Result<T, Error> + Send + 'static,
@@ -117,7 +117,7 @@ impl FileSystem {
         self.operations.run(operation).await
     }
 
-    /// The same for what must have been seen at one moment.
+    /// Runs `read` with the store locked, and checks afterwards that it saw a consistent snapshot.
     async fn read_locked<T: Send + 'static>(
         &self,
         read: impl FnOnce(&Tree) -> Result<T, Error> + Send + 'static,
@@ -210,7 +210,7 @@ impl Coordinator for FileSystem {
         Ok(Lock::new(path, taken?.keep()))
     }
 
-    /// Nobody would clean up after a process that was killed.
+    /// Unsupported: nothing would delete the record of a killed process.
     async fn create_ephemeral(
         &self,
         path: &str,
@@ -233,8 +233,8 @@ impl Coordinator for FileSystem {
 }
 
 impl FileSystem {
-    /// What is done for a lock before the store is locked, which may take a while: makes the
-    /// staging directory, and reads who holds the lock.
+    /// Creates the staging directory and reads the holder of the lock at `path`. This comes before
+    /// locking the store, which may take a while.
     async fn prepare(&self, path: &str) -> Result<(), Error> {
         let (store, path) = (self.clone(), path.to_owned());
         blocking(move || {
@@ -246,7 +246,7 @@ impl FileSystem {
         .await
     }
 
-    /// What a path is now. Nobody is waited for.
+    /// Returns the current state of a path, without locking the store.
     async fn look(&self, path: &str) -> Result<Look, Error> {
         let (tree, path) = (self.operations.tree().clone(), path.to_owned());
         blocking(move || {
@@ -256,8 +256,7 @@ impl FileSystem {
         .await
     }
 
-    /// Looks again and again, and tells when it differs. A store that cannot be read now is read
-    /// later.
+    /// Polls the path and signals each change. A failed read is retried at the next poll.
     async fn compare(self, path: String, mut seen: Look, notifier: Notifier) {
         loop {
             tokio::time::sleep(WATCH_PERIOD).await;
@@ -284,7 +283,7 @@ async fn blocking<T: Send + 'static>(
     }
 }
 
-/// The thread of the store has ended, which it does only with the process.
+/// The error for a store whose thread has ended, which happens only when the process exits.
 fn gone() -> Error {
     Error::Io {
         operation: "enter",
@@ -304,7 +303,7 @@ fn io_error<'a>(
     }
 }
 
-/// Makes what was renamed, made or removed in `dir` survive a power cut.
+/// Makes renames, creations and deletions in `dir` survive a power failure.
 fn sync_dir(dir: &Path) -> Result<(), Error> {
     fs::File::open(dir)
         .and_then(|dir| dir.sync_all())

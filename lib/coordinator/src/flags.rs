@@ -1,37 +1,38 @@
-//! The flags that name a coordinator, the same for every program: one for each of [`BACKENDS`].
+//! The flags that select a coordinator, shared by all programs: one for each of [`BACKENDS`].
 
 use clap::{Arg, ArgMatches, Command};
 use codis_runtime::secret::SecretError;
 
 use crate::{BACKENDS, Backend};
 
-/// Where the records are. A program adds these with `#[command(flatten)]`, and says with a group of
-/// [`flag_names`] that they exclude each other.
+/// The coordinator flags. A program adds them with `#[command(flatten)]`, and makes them mutually
+/// exclusive with a group of [`flag_names`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Flags {
     /// The names of the flags that were given, with their values.
     given: Vec<(&'static str, String)>,
 }
 
-/// The same without those for passwords, which `ps` would show: they come from the environment.
+/// [`Flags`] without the password flags, which `ps` would show. Passwords come from the
+/// environment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AddrFlags(Flags);
 
 /// A coordinator that the command line names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Named {
-    /// The kind: the name of its flag, and that in settings.
+    /// The kind of store, as its flag and the settings spell it.
     pub name: &'static str,
-    /// Its address.
+    /// The value of the flag.
     pub addr: String,
-    /// `user:password`, when a flag, a variable or a file gives it.
+    /// `user:password`, from a flag, a variable or a file.
     pub auth: Option<String>,
 }
 
-/// Why flags name no coordinator that can be used.
+/// Why the flags do not select a usable coordinator.
 #[derive(Debug, thiserror::Error)]
 pub enum FlagError {
-    /// A user for a store that is not the one.
+    /// Credentials were given for a store that is not selected.
     #[error("--{0}-auth needs --{0}")]
     Alone(&'static str),
     /// The password cannot be read.
@@ -39,12 +40,12 @@ pub enum FlagError {
     Secret(#[from] SecretError),
 }
 
-/// The flags that name a coordinator each.
+/// Returns the names of the flags that select a coordinator.
 pub fn flag_names() -> impl Iterator<Item = &'static str> {
     BACKENDS.iter().map(|backend| backend.flag())
 }
 
-/// The flags with what they take: `--filesystem=ROOT, --zookeeper=ADDR or --etcd=ADDR`.
+/// Returns the usage text: `--filesystem=ROOT, --zookeeper=ADDR or --etcd=ADDR`.
 pub fn usage() -> String {
     let shown = |backend: &&Backend| format!("--{}={}", backend.flag(), backend.value);
     let mut shown: Vec<String> = BACKENDS.iter().map(shown).collect();
@@ -65,25 +66,25 @@ fn auth_arg(backend: &&'static Backend) -> Option<Arg> {
 }
 
 impl Flags {
-    /// All of them.
+    /// Returns all address and credential flags.
     pub fn args() -> impl Iterator<Item = Arg> {
         let users = BACKENDS.iter().filter_map(auth_arg);
         BACKENDS.iter().map(addr_arg).chain(users)
     }
 
-    /// Whether `name` is one of them.
+    /// Returns true if `name` is a coordinator flag.
     pub fn has(name: &str) -> bool {
         let is_user = |backend: &Backend| backend.user.as_ref().is_some_and(|u| u.flag == name);
         let mut all = BACKENDS.iter();
         all.any(|backend| backend.flag() == name || is_user(backend))
     }
 
-    /// What a parsed command line has of them.
+    /// Extracts the flags from a parsed command line.
     pub fn of(matches: &ArgMatches) -> Self {
         let auth_flag = |backend: &&Backend| Some(backend.user.as_ref()?.flag);
         let names = flag_names().chain(BACKENDS.iter().filter_map(auth_flag));
         let value = |name| {
-            // A program may have the addresses alone.
+            // A program may define only the address flags.
             let value = matches.try_get_one::<String>(name).ok().flatten()?;
             Some((name, value.clone()))
         };
@@ -96,10 +97,10 @@ impl Flags {
         given.map(|(_, value)| value.as_str())
     }
 
-    /// The coordinator that the flags name, if they name one.
+    /// Returns the selected coordinator, if any.
     ///
     /// # Errors
-    /// A password is given for another one, or cannot be read.
+    /// A password is given for another store, or cannot be read.
     pub fn named(&self) -> Result<Option<Named>, FlagError> {
         let mut named = None;
         for backend in BACKENDS {

@@ -1,10 +1,10 @@
 //! Locks that end with the process that holds them.
 //!
-//! The original's lock is a record that outlives a crash. Here a record is only the notice on the
-//! door: the lock itself is something that the operating system (or, in other stores, a session)
-//! takes away from a dead process. A record without a lock behind it is *stale*: the holder
-//! crashed, or it is an original dashboard, which takes no such lock. Only the caller can tell
-//! the two apart, by asking the address in the record.
+//! In Codis 3.2 a lock is a record that outlives a crash. Here the record only describes the
+//! holder: the lock itself is an flock or a session, which a dead process loses. A record without
+//! such a lock is *stale*: either its holder crashed, or it is a dashboard of Codis 3.2, which
+//! takes no such lock. Only the caller can distinguish the two, by contacting the address in the
+//! record.
 
 use std::fmt;
 use std::time::Instant;
@@ -15,29 +15,28 @@ use super::hold::{Hold, OwnedRecord};
 /// What to do with a stale record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Takeover {
-    /// Give [`LockError::Stale`].
+    /// Return [`LockError::Stale`].
     Refuse,
     /// Replace it.
     Allow,
 }
 
-/// Why the lock was not taken.
+/// Why the lock was not acquired.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
-    /// A living process holds it; waiting may help, taking over does not.
+    /// A running process holds the lock. Waiting may help; a takeover is not possible.
     #[error("{path} is locked by a running process: {}", shown(.record.as_deref()))]
     Held {
-        /// The lock.
         path: String,
-        /// What the holder stored about itself, when it got that far.
+        /// The holder's record, if it has stored one yet.
         record: Option<Vec<u8>>,
     },
-    /// A record is there, and no process of Codis HA holds the lock.
+    /// A record exists, but no process of Codis HA holds the lock.
     #[error("{path} has a lock record, but no process holds the lock: {}", shown(Some(.record)))]
     Stale {
-        /// The lock.
         path: String,
-        /// What the last holder stored about itself.
+        /// The record of the last holder.
         record: Vec<u8>,
     },
     /// The store failed.
@@ -47,8 +46,8 @@ pub enum LockError {
 
 /// A lock that is held until it is released or dropped.
 ///
-/// Either way the record is deleted if it is still the holder's own; one that somebody else wrote
-/// in the meantime stays. A drop cannot wait: across the network the record goes soon after it.
+/// In both cases the record is deleted, unless another process has overwritten it. A drop cannot
+/// wait, so a network store deletes the record shortly afterwards.
 pub struct Lock(Hold);
 
 impl Lock {
@@ -56,23 +55,22 @@ impl Lock {
         Self(Hold::new(path, held))
     }
 
-    /// What is locked.
+    /// Returns the path of the lock.
     pub fn path(&self) -> &str {
         self.0.path()
     }
 
-    /// Until when nobody else can have the lock, whatever happens: its lease, counted from when the
-    /// last renewal that succeeded was *sent*. What must not be done by two at once is done before
-    /// this, or guarded. A lock that is lost gives a moment that has passed.
+    /// Returns the time until which no other process can hold the lock: the lease, counted from
+    /// when the last successful renewal was *sent*. Work that requires exclusivity must finish
+    /// before this time, or use a guard. For a lost lock the time is in the past.
     ///
-    /// A process that was stopped for too long finds that here first, before any error.
+    /// A process that was stopped for too long sees that here first, before any error.
     pub fn valid_until(&self) -> Instant {
         self.0.valid_until()
     }
 
-    /// Waits until the store has given the lock up, and says why: the record was deleted or
-    /// changed by somebody else, or the lease ran out because the store was out of reach, or this
-    /// process asleep, for too long.
+    /// Waits until the lock is lost, and returns the reason: another process deleted or changed the
+    /// record, or the lease expired because the store was unreachable or this process was stalled.
     pub async fn lost(&self) -> String {
         self.0.lost().await
     }
@@ -80,8 +78,8 @@ impl Lock {
     /// Deletes the record and releases the lock.
     ///
     /// # Errors
-    /// The record could not be deleted. The lock is released anyway, so what stays behind is a
-    /// stale record, for as long as the session lasts where there is one.
+    /// The record could not be deleted. The lock is released anyway, and a stale record remains; a
+    /// store with sessions deletes it when the session ends.
     pub async fn release(self) -> Result<(), Error> {
         self.0.release().await
     }
@@ -93,7 +91,7 @@ impl fmt::Debug for Lock {
     }
 }
 
-/// A record on one line of an error message.
+/// Formats a record as one line of an error message.
 fn shown(record: Option<&[u8]>) -> String {
     const SHOWN_MAX: usize = 400;
     let Some(record) = record else {

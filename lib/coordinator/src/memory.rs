@@ -243,7 +243,7 @@ impl OwnedRecord for MemoryRecord {
         }
     }
 
-    /// Nothing but a change of the record ends it.
+    /// The lock is valid until its record changes.
     fn valid_until(&self) -> Instant {
         let now = Instant::now();
         match self.store.state().value(&self.path) {

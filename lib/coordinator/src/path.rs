@@ -1,14 +1,14 @@
-//! What a path of a record may look like, on every store alike.
+//! The syntax of record paths, which is the same for all stores.
 
 use super::Error;
 
-/// The longest segment: what a file name may hold on common file systems.
+/// The maximum length of a segment, which is that of a file name on common file systems.
 const SEGMENT_BYTES_MAX: usize = 255;
 
-/// Checks that `path` is `/segment/segment...` without anything that a store could read otherwise.
+/// Checks that `path` has the form `/segment/segment...` and means the same in every store.
 ///
 /// # Errors
-/// The path names the rule that it breaks.
+/// The path is invalid; the error names the rule that it violates.
 pub fn check(path: &str) -> Result<(), Error> {
     let refuse = |reason| {
         let path = path.to_owned();
@@ -33,12 +33,12 @@ pub fn check(path: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// The paths above `path`, from the top, the root not among them.
+/// Returns the ancestors of `path` from the top, without the root.
 pub fn ancestors(path: &str) -> impl Iterator<Item = &str> {
     path.match_indices('/').skip(1).map(|(at, _)| &path[..at])
 }
 
-/// One flat file name for `path`, different for different paths: `/` becomes `+`.
+/// Encodes `path` as a unique file name: `/` becomes `+`.
 pub fn flat_name(path: &str) -> String {
     let mut name = String::with_capacity(path.len());
     for c in path.trim_start_matches('/').chars() {

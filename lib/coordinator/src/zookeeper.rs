@@ -1,7 +1,7 @@
 //! ZooKeeper as the store.
 //!
-//! Records are the nodes that the original makes, with its rights. Locks and ephemeral records are
-//! ephemeral nodes of this handle's session.
+//! Records use the same nodes and ACLs as in Codis 3.2. Locks and ephemeral records are ephemeral
+//! nodes of this handle's session.
 
 mod claim;
 mod connection;
@@ -30,7 +30,7 @@ use connection::Connection;
 use nodes::{Batch, look, see};
 use record::Node;
 
-/// What settings call it.
+/// The names, flags and help of this backend.
 pub(super) const BACKEND: Backend = Backend {
     names: &["zookeeper", "zk"],
     value: "ADDR",
@@ -51,11 +51,11 @@ pub(super) const BACKEND: Backend = Backend {
     },
 };
 
-/// The pause before a broken watch is made again.
+/// The delay before a broken watch is recreated.
 const WATCH_RETRY: Duration = Duration::from_secs(1);
-/// How often a lock is tried when its record changes at the same time.
+/// How many times locking is attempted when the record changes concurrently.
 const LOCK_TRIES: u32 = 5;
-/// How many records of a directory are asked for before the first answer is awaited.
+/// How many reads of a directory's records are pipelined.
 const READ_AT_ONCE: usize = 128;
 
 /// A store in ZooKeeper. Clones share the session.
@@ -65,13 +65,13 @@ pub struct ZooKeeper {
     claims: Claims,
 }
 
-/// A record where a lock is to be.
+/// An existing record at the path of a lock.
 struct Found {
     record: Vec<u8>,
     owner: Owner,
 }
 
-/// Whose end is the end of a node.
+/// The session that owns an ephemeral node, if any.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Owner {
     Nobody,
@@ -183,8 +183,8 @@ impl Coordinator for ZooKeeper {
                     return Err(LockError::Held { path, record });
                 }
                 Some(Found { record, owner }) => {
-                    // With our value it is left over from a try of ours that got no answer. With
-                    // another one, somebody else wrote it over what we had.
+                    // A node of our session with our value is left over from an unanswered attempt.
+                    // With another value, another process has overwritten it.
                     let is_ours = *owner == Owner::Us && record == value;
                     if !is_ours && takeover == Takeover::Refuse {
                         let (path, record) = (path.to_owned(), record.clone());
@@ -262,7 +262,7 @@ impl Coordinator for ZooKeeper {
 }
 
 impl ZooKeeper {
-    /// The record at `path`, and whose it is.
+    /// Returns the record at `path` and its owner.
     async fn found(&self, path: &str) -> Result<Option<Found>, Error> {
         let asked = self.connection.call("lock", path, |client| async move {
             let seen = see(&client, path).await?;
@@ -281,7 +281,7 @@ impl ZooKeeper {
     }
 }
 
-/// Both are told of once: the node itself, and its children when it is there.
+/// One-shot watches on the node and, if it exists, on its children.
 type Armed = (OneshotWatcher, Option<OneshotWatcher>);
 
 impl ZooKeeper {
@@ -300,7 +300,7 @@ impl ZooKeeper {
             .map_err(|fault| self.connection.explain("watch", path, &fault))
     }
 
-    /// Watches are made again before a change is told, so that none is missed in between.
+    /// Re-arms the watches before signalling a change, so that none is missed in between.
     async fn forward_events(self, path: String, mut armed: Armed, notifier: Notifier) {
         loop {
             let (own, children) = armed;

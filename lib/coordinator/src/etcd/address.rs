@@ -1,4 +1,5 @@
-//! Where etcd is: `host:port,host:port`, or `https://host:port,...?ca=FILE&cert=FILE&key=FILE`.
+//! The address of etcd: `host:port,host:port`, or
+//! `https://host:port,...?ca=FILE&cert=FILE&key=FILE`.
 
 use codis_core::addr::to_dial;
 
@@ -6,7 +7,7 @@ use crate::tls::{Certificates, Files};
 
 const PORT_DEFAULT: u16 = 2379;
 
-/// The servers of one cluster, and how to trust them.
+/// The endpoints of one cluster, and the certificates for them.
 #[derive(Clone, Debug)]
 pub struct Address {
     /// `scheme://host:port` each; at least one.
@@ -16,7 +17,7 @@ pub struct Address {
 }
 
 impl Address {
-    /// Reads a list of servers, and the files that it names.
+    /// Parses a list of servers, and loads the files that it names.
     pub fn parse(text: &str) -> Result<Self, String> {
         let (list, options) = Files::split(text)?;
         let mut endpoints = Vec::new();
@@ -45,7 +46,7 @@ impl Address {
     }
 }
 
-/// `host:port`, with the port that etcd has by default when there is none.
+/// Returns `host:port`, adding etcd's default port if there is none.
 fn with_port(server: &str) -> Result<String, String> {
     let server = &*to_dial(server.strip_suffix('/').unwrap_or(server));
     let invalid = || format!("`{server}` is not host:port");

@@ -17,12 +17,12 @@ use tower_service::Service;
 
 use crate::tls::Certificates;
 
-/// How long one server may take to be reached and to show that it lives.
+/// The timeout for connecting to one server and probing it.
 pub const CONNECT_MAX: Duration = Duration::from_secs(2);
-/// A connection on which an answer is awaited, or a watch runs, is probed after this silence. etcd
-/// allows one probe in 5 s, and none on an idle connection; it closes one that gets more.
+/// The keep-alive interval of a connection with a pending call or a watch. etcd allows one probe in
+/// 5 s, and none on an idle connection; it closes a connection that sends more.
 const PROBE_PERIOD: Duration = Duration::from_secs(6);
-/// How long the answer to a probe may take.
+/// The timeout of a keep-alive probe.
 const PROBE_MAX: Duration = Duration::from_secs(3);
 
 /// Returns a channel to `url`, which connects at its first call.

@@ -1,4 +1,4 @@
-//! One connection to one server of the cluster, and the next server when that fails.
+//! A connection to one server of the cluster, with failover to the next server.
 
 use etcd_client::{Client, ConnectOptions, Error as Fault};
 use tokio::sync::Mutex;
@@ -9,21 +9,21 @@ use super::address::Address;
 use super::channel::{self, CONNECT_MAX};
 use crate::{At, CALL_MAX, Credentials, Error};
 
-/// Asked for on a new connection. Whether it exists, or may be read, does not matter.
+/// The key that is read to probe a new connection. It need not exist or be readable.
 const PROBE_KEY: &str = "/";
 
-/// The messages of etcd for calls that it refuses because of their token, or because they have
-/// none. Other refusals have the same codes. Nothing was done then.
+/// The messages with which etcd rejects a call for a stale or missing token. Other rejections use
+/// the same status codes, so the text must be matched. A rejected call has no effect.
 const LOGIN_NEEDED: [&str; 4] = [
     "revision of auth store is old",
     "user name is empty",
     "invalid auth token",
     LOGIN_OFF,
 ];
-/// Its message for a login while authentication is off.
+/// The message with which etcd rejects a login while authentication is disabled.
 const LOGIN_OFF: &str = "authentication is not enabled";
 
-/// The way to a cluster.
+/// A connection to a cluster, established on demand.
 #[derive(Debug)]
 pub struct Connection {
     address: Address,
@@ -36,7 +36,7 @@ struct Current {
     /// The server to use, an index that wraps around.
     server: usize,
     client: Option<Client>,
-    /// Tells connections apart, so that an old failure does not end a new one.
+    /// Identifies the connection, so that a failure on an old one does not close its replacement.
     number: u64,
 }
 
@@ -49,7 +49,7 @@ impl std::fmt::Debug for Current {
     }
 }
 
-/// How a call went wrong, before the record is named.
+/// A failed call, before the operation and the path are added to the error.
 enum Failure {
     Unreachable(String),
     Unanswered(String),
@@ -65,12 +65,12 @@ impl Connection {
         }
     }
 
-    /// For error texts.
+    /// Describes the store for error messages.
     fn store(&self) -> String {
         format!("etcd {}", self.address.endpoints.join(","))
     }
 
-    /// Runs `call` on a living connection, all within [`CALL_MAX`].
+    /// Runs `call`, connecting first if necessary, all within [`CALL_MAX`].
     pub async fn call<T, F: Future<Output = Result<T, Fault>>>(
         &self,
         operation: &'static str,
@@ -117,9 +117,9 @@ impl Connection {
         Err(failure)
     }
 
-    /// Runs `call`, and once more with a new token when it was refused for that of the first time.
-    /// A token expires, one of the kind `jwt` with each change of any user, and authentication may
-    /// be switched on and off while this process runs.
+    /// Runs `call`, and retries once with a new token if the token was rejected. Tokens expire, a
+    /// `jwt` token becomes invalid when any user changes, and authentication may be enabled or
+    /// disabled while this process runs.
     async fn logged_in<T, F: Future<Output = Result<T, Fault>>>(
         &self,
         mut client: Client,
@@ -137,8 +137,8 @@ impl Connection {
         }
     }
 
-    /// Gets a token for all clones of `client`; none while authentication is off, so that it can be
-    /// switched on after the password is in all settings.
+    /// Obtains a token for all clones of `client`. Uses none while authentication is disabled, so
+    /// that operators can distribute the password before they enable it.
     async fn log_in(&self, client: &mut Client) -> Result<(), Fault> {
         let Some(Credentials { user, password }) = self.auth.clone() else {
             return Ok(());
@@ -149,7 +149,7 @@ impl Connection {
         }
     }
 
-    /// The connection in use, or a new one to the first server that answers.
+    /// Returns the current connection, or connects to the first server that responds.
     async fn client(&self) -> Result<(Client, u64), Failure> {
         let mut current = self.current.lock().await;
         if let Some(client) = &current.client {
@@ -179,8 +179,8 @@ impl Connection {
             let options = ConnectOptions::new().with_require_leader(true);
             let mut client = Client::from_channel(channel, Some(options)).await?;
             self.log_in(&mut client).await?;
-            // A server without the majority, or a learner, does not answer this. Any other answer
-            // will do: the call to come gets its own.
+            // A learner, or a server without a quorum, does not serve this read. Any other reply,
+            // even a rejection, is acceptable: the actual call reports its own errors.
             match client.get(PROBE_KEY, None).await {
                 Err(fault) if !matches!(failure(&fault), Failure::Refused(_)) => Err(fault),
                 _ => Ok(client),
@@ -205,7 +205,7 @@ impl Connection {
         }
     }
 
-    /// Lets the next call connect, and to the next server.
+    /// Drops connection `number`, so that the next call connects to the next server.
     async fn give_up(&self, number: u64) {
         let mut current = self.current.lock().await;
         if current.number == number && current.client.take().is_some() {
@@ -214,7 +214,7 @@ impl Connection {
     }
 }
 
-/// Whether the server says that there is no such lease.
+/// Returns true if the server reports that the lease does not exist.
 pub fn is_not_found(fault: &Fault) -> bool {
     matches!(fault, Fault::GRpcStatus(status) if status.code() == Code::NotFound)
 }
@@ -228,7 +228,8 @@ fn failure(fault: &Fault) -> Failure {
     let Fault::GRpcStatus(status) = fault else {
         return Failure::Unanswered(fault.to_string());
     };
-    // The first cause says most: "tcp connect error" alone does not say that it was refused.
+    // The root cause is the most useful: "tcp connect error" alone does not say that the connection
+    // was refused.
     let mut text = status.message().to_owned();
     let mut cause = std::error::Error::source(status);
     while let Some(deeper) = cause.and_then(std::error::Error::source) {

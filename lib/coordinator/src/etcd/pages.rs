@@ -1,23 +1,23 @@
-//! All keys below a path, a page at a time and all at one revision: an answer has a limited size.
+//! Reads all keys below a path in pages, at one revision, because the size of a reply is limited.
 
 use etcd_client::{GetOptions, GetResponse, KeyValue, Txn, TxnOp};
 
-/// The most records of one answer: with the small records of Codis far below the 4 MiB that a
-/// client takes.
+/// The maximum number of records in one reply. Records of Codis are small, so a page stays far
+/// below the client's limit of 4 MiB.
 const PAGE_RECORDS: usize = 512;
 
-/// Where the next page begins.
+/// A cursor over the pages.
 pub struct Pages {
     from: Vec<u8>,
     /// The first key that is not below the path.
     end: Vec<u8>,
-    /// The revision of the first page, which the others are read at.
+    /// The revision of the first page, at which the other pages are read.
     revision: Option<i64>,
     done: bool,
 }
 
 impl Pages {
-    /// What lies below `prefix`, which ends with `/`.
+    /// Starts reading the keys below `prefix`, which ends with `/`.
     pub fn of(prefix: &str) -> Self {
         let from = prefix.as_bytes().to_vec();
         let mut end = from.clone();
@@ -32,7 +32,8 @@ impl Pages {
         }
     }
 
-    /// Asks for the next page, and whether `path` is a record itself; nothing after the last one.
+    /// Returns a transaction that reads the next page and checks whether `path` itself is a record,
+    /// or `None` after the last page.
     pub fn next(&mut self, path: &str) -> Option<Txn> {
         if self.done {
             return None;
@@ -49,13 +50,13 @@ impl Pages {
         ]))
     }
 
-    /// The records of a page that was read at `revision`.
+    /// Returns the records of a page that was read at `revision`, and advances the cursor.
     pub fn take(&mut self, page: Option<GetResponse>, revision: i64) -> Vec<KeyValue> {
         let records = page.map_or_else(Vec::new, |mut page| page.take_kvs());
         self.revision.get_or_insert(revision);
         match records.last() {
             Some(last) if records.len() >= PAGE_RECORDS => {
-                // The least key that is greater.
+                // The smallest key after the last one.
                 self.from = [last.key(), &[0]].concat();
             }
             _ => self.done = true,

@@ -1,4 +1,4 @@
-//! Records with a lease: they go when nobody keeps the lease alive.
+//! Records with a lease: etcd deletes them when the lease is no longer renewed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,17 +12,17 @@ use super::connection::{Connection, is_not_found};
 use crate::Error;
 use crate::hold::{OwnedRecord, Renewer, Validity};
 
-/// The shortest lease that etcd gives with its default settings.
+/// The shortest lease that etcd grants with its default settings.
 const LEASE_SECONDS_MIN: u64 = 2;
 /// How often a failed renewal is retried within the span of a lease. During a rolling restart of
 /// etcd, two regular renewals in a row can each meet a server that has just stopped.
 const RETRIES_PER_SPAN: u32 = 20;
 
-/// A record of ours with its lease.
+/// A record that this process owns, with its lease.
 pub struct Leased {
     lease: Lease,
     renewer: Renewer,
-    /// Where a destructor runs what it cannot wait for.
+    /// Runs the cleanup that a destructor cannot await.
     runtime: Handle,
 }
 
@@ -33,7 +33,7 @@ pub struct Lease {
     path: String,
     id: i64,
     span: Duration,
-    /// Until when it lives for certain.
+    /// The earliest time at which the lease can expire.
     until: Instant,
 }
 
@@ -64,7 +64,7 @@ impl Lease {
         self.id
     }
 
-    /// Ends the lease, and every record that still has it.
+    /// Revokes the lease, which deletes every record that is still attached to it.
     pub async fn revoke(&self) -> Result<(), Error> {
         let id = self.id;
         let revoked = self
@@ -78,7 +78,7 @@ impl Lease {
         revoked.await
     }
 
-    /// Watches over the record, whose lease this is, from now on.
+    /// Starts renewing the lease and monitoring its record.
     pub fn keep(self) -> Leased {
         let kept = self.clone();
         Leased {
@@ -88,8 +88,8 @@ impl Lease {
         }
     }
 
-    /// Renews the lease three times in its span, and looks at the record meanwhile. Ends with the
-    /// reason why the record is lost.
+    /// Renews the lease three times per span and watches the record. Returns the reason when the
+    /// record is lost.
     async fn kept(mut self, validity: Arc<Validity>) -> String {
         let mut ticks = interval(self.span / 3);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -115,7 +115,7 @@ impl Lease {
                 }
                 change = next(&mut events) => match change {
                     Change::Nothing => {}
-                    // The stream ended; the next tick looks at the record itself.
+                    // The stream ended; the next tick reads the record directly.
                     Change::Unknown => events = None,
                     Change::Lost(reason) => return reason.to_owned(),
                 },
@@ -123,8 +123,8 @@ impl Lease {
         }
     }
 
-    /// Waits no longer than the lease lives, except once for a lease that may have run out while
-    /// this process slept: etcd knows. Returns true if the lease was renewed.
+    /// Returns true if the lease was renewed. Waits at most until the lease expires. If it may
+    /// already have expired while this process was stalled, etcd is asked once more and decides.
     async fn renew(&mut self) -> Result<bool, String> {
         let (id, sent) = (self.id, Instant::now());
         let renewal = self
@@ -144,7 +144,7 @@ impl Lease {
                 self.until = sent + self.span;
                 Ok(true)
             }
-            // The client library has words and no code for a lease that is gone.
+            // The client library reports an expired lease only by its message.
             Ok(Err(error)) if error.to_string().contains("lease not found") => {
                 Err("its lease expired".to_owned())
             }
@@ -159,8 +159,8 @@ impl Lease {
         }
     }
 
-    /// Checks that the record has this lease, and listens from there on. `Ok(None)` when the store
-    /// cannot be asked now.
+    /// Checks that the record has this lease, and watches it from that revision. Returns `Ok(None)`
+    /// if the store is unavailable.
     async fn look(&self) -> Result<Option<WatchStream>, String> {
         let path = self.path.clone();
         let asked = self
@@ -190,7 +190,7 @@ enum Change {
     Lost(&'static str),
 }
 
-/// The next thing that a stream tells about the record; never anything without a stream.
+/// Waits for the next change of the record. Never completes if there is no stream.
 async fn next(events: &mut Option<WatchStream>) -> Change {
     let Some(stream) = events else {
         return std::future::pending().await;

@@ -1,8 +1,8 @@
-//! Changes as one transaction each: what must hold, what is done, and what is looked at to say why
-//! it was not.
+//! Builds one transaction per change: its conditions, its writes, and the reads that explain a
+//! failed condition.
 //!
 //! etcd has keys and no directories. A directory is a path with keys below it, so a transaction
-//! that writes a key also checks that nothing lies below it and that no ancestor is a key.
+//! that writes a key also checks that nothing exists below it and that no ancestor is a key.
 
 use std::collections::BTreeSet;
 
@@ -14,20 +14,20 @@ use crate::error::{DIRECTORY, DIRECTORY_NOT_EMPTY, PARENT_IS_RECORD, changed, ki
 use crate::path::ancestors;
 use crate::{Error, Expected, Guard, Write};
 
-/// Conditional changes of records, all or none.
+/// Conditional changes of records, applied atomically.
 pub struct Step<'a> {
     pub operation: &'static str,
     pub writes: &'a [Write<'a>],
     pub guards: &'a [Guard<'a>],
-    /// Whose end is the end of what is written; 0 is for ever.
+    /// The lease to attach to the written records; 0 for none.
     pub lease: i64,
 }
 
-/// What a question of the `else` branch found: whether anything, and the first value.
+/// The result of a read in the `else` branch: whether any key was found, and the first value.
 type Found<'a> = (bool, Option<&'a [u8]>);
 
 impl Step<'_> {
-    /// The transaction. Its `else` branch reads what [`Step::outcome`] needs.
+    /// Builds the transaction. Its `else` branch reads what [`Step::outcome`] needs.
     pub fn transaction(&self) -> Txn {
         Txn::new()
             .when(self.conditions())
@@ -67,7 +67,8 @@ impl Step<'_> {
             .collect()
     }
 
-    /// Of each write what is below it and the record, then the directories, then the guards.
+    /// Returns the reads of the `else` branch, in order: for each write the first key below it and
+    /// the record, then the directories, then the guards.
     fn questions(&self) -> Vec<TxnOp> {
         let mut all = Vec::new();
         for write in self.writes {
@@ -86,7 +87,7 @@ impl Step<'_> {
         puts.flat_map(|write| ancestors(write.path)).collect()
     }
 
-    /// Says why nothing was changed, when nothing was.
+    /// Converts a failed transaction into an error that names the failed condition.
     pub fn outcome(&self, response: &TxnResponse) -> Result<(), Error> {
         if response.succeeded() {
             return Ok(());
@@ -116,11 +117,11 @@ impl Step<'_> {
                 return Err(changed(guard.path));
             }
         }
-        // The transaction and its questions are one step, so one of them was answered no.
+        // The conditions and the reads are atomic, so some condition did fail.
         Err(changed(self.first_path()))
     }
 
-    /// Whether what lies at and below the path of `write` is what it expects.
+    /// Checks the precondition of `write` against the keys at and below its path.
     fn judge(
         &self,
         write: &Write<'_>,
@@ -139,7 +140,7 @@ impl Step<'_> {
         }
     }
 
-    /// What an error is about that is about all of it.
+    /// Returns the path to name in an error about the whole transaction.
     pub fn first_path(&self) -> &str {
         let write = self.writes.first().map(|write| write.path);
         let guard = self.guards.first().map(|guard| guard.path);
@@ -152,7 +153,7 @@ pub fn below(path: &str) -> String {
     format!("{path}/")
 }
 
-/// Asks for any key below `path`.
+/// Reads the first key below `path`.
 pub fn first_below(path: &str) -> TxnOp {
     let options = GetOptions::new()
         .with_prefix()

@@ -1,11 +1,11 @@
-//! Changes of records, all or none, even when the process or the machine dies on the way.
+//! Atomic changes of records, even if the process or the machine crashes midway.
 //!
 //! Values are written and synced in the staging directory of the process before the store is
-//! locked, so that others wait for renames only. A change of one record is one rename. For several,
-//! the renames are first written down in `{root}/journal`: once that file is in place the commit is
-//! made, and the next process that locks the store carries out the rest, from the staging directory
-//! that the journal names and that is moved away first. An original does not know the journal: if
-//! it writes one of the same records between a crash and that, its value is replaced.
+//! locked, so that other processes wait only for renames. A change of one record is one rename. For
+//! several records, the renames are first recorded in `{root}/journal`. Once that file is in place
+//! the commit is durable: the next process that locks the store moves away the staging directory
+//! that the journal names, and applies the remaining steps from it. Codis 3.2 ignores the journal:
+//! if it writes one of the same records between a crash and the recovery, its value is overwritten.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -19,7 +19,7 @@ use super::store_guard::StoreGuard;
 use super::tree::Tree;
 use super::{Error, Expected, Guard, Write, io_error, sync_dir};
 
-/// A commit that owns what it was asked for.
+/// A commit whose values are staged.
 pub struct Commit {
     operation: &'static str,
     writes: Vec<Owned>,
@@ -29,7 +29,7 @@ pub struct Commit {
 struct Owned {
     path: String,
     expected: Before,
-    /// The new value in a file of its own; `None` deletes.
+    /// The staged file with the new value; `None` deletes the record.
     staged: Option<Staged>,
 }
 
@@ -40,26 +40,30 @@ enum Before {
     Value(Vec<u8>),
 }
 
-/// What a commit does once it is sure.
+/// One step of a commit whose conditions hold.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Step {
-    /// Puts the staged file of this name in the place of the record.
-    Put { path: String, staged: String },
-    /// Removes the record.
-    Delete { path: String },
+    /// Replaces the record with the staged file of this name.
+    Put {
+        path: String,
+        staged: String,
+    },
+    Delete {
+        path: String,
+    },
 }
 
-/// What is in `{root}/journal`.
+/// The contents of `{root}/journal`.
 #[derive(Debug, Serialize, Deserialize)]
 struct Journal {
-    /// Where the staged files are, unless they were moved from there since.
+    /// The directory of the staged files, unless it has been moved away since.
     #[serde(rename = "desk")]
     staging: String,
     steps: Vec<Step>,
 }
 
-/// The values of a commit, before they are on the disk.
+/// A commit whose values are not staged yet.
 pub struct Request {
     operation: &'static str,
     writes: Vec<(String, Before, Option<Vec<u8>>)>,
@@ -85,9 +89,9 @@ impl Request {
         }
     }
 
-    /// Brings the values to the disk; nobody waits for that.
+    /// Writes and syncs the values, without holding the store's lock.
     pub fn stage(self, tree: &Tree) -> Result<Commit, Error> {
-        // Also for one that only deletes.
+        // Deletions need the staging directory too.
         tree.staging.prepare()?;
         let mut writes = Vec::with_capacity(self.writes.len());
         let mut files = Vec::with_capacity(self.writes.len());
@@ -116,7 +120,7 @@ impl Request {
 }
 
 impl Commit {
-    /// Checks everything, then does everything.
+    /// Checks all conditions, then applies all changes.
     pub fn run(self, locked: &StoreGuard<'_>) -> Result<(), Error> {
         point("store.directory.entered");
         self.check(locked)?;
@@ -189,12 +193,12 @@ fn run_journal(locked: &StoreGuard<'_>, writes: Vec<Owned>) -> Result<(), Error>
     let staging = locked.own_staging()?.to_owned();
     let journal = Journal { staging, steps };
     write_down(locked, &journal)?;
-    // From here on it is made: carried out by us, or by the next one who comes.
+    // The commit is now decided: this process or the next one to lock the store applies it.
     kept.into_iter().for_each(Staged::keep);
     point("store.directory.journal");
     sync_dir(locked.root())?;
     match carry_out(locked, &journal.staging, &journal.steps) {
-        // By somebody else, who has the store now.
+        // Another process has taken the store over, and applies the journal.
         Err(Error::Taken { .. }) => Ok(()),
         outcome => outcome,
     }
@@ -212,7 +216,7 @@ fn write_down(locked: &StoreGuard<'_>, journal: &Journal) -> Result<(), Error> {
     locked.put(locked.stage_journal(&text)?, &file)
 }
 
-/// Does again what may have been done in part, with the files in `staging`.
+/// Applies the steps with the files in `staging`. Some steps may already have been applied.
 fn carry_out(locked: &StoreGuard<'_>, staging: &str, steps: &[Step]) -> Result<(), Error> {
     let dir = locked.staging.dir(staging);
     let mut touched = BTreeSet::new();
@@ -220,7 +224,7 @@ fn carry_out(locked: &StoreGuard<'_>, staging: &str, steps: &[Step]) -> Result<(
         let path = match step {
             Step::Put { path, staged } => {
                 locked.make_parents("commit", path)?;
-                // One that is missing is in its place already.
+                // A missing file has already been renamed into place.
                 locked.shift(staging, &dir.join(staged), &locked.file(path))?;
                 path
             }
@@ -247,7 +251,7 @@ pub fn roll_forward(locked: &StoreGuard<'_>) -> Result<(), Error> {
     };
     let moved = match locked.staging.take_away(&journal.staging)? {
         Some(moved) => moved,
-        // Swept, with nothing on it: what is left to do are deletions.
+        // The directory was empty and has been swept, so only deletions remain.
         None => locked.staging.successor(&journal.staging)?,
     };
     carry_out(locked, &moved, &journal.steps)?;
@@ -260,7 +264,7 @@ pub fn roll_forward(locked: &StoreGuard<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Whether the journal needs this staging directory.
+/// Returns true if the journal refers to this staging directory.
 pub fn is_named(tree: &Tree, staging: &str) -> Result<bool, Error> {
     Ok(read_journal(tree)?.is_some_and(|journal| journal.staging == staging))
 }
@@ -281,7 +285,7 @@ fn parse(file: &Path, text: &[u8]) -> Result<Journal, Error> {
         .map_err(io_error("understand", file))
 }
 
-/// Where tests kill the process; see [`fault`](codis_runtime::fault).
+/// A fault point for tests; see [`fault`](codis_runtime::fault).
 #[cfg(debug_assertions)]
 fn point(name: &str) {
     codis_runtime::fault::point(name);

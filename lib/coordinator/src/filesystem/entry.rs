@@ -1,13 +1,14 @@
 //! How a process locks the store, and takes it over from a stalled process.
 //!
-//! Processes queue for `queue.lck`, the first of them takes `data.lck` and signs it: with its
-//! staging directory, and with a name of this one entry. A waiting process that reads the same
-//! entry for too long takes the store over. It holds `takeover.lck` from before it checks for the
-//! last time that the entry is the same, until its own locked file is in the place of `data.lck`.
-//! An entering process checks after signing that `takeover.lck` is free, and then that its file is
-//! still in its place: either the takeover finds another entry and stops, or the entering process
-//! finds the takeover, or its result, and steps back. The staging directory of the stalled process
-//! is moved away (see [`staging`](super::staging)). `model` checks every interleaving of that.
+//! Processes queue for `queue.lck`. The first one locks `data.lck` and *signs* it: it writes a note
+//! with its staging directory and an ID of this acquisition, or *entry*. A waiting process that
+//! reads the same entry for too long takes the store over. It locks `takeover.lck`, checks once
+//! more that the entry is unchanged, and holds that lock until its own locked file has replaced
+//! `data.lck`. After signing, an entering process checks that `takeover.lck` is free, and then that
+//! its file has not been replaced. So either the takeover sees a new entry and aborts, or the
+//! entering process sees the takeover, or its result, and backs off. The staging directory of the
+//! stalled process is moved away (see [`staging`](super::staging)). `model` checks every
+//! interleaving of this protocol.
 
 use std::fs;
 use std::io;
@@ -28,20 +29,20 @@ mod model;
 const POLL_MIN: Duration = Duration::from_micros(200);
 const POLL_MAX: Duration = Duration::from_millis(10);
 
-/// The longest wait for a process that a signal has stopped. Less when leases are short: the lock
-/// of a leader that is stopped here cannot be taken over before.
+/// The longest wait for a process that a signal has stopped. Short leases shorten it, because the
+/// lock of a stopped leader cannot be taken over until the store has been.
 const STOPPED_WAIT_MAX: Duration = Duration::from_secs(5);
-/// The same for a process that hangs for another reason, perhaps the disk.
+/// The longest wait for a process that hangs for another reason, such as a slow disk.
 const SILENT_WAIT_MAX: Duration = Duration::from_secs(15);
 
-/// What a process that waits sees of the one inside.
+/// A waiting process's observation of the current holder.
 struct Watch<'t> {
     tree: &'t Tree,
     seen: Option<LockFileState>,
     since: Instant,
 }
 
-/// The lock file of the store: one entry of one process, by its note.
+/// The state of `data.lck`, which identifies one entry of one process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct LockFileState {
     inode: u64,
@@ -73,7 +74,7 @@ impl<'t> Watch<'t> {
         }
     }
 
-    /// For how long what is seen now has been the same.
+    /// Returns how long the lock file has been unchanged.
     fn look(&mut self) -> Result<Duration, Error> {
         let now = LockFileState::of(self.tree)?;
         if self.seen.as_ref() != Some(&now) {
@@ -83,10 +84,10 @@ impl<'t> Watch<'t> {
         Ok(self.since.elapsed())
     }
 
-    /// The process that has held the store for too long, if it is on this host.
+    /// Returns the process that has held the store for too long, if it runs on this host.
     fn stalled_owner(&mut self) -> Result<Option<(LockFileState, LockOwner)>, Error> {
         let same = self.look()?;
-        // The minimum for every process.
+        // Every holder is granted at least this long.
         if same <= stopped_wait(self.tree) {
             return Ok(None);
         }
@@ -107,7 +108,7 @@ fn stopped_wait(tree: &Tree) -> Duration {
 }
 
 impl Tree {
-    /// Keeps every other process out until the result is dropped, and leaves no commit half made.
+    /// Locks the store until the guard is dropped, and completes any interrupted commit.
     pub fn enter(&self) -> Result<StoreGuard<'_>, Error> {
         let mut watch = Watch::new(self);
         let queue = self.queue(&mut watch)?;
@@ -131,14 +132,14 @@ impl Tree {
         Ok(locked)
     }
 
-    /// The same without waiting; the caller finishes a commit that is half made.
+    /// Locks the store without waiting. The caller must complete any interrupted commit.
     pub fn try_enter(&self) -> Result<Option<StoreGuard<'_>>, Error> {
         let entered = self.try_data()?;
         Ok(entered.map(|(data, staging)| StoreGuard::new(self, staging, data, None)))
     }
 
-    /// A place in the queue. It is for fairness alone, so one where nothing moves is left, for a
-    /// new one.
+    /// Waits for the head of the queue. The queue only provides fairness, so one that makes no
+    /// progress is replaced by a new one.
     fn queue(&self, watch: &mut Watch<'_>) -> Result<Option<OsLock>, Error> {
         let file = &self.queue_file;
         let wait = stopped_wait(self);
@@ -150,7 +151,7 @@ impl Tree {
         }
     }
 
-    /// The lock of the store, signed.
+    /// Tries to lock and sign `data.lck`.
     fn try_data(&self) -> Result<Option<(OsLock, Option<String>)>, Error> {
         let file = &self.lock_file;
         let Some(data) = OsLock::try_acquire(file).map_err(io_error("lock", file))? else {
@@ -158,10 +159,10 @@ impl Tree {
         };
         let staging = self.staging.prepared()?;
         if data.sign(&self.note(staging.as_deref())).is_err() {
-            // A full disk can be read. From an entry without a note nothing is taken.
+            // Reads must work on a full disk. An entry without a note is never taken over.
             data.sign(b"").map_err(io_error("write", file))?;
         }
-        // In this order: a takeover that is over by now has put another file in the place of ours.
+        // The order matters: a takeover that has finished by now has replaced our file.
         let takeover = &self.takeover_file;
         let is_ours = !OsLock::is_held(takeover).map_err(io_error("lock", takeover))?
             && data.is_at(file).map_err(io_error("look up", file))?;
@@ -172,7 +173,8 @@ impl Tree {
         LockOwner::new(staging.unwrap_or_default(), self.staging.fresh_name()).text()
     }
 
-    /// The lock of a store that a stalled process holds, signed; `None` while there is none.
+    /// Takes the store over from a stalled process and signs it. Returns `None` if there is no such
+    /// process, or the takeover loses a race.
     fn take_over(&self, watch: &mut Watch<'_>) -> Result<Option<(OsLock, Option<String>)>, Error> {
         let Some((seen, stalled)) = watch.stalled_owner()? else {
             return Ok(None);
@@ -184,7 +186,7 @@ impl Tree {
         let staging = self.staging.prepared()?;
         let note = self.note(staging.as_deref());
         alone.sign(&note).map_err(io_error("write", file))?;
-        // No process can enter from here on: the lock file is the same, or changed before.
+        // No process can enter from here on, so any change of the lock file is already visible.
         if LockFileState::of(self)? != seen {
             return Ok(None);
         }
@@ -197,7 +199,7 @@ impl Tree {
             stalled.pid,
             watch.since.elapsed().as_secs()
         );
-        // What a journal names is still needed.
+        // Keep the directory if the journal refers to it.
         if let Some(moved) = moved
             && !commit::is_named(self, &stalled.staging)?
         {
@@ -206,7 +208,8 @@ impl Tree {
         Ok(Some((data, staging)))
     }
 
-    /// A locked file of our own in the place of `file`, which another process has locked.
+    /// Replaces `file`, which another process has locked, with a new file that this process has
+    /// locked.
     fn locked_at(&self, file: &Path, note: &[u8]) -> Result<Option<OsLock>, Error> {
         let fresh = self.staging.dir(&self.staging.fresh_name());
         let held = OsLock::try_acquire(&fresh).map_err(io_error("lock", &fresh))?;

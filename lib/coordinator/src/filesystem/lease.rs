@@ -1,14 +1,14 @@
-//! The lock of a path: an flock, and a lease beside it.
+//! The lock of a path: an flock combined with a lease.
 //!
-//! The kernel releases an flock when its process ends, but not when the process is stopped or hangs
-//! in a dead file system. So the holder also writes a new number into the locked file three times
-//! in its lease. Another process takes a free flock at once. It takes over a held one when by its
-//! own clock the number has been the same for the lease and 5 % more: it puts a locked file of its
-//! own in the place of the other. All of that needs the lock of the store, so it has an order. A
-//! stalled holder that resumes finds another holder in the file, and before that a moment in the
-//! past in [`OwnedRecord::valid_until`].
+//! The kernel releases an flock when its process exits, but not when the process is stopped or
+//! hangs in a dead file system. So the holder also writes a new counter into the locked file three
+//! times per lease. Another process acquires a free flock immediately. It takes over a held one
+//! when, by its own clock, the counter has not changed for the lease plus 5 %: it replaces the file
+//! with one that it has locked. All these steps hold the store's lock, so they are serialized. A
+//! stalled holder that resumes finds [`OwnedRecord::valid_until`] in the past, and then another
+//! holder in the file.
 //!
-//! The file is never removed: a lock on a removed file excludes nobody.
+//! The file is never removed, because a lock on a removed file excludes no other process.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -26,10 +26,10 @@ use super::store_guard::StoreGuard;
 use super::tree::{Fingerprint, Look, Tree};
 use super::{ABANDON_WAIT_MAX, Error, FileSystem, LockError, Takeover, WATCH_PERIOD, io_error};
 
-/// How much longer than its lease a holder is waited for: clocks differ.
+/// The factor by which a waiter extends the holder's lease, because clock rates differ.
 const GRACE: f64 = 1.05;
 
-/// What was last seen of locks that others hold.
+/// The last observed notes of locks that other processes hold.
 #[derive(Debug, Default)]
 pub struct Sightings(Mutex<BTreeMap<String, Sighting>>);
 
@@ -40,13 +40,14 @@ struct Sighting {
 }
 
 impl Sightings {
-    /// Whether the note has been the same for longer than its lease, `lease` if it does not say.
+    /// Returns true if the note has been unchanged for longer than the lease that it states, or
+    /// than `lease` if it states none.
     fn is_expired(&self, path: &str, note: &[u8], lease: Duration) -> bool {
         let told = Beat::parse(note).map(|beat| Duration::from_millis(beat.lease_ms));
         self.see(path, note).elapsed() > told.unwrap_or(lease).mul_f64(GRACE)
     }
 
-    /// Remembers the note from outside the store, as early as it can be seen.
+    /// Records the note without locking the store, so that its age is counted as early as possible.
     pub fn look(&self, tree: &Tree, path: &str) {
         let note = fs::read(tree.lock_of(path)).unwrap_or_default();
         if Beat::parse(&note).is_some() {
@@ -54,7 +55,7 @@ impl Sightings {
         }
     }
 
-    /// Since when the note has been the same.
+    /// Returns the time at which this note was first observed.
     fn see(&self, path: &str, note: &[u8]) -> Instant {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match all.get(path) {
@@ -80,16 +81,16 @@ pub struct FileLock {
     os: Arc<OsLock>,
 }
 
-/// What makes the lock ours.
+/// The state that identifies this process as the holder.
 #[derive(Clone)]
 struct Own {
     store: FileSystem,
     path: String,
     value: Vec<u8>,
     beat: Beat,
-    /// The locked file, whatever lies in its place now.
+    /// The file that this process locked, even if it has been replaced since.
     os: Weak<OsLock>,
-    /// Until when it is ours for certain.
+    /// The earliest time at which the lease can expire.
     until: Instant,
 }
 
@@ -99,7 +100,7 @@ pub struct Taken {
     os: Arc<OsLock>,
 }
 
-/// Takes the lock, or says why not.
+/// Acquires the lock, or returns why it is unavailable.
 pub fn take(
     store: FileSystem,
     locked: &StoreGuard<'_>,
@@ -140,14 +141,14 @@ pub fn take(
         os: Arc::downgrade(&os),
         until: sent + lease,
     };
-    // Whoever waits for us counts from this note, or did not wait and has replaced the file.
+    // A waiter either counts the lease from this note, or has already replaced the file.
     match own.holds(locked)? {
         true => Ok(Taken { own, os }),
         false => Err(locked.taken().into()),
     }
 }
 
-/// A locked file in the place of the one that a stalled process has locked.
+/// Replaces the file that a stalled process has locked with one that this process has locked.
 fn replace(locked: &StoreGuard<'_>, file: &Path) -> Result<OsLock, Error> {
     let fresh = locked.stage(b"")?;
     let held = OsLock::try_acquire(fresh.file()).map_err(io_error("lock", fresh.file()))?;
@@ -171,8 +172,8 @@ impl Taken {
 }
 
 impl Own {
-    /// Renews the lease three times in its span, and looks at the record more often. Ends with the
-    /// reason why the lock is lost.
+    /// Renews the lease three times per span, and polls the record more often. Returns the reason
+    /// when the lock is lost.
     async fn kept(mut self, validity: Arc<Validity>) -> String {
         let period = self.store.lease / 3;
         let mut seen = None;
@@ -188,7 +189,7 @@ impl Own {
                     due = Instant::now() + period;
                     validity.extend(self.until);
                 }
-                // Tried again at the next look.
+                // Retried at the next poll.
                 Ok(None) => {}
                 Err(lost) => return lost,
             }
@@ -200,8 +201,8 @@ impl Own {
         matches!((looked, seen), (Ok(Look::Record(now)), Some(seen)) if now == *seen)
     }
 
-    /// Waits no longer than the lease lives, except once for a lease that may have run out while
-    /// this process slept: the file knows.
+    /// Waits at most until the lease expires. If it may already have expired while this process was
+    /// stalled, one more attempt is made, and the file decides.
     async fn renew(&mut self) -> Result<Option<Fingerprint>, String> {
         let (own, sent) = (self.clone(), Instant::now());
         let beat = self.store.run_locked(move |locked| own.beat(locked));
@@ -229,7 +230,7 @@ impl Own {
         }
     }
 
-    /// One renewal, by somebody inside the store; the inner error says why the lock is lost.
+    /// Renews the lease; the store must be locked. The inner error says why the lock is lost.
     fn beat(&self, tree: &Tree) -> Result<Result<(Beat, Fingerprint), String>, Error> {
         if !self.holds(tree)? {
             return Ok(Err(self.replaced()));
@@ -249,7 +250,8 @@ impl Own {
         };
         let next = self.beat.next();
         os.sign(&next.text()).map_err(io_error("write", &file))?;
-        // Only now: a process that slept before it wrote may have been replaced meanwhile.
+        // Checked after the write: the file may have been replaced while this process was stalled
+        // before it.
         match self.holds(tree)? {
             true => Ok(Ok((next, record))),
             false => Ok(Err(self.replaced())),
@@ -261,7 +263,7 @@ impl Own {
         format!("another process took it, because its lease of {lease:?} was not renewed in time")
     }
 
-    /// Whether the lock file is ours: nobody put another in its place.
+    /// Returns true if the lock file still names this holder.
     fn holds(&self, tree: &Tree) -> Result<bool, Error> {
         let file = tree.lock_of(&self.path);
         let note = fs::read(&file).map_err(io_error("read", &file))?;

@@ -6,23 +6,23 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// The process that holds the lock of the store. Originals write the first two members.
+/// The process that holds the lock of the store. Codis 3.2 writes only the first two fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LockOwner {
     pub now: String,
     pub pid: u32,
-    /// The host since it was started.
+    /// The boot ID of the host.
     pub boot: String,
-    /// Where what it stages lies; empty for one that only reads.
+    /// The staging directory; empty for a process that only reads.
     #[serde(rename = "desk")]
     pub staging: String,
-    /// Tells this entry from every other.
+    /// Uniquely identifies this acquisition of the lock.
     pub entry: String,
 }
 
 impl LockOwner {
-    /// This process, in the entry of that name.
+    /// Describes this process.
     pub fn new(staging: &str, entry: String) -> Self {
         Self {
             now: codis_runtime::host::now_rfc3339(),
@@ -33,8 +33,8 @@ impl LockOwner {
         }
     }
 
-    /// Who wrote the note, if it is one of ours and on this host: of another host neither the
-    /// process nor what it wrote a moment ago can be seen.
+    /// Parses a note that a process of Codis HA wrote on this host. For another host, neither the
+    /// state of the process nor its latest writes are visible.
     pub fn of_this_host(note: &[u8]) -> Option<Self> {
         let owner: Self = serde_json::from_slice(note).ok()?;
         let is_here = !owner.entry.is_empty() && !BOOT.is_empty() && owner.boot == *BOOT;
@@ -46,7 +46,7 @@ impl LockOwner {
     }
 }
 
-/// What Linux calls this run of this host; empty when it does not say.
+/// The boot ID that Linux reports; empty if unavailable.
 static BOOT: LazyLock<String> = LazyLock::new(|| {
     let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id");
     id.map(|id| id.trim().to_owned()).unwrap_or_default()
@@ -58,7 +58,7 @@ static BOOT: LazyLock<String> = LazyLock::new(|| {
 pub struct Beat {
     pub now: String,
     pub pid: u32,
-    /// Tells this holding of the lock from every other.
+    /// Uniquely identifies this acquisition of the lock.
     pub holder: String,
     /// Counts renewals.
     pub beat: u64,
@@ -85,7 +85,7 @@ impl Beat {
         }
     }
 
-    /// `None` for a note of somebody else, or one that was not finished.
+    /// Returns `None` for a note in another format, or an incomplete one.
     pub fn parse(note: &[u8]) -> Option<Self> {
         let beat: Self = serde_json::from_slice(note).ok()?;
         (beat.lease_ms > 0).then_some(beat)
@@ -96,7 +96,7 @@ impl Beat {
     }
 }
 
-/// A note on one line of an error text, with the next step when its process is stopped.
+/// Formats a note as one line of an error message, with advice if its process is stopped.
 pub fn shown(note: &[u8]) -> String {
     let owner: LockOwner = serde_json::from_slice(note).unwrap_or_default();
     let pid = owner.pid;
@@ -118,7 +118,7 @@ pub fn shown(note: &[u8]) -> String {
     }
 }
 
-/// Whether a signal stopped the process, as Linux tells.
+/// Returns true if Linux reports that a signal has stopped the process.
 pub fn is_stopped(pid: u32) -> bool {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     let state = stat.rsplit_once(") ").map(|(_, rest)| rest);

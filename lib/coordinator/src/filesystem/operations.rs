@@ -1,9 +1,8 @@
 //! The queue of operations that need the store's lock.
 //!
-//! The operations of one process wait for each other in a queue with one thread, which locks the
-//! store for them. Processes wait for each other in the queue of the kernel for `queue.lck`, so
-//! that none starves, however many there are; the first of them then takes `data.lck`, which
-//! originals take too, and which they do not queue for.
+//! The operations of one process are queued for one thread, which locks the store for each.
+//! Processes wait in the kernel's queue for `queue.lck`, so that none starves. The first of them
+//! then locks `data.lck`, which Codis 3.2 also locks, but without queueing.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,10 +16,10 @@ use super::store_guard::StoreGuard;
 use super::tree::Tree;
 use super::{Error, gone};
 
-/// How long an operation waits for its turn: behind others of its process and other processes. Far
-/// more than contention costs, so who waits that long waits for one that is stuck.
+/// How long an operation waits behind other operations and processes. This is far more than
+/// contention costs, so a timeout means that the holder is stuck.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(60);
-/// How many operations of one process may wait; the next ones wait to wait.
+/// The capacity of the queue; further operations wait for a free place.
 const WAITING_MAX: usize = 1024;
 
 /// The queue of one process.
@@ -34,7 +33,8 @@ pub struct OperationQueue {
 type Run = Box<dyn FnOnce(Result<StoreGuard<'_>, Error>) + Send>;
 
 struct Job {
-    /// Set by the caller who gives up, or by the thread that begins, whoever is first.
+    /// Set by the caller when it times out or by the thread when it starts the job; the first one
+    /// wins.
     claimed: Arc<AtomicBool>,
     run: Run,
 }
@@ -65,7 +65,7 @@ impl OperationQueue {
         &self.tree
     }
 
-    /// Runs `operation` while nobody else uses the store.
+    /// Runs `operation` with the store locked.
     pub async fn run<T: Send + 'static>(
         &self,
         operation: impl FnOnce(&StoreGuard<'_>) -> Result<T, Error> + Send + 'static,
@@ -84,14 +84,14 @@ impl OperationQueue {
         };
         match tokio::time::timeout(TURN_WAIT_MAX, turn).await {
             Ok(outcome) => outcome,
-            // It has not begun, and will not.
+            // The job has not started, and now never will.
             Err(_) if !claimed.swap(true, Ordering::Relaxed) => Err(self.tree.busy(TURN_WAIT_MAX)),
             Err(_) => answered.await.map_err(|_| gone())?,
         }
     }
 
-    /// The same from a destructor: waits at most `wait_max`, and the operation is run in its turn
-    /// after that.
+    /// Like `run`, for a destructor: blocks for at most `wait_max`. After a timeout the operation
+    /// still runs in its turn.
     pub fn run_soon(
         &self,
         wait_max: Duration,

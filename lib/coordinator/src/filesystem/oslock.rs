@@ -1,7 +1,7 @@
-//! `flock(2)`: the one kind of lock that a dead process cannot keep.
+//! `flock(2)`, a lock that a dead process cannot keep.
 //!
-//! The lock belongs to the open file, and the kernel closes that when the process dies, however it
-//! dies. Another file may be put in the place of a locked one: then the lock keeps nobody out.
+//! The lock belongs to the open file, which the kernel closes however the process dies. If a locked
+//! file is replaced, its lock no longer excludes other processes.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind};
@@ -11,17 +11,17 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
-/// How often who waits in the queue of the kernel looks up.
+/// How often a process in the kernel's queue checks whether to keep waiting.
 const LOOK_PERIOD: Duration = Duration::from_millis(50);
 
-/// A locked file. While it is held it tells who holds it; afterwards it is empty.
+/// A locked file. It contains the holder's note while it is held, and is empty afterwards.
 #[derive(Debug)]
 pub struct OsLock {
     file: File,
 }
 
 impl OsLock {
-    /// Takes the lock on `file`, or gives `None` when somebody has it.
+    /// Locks `file`, or returns `None` if it is already locked.
     pub fn try_acquire(file: &Path) -> io::Result<Option<Self>> {
         let file = open(file)?;
         match file.try_lock() {
@@ -31,7 +31,7 @@ impl OsLock {
         }
     }
 
-    /// Whether somebody has the lock on `file`.
+    /// Returns true if `file` is locked.
     pub fn is_held(file: &Path) -> io::Result<bool> {
         match open(file)?.try_lock_shared() {
             Ok(()) => Ok(false),
@@ -40,13 +40,13 @@ impl OsLock {
         }
     }
 
-    /// Waits in the queue of the kernel for as long as `waits` says, which is asked now and then.
-    /// `None` when it says no more.
+    /// Waits in the kernel's queue, calling `waits` periodically. Returns `None` as soon as `waits`
+    /// returns false.
     pub fn queue(file: &Path, mut waits: impl FnMut() -> bool) -> io::Result<Option<Self>> {
         if let Some(held) = Self::try_acquire(file)? {
             return Ok(Some(held));
         }
-        // The kernel cannot be told for how long to wait: a thread does, and may be left behind.
+        // `flock` has no timeout, so it is called on a thread that can be abandoned.
         let (tell, told) = mpsc::sync_channel(1);
         let file = open(file)?;
         thread::Builder::new()
@@ -64,8 +64,7 @@ impl OsLock {
         }
     }
 
-    /// Says who holds the lock, instead of what was said before. What is not written whole is not
-    /// written at all.
+    /// Replaces the note that names the holder. A failed write leaves the file empty.
     pub fn sign(&self, note: &[u8]) -> io::Result<()> {
         self.file.set_len(0)?;
         self.file.write_all_at(note, 0).inspect_err(|_| {

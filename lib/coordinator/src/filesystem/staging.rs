@@ -1,4 +1,4 @@
-//! The staging directory of a process: where it writes future records, and what fences it off.
+//! The staging directory of a process: where it writes future records, and how it is fenced.
 //!
 //! A process may be stopped at any instruction while it holds the store, and resume long after
 //! another one took it over. So each of its changes is a rename from its own directory in `temp/`,
@@ -15,16 +15,16 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::{Error, io_error};
 
-/// No write takes that long, so an older staged file has no writer any more.
+/// No write takes this long, so an older staged file has been abandoned.
 const STAGED_AGE_MAX: Duration = Duration::from_secs(3600);
 
-/// What follows the name of a staging directory that was moved away.
+/// The separator after the name of a staging directory that was moved away.
 const MOVED: char = '~';
 
-/// What the names of staged journals begin with.
+/// The name prefix of staged journals.
 const JOURNAL: &str = "journal-";
 
-/// The staging directory of this process, made when it is needed.
+/// The staging directory of this process, created on demand.
 #[derive(Debug)]
 pub struct StagingDir {
     temp: PathBuf,
@@ -40,12 +40,12 @@ pub struct Staged {
 }
 
 impl Staged {
-    /// Whether it is still there: the directory of a running process is never moved away.
+    /// Returns true if the file still exists, which it does unless this process stalled and its
+    /// directory was moved away.
     pub fn is_there(&self) -> bool {
         fs::symlink_metadata(&self.file).is_ok()
     }
 
-    /// The file.
     pub fn file(&self) -> &Path {
         &self.file
     }
@@ -56,7 +56,7 @@ impl Staged {
         name.to_string_lossy().into_owned()
     }
 
-    /// Leaves it to whoever carries out the journal.
+    /// Keeps the file for the process that applies the journal.
     pub fn keep(mut self) {
         self.kept = true;
     }
@@ -71,7 +71,6 @@ impl Drop for Staged {
 }
 
 impl StagingDir {
-    /// A process without a staging directory yet.
     pub fn new(temp: &Path) -> Self {
         Self {
             temp: temp.to_owned(),
@@ -85,12 +84,11 @@ impl StagingDir {
         &self.temp
     }
 
-    /// The path of a staging directory.
     pub fn dir(&self, name: &str) -> PathBuf {
         self.temp.join(name)
     }
 
-    /// A name that nothing else in any store has.
+    /// Returns a name that is unique across all stores.
     pub fn fresh_name(&self) -> String {
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
@@ -100,7 +98,7 @@ impl StagingDir {
         format!("{seconds}.{pid}-{nanos}-{count}")
     }
 
-    /// The name of the staging directory; a new one when the old one was moved away.
+    /// Returns the name of the staging directory, creating a new one if it is missing.
     pub fn prepare(&self) -> Result<String, Error> {
         let mut name = self.name();
         match &*name {
@@ -109,7 +107,7 @@ impl StagingDir {
         }
     }
 
-    /// The same for a process that ever had one; others only read.
+    /// Like `prepare`, but returns `None` for a process that has never written.
     pub fn prepared(&self) -> Result<Option<String>, Error> {
         let had = self.name().is_some();
         had.then(|| self.prepare()).transpose()
@@ -132,7 +130,7 @@ impl StagingDir {
         loop {
             let staging = self.prepare()?;
             match self.stage_on(&staging, "", value) {
-                // It was moved away, or swept, in this very moment.
+                // The directory has just been moved away or swept.
                 Err(Error::Io { source, .. })
                     if source.kind() == ErrorKind::NotFound && !self.dir(&staging).is_dir() => {}
                 staged => return staged,
@@ -140,7 +138,7 @@ impl StagingDir {
         }
     }
 
-    /// The same in a certain staging directory, which must be there.
+    /// Like `stage`, in the given staging directory, which must exist.
     pub fn stage_on(
         &self,
         staging: &str,
@@ -156,13 +154,14 @@ impl StagingDir {
         Ok((staged, written))
     }
 
-    /// The same for a journal.
+    /// Stages a journal.
     pub fn stage_journal(&self, staging: &str, text: &[u8]) -> Result<(Staged, File), Error> {
         self.stage_on(staging, JOURNAL, text)
     }
 
     /// Moves the staging directory `name` of another process away, so that only this process can
-    /// use it. Gives its new name; nothing when there is none: its owner has no change under way.
+    /// use it. Returns its new name, or `None` if it does not exist, which means that its owner has
+    /// no change in progress.
     pub fn take_away(&self, name: &str) -> Result<Option<String>, Error> {
         let Some(now) = self.find(name)? else {
             return Ok(None);
@@ -173,8 +172,8 @@ impl StagingDir {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             renamed => renamed.map_err(io_error("rename", &from))?,
         }
-        // A system call of its owner that hangs half-way has found the directory already. It will
-        // not put a journal in its place from here on.
+        // A hung system call of the owner may already have resolved the directory. Deleting the
+        // staged journals keeps that call from renaming one into place.
         for file in files(&to)? {
             let is_journal = file.file_name().is_some_and(|name| {
                 let name = name.to_string_lossy();
@@ -187,7 +186,8 @@ impl StagingDir {
         Ok(Some(moved))
     }
 
-    /// An empty staging directory for one that is gone, named as by [`StagingDir::take_away`].
+    /// Creates an empty replacement for a missing staging directory, named as by
+    /// [`StagingDir::take_away`].
     pub fn successor(&self, name: &str) -> Result<String, Error> {
         let moved = format!("{}{MOVED}{}", origin(name), self.fresh_name());
         let dir = self.dir(&moved);
@@ -195,8 +195,8 @@ impl StagingDir {
         Ok(moved)
     }
 
-    /// Removes a staging directory that was taken away, with its files: a system call that hangs
-    /// half-way finds neither file nor directory after that.
+    /// Removes a staging directory that was moved away, with its files, so that a hung system call
+    /// of its owner finds neither.
     pub fn clear(&self, moved: &str) -> Result<(), Error> {
         let dir = self.dir(moved);
         match fs::remove_dir_all(&dir) {
@@ -205,7 +205,7 @@ impl StagingDir {
         }
     }
 
-    /// The present name of the staging directory, moved or not.
+    /// Returns the current name of the staging directory, which may have been moved.
     fn find(&self, name: &str) -> Result<Option<String>, Error> {
         let origin = origin(name);
         for entry in fs::read_dir(&self.temp).map_err(io_error("list", &self.temp))? {
@@ -218,7 +218,8 @@ impl StagingDir {
         Ok(None)
     }
 
-    /// Removes what dead writers left; failing to is no reason not to open the store.
+    /// Removes the leftovers of dead writers. Errors are ignored: they must not prevent opening the
+    /// store.
     pub fn sweep(&self) {
         for entry in fs::read_dir(&self.temp).into_iter().flatten().flatten() {
             let path = entry.path();

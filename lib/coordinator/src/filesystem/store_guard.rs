@@ -11,14 +11,14 @@ use super::staging::{Staged, remove_file};
 use super::tree::{Tree, is_missing};
 use super::{Error, io_error, sync_dir};
 
-/// The right to read and write, until this is dropped, or until another process takes the store
-/// because this one does not move. From then on every change fails with [`Error::Taken`].
+/// Permits reads and writes until it is dropped, or until this process stalls and another one takes
+/// the store over. After a takeover every change fails with [`Error::Taken`].
 #[derive(Debug)]
 pub struct StoreGuard<'t> {
     tree: &'t Tree,
     /// Named in the note; a process that only reads has none.
     staging: Option<String>,
-    /// Left first: an original may wait for it.
+    /// Dropped first, because Codis 3.2 may be waiting for it.
     data: OsLock,
     _queue: Option<OsLock>,
 }
@@ -32,7 +32,6 @@ impl Deref for StoreGuard<'_> {
 }
 
 impl<'t> StoreGuard<'t> {
-    /// With the lock of the store, and the place in the queue.
     pub fn new(
         tree: &'t Tree,
         staging: Option<String>,
@@ -47,7 +46,7 @@ impl<'t> StoreGuard<'t> {
         }
     }
 
-    /// Whether what was read is one state of the store: nobody else has been inside since.
+    /// Checks that the store has not been taken over, so that earlier reads are consistent.
     pub fn check(&self) -> Result<(), Error> {
         let file = &self.tree.lock_file;
         match self.data.is_at(file).map_err(io_error("look up", file))? {
@@ -68,7 +67,7 @@ impl<'t> StoreGuard<'t> {
         self.staging.as_deref().ok_or_else(|| self.taken())
     }
 
-    /// Brings `value` to the disk, to become a record later.
+    /// Writes and syncs `value` in the staging directory.
     pub fn stage(&self, value: &[u8]) -> Result<Staged, Error> {
         let (staged, file) =
             self.taken_or(self.tree.staging.stage_on(self.own_staging()?, "", value))?;
@@ -76,7 +75,7 @@ impl<'t> StoreGuard<'t> {
         Ok(staged)
     }
 
-    /// The same for a journal.
+    /// Writes and syncs a journal in the staging directory.
     pub fn stage_journal(&self, text: &[u8]) -> Result<Staged, Error> {
         let staged = self.tree.staging.stage_journal(self.own_staging()?, text);
         let (staged, file) = self.taken_or(staged)?;
@@ -100,7 +99,7 @@ impl<'t> StoreGuard<'t> {
         self.tree.staging.dir(staging).is_dir()
     }
 
-    /// A rename from or to `staging`; returns whether there was anything to rename.
+    /// Renames from or to `staging`. Returns false if there was nothing to rename.
     pub fn shift(&self, staging: &str, from: &Path, to: &Path) -> Result<bool, Error> {
         match fs::rename(from, to) {
             Ok(()) => Ok(true),
@@ -112,15 +111,15 @@ impl<'t> StoreGuard<'t> {
         }
     }
 
-    /// Puts what was staged in the place of `target`, a file of the store.
+    /// Replaces `target`, a file of the store, with the staged file.
     pub fn put(&self, staged: Staged, target: &Path) -> Result<(), Error> {
         match self.shift(self.own_staging()?, staged.file(), target)? {
             true => {
                 staged.keep();
                 Ok(())
             }
-            // Missing are the directory above the target, or the staging directory, which was moved
-            // away before this entry.
+            // Either the target's parent is missing, or the staging directory was moved away before
+            // the store was locked.
             false => Err(match staged.is_there() {
                 true => io_error("rename", target)(ErrorKind::NotFound.into()),
                 false => self.taken(),
@@ -128,7 +127,7 @@ impl<'t> StoreGuard<'t> {
         }
     }
 
-    /// Makes the record in one step: a reader without a lock sees the old value or the new one.
+    /// Replaces the record atomically: a reader without a lock sees the old value or the new one.
     pub fn place(&self, staged: Staged, path: &str) -> Result<(), Error> {
         self.put(staged, &self.tree.file(path))?;
         sync_dir(&self.tree.parent(path))
@@ -142,11 +141,11 @@ impl<'t> StoreGuard<'t> {
         }
     }
 
-    /// The same by way of `staging`, to be synced with others; returns whether there was anything.
+    /// Removes a record by moving it to `staging`; the caller syncs. Returns true if it existed.
     pub fn remove_unsynced(&self, staging: &str, path: &str) -> Result<bool, Error> {
         let target = self.tree.file(path);
         match fs::symlink_metadata(&target) {
-            // An empty one is nobody's record: it needs no fence.
+            // An empty directory holds no record, so its removal needs no fence.
             Ok(found) if found.is_dir() => match fs::remove_dir(&target) {
                 Ok(()) => Ok(true),
                 Err(error) if is_missing(&error) => Ok(false),
@@ -161,7 +160,7 @@ impl<'t> StoreGuard<'t> {
         }
     }
 
-    /// Removes a file of the store by way of `staging`.
+    /// Removes a file of the store by moving it to `staging` first.
     pub fn discard(&self, staging: &str, target: &Path) -> Result<bool, Error> {
         let dir = self.tree.staging.dir(staging);
         let waste = dir.join(format!("waste-{}", self.tree.staging.fresh_name()));
@@ -172,7 +171,7 @@ impl<'t> StoreGuard<'t> {
         Ok(moved)
     }
 
-    /// Makes the missing directories above a record, each one durable in the one above it.
+    /// Creates the missing directories above a record, and syncs the parent of each.
     pub fn make_parents(&self, operation: &'static str, path: &str) -> Result<(), Error> {
         let data = self.tree.data();
         let parent = self.tree.parent(path);

@@ -1,5 +1,5 @@
-//! The files of a store: where they are and what they hold. Every function blocks; who is not
-//! inside the store may see a part of a commit.
+//! The paths and contents of a store's files. Every function blocks. A caller that has not locked
+//! the store may see part of a commit.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -13,7 +13,7 @@ use super::oslock::OsLock;
 use super::staging::StagingDir;
 use super::{Error, commit, io_error, note, path};
 
-/// Files that are brought to the disk at the same time.
+/// The maximum number of files that are synced in parallel.
 const SYNCS_MAX: usize = 8;
 
 /// The directories of one store.
@@ -24,17 +24,16 @@ pub struct Tree {
     locks: PathBuf,
     /// `data.lck`: locked by the process that uses the store.
     pub lock_file: PathBuf,
-    /// `queue.lck`: the next one of ours.
+    /// `queue.lck`: locked by the process of Codis HA that is next in line.
     pub queue_file: PathBuf,
     /// `takeover.lck`: locked by the process that takes the store over from a stalled one.
     pub takeover_file: PathBuf,
-    /// Where this process stages.
     pub staging: StagingDir,
-    /// How long locks outlive a process that hangs.
+    /// How long the locks of a hung process remain valid.
     pub lease: Duration,
 }
 
-/// What tells one value of a record from another without reading it: each is a file of its own.
+/// Detects a change of a record without reading it, because each value is a new file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fingerprint {
     inode: u64,
@@ -42,7 +41,7 @@ pub struct Fingerprint {
     len: u64,
 }
 
-/// What a path is, to be compared with what it is later.
+/// The state of a path, for detecting changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Look {
     Missing,
@@ -51,7 +50,7 @@ pub enum Look {
 }
 
 impl Tree {
-    /// Makes the directories. Nobody is waited for.
+    /// Creates the directories, without locking the store.
     pub fn open(root: &Path, lease: Duration) -> Result<Self, Error> {
         let temp = root.join("temp");
         let tree = Self {
@@ -84,12 +83,12 @@ impl Tree {
         &self.data
     }
 
-    /// The lock of a path.
+    /// Returns the lock file of a path.
     pub fn lock_of(&self, path: &str) -> PathBuf {
         self.locks.join(format!("{}.lock", path::flat_name(path)))
     }
 
-    /// The store was not free for so long.
+    /// Returns the error for a store that stayed locked for `waited`.
     pub fn busy(&self, waited: Duration) -> Error {
         let file = match OsLock::is_held(&self.takeover_file) {
             Ok(true) => &self.takeover_file,
@@ -102,7 +101,7 @@ impl Tree {
         }
     }
 
-    /// What `path` is now. Needs no entry, and so may see a part of a commit.
+    /// Returns the state of `path`. Needs no lock, and so may see part of a commit.
     pub fn look(&self, path: &str) -> io::Result<Look> {
         let file = self.file(path);
         match fs::symlink_metadata(&file) {
@@ -156,7 +155,7 @@ impl Tree {
             Ok(entries) => entries,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
             Err(error) if error.kind() == ErrorKind::NotADirectory => {
-                // A file on the way down means that the directory itself is missing.
+                // If an ancestor is a file, the directory is missing.
                 return match self.exists(path)? {
                     true => Err(kind("list", path, RECORD)),
                     false => Ok(Vec::new()),
@@ -175,7 +174,7 @@ impl Tree {
         Ok(children)
     }
 
-    /// The records of a directory; one whose parent is missing has none.
+    /// Returns the records in a directory; none if it is missing.
     pub fn read_dir(&self, path: &str) -> Result<Vec<(String, Vec<u8>)>, Error> {
         let mut records = Vec::new();
         for child in self.list(path)? {
@@ -189,8 +188,8 @@ impl Tree {
         Ok(records)
     }
 
-    /// Brings what was staged to the disk. A file system joins what several ask of it at the same
-    /// time: 32 files take ext4 a tenth of the time that they take one after the other.
+    /// Syncs staged files in parallel, because file systems merge concurrent syncs: on ext4, 32
+    /// files take a tenth of the sequential time.
     pub fn sync_staged(&self, files: &[fs::File]) -> Result<(), Error> {
         let sync = |files: &[fs::File]| files.iter().try_for_each(fs::File::sync_all);
         let each = files.len().div_ceil(SYNCS_MAX).max(1);
@@ -207,7 +206,7 @@ impl Tree {
             for other in others {
                 synced = synced.and(match other {
                     Ok(thread) => thread.join().unwrap_or_else(|_| Err(broken())),
-                    // A machine without a thread to spare has time.
+                    // No thread could be started, so sync on this one.
                     Err(part) => sync(part),
                 });
             }
@@ -222,7 +221,7 @@ impl Tree {
         file.parent().unwrap_or(&self.data).to_owned()
     }
 
-    /// Whether a record can lie at `path`: it is no directory, and no record is above it.
+    /// Checks that `path` is not a directory and that none of its ancestors is a record.
     pub fn check_put(&self, operation: &'static str, path: &str) -> Result<(), Error> {
         match fs::metadata(self.file(path)) {
             Ok(found) if found.is_dir() => Err(kind(operation, path, DIRECTORY)),
@@ -233,7 +232,7 @@ impl Tree {
         }
     }
 
-    /// Whether `path` can be removed: it is no directory with something in it.
+    /// Checks that `path` is not a non-empty directory.
     pub fn check_remove(&self, operation: &'static str, path: &str) -> Result<(), Error> {
         let below = fs::read_dir(self.file(path)).map(|mut below| below.next().is_some());
         match below {
@@ -247,7 +246,7 @@ fn broken() -> io::Error {
     io::Error::other("the syncing thread panicked")
 }
 
-/// A file where a directory was expected leaves nothing to be found below it.
+/// Returns true if the path does not exist, including when an ancestor is a file.
 pub fn is_missing(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
 }

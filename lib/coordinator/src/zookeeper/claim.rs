@@ -1,13 +1,13 @@
-//! Which locks this process has, or is about to have or to give back.
+//! The locks that this process is acquiring, holding or releasing.
 //!
-//! A node of ZooKeeper names the session that made it, and nothing in the process. An answer that
-//! is lost leaves a node of our session that nobody here holds: the lock was made, or not deleted,
-//! and the caller got an error. To others it is the lock of a running process for as long as this
-//! one runs. So each lock that is being taken, held or released is noted here; a node of our
-//! session without a note is left over, and the next caller replaces it.
+//! A ZooKeeper node identifies the session that created it, but not the caller. A lost reply can
+//! leave a node of our session that no caller holds: the node was created, or not deleted, and the
+//! caller got an error. Other processes would see a held lock for as long as this one runs. So each
+//! lock is claimed here while it is acquired, held or released. A node of our session without a
+//! claim is a leftover, and the next caller replaces it.
 //!
-//! What was sent before cannot arrive later and undo that: ZooKeeper carries out the requests of a
-//! session in order, and none of a connection that the session has left.
+//! An earlier request cannot arrive late and undo that: ZooKeeper executes the requests of a
+//! session in order, and none from a connection that the session has left.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -17,14 +17,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 #[derive(Clone, Debug, Default)]
 pub struct Claims(Arc<Mutex<BTreeSet<String>>>);
 
-/// A lock that is one caller's to take, hold and release, until this is dropped.
+/// Reserves a lock for one caller until it is dropped.
 pub struct Claim {
     claims: Claims,
     path: String,
 }
 
 impl Claims {
-    /// The lock at `path`, unless somebody in this process has it.
+    /// Claims the lock at `path`, unless another caller in this process has claimed it.
     pub fn claim(&self, path: &str) -> Option<Claim> {
         let is_free = self.paths().insert(path.to_owned());
         is_free.then(|| Claim {

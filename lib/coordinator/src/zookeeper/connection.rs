@@ -1,8 +1,8 @@
-//! One session with the ensemble, and a new one when that has ended.
+//! A session with the ensemble, which is replaced when it ends.
 //!
-//! The client library finds another server by itself when a connection breaks, and keeps the
-//! session that way. What it sends while it is not connected would wait for as long as that takes,
-//! so nothing is sent before the session is connected: what could not be sent was not done.
+//! When a connection breaks, the client library reconnects to another server and keeps the session.
+//! It would queue requests for as long as that takes, so requests are only sent on a connected
+//! session. A request that could not be sent is thus known to have had no effect.
 
 use std::borrow::Cow;
 use std::io;
@@ -23,7 +23,7 @@ use crate::{At, CALL_MAX, Credentials, Error, OpenError};
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 const TLS_SCHEME: &str = "tls://";
 
-/// The way to an ensemble.
+/// A connection to an ensemble, established on demand.
 #[derive(Debug)]
 pub struct Connection {
     /// `host:port,host:port`.
@@ -40,7 +40,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Reads `host:port,host:port/root`. The prefix `tls://`, or files after a `?`, select TLS.
+    /// Parses `host:port,host:port/root`. The prefix `tls://`, or files after a `?`, select TLS.
     pub fn parse(
         addr: &str,
         auth: Option<Credentials>,
@@ -75,12 +75,12 @@ impl Connection {
         })
     }
 
-    /// Whether records are for a user alone.
+    /// Returns true if nodes get ACLs that admit only our user.
     pub const fn is_private(&self) -> bool {
         self.auth.is_some()
     }
 
-    /// How much longer a path is for the servers than for us.
+    /// Returns the length of the root, which the servers see in front of every path.
     pub const fn root_bytes(&self) -> usize {
         self.root.len()
     }
@@ -93,8 +93,8 @@ impl Connection {
         }
     }
 
-    /// Runs `call` on a connected session, all within [`CALL_MAX`]. What the server says about the
-    /// node is the caller's to judge; see [`Connection::explain`].
+    /// Runs `call` on a connected session, all within [`CALL_MAX`]. The caller interprets errors
+    /// about the node; see [`Connection::explain`].
     pub async fn call<T, F: Future<Output = Result<T, Fault>>>(
         &self,
         operation: &'static str,
@@ -106,13 +106,13 @@ impl Connection {
         self.answer(operation, path, deadline, call(client)).await
     }
 
-    /// A connected session, for several calls that must be of the same one.
+    /// Returns a connected session, for several calls that must share one.
     pub async fn session(&self, operation: &'static str, path: &str) -> Result<Client, Error> {
         let deadline = Instant::now() + CALL_MAX;
         self.connected(operation, path, deadline).await
     }
 
-    /// Runs `call` on this session and no other: once that has ended, nothing is done.
+    /// Runs `call` on the given session. Fails without effect if that session has ended.
     pub async fn call_on<T, F: Future<Output = Result<T, Fault>>>(
         &self,
         session: &Client,
@@ -177,7 +177,7 @@ impl Connection {
         }
     }
 
-    /// The error for a call that failed, whether the server said so or did not answer.
+    /// Converts a connection failure or a rejection by the server into an error.
     pub fn fault(&self, operation: &'static str, path: &str, fault: &Fault) -> Error {
         if is_about_connection(fault) {
             let (at, reason) = (self.at(operation, path), fault.to_string());
@@ -196,7 +196,7 @@ impl Connection {
         Error::Unreachable { at, reason }
     }
 
-    /// The error for an answer that the caller does not expect.
+    /// Converts an unexpected reply into an error.
     pub fn explain(&self, operation: &'static str, path: &str, fault: &Fault) -> Error {
         let reason = match fault {
             Fault::NoAuth if self.auth.is_none() => "not authorized, and no user is set".to_owned(),
@@ -205,7 +205,7 @@ impl Connection {
         self.refused(operation, path, reason)
     }
 
-    /// The error for what the servers do not do.
+    /// Returns the error for a request that the servers reject.
     pub fn refused(&self, operation: &'static str, path: &str, reason: String) -> Error {
         let at = self.at(operation, path);
         Error::Refused { at, reason }
@@ -225,7 +225,7 @@ impl Connection {
         Ok(Cow::Owned(addrs.join(",")))
     }
 
-    /// A session that is connected.
+    /// Returns a connected session, creating one if necessary.
     async fn client(&self, servers: &str) -> Result<Client, Fault> {
         let mut held = self.client.lock().await;
         if let Some(client) = &*held {
@@ -263,7 +263,7 @@ impl Connection {
     }
 }
 
-/// The state of a session once it is not between two connections.
+/// Waits while the session is reconnecting, and returns its state.
 async fn settled(client: &Client) -> SessionState {
     let mut states = client.state_watcher();
     let mut state = client.state();
@@ -285,7 +285,7 @@ fn check_server(server: &str) -> Option<()> {
     valid.then_some(())
 }
 
-/// Whether an answer never came, so that nobody knows what was done.
+/// Returns true if no reply arrived, so that the outcome is unknown.
 pub fn is_about_connection(fault: &Fault) -> bool {
     matches!(
         fault,

@@ -1,17 +1,16 @@
 //! Records as nodes.
 //!
-//! In ZooKeeper every node may hold data and have children. As with the original, a record is a
-//! node in which nobody may make or delete others, and a directory is an empty node with all
-//! rights. What is read here tells them apart by their children, because the rights may be older
-//! than that rule.
+//! In ZooKeeper every node may have data and children. As in Codis 3.2, a record is a node whose
+//! ACL forbids creating and deleting children, and a directory is an empty node with all
+//! permissions. Reads distinguish them by their children, because existing ACLs may not follow that
+//! rule.
 //!
-//! ZooKeeper compares versions and not values, so a change looks first and then asks for the
-//! versions that it saw. Versions begin anew with each node: one that was deleted and made again
-//! in between may have the version of the one before. Two things keep that from letting a stale
-//! leader write. The look and the change use one session: an ephemeral node of ours that was seen
-//! is there for as long as that session is, and a session that ended while this process slept
-//! changes nothing any more. And a fence is a record that is never deleted, so its version only
-//! grows.
+//! ZooKeeper compares versions, not values, so a change first reads the nodes and then requires the
+//! versions that it saw. Versions restart with each node, so one that is deleted and recreated in
+//! between may appear unchanged. Two things keep a stale leader from writing nevertheless. First,
+//! the read and the change use one session: an ephemeral node of ours exists as long as that
+//! session does, and a session that expired while this process was stalled can change nothing.
+//! Second, a fence is a record that is never deleted, so its version only grows.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -27,15 +26,15 @@ use crate::error::{DIRECTORY, DIRECTORY_NOT_EMPTY, PARENT_IS_RECORD, changed, ki
 use crate::path::ancestors;
 use crate::{Error, Expected, Guard, Write};
 
-/// How often a change is tried while others change the same nodes.
+/// How many times a change is attempted when its nodes change concurrently.
 const TRIES: u32 = 16;
-/// The largest request that ZooKeeper takes by default (`jute.maxbuffer`). It closes the connection
-/// on a larger one, which looks like a broken network.
+/// The largest request that ZooKeeper accepts by default (`jute.maxbuffer`). It closes the
+/// connection on a larger one, which looks like a broken network.
 const REQUEST_BYTES_MAX: usize = 0xf_ffff;
-/// What an operation of a request takes beside its path and its value, at most.
+/// An upper bound on the size of an operation, excluding its path and value.
 const OPERATION_BYTES: usize = 64;
 
-/// Conditional changes of records, all or none.
+/// Conditional changes of records, applied atomically.
 pub struct Batch<'a> {
     pub operation: &'static str,
     pub writes: &'a [Write<'a>],
@@ -44,20 +43,20 @@ pub struct Batch<'a> {
     pub mode: CreateMode,
 }
 
-/// A node as it was seen, or `None` when there was none.
+/// The data and metadata of a node, or `None` if it did not exist.
 type Seen = Option<(Vec<u8>, Stat)>;
 
-/// How one try ended.
+/// The outcome of one attempt.
 enum Tried {
-    /// With a transaction that was sent then.
+    /// Succeeded, with a transaction sent at this time.
     Done(Instant),
-    /// Somebody changed a node between the look and the change.
+    /// Another client changed a node between the read and the transaction.
     Again,
-    /// Parents have to be made first.
+    /// Parents must be created first.
     NoParent,
 }
 
-/// The data and the state of a node, or `None` when there is none.
+/// Returns the data and metadata of a node, or `None` if it does not exist.
 pub async fn look(
     connection: &Connection,
     operation: &'static str,
@@ -73,7 +72,7 @@ pub async fn look(
         .map_err(|fault| connection.explain(operation, path, &fault))
 }
 
-/// Asks for a node; the answer is awaited by the caller, who may ask for more meanwhile.
+/// Reads a node. The caller may run several of these reads concurrently.
 pub async fn see(client: &Client, path: &str) -> Result<Seen, Fault> {
     match client.get_data(path).await {
         Ok(found) => Ok(Some(found)),
@@ -83,7 +82,7 @@ pub async fn see(client: &Client, path: &str) -> Result<Seen, Fault> {
 }
 
 impl Batch<'_> {
-    /// Carries it out. Gives when the transaction was sent that did it.
+    /// Applies the batch. Returns the time at which the successful transaction was sent.
     pub async fn run(&self, connection: &Connection) -> Result<Instant, Error> {
         let bytes = self.request_bytes(connection.root_bytes());
         if bytes > REQUEST_BYTES_MAX {
@@ -103,18 +102,19 @@ impl Batch<'_> {
         Err(changed(self.first_path()))
     }
 
-    /// What an error is about that is about all of it.
+    /// Returns the path to name in an error about the whole batch.
     fn first_path(&self) -> &str {
         let write = self.writes.first().map(|write| write.path);
         let guard = self.guards.first().map(|guard| guard.path);
         write.or(guard).unwrap_or("/")
     }
 
-    /// The size of the transaction, or a little more; each path has `root` bytes in front.
+    /// Returns an upper bound on the size of the transaction. Each path has a prefix of `root`
+    /// bytes.
     fn request_bytes(&self, root: usize) -> usize {
         let operation = |path: &str| root + path.len() + OPERATION_BYTES;
         let guards = self.guards.iter().map(|guard| operation(guard.path));
-        // A node of the other kind is deleted and made.
+        // A node of the other kind is deleted and recreated.
         let writes = self
             .writes
             .iter()
@@ -165,7 +165,7 @@ impl Batch<'_> {
         }
     }
 
-    /// What follows from a fault of the node at `path`.
+    /// Decides whether to retry after an error for the node at `path`.
     async fn judge(
         &self,
         connection: &Connection,
@@ -187,7 +187,7 @@ impl Batch<'_> {
         }
     }
 
-    /// Whether what was found is what is expected.
+    /// Checks the precondition of `write` against the node that was read.
     fn check(&self, write: &Write<'_>, found: Option<&(Vec<u8>, Stat)>) -> Result<(), Error> {
         match (write.expected, found) {
             (Expected::Missing, Some(_)) => Err(Error::Exists {
@@ -208,8 +208,8 @@ impl Batch<'_> {
         }
     }
 
-    /// One transaction: the guards are as they were seen, and so are the nodes. A fault comes with
-    /// the path that it is about.
+    /// Sends one transaction, conditional on the versions that were read. An error includes the
+    /// path that caused it.
     async fn commit(
         &self,
         client: &Client,
@@ -230,7 +230,7 @@ impl Batch<'_> {
         let options = self.mode.with_acls(Acls::new(&acls));
         for (write, stat) in self.writes.iter().zip(stats) {
             let path = write.path;
-            // A blind write goes over whatever was written since the look.
+            // An unconditional write also overwrites changes since the read.
             let version =
                 |stat: &Stat| (write.expected != Expected::Anything).then_some(stat.version);
             let added = match (write.value, stat) {
@@ -288,8 +288,8 @@ impl Batch<'_> {
         Ok(())
     }
 
-    /// Says whether a missing right is that of a record, below which nothing can be made, or one
-    /// that this user does not have.
+    /// Explains a permission error: either an ancestor is a record, which cannot have children, or
+    /// this user lacks the permission.
     async fn judge_rights(&self, connection: &Connection, path: &str) -> Error {
         let asked = connection.call(self.operation, path, |client| async move {
             let mut deepest = Vec::new();
@@ -315,7 +315,7 @@ fn may_create(acl: &Acl) -> bool {
     acl.permission().has(Permission::CREATE)
 }
 
-/// The rights of a record: no child is made in it or deleted from it.
+/// The ACL of a record, which forbids creating and deleting children.
 fn leaf_acls(private: bool) -> [Acl; 1] {
     let rights = Permission::READ | Permission::WRITE | Permission::ADMIN;
     let whose = if private {
@@ -326,7 +326,7 @@ fn leaf_acls(private: bool) -> [Acl; 1] {
     [Acl::new(rights, whose)]
 }
 
-/// How directories are made.
+/// The options for creating a directory.
 pub fn directory(private: bool) -> CreateOptions<'static> {
     CreateMode::Persistent.with_acls(if private {
         Acls::creator_all()

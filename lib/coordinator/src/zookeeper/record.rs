@@ -1,4 +1,4 @@
-//! Ephemeral nodes: they go when the session ends.
+//! Ephemeral nodes, which ZooKeeper deletes when their session ends.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,29 +15,29 @@ use super::nodes::{Batch, look};
 use crate::hold::{OwnedRecord, Renewer, Validity};
 use crate::{Error, Expected, Write};
 
-/// The pause before a node is looked at again after a failure.
+/// The delay before a failed read of the node is retried.
 const LOOK_RETRY: Duration = Duration::from_millis(500);
-/// How often an end is tried while others change the node.
+/// How many times deletion is attempted when the node changes concurrently.
 const END_TRIES: u32 = 3;
-/// What ZooKeeper takes for "whatever its version".
+/// The version that matches any version of a node.
 const ANY_VERSION: i32 = -1;
 
-/// How often a node is asked for in the time of a session. A server reports its sessions to the
-/// leader of the ensemble twice a tick, and a session lasts for two ticks at least: after one of
-/// these parts the leader has what the server received at its beginning.
+/// How many times the node is checked per session timeout. A server reports its sessions to the
+/// ensemble's leader twice per tick, and a session lasts at least two ticks. So by the end of a
+/// round, the leader knows what the server received at its start.
 const ROUNDS: u32 = 4;
 
 /// An ephemeral node of ours.
 pub struct Node {
     own: Own,
     renewer: Renewer,
-    /// Where a destructor runs what it cannot wait for.
+    /// Runs the cleanup that a destructor cannot await.
     runtime: Handle,
-    /// That of a lock, until the node is gone.
+    /// The claim of a lock, held until the node is deleted.
     claim: Option<Claim>,
 }
 
-/// What makes a node ours: its session and its data.
+/// The session and the data that identify a node as ours.
 #[derive(Clone)]
 struct Own {
     connection: Arc<Connection>,
@@ -45,13 +45,13 @@ struct Own {
     client: Client,
     path: String,
     value: Vec<u8>,
-    /// Whether somebody relies on being the only one.
+    /// Whether the owner relies on mutual exclusion.
     is_lock: bool,
 }
 
 impl Node {
-    /// Makes a node that says that somebody is there; one that is found must hold what is expected,
-    /// and is replaced.
+    /// Creates a node that announces a process. An existing node must satisfy `expected`, and is
+    /// replaced.
     pub async fn create(
         connection: &Arc<Connection>,
         path: &str,
@@ -61,7 +61,7 @@ impl Node {
         Self::make(connection, ("create", false), path, value, expected).await
     }
 
-    /// The same for a lock.
+    /// Like `create`, for a lock.
     pub async fn lock(
         connection: &Arc<Connection>,
         path: &str,
@@ -91,8 +91,8 @@ impl Node {
             mode: CreateMode::Ephemeral,
         };
         let sent = batch.run(connection).await?;
-        // The session that made the node is the current one, or the node is about to go; the keeper
-        // finds out.
+        // Either the current session created the node, or the node is about to be deleted, which
+        // the renewer detects.
         let asked = connection.call(operation, path, |client| async move { Ok(client) });
         let client = asked
             .await?
@@ -104,9 +104,9 @@ impl Node {
             value: value.to_vec(),
             is_lock,
         };
-        // The leader may know of nothing after the client's last ping, an eighth of a session ago,
-        // which took up to a quarter to reach it. Over a slow network the look before the
-        // transaction is such a round by itself.
+        // The leader's latest news of the session may be the client's last ping, which was sent up
+        // to an eighth of a timeout ago and took up to a quarter to reach it. On a slow network,
+        // the read before the transaction counts as a full round.
         let session = own.client.session_timeout();
         let mut until = sent + session / 2;
         if sent - began >= session / ROUNDS {
@@ -121,7 +121,7 @@ impl Node {
         })
     }
 
-    /// Keeps the claim until the node is gone, or nobody knows.
+    /// Holds the claim until the node is deleted, or its deletion has failed.
     pub fn claimed(mut self, claim: Claim) -> Self {
         self.claim = Some(claim);
         self
@@ -129,8 +129,8 @@ impl Node {
 }
 
 impl Own {
-    /// Watches the node, and asks for it [`ROUNDS`] times in the time of a session; `before` is
-    /// when it was made. Ends with the reason why it is lost.
+    /// Watches the node, and checks it [`ROUNDS`] times per session timeout; `before` is its
+    /// creation time. Returns the reason when the node is lost.
     async fn kept(self, mut before: Instant, validity: Arc<Validity>) -> String {
         let session = self.client.session_id().0;
         loop {
@@ -175,11 +175,11 @@ impl Own {
         }
     }
 
-    /// Extends the lease by what was sent at `sent` and proved that the node is ours.
+    /// Extends the lease after a request sent at `sent` has proved that the node is ours.
     ///
-    /// The leader of the ensemble ends a session that was not reported to it for its time. The
-    /// server that we use reports it, so a proof extends the lease from the round *before*, which
-    /// has reached the leader by then. `before` is when that was sent.
+    /// The ensemble's leader expires a session that has not been reported to it within the timeout.
+    /// Our server reports it with a delay, so a proof extends the lease only from the *previous*
+    /// round, which has reached the leader by then. `before` is when that round was sent.
     fn extend(&self, before: &mut Instant, sent: Instant, validity: &Validity) {
         let session = self.client.session_timeout();
         if sent >= *before + session / ROUNDS {
@@ -188,7 +188,7 @@ impl Own {
         }
     }
 
-    /// Proves again and again that the node is ours, while that works.
+    /// Proves once per round that the node is ours, until a proof fails.
     async fn extended(&self, before: &mut Instant, validity: &Validity) -> Fault {
         let session = self.client.session_timeout();
         loop {
@@ -206,13 +206,13 @@ impl Own {
         }
     }
 
-    /// Whether the ensemble commits something for our session. It is asked at once, so that what is
-    /// asked for next is seen as it is after that.
+    /// Checks that the ensemble can commit for our session. The request is sent immediately, so
+    /// that the next read sees the state after it.
     ///
-    /// A server answers reads for as long as it has not noticed that it is cut off from its leader,
-    /// and a leader for as long as it has not noticed that it is cut off from the others. Neither
-    /// commits anything meanwhile, and no ensemble commits anything for a session that it ended. So
-    /// a lock is proved by a commit that changes nothing.
+    /// A server serves reads until it notices that it is cut off from its leader, and a leader
+    /// until it notices that it is cut off from its followers. Neither can commit meanwhile, and an
+    /// ensemble commits nothing for an expired session. So a lock is proved by a commit that
+    /// changes nothing.
     fn agreed(&self) -> impl Future<Output = Result<(), Fault>> + Send + '_ {
         let asked = self.is_lock.then(|| {
             let mut writer = self.client.new_multi_writer();
@@ -227,8 +227,8 @@ impl Own {
         }
     }
 
-    /// Deletes the node if it is still ours. Somebody else's data in it would go with our session,
-    /// so it gets a node of its own.
+    /// Deletes the node if it is still ours. If another process has written to it, that value is
+    /// moved to a persistent node, so that it outlives our session.
     async fn end(self) -> Result<(), Error> {
         let session = self.client.session_id().0;
         let mut outcome = Ok(());

@@ -1,4 +1,4 @@
-//! A lock whose server did what was asked while the answer was lost, or never got the request.
+//! Tests of locks when a request or its reply is lost.
 
 use std::time::{Duration, Instant};
 
@@ -12,11 +12,10 @@ use codis_bed::wait::eventually;
 const SESSION: Duration = Duration::from_secs(6);
 const LOCK: &str = "/codis3/p/topom";
 const OWN: &[u8] = b"a dashboard and its address";
-/// How a transaction of ZooKeeper begins that deletes a record: the number of that operation, that
-/// it is not the last one, and no error.
+/// The header of a deletion in a ZooKeeper transaction: the opcode, "not the last", and no error.
 const DELETION: &[u8] = &[0, 0, 0, 2, 0, 0xff, 0xff, 0xff, 0xff];
 
-/// It was locked by "a running process", which was the one that asked, for as long as that ran.
+/// Otherwise the lock would appear held, by the requesting process itself, for as long as it runs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_lock_that_was_made_without_an_answer_is_had_by_its_maker() {
     on_both(is_had_by_its_maker).await;
@@ -45,7 +44,7 @@ async fn is_had_by_its_maker(kind: Kind) {
     })
     .await;
     assert!(lock.valid_until() > Instant::now(), "{kind:?}");
-    // Nobody else does, in this process neither.
+    // No other caller can acquire it, even in this process.
     for store in [&store, &other] {
         let held = store.lock(LOCK, OWN, Takeover::Allow).await.unwrap_err();
         assert!(matches!(held, LockError::Held { .. }), "{kind:?}: {held}");
@@ -82,7 +81,7 @@ async fn a_lock_that_was_not_released_can_be_had_again() {
     assert_eq!(store.read(LOCK).await.unwrap(), None);
 }
 
-/// What somebody else wrote over a lock that was given up is not ours to replace unasked.
+/// If another process overwrote an abandoned lock, replacing it requires a takeover.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_foreign_value_in_a_lock_that_nobody_holds_is_stale() {
     let server = Store::start(Kind::ZooKeeper);

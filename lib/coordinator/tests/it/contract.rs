@@ -1,7 +1,7 @@
 //! The contract of every coordinator, as one suite that runs against each of them.
 //!
-//! A store joins by a call of [`contract`] with a factory: each part of the suite gets a store
-//! that is empty, and a second handle to the same store stands for another process.
+//! To test a store, call [`contract`] with a factory. Each test gets an empty store, and a second
+//! handle to the same store stands for another process.
 
 mod changes;
 mod commits;
@@ -331,7 +331,7 @@ async fn a_foreign_record_survives_the_release(fresh: &Fresh) {
         fresh.other.update(path, b"theirs").await.unwrap();
         if by_drop {
             drop(lock);
-            // What a destructor leaves to be done is done soon.
+            // A destructor's cleanup runs in the background.
             tokio::time::sleep(Duration::from_millis(500)).await;
         } else {
             lock.release().await.unwrap()

@@ -1,4 +1,4 @@
-//! Three servers of ZooKeeper, of which one loses its leader and goes on answering reads.
+//! Three ZooKeeper servers, one of which is cut off from its leader and continues to serve reads.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use codis_bed::wait::eventually;
 const SESSION: Duration = Duration::from_secs(3);
 const LOCK: &str = "/codis3/p/topom";
 
-/// The roads from each server to each other one: for its followers, and for votes.
+/// The relays from each server to each other one: one for followers and one for votes.
 type Roads = BTreeMap<(usize, usize), [Relay; 2]>;
 
 async fn start() -> (Ensemble, Roads) {
@@ -48,7 +48,7 @@ async fn a_lock_is_over_before_another_has_it_though_a_lonely_server_still_shows
         open(ensemble.addr(lonely)).await,
         open(ensemble.addr(leader)).await,
     );
-    // It writes nothing, so nothing that waits for the leader holds up what it reads.
+    // This client writes nothing, so its reads are not queued behind requests to the leader.
     let reader = open(ensemble.addr(lonely)).await;
     reader.read(LOCK).await.unwrap();
     let began = Instant::now();
@@ -75,7 +75,7 @@ async fn a_lock_is_over_before_another_has_it_though_a_lonely_server_still_shows
     );
     assert!(lock.valid_until() <= now, "two have it");
 
-    // Once the lonely server knows, so do those who talk to it.
+    // Once the isolated server learns that the session has expired, so do its clients.
     roads[&(lonely, leader)][0].set(Mode::Pass);
     lock.lost().await;
     assert!(lock.valid_until() <= Instant::now());
@@ -88,7 +88,7 @@ async fn a_lock_is_over_before_another_has_it_though_a_lonely_server_still_shows
     });
     held.await;
     theirs.release().await.unwrap();
-    // A server of ZooKeeper may show for a while what another has changed.
+    // A ZooKeeper server may serve stale data for a while.
     let lock = eventually("it is free", || async {
         one.lock(LOCK, b"one", Takeover::Refuse).await.ok()
     });

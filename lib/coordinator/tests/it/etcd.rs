@@ -1,4 +1,4 @@
-//! etcd as operators run it: with users that come and change, beside servers that only learn.
+//! Tests of etcd with changing users, and with learners.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use codis_bed::relay::Relay;
 use codis_bed::stores::{Kind, Store};
 
 const SESSION: Duration = Duration::from_secs(3);
-/// Who may read and write below `/codis3` alone.
+/// A user that may only read and write below `/codis3`.
 const AUTH: &str = "codis:s3cret";
 
 async fn open(addr: &str, auth: &str) -> Shared {
@@ -26,7 +26,7 @@ async fn root(server: &Store) -> Client {
         .unwrap()
 }
 
-/// Makes the users of an etcd that has none, and switches them on.
+/// Creates the users and enables authentication.
 async fn switch_users_on(server: &Store) {
     let mut raw = Client::connect([server.addr()], None).await.unwrap();
     for (user, password) in [("root", "r00t"), ("codis", "s3cret")] {
@@ -39,7 +39,7 @@ async fn switch_users_on(server: &Store) {
     raw.auth_enable().await.unwrap();
 }
 
-/// A token of the kind `jwt` names the state of all users at its time.
+/// A `jwt` token includes the revision of all users, so a change of any user invalidates it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_of_any_user_stops_nobody() {
     let dir = tempfile::tempdir().unwrap();
@@ -67,7 +67,7 @@ async fn a_change_of_any_user_stops_nobody() {
     lock.release().await.unwrap();
 }
 
-/// The password is in all settings before etcd asks for it, and may stay there when it does not.
+/// The password can be configured before etcd requires it, and remain after it no longer does.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn users_are_switched_on_and_off_without_an_outage() {
     let server = Store::start(Kind::Etcd);
@@ -101,7 +101,7 @@ async fn a_server_that_tells_its_state_to_root_alone_is_used() {
     store.create("/codis3/a", b"1").await.unwrap();
     let lock = store.lock("/codis3/l", b"me", Takeover::Refuse).await;
     lock.unwrap().release().await.unwrap();
-    // Without a user the answer is about that.
+    // Without credentials, the error says that a user is required.
     let refused = open(newer.addr(), "").await.read("/codis3/a").await;
     let told = refused.unwrap_err().to_string();
     assert!(told.contains("user name is empty"), "{told}");

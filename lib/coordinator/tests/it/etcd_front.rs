@@ -1,4 +1,4 @@
-//! A newer etcd than the one that is installed: its server, with what the newer one refuses.
+//! Emulates a newer etcd: forwards to the installed server, but rejects what newer versions reject.
 
 use bytes::Bytes;
 use http_body_util::{Either, Empty};
@@ -9,12 +9,12 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
-/// etcd 3.6.0 to 3.6.11, and 3.5.28 on: whoever is not root may not ask for the state of a server.
+/// In etcd 3.6.0 to 3.6.11, and from 3.5.28, only root may request the status of a server.
 const ROOT_ONLY: &str = "/etcdserverpb.Maintenance/Status";
-/// gRPC's number for that.
+/// A gRPC status code.
 const PERMISSION_DENIED: &str = "7";
 
-/// Listens in the place of a server.
+/// A proxy in front of a server.
 pub struct Front {
     addr: String,
     task: JoinHandle<()>,
@@ -61,7 +61,7 @@ async fn serve(caller: TcpStream, server: String) {
         }
     });
     let link = server::conn::http2::Builder::new(TokioExecutor::new());
-    // It ends as its caller wants.
+    // The client may close the connection in any way.
     let _ = link.serve_connection(TokioIo::new(caller), answer).await;
 }
 

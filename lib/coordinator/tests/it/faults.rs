@@ -44,7 +44,7 @@ async fn waits_for_a_slow_one(kind: Kind) {
     let held = store.read("/b").await.unwrap();
     assert_eq!(held.as_deref(), Some(&b"1"[..]), "{kind:?}");
     assert!(lock.valid_until() > Instant::now(), "{kind:?}");
-    // What takes longer than a call may is given up, and the outcome is not known.
+    // A call that exceeds the timeout fails with an unknown outcome.
     relay.set(Mode::Delay(CALL_MAX));
     let began = Instant::now();
     let error = store.update("/a", b"2").await.unwrap_err();
@@ -61,7 +61,7 @@ async fn waits_for_a_slow_one(kind: Kind) {
     .await;
 }
 
-/// Nothing arrives any more, in neither direction, and no connection breaks.
+/// The network drops all traffic in both directions, without closing connections.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn behind_a_silent_network_a_lock_is_lost_in_time() {
     on_both(loses_a_lock_in_silence).await;
@@ -77,7 +77,7 @@ async fn loses_a_lock_in_silence(kind: Kind) {
     let lost = tokio::time::timeout(WAIT_MAX, lock.lost()).await;
     assert!(!lost.expect("the loss is told").is_empty(), "{kind:?}");
     assert!(lock.valid_until() <= Instant::now(), "{kind:?}");
-    // ZooKeeper gives a session up by its own clock, after a connection was looked for.
+    // The ZooKeeper client expires the session by its own clock, after trying to reconnect.
     let told = silent.elapsed();
     assert!(told < SESSION * 5, "{kind:?}: {told:?}");
     let error = store.update("/a", b"1").await.unwrap_err();
@@ -85,7 +85,7 @@ async fn loses_a_lock_in_silence(kind: Kind) {
         matches!(error, Error::Unanswered { .. } | Error::Unreachable { .. }),
         "{kind:?}: {error}"
     );
-    // Another one, whose network works, gets it.
+    // Another client, whose network works, acquires the lock.
     let other = open(&server, &server.addr()).await;
     let theirs = eventually("the lock is free", || async {
         other.lock("/l", b"you", Takeover::Refuse).await.ok()
@@ -102,8 +102,8 @@ async fn loses_a_lock_in_silence(kind: Kind) {
     theirs.release().await.unwrap();
 }
 
-/// One more in `/count`, and one more in the writer's own record, in one commit. A writer that got
-/// no answer finds out by its own record.
+/// Increments `/count` and the writer's own record in one commit. After a lost reply, the writer
+/// learns the outcome from its own record.
 async fn count_on(store: &dyn Coordinator, own: &str, rounds: u64) {
     let number = |text: &Option<Vec<u8>>| -> u64 {
         text.as_ref()
@@ -187,7 +187,7 @@ async fn counts_while_it_is_killed(kind: Kind) {
     assert_eq!(String::from_utf8_lossy(&count), wanted, "{kind:?}");
     let told = tokio::time::timeout(WAIT_MAX, watch.changed()).await;
     told.expect("a watch outlives a restart");
-    // The session was away for about as long as it lasts: it lives on, or tells it is gone.
+    // The outage lasted about one session timeout: the session either survives or is reported lost.
     match tokio::time::timeout(SESSION * 2, lock.lost()).await {
         Ok(_) => assert!(lock.valid_until() <= Instant::now()),
         Err(_) => {

@@ -1,4 +1,4 @@
-//! What only a store in a directory has: files that originals read, and processes that die.
+//! Tests specific to the filesystem store: files that Codis 3.2 reads, and processes that die.
 
 use std::fs::{self, File};
 use std::time::{Duration, SystemTime};
@@ -146,7 +146,7 @@ async fn names_open_what_this_build_supports() {
         store.update("/a", b"v").await.unwrap();
     }
     for name in ["zookeeper", "zk", "etcd"] {
-        // Nothing is asked of a server yet.
+        // Opening does not contact a server.
         let open = |addr, auth| codis_coordinator::open(name, addr, auth);
         open("127.0.0.1:1,127.0.0.2:1", "user:pass").await.unwrap();
         let error = open("127.0.0.1:1", "user").await.unwrap_err();

@@ -1,4 +1,5 @@
-//! Many processes at one store: none fails because of the others, and none writes after its time.
+//! Many processes on one store: none fails because of the others, and none writes after losing its
+//! lock.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -61,7 +62,7 @@ impl SharedStore {
         Again::start(&format!("stores::{role}"), &self.argument(name, rounds))
     }
 
-    /// One that can be struck at points of its way.
+    /// Starts a process with fault points enabled.
     fn doomed(&self, role: &str, name: &str, faults: &Path) -> Again {
         let role = format!("stores::{role}");
         Again::start_with(
@@ -76,13 +77,13 @@ impl SharedStore {
         format!("{kind} {addr} {session} {name} {rounds}")
     }
 
-    /// Whether a process can be inside, and keep others out.
+    /// Returns true if a process can hold a lock on the whole store.
     fn has_inside(&self) -> bool {
         self.directory.is_some()
     }
 }
 
-/// Stops the process when it passes `point` for the next time.
+/// Stops the process the next time it reaches `point`.
 async fn stop_at(process: &Again, faults: &Path, point: &str) {
     let fresh = faults.with_extension("new");
     std::fs::write(&fresh, format!("{point} stop")).unwrap();
@@ -90,7 +91,7 @@ async fn stop_at(process: &Again, faults: &Path, point: &str) {
     process.wait_stopped().await;
 }
 
-/// Where the original loses most of its operations: six processes, forty each.
+/// Six processes with forty increments each, a load at which Codis 3.2 loses most operations.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn processes_count_together() {
     const PROCESSES: usize = 6;
@@ -150,7 +151,7 @@ async fn fifty_processes_share_a_directory() {
     assert!(all.iter().all(|(_, value)| value == last.as_bytes()));
 }
 
-/// Writers that are killed at any moment, beside others that write the same.
+/// Writers are killed at arbitrary moments, while another process writes the same records.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_a_killed_writer_a_commit_stays_whole() {
     for shared in SharedStore::all() {
@@ -178,7 +179,7 @@ async fn of_a_killed_writer_a_commit_stays_whole() {
     }
 }
 
-/// A directory has no transactions of its own, so it is killed more often.
+/// The filesystem store implements its own transactions, so this test kills its writers more often.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_directory_finishes_what_a_killed_writer_began() {
     let shared = SharedStore::directory();
@@ -199,11 +200,11 @@ async fn a_directory_finishes_what_a_killed_writer_began() {
     assert!(!store.read_dir("/t").await.unwrap().is_empty());
 }
 
-/// The leader sleeps for longer than its lease. Another one leads, and nothing that the first one
-/// does when it wakes changes anything.
+/// The leader is stopped for longer than its lease and another process takes over. When the old
+/// leader resumes, none of its writes takes effect.
 #[tokio::test(flavor = "multi_thread", worker_threads = 6)]
 async fn a_holder_that_slept_has_lost_its_lock_and_writes_nothing() {
-    // Side by side: most of the time they wait.
+    // In parallel, because the runs mostly wait.
     let runs = SharedStore::all().map(|shared| tokio::spawn(wakes_up_too_late(shared)));
     for run in runs {
         run.await.unwrap();
@@ -233,7 +234,8 @@ async fn wakes_up_too_late(shared: SharedStore) {
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 None
             }
-            // What a directory leaves; nobody answers at the address of who sleeps.
+            // The filesystem store leaves a stale record. A dashboard would take it over, because a
+            // stopped process does not respond at its address.
             Err(LockError::Stale { record, .. }) => {
                 assert_eq!(record, b"child");
                 store.lock("/l", b"parent", Takeover::Allow).await.ok()
@@ -262,7 +264,7 @@ async fn wakes_up_too_late(shared: SharedStore) {
     lock.release().await.unwrap();
 }
 
-/// Waking up before anybody came is no loss.
+/// A holder that resumes before another process takes over keeps its lock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_holder_in_a_directory_that_nobody_replaced_goes_on() {
     let shared = SharedStore::directory();
@@ -285,7 +287,7 @@ async fn a_holder_in_a_directory_that_nobody_replaced_goes_on() {
     child.wait_for("fenced");
 }
 
-/// Where a process can be stopped inside, in the order in which a commit passes them.
+/// The points at which a process can be stopped while holding the store, in commit order.
 const POINTS: [&str; 5] = [
     "store.directory.entered 1",
     "store.directory.staged 1",
@@ -294,8 +296,8 @@ const POINTS: [&str; 5] = [
     "store.directory.synced 1",
 ];
 
-/// Wherever it is stopped inside, others wait for a moment, find its commit whole, and change what
-/// they like; when it wakes it is told, and changes nothing.
+/// Wherever the holder is stopped, other processes wait briefly, see all or none of its commit, and
+/// can write. When it resumes, it gets an error and changes nothing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 6)]
 async fn who_is_stopped_inside_a_directory_holds_nobody_up() {
     let runs = POINTS.map(|point| tokio::spawn(stopped_inside(point)));
@@ -339,7 +341,7 @@ async fn stopped_inside(point: &str) {
     assert_eq!(fence.as_deref(), Some(&b"parent"[..]), "{point}");
 }
 
-/// The next in the queue is stopped there, and keeps no place.
+/// A process that is stopped at the head of the queue loses its place.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_is_stopped_in_the_queue_holds_nobody_up() {
     let shared = SharedStore::directory();

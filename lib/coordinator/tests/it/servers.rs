@@ -30,7 +30,7 @@ async fn zookeeper_keeps_the_contract() {
         let (server, part) = (server.clone(), part.clone());
         async move {
             let number = part.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-            // A root that does not exist is made.
+            // A missing root is created.
             let below = format!("/parts/{number}");
             Fresh {
                 one: open(&server, &below).await,
@@ -114,7 +114,7 @@ async fn is_found_again(kind: Kind) {
     other.create("/d/b", b"1").await.unwrap();
     let told = tokio::time::timeout(WAIT_MAX, watch.changed()).await;
     told.expect("a watch outlives a restart");
-    // A session that was away for less than its time may live on; one that does not says so.
+    // A session may survive an outage shorter than its timeout; otherwise its loss is reported.
     let lost = tokio::time::timeout(SESSION * 3, record.lost()).await;
     if lost.is_ok() {
         eventually("the lost record goes", || async {
@@ -148,7 +148,7 @@ async fn hangs_for_a_limited_time(kind: Kind) {
     assert!(store.read("/a").await.is_err());
     let limit = CALL_MAX * 2 + Duration::from_secs(5);
     assert!(began.elapsed() < limit, "{kind:?}: {:?}", began.elapsed());
-    // The session is given up by its own clock, without the server's word for it.
+    // The client expires the session by its own clock, without confirmation from the server.
     let lost = tokio::time::timeout(WAIT_MAX, record.lost()).await;
     assert!(lost.is_ok(), "{kind:?}");
     server.signal(Signal::CONT);
@@ -178,7 +178,7 @@ async fn uses_another(kind: Kind) {
     assert_eq!(held.as_deref(), Some(&b"1"[..]), "{kind:?}");
 }
 
-/// A process that dies cannot say good-bye.
+/// A killed process cannot close its session.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn what_a_killed_process_held_goes_with_its_session() {
     on_both(lets_go_with_the_session).await;
@@ -246,7 +246,7 @@ async fn etcd_asks_for_the_password() {
     raw.user_grant_role("root", "root").await.unwrap();
     raw.user_add("codis", "s3cret", None).await.unwrap();
     raw.role_add("codis").await.unwrap();
-    // What docs/coordinators.md says.
+    // The permissions that the manual recommends.
     for prefix in ["/codis3", "/jodis"] {
         let all = etcd_client::Permission::read_write(prefix).with_prefix();
         raw.role_grant_permission("codis", all).await.unwrap();
@@ -273,7 +273,7 @@ async fn etcd_asks_for_the_password() {
         let error = other.read("/codis3/p/topom").await.unwrap_err();
         assert!(matches!(error, Error::Refused { .. }), "{auth}: {error:?}");
     }
-    // A restart forgets who has logged in.
+    // A restart invalidates all tokens.
     server.restart();
     eventually("it logs in again", || async {
         own.update("/codis3/p/topom", b"2").await.ok()

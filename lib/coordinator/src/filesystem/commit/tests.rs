@@ -1,4 +1,4 @@
-//! A process that dies, or sleeps, in the middle of a commit.
+//! Tests of a process that dies or stalls in the middle of a commit.
 
 use std::fs;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::super::note;
 use super::*;
 
-/// Short, so that who does not move is not waited for long.
+/// Short, so that a stalled process is replaced quickly.
 const LEASE: Duration = Duration::from_millis(200);
 
 fn open(root: &Path) -> Tree {
@@ -49,7 +49,7 @@ fn held(tree: &Tree, path: &str) -> Option<String> {
     value.map(|value| String::from_utf8(value).unwrap())
 }
 
-/// The commit of `/d/a`, `/d/b` and the end of `/d/gone`, written down and not done.
+/// Journals a commit that writes `/d/a` and `/d/b` and deletes `/d/gone`, without applying it.
 fn interrupted(locked: &StoreGuard<'_>) -> Journal {
     let names = ["a", "b"].map(|value| {
         let staged = locked.stage(value.as_bytes()).unwrap();
@@ -88,7 +88,7 @@ fn do_some(locked: &StoreGuard<'_>, journal: &Journal, some: usize) {
     }
 }
 
-/// How many files are in the staging directories of all processes.
+/// Counts the files in the staging directories of all processes.
 fn staged_files(tree: &Tree) -> usize {
     let dirs = fs::read_dir(tree.root().join("temp")).unwrap();
     let files = dirs.flat_map(|staging| fs::read_dir(staging.unwrap().path()).unwrap());
@@ -103,7 +103,7 @@ fn assert_done(tree: &Tree) {
     assert_eq!(staged_files(tree), 0, "nothing is left behind");
 }
 
-/// However far it came, whoever enters next goes on from there.
+/// The next process to lock the store completes the commit, however many steps were applied.
 #[test]
 fn a_commit_that_was_cut_is_finished_by_the_next_one() {
     for done in 0..=3 {
@@ -127,7 +127,8 @@ fn a_store_that_is_opened_finishes_the_last_commit() {
     assert_done(&open(root.path()));
 }
 
-/// As often as it takes: each that dies on the way has moved the staging directory again.
+/// Recovery can be repeated: each process that dies during it has moved the staging directory
+/// again.
 #[test]
 fn a_commit_is_finished_by_the_second_who_tries() {
     let (root, tree) = tree();
@@ -138,7 +139,7 @@ fn a_commit_is_finished_by_the_second_who_tries() {
     assert_done(&open(root.path()));
 }
 
-/// Before the journal is in place nothing was done, and nothing will be.
+/// A commit has no effect until its journal is in place.
 #[test]
 fn a_commit_that_was_not_written_down_was_not_made() {
     let (root, tree) = tree();
@@ -149,7 +150,7 @@ fn a_commit_that_was_not_written_down_was_not_made() {
     assert_eq!(held(&again, "/d/b"), None);
 }
 
-/// Nobody may go on over a journal that nobody understands.
+/// No process may use the store while its journal cannot be parsed.
 #[test]
 fn a_journal_that_cannot_be_read_closes_the_store() {
     let (_root, tree) = tree();
@@ -182,8 +183,7 @@ fn deletions_alone_are_a_commit_too() {
     assert_eq!(staged_files(&tree), 0);
 }
 
-/// A stalled process is waited for a moment. What it does after that changes nothing, and it is
-/// told.
+/// A stalled process loses the store after a short wait. Its later changes fail with an error.
 #[test]
 fn who_sleeps_inside_is_waited_for_and_changes_nothing_when_it_wakes() {
     let (root, stalled) = tree();
@@ -214,8 +214,8 @@ fn who_sleeps_inside_is_waited_for_and_changes_nothing_when_it_wakes() {
     assert_eq!(held(&other, "/d/a").as_deref(), Some("later"));
 }
 
-/// The commit is made, by others: the stalled process gets that result, and leaves their next
-/// journal alone.
+/// Another process completes the commit. The stalled process reports success, and does not touch
+/// that process's next journal.
 #[test]
 fn who_sleeps_in_a_commit_that_is_made_finds_it_done() {
     for done in 0..=3 {
@@ -243,7 +243,7 @@ fn who_sleeps_in_a_commit_that_is_made_finds_it_done() {
     }
 }
 
-/// A slow process is not a sleeping one, however many wait.
+/// A busy process is not mistaken for a stalled one, however many others wait.
 #[test]
 fn who_moves_is_never_robbed() {
     let (root, busy) = tree();
@@ -265,7 +265,7 @@ fn who_moves_is_never_robbed() {
     });
 }
 
-/// A dead process leaves its note; the next one is not taken for it.
+/// A dead process leaves its note, which must not make the next holder look stalled.
 #[test]
 fn a_note_of_the_dead_is_nobodys_sleep() {
     let (root, tree) = tree();

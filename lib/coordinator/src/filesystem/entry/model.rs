@@ -1,14 +1,14 @@
-//! Every interleaving of three processes that enter the store, sleep, die, and take it from each
-//! other: at no moment may two of them change something.
+//! Checks every interleaving of three processes that lock the store, stall, die, and take it over
+//! from each other: two of them must never be able to write at the same time.
 //!
-//! A step here is one system call there. That somebody has waited for long enough is not asked:
-//! whoever waits may think so at any time, so nothing depends on clocks.
+//! One step of the model is one system call. Timeouts are not modelled: a waiting process may time
+//! out at any moment, so safety does not depend on clocks.
 
 use std::collections::{HashMap, VecDeque};
 
 const PROCESSES: usize = 3;
-/// How often each enters at most, and all together; and how many die. With twice as many entries it
-/// takes half a minute, and finds no more.
+/// Bounds on the entries per process, the total entries, and the deaths. Doubling the entries takes
+/// half a minute and finds nothing more.
 const ENTRIES: u8 = 2;
 const ENTRIES_OF_ALL: u8 = 3;
 const DEATHS: u8 = 1;
@@ -20,7 +20,7 @@ struct File {
     note: Option<Note>,
 }
 
-/// Who signed, with which staging directory, and for the how many-th time.
+/// The signer, its staging directory, and the number of its entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Note {
     who: usize,
@@ -28,7 +28,7 @@ struct Note {
     entry: u8,
 }
 
-/// Where a process is. Files are named by their number.
+/// The position of a process in the protocol. Files are identified by their index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 enum At {
     #[default]
@@ -36,22 +36,22 @@ enum At {
     Opened(usize),
     Locked(usize),
     Signed(usize),
-    /// Nobody had `takeover.lck`.
+    /// It found `takeover.lck` free.
     Unhindered(usize),
     Inside(usize),
     /// It has emptied the note, and has not unlocked yet.
     Leaving(usize),
-    /// What it saw when it could not enter.
+    /// It could not enter, and saw this file and note.
     Watching(usize, Note),
-    /// It has `takeover.lck`.
+    /// It holds `takeover.lck`.
     Alone(usize, Note),
-    /// The same file is in its place.
+    /// It has confirmed that the file was not replaced.
     SameFile(Note),
-    /// With the same note.
+    /// It has confirmed that the note is unchanged.
     SameNote(Note),
-    /// The staging directory was moved away.
+    /// It has moved the holder's staging directory away.
     Moved,
-    /// Its own locked file is in the place of the other; it has `takeover.lck` yet.
+    /// It has replaced `data.lck` with its own locked file, and still holds `takeover.lck`.
     Replaced(usize),
 }
 
@@ -67,14 +67,14 @@ struct Process {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct World {
     files: Vec<File>,
-    /// Which of them is `data.lck`.
+    /// The index of the current `data.lck`.
     place: usize,
     takeover: Option<usize>,
     processes: [Process; PROCESSES],
     deaths: u8,
 }
 
-/// A part of the protocol that is left out, to see that it is needed.
+/// A part of the protocol to omit, to show that it is necessary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Without {
     Nothing,
@@ -96,7 +96,7 @@ impl World {
         }
     }
 
-    /// Whether a change that the process would make now is made.
+    /// Returns true if a write by the process would take effect now.
     fn can_change(&self, who: usize) -> bool {
         let Process { at, fenced, .. } = self.processes[who];
         !fenced && matches!(at, At::Inside(_) | At::Replaced(_))
@@ -113,7 +113,7 @@ impl World {
         next
     }
 
-    /// What the world can be after one step of one process.
+    /// Returns the states reachable by one step of one process.
     fn steps(&self, who: usize, without: Without) -> Vec<Self> {
         let process = self.processes[who];
         let mut all = match process.at {
@@ -159,7 +159,7 @@ impl World {
         all
     }
 
-    /// `flock`, or a look at who has it.
+    /// Tries `flock`; on failure, reads the holder's note.
     fn locks(&self, who: usize, file: usize) -> Self {
         if self.files[file].locked_by.is_none() {
             let mut next = self.with(who, At::Locked(file));
@@ -200,7 +200,7 @@ impl World {
         next
     }
 
-    /// Looks once more from the beginning, or thinks that it has waited for long enough.
+    /// The process either starts over, or times out and begins a takeover.
     fn begins_takeover(&self, who: usize, file: usize, note: Note, without: Without) -> Vec<Self> {
         let mut all = vec![self.with(who, At::Outside)];
         let is_free = self.takeover.is_none() || without == Without::LockOfTakeover;
@@ -249,7 +249,8 @@ impl World {
         next
     }
 
-    /// The kernel unlocks what it had; the notes stay. Another one is started in its place.
+    /// The kernel releases the locks of the process, but its notes remain. A new process replaces
+    /// it.
     fn dies(&self, who: usize) -> Self {
         let mut next = self.with(who, At::Outside);
         next.deaths += 1;
@@ -263,8 +264,8 @@ impl World {
     }
 }
 
-/// Looks at every world that can come to be, the near ones first; gives how many, or the shortest
-/// way to one in which two could write.
+/// Explores all reachable states breadth-first. Returns their number, or the shortest path to a
+/// state in which two processes could write.
 fn explore(without: Without) -> Result<usize, Vec<World>> {
     let mut from: HashMap<World, Option<World>> = HashMap::from([(World::new(), None)]);
     let mut open = VecDeque::from([World::new()]);

@@ -25,7 +25,7 @@ async fn role() -> Role {
     }
 }
 
-/// Adds one to the number in `path`, as often as others get in between.
+/// Increments the number in `path`, retrying on conflicts.
 pub async fn increment(store: &Shared, path: &str) -> Result<(), Error> {
     loop {
         let held = store.read(path).await?;
@@ -72,7 +72,7 @@ async fn writes_its_own() {
     }
 }
 
-/// Three records that are to hold the same.
+/// Returns writes that set three records to the same value.
 pub fn alike(value: &[u8]) -> [Write<'_>; 3] {
     ["/t/a", "/t/b", "/t/c"].map(|path| Write {
         path,
@@ -81,7 +81,7 @@ pub fn alike(value: &[u8]) -> [Write<'_>; 3] {
     })
 }
 
-/// Makes three records hold the same, again and again.
+/// Sets three records to the same value, repeatedly.
 #[tokio::test]
 #[ignore = "a child process of another test"]
 async fn commits_until_killed() {
@@ -93,7 +93,7 @@ async fn commits_until_killed() {
     }
 }
 
-/// The same for as long as `/fence` holds its name.
+/// Like `commits_until_killed`, but only while `/fence` holds this process's name.
 #[tokio::test]
 #[ignore = "a child process of another test"]
 async fn commits_until_fenced() {
@@ -116,7 +116,7 @@ async fn commits_until_fenced() {
     println!("fenced");
 }
 
-/// Leads until it is told that it does not.
+/// Acts as the leader until it is fenced.
 #[tokio::test]
 #[ignore = "a child process of another test"]
 async fn leads() {
@@ -140,7 +140,7 @@ async fn leads() {
                     assert_eq!(path, "/fence");
                     break;
                 }
-                // The store was not answered in time; the next write tells.
+                // The store did not reply in time; the next write shows the state.
                 Err(error) => println!("after {:?}: {error}", began.elapsed()),
             }
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -1,4 +1,4 @@
-//! The part of the contract about changes: conditional ones, and being told of them.
+//! The contract for conditional changes and change notifications.
 
 use std::time::Duration;
 

@@ -49,7 +49,7 @@ pub async fn a_commit_is_made_as_a_whole_or_not_at_all(fresh: &Fresh) {
     one.commit(&both, &guards).await.unwrap();
     holds(other, group, Some(b"g1")).await;
     holds(other, slot, Some(b"s1")).await;
-    // One of two does not hold what is expected, whichever it is.
+    // The commit fails whichever of the two preconditions is violated.
     for writes in [
         [
             put(slot, Expected::Anything, b"s2"),
@@ -75,7 +75,7 @@ pub async fn a_commit_is_made_as_a_whole_or_not_at_all(fresh: &Fresh) {
     what_is_in_the_way_is_told(one, &guards, (group, slot)).await;
     holds(other, slot, Some(b"s1")).await;
     holds(other, group, Some(b"g1")).await;
-    // A deletion goes with a change.
+    // A deletion and an update in one commit.
     let writes = [
         gone(slot, Expected::Value(b"s1")),
         put(group, Expected::Value(b"g1"), b"g2"),
@@ -83,7 +83,7 @@ pub async fn a_commit_is_made_as_a_whole_or_not_at_all(fresh: &Fresh) {
     one.commit(&writes, &guards).await.unwrap();
     holds(other, slot, None).await;
     holds(other, group, Some(b"g2")).await;
-    // Somebody else leads.
+    // Another process becomes the leader.
     other.update(leader, b"you").await.unwrap();
     let writes = [put(group, Expected::Anything, b"g3")];
     let fenced = one.commit(&writes, &guards).await.unwrap_err();
@@ -99,7 +99,7 @@ pub async fn a_commit_is_made_as_a_whole_or_not_at_all(fresh: &Fresh) {
     one.commit(&[], &[]).await.unwrap();
 }
 
-/// Nothing else of such a commit is written.
+/// If a path conflicts with a record or directory, nothing in the commit is written.
 async fn what_is_in_the_way_is_told(one: &Shared, guards: &[Guard<'_>], at: (&str, &str)) {
     let (group, slot) = at;
     let writes = [
@@ -142,7 +142,7 @@ pub async fn a_commit_has_limits(fresh: &Fresh) {
         .unwrap();
     let all = fresh.other.read_dir("/codis3/p/slots").await.unwrap();
     assert_eq!(all.len(), COMMIT_WRITES_MAX);
-    // Whatever else a store counts, long names go with as much as is allowed.
+    // The maximum total size fits even with long paths, whatever overhead a store adds.
     let long = "n".repeat(200);
     let paths = (0..COMMIT_WRITES_MAX).map(|number| format!("/codis3/p/{long}-{number}"));
     let (paths, part): (Vec<_>, _) = (paths.collect(), vec![7; VALUE_BYTES_MAX / 32]);
@@ -221,7 +221,7 @@ pub async fn a_lock_says_how_long_it_lasts(fresh: &Fresh) {
     let lock = lock.unwrap();
     let until = lock.valid_until();
     assert!(until > before, "it is valid");
-    // Renewals go on for as long as the lock is held.
+    // The lease is renewed for as long as the lock is held.
     let renewed = codis_bed::wait::eventually("a renewal", || async {
         (lock.valid_until() > until).then_some(())
     });

@@ -1,4 +1,4 @@
-//! The contract of stores with sessions: records that go with their process.
+//! The contract of stores with sessions: records that are deleted when their process dies.
 
 use std::future::Future;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use codis_coordinator::{Ephemeral, Error, Takeover};
 use super::Fresh;
 use codis_bed::wait::{WAIT_MAX, eventually};
 
-/// What every store does that has sessions.
+/// Runs the tests that apply to every store with sessions.
 pub async fn contract_of_sessions<F: Future<Output = Fresh>>(fresh: impl Fn() -> F) {
     an_ephemeral_record_goes_with_its_handle(&fresh().await).await;
     an_ephemeral_record_replaces_only_what_it_is_told_to(&fresh().await).await;
