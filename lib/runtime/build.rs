@@ -1,4 +1,4 @@
-//! Tells the crate which compiler built it.
+//! Passes the compiler version and the target to the crate.
 
 use std::env;
 use std::process::Command;

@@ -1,7 +1,6 @@
-//! Which build this is, in the two lines that `--version` prints.
+//! The version and build information that `--version` prints.
 
-/// The version of the workspace, with the commit when the build was told it
-/// (`CODIS_BUILD_COMMIT`).
+/// Returns the workspace version, with the commit if `CODIS_BUILD_COMMIT` was set during the build.
 pub fn version() -> String {
     match option_env!("CODIS_BUILD_COMMIT") {
         Some(commit) if !commit.is_empty() => format!("{} ({commit})", env!("CARGO_PKG_VERSION")),
@@ -9,12 +8,12 @@ pub fn version() -> String {
     }
 }
 
-/// The commit, or an empty text.
+/// Returns the commit, or an empty string.
 pub fn commit() -> &'static str {
     option_env!("CODIS_BUILD_COMMIT").unwrap_or_default()
 }
 
-/// The compiler and the target.
+/// Returns the compiler, the target and the profile.
 pub fn compile() -> String {
     let profile = if cfg!(debug_assertions) {
         "debug"
@@ -28,7 +27,7 @@ pub fn compile() -> String {
     )
 }
 
-/// What `--version` prints, without a newline at the end.
+/// Returns the output of `--version`, without a trailing newline.
 pub fn text() -> String {
     format!("version: {}\ncompile: {}", version(), compile())
 }

@@ -1,12 +1,11 @@
-//! Points at which a test kills the process that passes them, as `kill -9` does, or stops it.
+//! Fault points, at which a test kills the process, as `kill -9` does, or stops it.
 //!
-//! The module is part of debug builds alone, and so is whoever names it: a release build has
-//! neither the points nor the variable. Even there it does nothing but in processes that were
-//! started with [`VARIABLE`] in their environment. It names a file. A test that writes
-//! `POINT COUNT` into it, such as `store.write.before 3`, is answered at the third passing of that
-//! point from then on: the file is renamed to its name and [`DUE`], so that it happens once, and
-//! then what was asked for happens. With `stop` after the count the process is stopped, as by
-//! SIGSTOP, and goes on from there when somebody continues it. Without the file nothing happens.
+//! The module and its callers exist only in debug builds: a release build has neither the points
+//! nor the variable. The points are active only in a process that was started with [`VARIABLE`],
+//! which names a file. A test writes `POINT COUNT` to that file, such as `store.write.before 3`.
+//! The third time that the process then reaches the point, it appends [`DUE`] to the file's name,
+//! so that the fault occurs only once, and kills itself. With `stop` after the count it sends
+//! itself SIGSTOP instead, and resumes on SIGCONT. Without the file nothing happens.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -16,28 +15,28 @@ use rustix::process::{Signal, getpid, kill_process};
 
 /// The environment variable with the name of the file.
 pub const VARIABLE: &str = "CODIS_FAULT_POINTS";
-/// What the name of the file ends with once its point was passed.
+/// The suffix that the file gets when its fault has been triggered.
 pub const DUE: &str = ".due";
 
-/// Within that a signal that a process sends itself has stopped it.
+/// The time within which a SIGSTOP that the process sends itself takes effect.
 const STOP_TAKES_MAX: std::time::Duration = std::time::Duration::from_millis(50);
 
-/// What the file said, and how often the point was passed since it says so.
+/// The contents of the file, and how often its point has been reached since they were written.
 static PASSED: Mutex<(String, u32)> = Mutex::new((String::new(), 0));
 
-/// Whether this process was started to be killed.
+/// Returns true if fault points are enabled in this process.
 pub fn is_armed() -> bool {
     file().is_some()
 }
 
-/// What a test wants to be done.
+/// The fault that a test requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Blow {
     Kill,
     Stop,
 }
 
-/// Dies here, or sleeps, if a test wants it.
+/// Kills or stops the process if a test has requested a fault at this point.
 pub fn point(name: &str) {
     match file().and_then(|file| due_by(file, name)) {
         None => {}
@@ -46,7 +45,7 @@ pub fn point(name: &str) {
     }
 }
 
-/// Whether a test wants something to go wrong at this passing of the point.
+/// Counts a visit of the point, and returns true if a test has requested a fault for it.
 pub fn is_due(name: &str) -> bool {
     file().is_some_and(|file| due_by(file, name).is_some())
 }
@@ -75,7 +74,7 @@ fn due_by(file: &Path, name: &str) -> Option<Blow> {
     passed.1 += 1;
     let is_due = count.parse() == Ok(passed.1) && std::fs::rename(file, due(file)).is_ok();
     if is_due {
-        // The same may be asked for again.
+        // A test may request the same fault again.
         *passed = (String::new(), 0);
     }
     is_due.then_some(blow)
@@ -87,7 +86,7 @@ fn due(file: &Path) -> PathBuf {
     PathBuf::from(name)
 }
 
-/// Nothing is flushed, closed or told to anybody.
+/// Kills the process without flushing or closing anything.
 fn die() {
     let _ = kill_process(getpid(), Signal::KILL);
     loop {
@@ -98,6 +97,6 @@ fn die() {
 /// Returns when the process is continued.
 fn sleep() {
     let _ = kill_process(getpid(), Signal::STOP);
-    // The signal may reach another thread first: this one does nothing until it has.
+    // The signal may reach another thread first, so wait until it has taken effect.
     std::thread::sleep(STOP_TAKES_MAX);
 }

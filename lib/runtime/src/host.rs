@@ -1,5 +1,5 @@
-//! Who and where this process is: host name, hardware addresses, the address that others dial,
-//! and the texts that Codis records show.
+//! The identity of this process: host name, hardware addresses, advertised address, and the
+//! descriptions that appear in Codis records.
 
 mod address;
 mod clock;
@@ -24,7 +24,7 @@ pub fn macs() -> Vec<String> {
     macs
 }
 
-/// What `uname -a` prints.
+/// Returns the system description, as `uname -a` prints it.
 pub fn sys() -> String {
     let uname = rustix::system::uname();
     let parts = [
@@ -49,7 +49,7 @@ pub fn hostname() -> String {
     uname.nodename().to_string_lossy().into_owned()
 }
 
-/// The working directory, or an empty text when it is gone.
+/// Returns the working directory, or an empty string if it no longer exists.
 pub fn working_dir() -> String {
     std::env::current_dir().map_or_else(|_| String::new(), |dir| dir.display().to_string())
 }

@@ -1,15 +1,14 @@
-//! HTTP as Codis speaks it, both sides.
+//! The HTTP server and clients, with the conventions of Codis.
 //!
-//! Server: a daemon builds an [`axum::Router`] and hands it to [`serve`], which adds what is the
-//! same everywhere: a slash at the end of a path is optional, an unknown route and a wrong method
-//! are both `404 page not found`, bodies are limited, answers are compressed for clients that
-//! take gzip, changes are logged, a panicking handler costs its own request and nothing else. A
-//! [`Guard`] decides who is answered.
-//! Replies are made by [`json`], [`ok`] and [`ApiError`].
+//! Server: a daemon builds an [`axum::Router`] and passes it to [`serve`], which adds the common
+//! behaviour: a trailing slash is optional, an unknown route and a wrong method are both `404 page
+//! not found`, bodies are limited, responses are compressed for clients that accept gzip, changes
+//! are logged, and a panic in a handler fails only its own request. A [`Guard`] decides which
+//! requests are allowed. [`json`], [`ok`] and [`ApiError`] build the responses.
 //!
-//! Client: [`Client`] keeps connections alive, limits every call in time, and understands the
-//! application errors that come as status 800. [`Connection`] is for one who asks the same peer
-//! again and again. [`forward::Forwarder`] passes a request on to another server.
+//! Client: [`Client`] keeps connections alive, applies a timeout to every call, and decodes
+//! application errors, which have status 800. [`Connection`] is for polling one peer.
+//! [`forward::Forwarder`] forwards a request to another server.
 
 mod client;
 mod connection;
@@ -56,8 +55,8 @@ pub fn scheme() -> &'static str {
     }
 }
 
-/// `path` with its first xauth (32 lower-case hexadecimal digits) made unreadable: it opens the
-/// API to whoever reads the log.
+/// Masks the first xauth (32 lower-case hexadecimal digits) in `path`, because anyone who reads it
+/// in a log could use the API.
 pub fn masked(path: &str) -> String {
     const XAUTH_LEN: usize = 32;
     let hex = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');

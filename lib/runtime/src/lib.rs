@@ -1,9 +1,8 @@
-//! What every Codis HA daemon shares and that touches the world: HTTP, config, telemetry,
-//! metrics, shutdown.
+//! The I/O that all Codis HA daemons share: HTTP, settings, logging, metrics and shutdown.
 //!
-//! A daemon's `main` reads its settings ([`config`]), starts [`telemetry`], asks [`host`] who it
-//! is, and then serves ([`http::serve`]) until [`shutdown::Shutdown`] says stop. Nothing here
-//! decides anything about a cluster.
+//! A daemon's `main` reads its settings ([`config`]), starts [`telemetry`], determines its address
+//! ([`host`]), and then serves ([`http::serve`]) until [`shutdown::Shutdown`] is requested. This
+//! crate makes no decisions about a cluster.
 
 pub mod build;
 pub mod config;

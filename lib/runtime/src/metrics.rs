@@ -1,8 +1,8 @@
-//! Metrics in the OpenMetrics text form; [`answer`] gives them in the older one too.
+//! Metrics in the OpenMetrics text format; [`answer`] also serves the older Prometheus format.
 //!
-//! Each daemon has one [`Metrics`]; what it measures is declared beside the thing measured and
-//! registered here. Names come out as `codis_<daemon>_<thing>_<unit>`. Build and process figures
-//! are there from the start.
+//! Each daemon has one [`Metrics`]. A metric is declared next to the code that it measures, and
+//! registered here. Names have the form `codis_<daemon>_<thing>_<unit>`. Build and process metrics
+//! are always included.
 
 mod plain;
 
@@ -46,12 +46,12 @@ impl Metrics {
         }
     }
 
-    /// Lets `add` register what it measures.
+    /// Calls `add` with the registry.
     pub fn register<T>(&self, add: impl FnOnce(&mut Registry) -> T) -> T {
         add(&mut self.registry())
     }
 
-    /// Registers counters without labels: name, what is counted, counter.
+    /// Registers counters without labels: name, help text, counter.
     pub fn counters<'a>(&self, rows: impl IntoIterator<Item = (&'a str, &'a str, &'a Counter)>) {
         let mut registry = self.registry();
         for (name, help, counter) in rows {
@@ -74,13 +74,13 @@ impl Metrics {
     }
 }
 
-/// Reads the figures of this process at each scrape.
+/// Reads the resource usage of this process at each scrape.
 #[derive(Debug)]
 struct ProcessCollector;
 
 impl Collector for ProcessCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        // Without /proc there is nothing to tell, and no reason to fail the scrape.
+        // Without /proc, omit these metrics instead of failing the scrape.
         let Ok(sample) = process::Sample::take() else {
             return Ok(());
         };
@@ -135,11 +135,11 @@ impl Collector for CertificateCollector {
     }
 }
 
-/// Encodes one metric without labels: what a [collector](prometheus_client::collector::Collector)
-/// is made of.
+/// Encodes one metric without labels, for use in a
+/// [collector](prometheus_client::collector::Collector).
 ///
 /// # Errors
-/// The writer's.
+/// Writing failed.
 pub fn put(
     encoder: &mut DescriptorEncoder<'_>,
     name: &str,

@@ -1,4 +1,4 @@
-//! Talking with Redis servers and sentinels.
+//! A client for Redis servers and sentinels.
 
 mod connection;
 mod diagnose;
@@ -44,41 +44,33 @@ const CLOSED_OR_ALERT: [&str; 6] = [
 ];
 const TLS_HINT: &str = " (if this port requires TLS, set tls_redis to `on`)";
 
-/// Fields with their values, both as text.
+/// Field names and values, as in `INFO`.
 pub type Fields = BTreeMap<String, String>;
 
-/// Why a peer gave no good answer.
+/// Why a request to a peer failed.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
-    /// No answer in time.
+    /// The request timed out.
     #[error("{addr}: no answer in time")]
-    TimedOut {
-        /// The peer.
-        addr: String,
-    },
-    /// The peer refused in its own words.
+    TimedOut { addr: String },
+    /// The peer replied with this error.
     #[error("{0}")]
     Refused(String),
-    /// The peer does not take our password.
+    /// The peer rejected our password.
     #[error("{addr}: {reason}")]
     WrongPassword {
-        /// The peer.
         addr: String,
-        /// What it said.
+        /// The peer's reply, or why the peer is unsuitable.
         reason: String,
     },
     /// The connection could not be opened or broke.
     #[error("{addr}: {reason}")]
-    Broken {
-        /// The peer.
-        addr: String,
-        /// What happened.
-        reason: String,
-    },
+    Broken { addr: String, reason: String },
 }
 
 impl Error {
-    /// Whether the peer answered with an error of its own.
+    /// Returns true if the peer replied with an error.
     pub const fn is_refusal(&self) -> bool {
         matches!(self, Self::Refused(_))
     }
@@ -148,12 +140,12 @@ pub fn is_state(reply: &str) -> bool {
     )
 }
 
-/// As whom we speak to a peer. All empty: as nobody.
+/// The credentials for a peer. If both are empty, no `AUTH` is sent.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Login {
-    /// A user of its access list; empty for the default one.
+    /// The ACL user; empty for the default user.
     pub user: String,
-    /// The password.
+    /// Empty if the peer needs no password.
     pub password: String,
 }
 
@@ -212,7 +204,7 @@ async fn open<T, F: Future<Output = Result<T, RedisError>>>(
     }
 }
 
-/// A subscription to channels of a sentinel.
+/// Subscribes to channels of a sentinel.
 pub async fn subscribe(
     addr: &str,
     login: &Login,
@@ -238,7 +230,7 @@ impl Peer {
         Self::connect_as(addr, &Login::with_password(auth), limit).await
     }
 
-    /// The same, as somebody.
+    /// Like [`Self::connect`], with a user.
     ///
     /// # Errors
     /// See [`Error`].
@@ -255,7 +247,7 @@ impl Peer {
         })
     }
 
-    /// Its address, as it was given.
+    /// Returns the address as the caller passed it.
     pub fn addr(&self) -> &str {
         &self.addr
     }
@@ -288,7 +280,7 @@ impl Peer {
         self.info_text().await.map(|text| info::fields(&text))
     }
 
-    /// `INFO`, as the server said it.
+    /// `INFO`, as raw text.
     ///
     /// # Errors
     /// See [`Error`].
@@ -307,33 +299,34 @@ impl Peer {
         Ok(config.into_iter().nth(1))
     }
 
-    /// `INFO`, `maxmemory` and `master_addr`: what statistics show of a server.
+    /// `INFO`, `maxmemory` and `master_addr`: the data in a server's statistics.
     ///
     /// # Errors
     /// See [`Error`].
     pub async fn full_info(&mut self) -> Result<Info, Error> {
         let info = Info::new(self.info_text().await?);
-        // Servers from 3.2 on tell it with the rest; a second question costs as much as the first.
+        // Since Redis 3.2, `INFO` includes it. A second request would double the cost.
         if info.field("maxmemory").is_some() {
             return Ok(info);
         }
         Ok(info.with_maxmemory(self.maxmemory().await?))
     }
 
-    /// Makes the server follow `master`, or nobody, and keep that in its config file.
+    /// Makes the server a replica of `master`, or a master for `None`, and rewrites its config
+    /// file.
     ///
-    /// The parts run as one transaction, and each part of the reply is judged: a transaction of
-    /// Redis goes on after a part that failed.
+    /// The commands run as one transaction. Each reply is checked, because a Redis transaction
+    /// continues after a failed command.
     ///
     /// # Errors
-    /// The server refused a part of it. A server that runs without a config file cannot keep the
-    /// order, but took it.
+    /// The server rejected one of the commands. Running without a config file is not an error: the
+    /// change applies, but is not persisted.
     pub async fn follow(&mut self, master: Option<&str>, masterauth: &str) -> Result<(), Error> {
         self.follow_as(master, &Login::with_password(masterauth))
             .await
     }
 
-    /// The same for a caller with this login, which decides on [`Login::masterauth`].
+    /// Like [`Self::follow`], for a caller with this login; see [`Login::masterauth`].
     ///
     /// # Errors
     /// See [`Self::follow`].
@@ -382,7 +375,7 @@ impl Peer {
             .collect())
     }
 
-    /// `SENTINEL HISTORY`; records that lack something are left out.
+    /// `SENTINEL HISTORY`; incomplete records are omitted.
     ///
     /// # Errors
     /// See [`Error`]; a stock sentinel refuses.
@@ -409,7 +402,7 @@ impl Peer {
     }
 }
 
-/// A topology record; a malformed one is logged and dropped.
+/// Parses a topology record. A malformed one is logged and dropped.
 pub fn parse_topology(record: &str) -> Option<Topology> {
     let parsed = serde_json::from_str(record);
     parsed
@@ -417,24 +410,24 @@ pub fn parse_topology(record: &str) -> Option<Topology> {
         .ok()
 }
 
-/// The parts of an order to follow, in the order in which they are sent.
+/// The commands of [`Peer::follow`], in the order in which they are sent.
 const FOLLOW_PARTS: [&str; 4] = [
     "CONFIG SET masterauth",
     "SLAVEOF",
     "CONFIG REWRITE",
     "CLIENT KILL TYPE normal",
 ];
-/// What a server says that has no config file to write.
+/// Part of the error that `CONFIG REWRITE` returns on a server without a config file.
 const WITHOUT_FILE: &str = "running without a config file";
 
-/// Where a server keeps an order that it took.
+/// Where a server has stored its new role.
 #[derive(Debug, PartialEq, Eq)]
 enum Kept {
     InFile,
     InMemory,
 }
 
-/// What the server said of a part, in its own words.
+/// Returns the server's error reply to one command.
 fn refusal_text(error: &RedisError) -> String {
     match (error.code(), error.detail()) {
         (Some(code), Some(detail)) => format!("{code} {detail}"),
@@ -443,8 +436,7 @@ fn refusal_text(error: &RedisError) -> String {
     }
 }
 
-/// Judges the reply to an order to follow, part by part; `refused` holds what was said of each part
-/// that failed.
+/// Checks the replies to [`FOLLOW_PARTS`]. `refused` has the error of each failed command.
 fn judge_follow(addr: &str, refused: &[Option<String>]) -> Result<Kept, Error> {
     if refused.len() != FOLLOW_PARTS.len() {
         return Err(Error::Broken {

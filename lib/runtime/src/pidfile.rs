@@ -1,4 +1,4 @@
-//! The file that tells scripts the process id: decimal, no newline, gone after an orderly exit.
+//! The pid file: the process id in decimal, without a newline. A clean exit removes it.
 
 use std::fs;
 use std::io;
@@ -15,14 +15,14 @@ impl PidFile {
     /// Writes the id of this process.
     ///
     /// # Errors
-    /// The file cannot be written. Daemons warn and go on.
+    /// The file cannot be written. Daemons log a warning and continue.
     pub fn write(path: impl Into<PathBuf>) -> io::Result<Self> {
         let path = path.into();
         fs::write(&path, process::id().to_string())?;
         Ok(Self { path })
     }
 
-    /// Where it is.
+    /// Returns the path of the file.
     pub fn path(&self) -> &Path {
         &self.path
     }

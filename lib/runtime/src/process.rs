@@ -1,4 +1,4 @@
-//! What this process uses of the machine, from `/proc/self`.
+//! The resource usage of this process, from `/proc/self`.
 
 use std::fs;
 use std::io;
@@ -41,7 +41,7 @@ impl Sample {
     }
 }
 
-/// What the process has of memory that no file stands behind, in bytes.
+/// The anonymous memory of the process, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Memory {
     /// In RAM.
@@ -51,7 +51,7 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// Reads the figures now; nothing when `/proc` is not mounted.
+    /// Reads the current usage. All values are zero if `/proc` is not mounted.
     pub fn now() -> Self {
         let text = fs::read_to_string("/proc/self/statm").unwrap_or_default();
         Self::parse(&text).unwrap_or_default()

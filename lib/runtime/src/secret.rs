@@ -26,19 +26,17 @@ pub struct Secret {
 }
 
 /// Why a password cannot be used.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Debug, thiserror::Error)]
 pub enum SecretError {
-    /// The variable holds no text.
+    /// The variable is not valid UTF-8.
     #[error("the variable {0} is not UTF-8: set it again")]
     Text(String),
     /// The file that a variable names cannot be read.
     #[error("read the password that {variable} names, {}: {reason}", .file.display())]
     File {
-        /// The variable.
         variable: String,
-        /// The file.
         file: PathBuf,
-        /// Why not.
         reason: TextError,
     },
     /// A variable that should name a file may hold the password itself.

@@ -1,10 +1,10 @@
-//! Listening to the sentinels of a product.
+//! Follows the sentinels of a product.
 //!
-//! Each sentinel has a task with two connections: one is subscribed to `+topology` and
-//! `+switch-master`, the other asks for the whole list on connect, every second, and whenever a
-//! stock sentinel says that it switched. So a lost message costs a second, and a sentinel that is
-//! frozen is noticed by its list. What they say goes into a channel; what of it is believed is the
-//! business of [`codis_core::belief`] and of whoever listens.
+//! Each sentinel has a task with two connections. One is subscribed to `+topology` and
+//! `+switch-master`. The other requests the list of all masters: after connecting, every second,
+//! and whenever a stock sentinel announces a switch. So a lost message causes a delay of one
+//! second, and a frozen sentinel is detected when its list times out. The reports go into a
+//! channel; [`codis_core::belief`] and the receiver decide which of them to accept.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use tokio::time::MissedTickBehavior;
 
 use crate::peer::{self, Error, Login, Peer, parse_topology};
 
-/// How many sayings wait for the listener; when it is full the tasks wait too.
+/// The capacity of the channel. When it is full, the tasks wait.
 pub const SAID_MAX: usize = 256;
 /// How often a sentinel is asked for its list.
 const LIST_EVERY: Duration = Duration::from_secs(1);
@@ -32,35 +32,35 @@ const RETRY_MAX: Duration = Duration::from_secs(1);
 /// What a stock sentinel publishes once a failover is over.
 const SWITCH_MASTER: &str = "+switch-master";
 
-/// What a sentinel said, or that it says nothing any more.
+/// A report from a sentinel, or the loss of its connection.
 #[derive(Clone, Debug)]
 pub enum Said {
-    /// A record of one of our sentinels.
+    /// A topology record from a Codis HA sentinel.
     Record(Box<Topology>),
-    /// A whole list; the records of one of our sentinels were said before it.
+    /// A complete list. For a Codis HA sentinel, its records have been sent before.
     Answer {
-        /// The sentinel, as it is on record.
+        /// The address of the sentinel, as in the product's records.
         sentinel: String,
-        /// One for each group that it monitors.
+        /// One entry for each group that the sentinel monitors.
         groups: Vec<Listed>,
     },
-    /// It cannot be reached.
+    /// The sentinel is unreachable.
     Lost {
-        /// The sentinel, as it is on record.
+        /// The address of the sentinel, as in the product's records.
         sentinel: String,
-        /// What went wrong.
+        /// The error message.
         why: String,
     },
 }
 
-/// The tasks that listen; they end when this is dropped.
+/// The listening tasks, which end when this is dropped.
 #[derive(Debug, Default)]
 pub struct Listening {
     tasks: Vec<JoinHandle<()>>,
 }
 
 impl Listening {
-    /// Listens to `sentinels`, as `login`; they end by themselves when the receiver is gone.
+    /// Starts a task for each of `sentinels`. The tasks also end when the receiver is dropped.
     pub fn start(
         product: &str,
         sentinels: &[String],
@@ -88,8 +88,9 @@ impl Drop for Listening {
     }
 }
 
-/// Connects to a sentinel, as nobody when it has no password yet and so refuses one: a password is
-/// given to one sentinel after the other, and before that to those who follow them.
+/// Connects to a sentinel, without credentials if it has no password yet and so rejects `AUTH`.
+/// This allows a password to be rolled out to the clients first, and then to one sentinel at a
+/// time.
 ///
 /// # Errors
 /// See [`Error`].
@@ -98,7 +99,7 @@ pub async fn connect(sentinel: &str, login: &Login, limit: Duration) -> Result<P
     Ok(peer)
 }
 
-/// The same, with the login that it takes.
+/// Like [`connect`], and also returns the login that the sentinel accepted.
 async fn greet(sentinel: &str, login: &Login, limit: Duration) -> Result<(Peer, Login), Error> {
     let refusal = match Peer::connect_as(sentinel, login, limit).await {
         Err(refusal @ Error::WrongPassword { .. }) => refusal,
@@ -106,7 +107,7 @@ async fn greet(sentinel: &str, login: &Login, limit: Duration) -> Result<(Peer, 
     };
     let nobody = Login::default();
     let mut peer = Peer::connect_as(sentinel, &nobody, limit).await?;
-    // One that asks for a password says so to the first command.
+    // A sentinel that requires a password rejects the first command.
     let answered = peer.call::<redis::Value>(&redis::cmd("PING")).await;
     answered.map_or(Err(refusal), |_| Ok((peer, nobody)))
 }
@@ -149,7 +150,7 @@ impl Listener {
         }
     }
 
-    /// One pair of connections to its end; `Ok` when nobody listens to us any more.
+    /// Runs one pair of connections until either fails. Returns `Ok` if the receiver was dropped.
     async fn session(&self, heard: &mut bool) -> Result<(), Error> {
         let (mut peer, login) = greet(&self.sentinel, &self.login, LIST_MAX).await?;
         let subscription =
@@ -189,7 +190,8 @@ impl Listener {
         }
     }
 
-    /// Asks for the whole list: with `SENTINEL TOPOLOGY`, or as a stock sentinel understands it.
+    /// Requests the list with `SENTINEL TOPOLOGY`, or with `SENTINEL MASTERS` from a stock
+    /// sentinel.
     async fn list(&self, peer: &mut Peer) -> Result<bool, Error> {
         let groups = match peer.topology(&format!("{}-*", self.product)).await {
             Ok(records) => {
@@ -215,7 +217,7 @@ impl Listener {
         Ok(self.said.send(answer).await.is_ok())
     }
 
-    /// Passes records on; false when nobody listens any more.
+    /// Forwards records to the channel. Returns false if the receiver was dropped.
     async fn tell_records(&self, records: impl IntoIterator<Item = Topology>) -> bool {
         for record in records {
             if self

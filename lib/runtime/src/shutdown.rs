@@ -1,9 +1,9 @@
-//! Stopping in stages.
+//! Graceful shutdown in stages.
 //!
-//! One [`Shutdown`] is shared by all tasks of a daemon. A signal or an admin call requests it;
-//! everybody who waits on [`Shutdown::requested`] then leaves in the order that `main` decides,
-//! each stage under a deadline ([`Shutdown::within`]), so that one stuck peer cannot keep the
-//! process alive. A second signal ends the process at once.
+//! All tasks of a daemon share one [`Shutdown`], which a signal or an admin call requests. The
+//! tasks that wait on [`Shutdown::requested`] then stop in the order that `main` chooses. Each
+//! stage has a deadline ([`Shutdown::within`]), so that a stuck peer cannot keep the process alive.
+//! A second signal ends the process immediately.
 
 use std::future::Future;
 use std::io;
@@ -15,10 +15,10 @@ use tokio::sync::watch;
 
 use crate::signals::{self, SIGINT, SIGTERM, Signals};
 
-/// The exit code of a process that a second signal cut short: 128 + SIGINT.
+/// The exit code after a second signal: 128 + SIGINT.
 pub const EXIT_CUT_SHORT: i32 = 130;
 
-/// A request to stop that all tasks of a daemon see. Clones are the same request.
+/// A request to stop that all tasks of a daemon see. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Shutdown {
     reason: Arc<watch::Sender<Option<String>>>,
@@ -71,12 +71,12 @@ impl Shutdown {
         self.reason.borrow().is_some()
     }
 
-    /// Why it has been requested.
+    /// Returns the reason, if shutdown has been requested.
     pub fn reason(&self) -> Option<String> {
         self.reason.borrow().clone()
     }
 
-    /// Waits until the stop is requested. The future owns what it needs.
+    /// Waits until the stop is requested. The future does not borrow `self`.
     pub fn requested(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut seen = self.reason.subscribe();
         // The sender lives as long as the future, so waiting cannot fail early.
@@ -87,7 +87,7 @@ impl Shutdown {
         }
     }
 
-    /// Runs one stage of the stop; gives `None`, and logs what was cut, when it outlasts `limit`.
+    /// Runs one stage of the shutdown. If it exceeds `limit`, logs a warning and returns `None`.
     pub async fn within<T>(
         limit: Duration,
         stage: &str,

@@ -1,4 +1,4 @@
-//! Signals to this process, one after the other.
+//! Receives the signals of this process as a stream.
 
 use std::fmt;
 use std::future;
@@ -28,15 +28,15 @@ pub fn exit_as_init() {
     }
 }
 
-/// Signals that are waited for.
+/// A stream of signals.
 pub struct Signals(signal_hook_tokio::Signals);
 
 impl Signals {
-    /// Waits for `signals` from now on: none of them ends the process by itself any more. Must be
-    /// called inside a tokio runtime.
+    /// Starts receiving `signals`, which no longer terminate the process. Must be called inside a
+    /// tokio runtime.
     ///
     /// # Errors
-    /// The system refuses.
+    /// The signal handlers cannot be installed.
     pub fn listen(signals: &[i32]) -> io::Result<Self> {
         let listener = signal_hook_tokio::Signals::new(signals)?;
         for (signal, is_unhandled) in STOPS.iter().zip(&*IS_UNHANDLED) {
@@ -45,7 +45,7 @@ impl Signals {
         Ok(Self(listener))
     }
 
-    /// The next signal. A call that is dropped loses none.
+    /// Waits for the next signal. This is cancel safe.
     pub async fn next(&mut self) -> i32 {
         match self.0.next().await {
             Some(signal) => signal,
@@ -60,7 +60,7 @@ impl fmt::Debug for Signals {
     }
 }
 
-/// What a signal is called, such as `SIGTERM`.
+/// Returns the name of a signal, such as `SIGTERM`.
 pub fn name(signal: i32) -> &'static str {
     signal_hook::low_level::signal_name(signal).unwrap_or("a signal")
 }

@@ -1,4 +1,4 @@
-//! Logging: one line an event, to stderr or to a file that is rolled daily.
+//! Logging: one line per event, to stderr or to a file that is rotated daily.
 //!
 //! Writing never blocks the daemon: lines go through a bounded queue ([`LINES_QUEUED_MAX`]) to a
 //! thread of their own, and are dropped when a disk or a pipe does not keep up. A daemon keeps its
@@ -22,7 +22,7 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::{Registry, fmt, reload};
 
-/// Lines that wait for the writer; more are dropped.
+/// The capacity of the writer's queue; further lines are dropped.
 pub const LINES_QUEUED_MAX: usize = 16_384;
 
 /// Where and how much to log.
@@ -30,30 +30,26 @@ pub const LINES_QUEUED_MAX: usize = 16_384;
 pub struct Options {
     /// The least severe level that is written.
     pub level: Level,
-    /// The name of the log file less the date; stderr when there is none.
+    /// The log file, without its date suffix; `None` logs to stderr.
     pub file: Option<PathBuf>,
 }
 
 /// Why logging did not start.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The file names a directory or nothing.
+    /// The path is a directory or has no file name.
     #[error("log file {}: it must name a file", .0.display())]
     NotAFile(PathBuf),
     /// The directory of the log file cannot be used.
     #[error("log directory {}: {source}", .dir.display())]
-    Directory {
-        /// The directory.
-        dir: PathBuf,
-        /// Why not.
-        source: io::Error,
-    },
-    /// Logging is started once a process.
+    Directory { dir: PathBuf, source: io::Error },
+    /// Logging has already been started in this process.
     #[error("logging has already been started")]
     Started,
 }
 
-/// Changes the level at run time, and flushes at the end. Clones are the same log.
+/// Changes the level at run time, and flushes at the end. Clones share the log.
 #[derive(Clone, Debug)]
 pub struct Handle {
     level: Arc<Mutex<Level>>,
@@ -84,7 +80,7 @@ pub fn init(options: Options) -> Result<Handle, Error> {
 }
 
 impl Handle {
-    /// The level in force.
+    /// Returns the current level.
     pub fn level(&self) -> Level {
         *self.level.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -125,7 +121,7 @@ where
         .with_writer(writer)
 }
 
-/// Opens `FILE.YYYY-MM-DD`; the directories above it are made.
+/// Opens `FILE.YYYY-MM-DD`, creating its parent directories.
 fn open_daily(file: &Path) -> Result<rolling::RollingFileAppender, Error> {
     let not_a_file = || Error::NotAFile(file.to_owned());
     let name = file.file_name().ok_or_else(not_a_file)?;
@@ -148,7 +144,7 @@ fn open_daily(file: &Path) -> Result<rolling::RollingFileAppender, Error> {
         .map_err(|error| failed(io::Error::other(error)))
 }
 
-/// A panic ends up in the log file too, not on stderr alone.
+/// Writes panics to the log as well as to stderr.
 fn log_panics() {
     let shown = panic::take_hook();
     panic::set_hook(Box::new(move |info| {

@@ -2,8 +2,8 @@
 
 use sd_notify::NotifyState;
 
-/// Notifies systemd for as long as `is_alive` gives `true`, twice in the time after which a silent
-/// process is ended. Returns at once if the unit has no watchdog.
+/// Notifies systemd twice per watchdog interval, provided that `is_alive` returns `true`. Returns
+/// immediately if the unit has no watchdog.
 pub async fn notify(mut is_alive: impl AsyncFnMut() -> bool) {
     let Some(limit) = sd_notify::watchdog_enabled() else {
         return;

@@ -1,4 +1,4 @@
-//! Checks that hold for any bytes. The fuzz target and the tests run the same ones.
+//! Properties that hold for any input. The fuzz target and the tests share them.
 
 use std::fmt::{Debug, Display};
 use std::str::FromStr;
@@ -8,10 +8,10 @@ use codis_core::units::{ByteSize, TimeSpan};
 
 use super::{Document, Text};
 
-/// Reads the bytes as a settings file, by every getter, and each of its lines as a value.
+/// Parses the bytes as a settings file with every getter, and each line as a value.
 ///
 /// # Panics
-/// Something that must hold does not.
+/// A property is violated.
 pub fn settings(bytes: &[u8]) {
     let text = Text::decode(bytes).lossy();
     text.lines().for_each(value);
@@ -32,14 +32,14 @@ pub fn settings(bytes: &[u8]) {
     }
 }
 
-/// Reads `text` as each kind of value that is also printed.
+/// Parses `text` as each type of value that can also be printed.
 fn value(text: &str) {
     round_trip::<ByteSize>(text);
     round_trip::<TimeSpan>(text);
     round_trip::<Addr>(text);
 }
 
-/// What was read and is printed reads as the same.
+/// Checks that printing a parsed value and parsing it again yields the same value.
 fn round_trip<T: FromStr + Display + PartialEq + Debug>(text: &str) {
     if let Ok(read) = text.parse::<T>() {
         let printed = read.to_string();

@@ -1,12 +1,12 @@
-//! TOML as the original's reader takes it, which is laxer than the standard.
+//! The TOML dialect that Codis 3.2 accepts, which is laxer than the standard.
 
 use std::borrow::Cow;
 
 use toml_parser::Source;
 use toml_parser::lexer::TokenKind;
 
-/// The same settings in standard TOML, each on its line: a comment may hold anything, a number may
-/// begin with zeros, and a carriage return ends a line.
+/// Converts the text to standard TOML, preserving line numbers. In the input a comment may contain
+/// anything, a number may have leading zeros, and a carriage return ends a line.
 pub(super) fn standard(text: &str) -> String {
     let text = match text.contains('\r') {
         true => Cow::Owned(text.replace("\r\n", "\n").replace('\r', "\n")),
@@ -19,7 +19,7 @@ pub(super) fn standard(text: &str) -> String {
         let written = &text[token.span().start()..token.span().end()];
         match kind {
             TokenKind::Comment => out.extend(written.chars().filter(|c| !c.is_ascii_control())),
-            // At the start of a line stands a key, behind a point a fraction.
+            // An atom at the start of a line is a key, and one after a dot is a fraction.
             TokenKind::Atom if !matches!(before, TokenKind::Newline | TokenKind::Dot) => {
                 push_number(&mut out, written);
             }
@@ -32,7 +32,7 @@ pub(super) fn standard(text: &str) -> String {
     out
 }
 
-/// Adds a value, without the zeros that it begins with when it is a whole number.
+/// Appends a value, without its leading zeros if it is an integer.
 fn push_number(out: &mut String, written: &str) {
     let digits = written.strip_prefix(['+', '-']).unwrap_or(written);
     let is_whole = digits.bytes().all(|b| b.is_ascii_digit() || b == b'_');

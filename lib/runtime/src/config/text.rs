@@ -1,7 +1,7 @@
-//! Text files as people, Windows and spreadsheets save them.
+//! Reads text files as editors, Windows and spreadsheets save them.
 //!
 //! Every file that an operator edits is read here: a byte order mark is skipped, UTF-16 is decoded,
-//! and lines end in `\n`. Errors leave out the name of the file, as those of `std::fs` do.
+//! and line endings become `\n`. Errors omit the file name, like those of `std::fs`.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -9,25 +9,25 @@ use std::path::Path;
 
 use codis_core::units::ByteSize;
 
-/// The largest file that is read. Above it, the path leads to something else.
+/// The maximum file size. A larger file most likely means that the path is wrong.
 pub const TEXT_MAX: ByteSize = ByteSize::from_mib(64);
 
-/// Why a file gives no text.
+/// Why a file cannot be read as text.
 #[derive(Debug, thiserror::Error)]
 pub enum TextError {
-    /// Nothing is there.
+    /// The file does not exist.
     #[error("no such file")]
     Missing,
-    /// Something else is there.
+    /// The path is a directory.
     #[error("it is a directory, not a file")]
     Directory,
-    /// The system's word.
+    /// Any other I/O error.
     #[error("read: {0}")]
     Read(io::Error),
-    /// More than the limit, which is named.
+    /// The file exceeds this limit.
     #[error("larger than the limit of {0}: is it the right file?")]
     TooLarge(ByteSize),
-    /// A line, counted from 1, holds bytes of another encoding.
+    /// This line, counted from 1, is in an unsupported encoding.
     #[error("line {0}: not UTF-8 text: save the file as UTF-8")]
     Encoding(usize),
 }
@@ -36,11 +36,11 @@ pub enum TextError {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Text {
     text: String,
-    /// The first line with bytes that are no text.
+    /// The first line with invalid bytes.
     damaged: Option<usize>,
 }
 
-/// Reads the file at `path`, all of which must be text.
+/// Reads the file at `path`, rejecting invalid bytes.
 ///
 /// # Errors
 /// See [`TextError`].
@@ -49,7 +49,7 @@ pub fn read_text(path: impl AsRef<Path>) -> Result<String, TextError> {
 }
 
 impl Text {
-    /// Reads the file at `path`, which may hold `max` at most.
+    /// Reads the file at `path`, up to a size of `max`.
     ///
     /// # Errors
     /// It cannot be read, or is larger.
@@ -60,7 +60,7 @@ impl Text {
     /// Reads `from`, such as the standard input, to its end.
     ///
     /// # Errors
-    /// It cannot be read, or gives more than `max`.
+    /// It cannot be read, or is larger than `max`.
     pub fn read(from: impl Read, max: ByteSize) -> Result<Self, TextError> {
         let limit = max.as_usize();
         let mut bytes = Vec::new();
@@ -89,10 +89,10 @@ impl Text {
         Self { text, damaged }
     }
 
-    /// The text, when all of the file is text.
+    /// Returns the text if the whole file is valid.
     ///
     /// # Errors
-    /// A line is in another encoding.
+    /// A line is in an unsupported encoding.
     pub fn strict(self) -> Result<String, TextError> {
         match self.damaged {
             None => Ok(self.text),
@@ -100,12 +100,13 @@ impl Text {
         }
     }
 
-    /// Whether the file holds bytes that are no text.
+    /// Returns true if the file contains invalid bytes.
     pub fn is_damaged(&self) -> bool {
         self.damaged.is_some()
     }
 
-    /// The text with U+FFFD for all that is none, for formats in which a comment may hold anything.
+    /// Returns the text with U+FFFD in place of invalid bytes, for formats in which a comment may
+    /// contain anything.
     pub fn lossy(self) -> String {
         self.text
     }
@@ -121,7 +122,7 @@ impl TextError {
     }
 }
 
-/// The text, and where the first bytes are that are none.
+/// The text, and the offset of the first invalid bytes.
 type Decoded = (String, Option<usize>);
 
 fn utf8(bytes: &[u8]) -> Decoded {
@@ -148,8 +149,8 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Decoded {
     (text, damage)
 }
 
-/// UTF-16 without a mark, when that is certain: each of our formats begins with an ASCII character,
-/// and none holds a zero byte in UTF-8.
+/// Detects UTF-16 without a byte order mark. This is unambiguous: each of our formats starts with
+/// an ASCII character, and none contains a zero byte in UTF-8.
 fn unmarked_utf16(bytes: &[u8]) -> Option<Decoded> {
     let unit = match bytes {
         [1..=0x7f, 0, ..] => u16::from_le_bytes,
@@ -213,7 +214,7 @@ mod tests {
         ));
     }
 
-    /// The end of a file is zeros after a power cut; that makes it no UTF-16.
+    /// A power failure can leave zeros at the end of a file, which must not be mistaken for UTF-16.
     #[test]
     fn zeros_alone_do_not_make_a_file_utf_16() {
         for bytes in [&b"a\0\0\0"[..], b"a\0b", b"\0\0\0\0"] {

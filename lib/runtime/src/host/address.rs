@@ -1,8 +1,8 @@
-//! The address that a daemon tells others to dial.
+//! The address that a daemon advertises to its peers.
 //!
-//! A daemon may listen on every interface, and then its bound address says nothing to a peer. The
-//! rules are Codis's: the operator's word, else the bound address, else the host name where it
-//! leads to this host from outside, else the address of an interface.
+//! A daemon may listen on all interfaces, and then peers cannot use its bound address. As in Codis
+//! 3.2, the order of preference is: the operator's override, the bound address, the host name if it
+//! resolves to a public address, and the address of an interface.
 
 use std::borrow::Cow;
 use std::fs;
@@ -15,19 +15,19 @@ use codis_core::addr::{Addr, lone_port};
 
 /// The IPv6 addresses of this host; missing where the system has no IPv6.
 const V6_ADDRESSES: &str = "/proc/net/if_inet6";
-/// How long a name may take to resolve at start.
+/// The timeout for resolving a name at startup.
 const RESOLVE_MAX: Duration = Duration::from_millis(500);
 
-/// Why a daemon does not know how others reach it.
+/// Why a daemon has no address to advertise.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AdvertiseError {
-    /// The operator's address is none.
+    /// The operator's override is not a valid address.
     #[error(
         "address to advertise `{0}`: expected host:port, or :port for this host, with a port of \
          1..=65535"
     )]
     Override(String),
-    /// Neither host name nor interface leads here.
+    /// Neither the host name nor an interface has a public address.
     #[error(
         "no address to advertise for `{0}`: the host name resolves to no public address and no \
          interface has one; set it with --host-admin or --host-proxy"
@@ -35,7 +35,7 @@ pub enum AdvertiseError {
     Nowhere(SocketAddr),
 }
 
-/// The address to bind for `addr`: a port alone (`:18080`) is that port of all addresses.
+/// Returns the address to bind for `addr`. A port alone (`:18080`) means all interfaces.
 pub fn to_listen(addr: &str) -> Cow<'_, str> {
     match lone_port(addr) {
         Some(port) if fs::exists(V6_ADDRESSES).unwrap_or_default() => {
@@ -46,11 +46,11 @@ pub fn to_listen(addr: &str) -> Cow<'_, str> {
     }
 }
 
-/// The address that peers dial for the socket bound to `bound`. A port alone in `wanted` is another
-/// port of this host, which leads to that socket.
+/// Returns the address to advertise for the socket bound to `bound`. A port alone in `wanted` is
+/// another port of this host that forwards to that socket.
 ///
 /// # Errors
-/// The override is malformed, or a wildcard address leads to no interface.
+/// The override is malformed, or `bound` is a wildcard and the host has no public address.
 pub fn advertise(bound: SocketAddr, wanted: Option<&str>) -> Result<String, AdvertiseError> {
     let mut bound = bound;
     if let Some(port) = wanted.and_then(lone_port).filter(|port| *port > 0) {
@@ -81,7 +81,7 @@ pub fn advertise(bound: SocketAddr, wanted: Option<&str>) -> Result<String, Adve
         .ok_or(AdvertiseError::Nowhere(bound))
 }
 
-/// What the host of `addr` stands for; nothing when that takes too long.
+/// Resolves the host of `addr`. Returns no addresses on a timeout.
 fn resolve(addr: &Addr) -> Vec<IpAddr> {
     if let Ok(ip) = addr.host().parse::<IpAddr>() {
         return vec![ip];
@@ -98,7 +98,7 @@ fn resolve(addr: &Addr) -> Vec<IpAddr> {
     wait.recv_timeout(RESOLVE_MAX).unwrap_or_default()
 }
 
-/// What another host could dial.
+/// Returns true if another host could connect to this address.
 fn is_global_unicast(ip: &IpAddr) -> bool {
     let link_local = match ip {
         IpAddr::V4(v4) => v4.is_link_local() || v4.is_broadcast(),

@@ -1,7 +1,7 @@
-//! Percent signs in paths.
+//! Percent-encoding.
 
-/// The text that `%XX` stand for. Nothing when one is cut short, or when they make no UTF-8 or hold
-/// a zero byte.
+/// Decodes `%XX` escapes. Returns `None` if one is incomplete, or the result is not UTF-8 or
+/// contains a zero byte.
 pub fn percent_decoded(text: &str) -> Option<String> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
@@ -12,7 +12,7 @@ pub fn percent_decoded(text: &str) -> Option<String> {
             continue;
         }
         let (digits, tail) = rest.split_at_checked(2)?;
-        // A sign would be taken for part of a number.
+        // `from_str_radix` would accept a sign.
         let digits = std::str::from_utf8(digits)
             .ok()
             .filter(|text| !text.contains('+'))?;
@@ -24,7 +24,7 @@ pub fn percent_decoded(text: &str) -> Option<String> {
         .filter(|text| !text.contains('\0'))
 }
 
-/// Escapes all that may not stand in a path segment, a query value or a header.
+/// Escapes every byte that is not safe in a path segment, a query value or a header.
 pub fn percent_encoded(text: &str) -> String {
     text.bytes().fold(String::new(), |mut encoded, byte| {
         if byte.is_ascii_alphanumeric() || b"-._~:@[]".contains(&byte) {

@@ -1,7 +1,7 @@
-//! Permits for a limited number of connections: a new one gets that of the longest idle one.
+//! Limits the number of connections. At the limit, a new one evicts the longest idle one.
 //!
-//! A client that opens connections and leaves them would otherwise keep all others out until they
-//! time out. One whose request is being answered is never closed for another.
+//! Otherwise a client that opens connections and leaves them idle would lock all others out until
+//! they time out. A connection with a request in progress is never evicted.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -14,7 +14,7 @@ use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
 use tokio::sync::Notify;
 
-/// The turn of a connection that does not idle.
+/// The turn of a connection that is not idle.
 const BUSY: u64 = 0;
 
 /// Permits for connections. Clones share them.
@@ -27,16 +27,16 @@ pub(super) struct Permits {
 struct All {
     max: usize,
     table: Mutex<Table>,
-    /// A connection ended or began to idle. One task waits for it.
+    /// Signals that a connection has closed or become idle. Only one task waits for it.
     changed: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Table {
     taken: usize,
-    /// Grows with each connection that begins to idle: the lowest has idled longest.
+    /// Incremented whenever a connection becomes idle, so the lowest turn has been idle longest.
     turn: u64,
-    /// By turn, what ends the connection.
+    /// The close signals of idle connections, by turn.
     idle: BTreeMap<u64, Arc<Notify>>,
 }
 
@@ -45,24 +45,23 @@ struct Table {
 pub(super) struct Permit {
     all: Arc<All>,
     end: Arc<Notify>,
-    /// Its turn in the table, or [`BUSY`]. A turn that is not in the table was given away. It
-    /// changes only under the lock of the table.
+    /// Its turn in the table, or [`BUSY`]. A turn that is missing from the table was evicted. It
+    /// changes only while the table is locked.
     turn: AtomicU64,
 }
 
-/// An answer; the connection is busy until the last of it is gone.
+/// A response body that keeps the connection busy until it has been sent.
 #[derive(Debug)]
 pub(super) struct Answer {
     body: Body,
     _busy: Busy,
 }
 
-/// A request that is being answered, until it is dropped.
+/// Marks the connection as busy until it is dropped.
 #[derive(Debug)]
 pub(super) struct Busy(Arc<Permit>);
 
 impl Permits {
-    /// `max` permits.
     pub fn new(max: usize) -> Self {
         let all = All {
             max,
@@ -72,8 +71,8 @@ impl Permits {
         Self { all: Arc::new(all) }
     }
 
-    /// A permit: a free one, or that of the connection that has idled longest. When all are busy it
-    /// waits.
+    /// Returns a free permit, or that of the longest idle connection. Waits if all connections are
+    /// busy.
     pub async fn take(&self) -> Arc<Permit> {
         loop {
             if let Some(permit) = self.try_take() {
@@ -100,7 +99,7 @@ impl Permits {
         Some(permit)
     }
 
-    /// Ends the connection that has idled longest, if one idles.
+    /// Closes the longest idle connection. Returns false if none is idle.
     pub fn end_one(&self) -> bool {
         let mut table = self.all.table();
         let Some((_, end)) = table.idle.pop_first() else {
@@ -132,7 +131,7 @@ impl Permit {
         self.end.notified().await;
     }
 
-    /// Keeps the connection while a request is being answered.
+    /// Protects the connection from eviction while a request is in progress.
     pub fn busy(self: &Arc<Self>) -> Busy {
         let mut table = self.all.table();
         let idled = table.idle.remove(&self.turn.load(Ordering::Relaxed));
@@ -167,7 +166,6 @@ impl Drop for Busy {
 }
 
 impl Answer {
-    /// The body of an answer to the request that keeps the connection busy.
     pub const fn new(body: Body, busy: Busy) -> Self {
         Self { body, _busy: busy }
     }
@@ -237,7 +235,7 @@ mod tests {
         let permits = Permits::new(2);
         let (first, second) = (permits.take().await, permits.take().await);
         assert!(permits.end_one());
-        // A request that came at that moment does not bring the permit back.
+        // A request that arrives at that moment does not restore the permit.
         drop(first.busy());
         drop((first, second));
         assert_eq!(permits.all.table().taken, 0);

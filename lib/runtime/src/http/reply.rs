@@ -1,4 +1,4 @@
-//! Replies and bodies in the form of Codis.
+//! Response and request bodies in the format of Codis.
 
 use std::time::Duration;
 
@@ -23,12 +23,12 @@ pub fn json<T: Serialize + ?Sized>(value: &T) -> Response {
     ([(header::CONTENT_TYPE, JSON)], body).into_response()
 }
 
-/// `200` with `"OK"`: what every change answers.
+/// `200` with `"OK"`, the response to every successful change.
 pub fn ok() -> Response {
     json("OK")
 }
 
-/// The answer to an unknown route and to a wrong method.
+/// The response to an unknown route or a wrong method.
 pub fn not_found() -> Response {
     (StatusCode::NOT_FOUND, "404 page not found").into_response()
 }
@@ -38,19 +38,19 @@ pub fn not_found() -> Response {
 pub struct ApiError(RemoteError);
 
 impl ApiError {
-    /// An error that says `cause`.
+    /// Creates an error with the message `cause`.
     pub fn new(cause: impl Into<String>) -> Self {
         Self(RemoteError::new(cause))
     }
 
-    /// The text for people.
+    /// Returns the error message.
     pub fn cause(&self) -> &str {
         &self.0.cause
     }
 }
 
-/// Every error has a text, and that is what a caller is told. `ApiError` itself is none, so that
-/// `?` works on all others.
+/// Converts any error by its message. `ApiError` does not implement `Error`, which would conflict
+/// with this conversion and so break `?`.
 impl<E: std::error::Error> From<E> for ApiError {
     fn from(error: E) -> Self {
         Self::new(error.to_string())
@@ -68,12 +68,12 @@ impl IntoResponse for ApiError {
     }
 }
 
-/// The cause of an [`ApiError`], kept beside the answer for those that it passes on its way out.
+/// The cause of an [`ApiError`], attached to the response for middleware to read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cause(pub String);
 
-/// A body read as Codis reads JSON, whatever its content type. Where the original takes a
-/// malformed body for an empty one, this answers an error.
+/// A JSON body, parsed as Codis does regardless of its content type. Codis 3.2 treats a malformed
+/// body as empty; here it is an error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JsonBody<T>(pub T);
 

@@ -1,4 +1,4 @@
-//! The accept loop: a limit on connections, a limit on slow heads, and an end in stages.
+//! The accept loop, with a connection limit, a timeout for request headers, and graceful shutdown.
 
 use std::convert::Infallible;
 use std::io;
@@ -23,32 +23,32 @@ use crate::host::to_listen;
 use crate::shutdown::Shutdown;
 use crate::tls::Stream;
 
-/// Connections served at a time. For a further one that which has idled longest is closed.
+/// The maximum number of connections. At the limit, the longest idle one is closed.
 pub const CONNECTIONS_MAX: usize = 4096;
-/// How long requests in flight may go on after the stop was requested.
+/// How long requests in flight may continue after shutdown is requested.
 pub const DRAIN_MAX: Duration = Duration::from_secs(5);
-/// How long a head may take, and how long a connection may idle. Longer than the originals keep
-/// an idle connection (60 s), so that it is them who close.
+/// The timeout for request headers, which is also the idle timeout. It exceeds that of Codis 3.2
+/// clients (60 s), so that the client closes an idle connection first.
 const HEAD_MAX: Duration = Duration::from_secs(75);
-/// The pause after a failed accept: out of file descriptors, most often.
+/// The delay after `accept` has failed, usually for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// The same when an idle connection is closed, which gives one back.
+/// The delay instead if an idle connection was closed, which frees a descriptor.
 const CLOSE_PAUSE: Duration = Duration::from_millis(1);
 
 /// Binds `addr`: `host:port`, or `:port` for all addresses.
 ///
 /// # Errors
-/// The address is malformed, in use or not of this host; the text names it.
+/// The address is malformed, in use or not local; the message includes it.
 pub async fn bind(addr: &str) -> io::Result<TcpListener> {
     let bound = TcpListener::bind(&*to_listen(addr)).await;
     bound.map_err(|error| io::Error::new(error.kind(), format!("listen on {addr}: {error}")))
 }
 
-/// Serves routes until `shutdown` is requested, then lets requests in flight end, up to
-/// [`DRAIN_MAX`]. A plain [`Router`] is guarded as figures are, without a password.
+/// Serves routes until `shutdown` is requested, then waits up to [`DRAIN_MAX`] for requests in
+/// flight. A plain [`Router`] gets the guard of a read-only port without a password.
 ///
 /// # Errors
-/// The listener has no address any more.
+/// The listener's address cannot be read.
 pub async fn serve(
     listener: TcpListener,
     routes: impl Into<Guarded>,
@@ -66,7 +66,7 @@ pub async fn serve(
         loop {
             match listener.accept().await {
                 Ok((stream, peer)) => {
-                    // A socket for all addresses shows an IPv4 peer as one of IPv6.
+                    // A dual-stack socket reports an IPv4 peer as a mapped IPv6 address.
                     let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
                     let permit = permits.take().await;
                     let client = Accepted {
@@ -94,7 +94,7 @@ pub async fn serve(
     Ok(())
 }
 
-/// A connection that has its place among [`CONNECTIONS_MAX`].
+/// A connection that counts towards [`CONNECTIONS_MAX`].
 struct Accepted {
     peer: SocketAddr,
     permit: Arc<Permit>,
@@ -102,7 +102,7 @@ struct Accepted {
 }
 
 impl Accepted {
-    /// Serves the connection until it ends or loses its place. A handshake counts as idle.
+    /// Serves the connection until it closes or is evicted. A handshake counts as idle.
     async fn run(
         self,
         tcp: TcpStream,

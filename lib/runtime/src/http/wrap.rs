@@ -1,4 +1,4 @@
-//! What every request passes on its way to a handler and back.
+//! The middleware around every handler.
 
 use std::any::Any;
 use std::future::{Future, poll_fn};
@@ -23,7 +23,8 @@ use super::reply::{ApiError, not_found};
 /// The largest request body.
 pub const REQUEST_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// A router with everything that [`super::serve()`] adds to it but the optional slash.
+/// Wraps the routes in all middleware of [`super::serve()`], except the removal of a trailing
+/// slash.
 pub fn app(guarded: Guarded) -> Router {
     let Guarded { router, guard } = guarded;
     router
@@ -78,7 +79,7 @@ async fn handled(request: Request, next: Next) -> Response {
     response
 }
 
-/// Refuses a body by its announced length, before it is sent. One without an announcement is cut
+/// Rejects a body by its `Content-Length`, before it is sent. A body without that header is limited
 /// by the extractor that reads it.
 fn too_large(headers: &HeaderMap) -> Option<Response> {
     let announced = headers.get(header::CONTENT_LENGTH)?.to_str().ok()?;
@@ -86,14 +87,14 @@ fn too_large(headers: &HeaderMap) -> Option<Response> {
     (len > REQUEST_BYTES_MAX as u64).then(|| {
         let text = format!("a body of {len} bytes is over the limit of {REQUEST_BYTES_MAX}");
         let mut response = ApiError::new(text).into_response();
-        // What the caller goes on to send would be taken for the next request.
+        // Otherwise the unread body would be parsed as the next request.
         let close = HeaderValue::from_static("close");
         response.headers_mut().insert(header::CONNECTION, close);
         response
     })
 }
 
-/// Logs what changes something, and who asked for it.
+/// Logs a modifying request and its sender.
 fn log_change(request: &Request) {
     let path = request.uri().path();
     if matches!(*request.method(), Method::GET | Method::HEAD) || !path.starts_with("/api/") {
@@ -112,7 +113,7 @@ fn forwarded_for(headers: &HeaderMap) -> &str {
         .unwrap_or_default()
 }
 
-/// Runs `work` to its end or to its panic.
+/// Runs `work`, catching a panic.
 async fn caught<T>(work: impl Future<Output = T>) -> Result<T, Box<dyn Any + Send>> {
     let mut work = pin!(work);
     poll_fn(move |context| {

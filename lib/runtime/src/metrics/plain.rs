@@ -1,20 +1,20 @@
-//! Version 0.0.4 of the text form, which most scrapers and `promtool` read.
+//! Version 0.0.4 of the Prometheus text format, which most scrapers and `promtool` read.
 //!
-//! It is made of the OpenMetrics text. The samples are the same; the lines that describe them name
-//! a counter and an information as its samples are named, and there is no type for information.
+//! It is derived from the OpenMetrics text. The samples are the same, but the `HELP` and `TYPE`
+//! lines include the suffixes `_total` and `_info`, and there is no `info` type.
 
 use std::fmt;
 
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 
-/// What a scraper says that reads OpenMetrics.
+/// The media type in the `Accept` header of a scraper that reads OpenMetrics.
 const OPEN_METRICS: &str = "application/openmetrics-text";
-/// The content type of the older form.
+/// The content type of the older format.
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// The answer to a scrape: OpenMetrics for those who ask for it by name, or for nothing at all, and
-/// the older form for all others.
+/// Returns the response to a scrape: OpenMetrics if `Accept` names it or is absent, and otherwise
+/// the older format.
 pub fn answer(headers: &HeaderMap, text: Result<String, fmt::Error>) -> Response {
     let text = match text {
         Ok(text) => text,
@@ -32,7 +32,7 @@ pub fn answer(headers: &HeaderMap, text: Result<String, fmt::Error>) -> Response
     ([(header::CONTENT_TYPE, CONTENT_TYPE)], text).into_response()
 }
 
-/// The same metrics in version 0.0.4.
+/// Converts OpenMetrics text to version 0.0.4.
 fn of_open_metrics(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut help = None;
@@ -43,7 +43,7 @@ fn of_open_metrics(text: &str) -> String {
         };
         let mut words = comment.splitn(3, ' ');
         match (words.next(), words.next(), words.next()) {
-            // The type comes behind it, and with it the name.
+            // Deferred, because the name depends on the type, which follows.
             (Some("HELP"), Some(_), text) => help = text,
             (Some("TYPE"), Some(name), Some(kind)) => {
                 let (suffix, kind) = match kind {
@@ -57,7 +57,7 @@ fn of_open_metrics(text: &str) -> String {
                 }
                 out.push_str(&format!("# TYPE {name}{suffix} {kind}\n"));
             }
-            // Units and the end are not said in this form.
+            // This format has no `UNIT` and `EOF` lines.
             _ => {}
         }
     }

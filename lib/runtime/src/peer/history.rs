@@ -1,4 +1,4 @@
-//! The answer to `SENTINEL HISTORY`.
+//! Parses the reply to `SENTINEL HISTORY`.
 
 use std::collections::HashMap;
 
@@ -18,7 +18,7 @@ impl Members {
         T::from_redis_value_ref(self.0.get(name)?).ok()
     }
 
-    /// A member that is empty if there is none.
+    /// Returns a field, or `None` if it is missing or empty.
     fn text(&self, name: &str) -> Option<String> {
         self.get(name).filter(|text: &String| !text.is_empty())
     }
@@ -30,7 +30,7 @@ impl Members {
     }
 }
 
-/// One record; `None` if it lacks a member.
+/// Parses one record. Returns `None` if a field is missing.
 pub(super) fn record(value: &Value) -> Option<Record> {
     let members = Members::of(value)?;
     let role: String = members.get("role")?;

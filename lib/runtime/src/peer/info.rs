@@ -5,17 +5,17 @@ use memchr::memmem;
 
 use super::Fields;
 
-/// What a server says of itself, as it said it. Hundreds of servers are asked for each figure that
-/// somebody reads, so fields are looked for when they are read.
+/// The unparsed reply to `INFO`. Hundreds of servers are polled and few fields are ever read, so
+/// fields are looked up on demand.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Info {
     text: Box<str>,
-    /// From elsewhere, when the text lacks it.
+    /// From `CONFIG GET`, if the text lacks it.
     maxmemory: Option<String>,
 }
 
 impl Info {
-    /// The text of `INFO`.
+    /// Wraps the text of `INFO`.
     pub fn new(text: impl Into<Box<str>>) -> Self {
         Self {
             text: text.into(),
@@ -23,14 +23,14 @@ impl Info {
         }
     }
 
-    /// The same with the value of `maxmemory`, from a server whose text lacks it.
+    /// Adds `maxmemory`, for a server whose `INFO` lacks it.
     #[must_use]
     pub fn with_maxmemory(mut self, value: Option<String>) -> Self {
         self.maxmemory = value;
         self
     }
 
-    /// A field of the text.
+    /// Returns the value of a field.
     pub fn field(&self, name: &str) -> Option<&str> {
         let value = |at: usize| {
             let (before, found) = (&self.text[..at], &self.text[at + name.len()..]);
@@ -38,7 +38,7 @@ impl Info {
             let value = found.strip_prefix(':').filter(|_| is_field)?;
             Some(value.lines().next().unwrap_or_default().trim_end())
         };
-        // As in [`Self::fields`], the last one of a name counts.
+        // As in [`Self::fields`], the last occurrence wins.
         memmem::find_iter(self.text.as_bytes(), name)
             .filter_map(value)
             .last()

@@ -10,8 +10,8 @@ use codis_core::table::Revision;
 use super::{Error, Peer};
 
 impl Peer {
-    /// `SENTINEL LEASE`: the answers to claims about monitored names, in their order. The requests
-    /// of a holder have rising numbers.
+    /// `SENTINEL LEASE`: returns one answer per claim, in order. A holder numbers its requests in
+    /// increasing order.
     ///
     /// # Errors
     /// See [`Error`]; a stock sentinel refuses.

@@ -1,18 +1,18 @@
-//! The first words with an address that is to become a server of the product.
+//! The first login at an address that is about to become a server of the product.
 //!
-//! `AUTH` is all that Redis has: whoever is sent the password knows it. So an address gets it only
-//! after it behaved as a server with a password does: it asked for one, and refused a wrong one.
-//! What answers without a password is sent none, and neither is what takes any.
+//! `AUTH` reveals the password to its recipient. So the password is sent only after the peer has
+//! behaved like a password-protected server: it must require authentication and reject a wrong
+//! password. A peer that needs no password, or accepts any, does not receive it.
 
 use std::time::Duration;
 
 use super::{Error, Fields, Login, Peer};
 
-/// Connects to an address that nobody knows yet, gives the password if it is due, and asks `INFO`.
+/// Connects to an unknown address, sends the password if the peer qualifies, and runs `INFO`.
 ///
 /// # Errors
-/// See [`Error`]. [`Error::WrongPassword`] also from one that wants none when `login` has one, and
-/// from one that takes a wrong one.
+/// See [`Error`]. [`Error::WrongPassword`] is also returned if `login` has a password and the peer
+/// requires none, or if the peer accepts a wrong one.
 pub async fn meet(addr: &str, login: &Login, limit: Duration) -> Result<(Peer, Fields), Error> {
     let unfit = |reason: &str| Error::WrongPassword {
         addr: addr.to_owned(),
@@ -43,11 +43,11 @@ pub async fn meet(addr: &str, login: &Login, limit: Duration) -> Result<(Peer, F
     Ok((peer, info))
 }
 
-/// Whether a refusal means that more is allowed to who says who he is.
+/// Returns true if the error asks for authentication.
 fn asks_for_login(error: &Error) -> bool {
     match error {
         Error::WrongPassword { .. } => true,
-        // A sentinel may let everybody ask for a few things.
+        // A sentinel may allow a few commands without authentication.
         Error::Refused(text) => text.starts_with("NOPERM"),
         Error::TimedOut { .. } | Error::Broken { .. } => false,
     }
@@ -62,7 +62,7 @@ fn refuses_password(error: &Error) -> bool {
     }
 }
 
-/// A password that nobody has.
+/// Returns a random password.
 fn wrong() -> String {
     use std::hash::{BuildHasher as _, RandomState};
     let part = || RandomState::new().hash_one("no password");

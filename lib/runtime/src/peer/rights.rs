@@ -33,7 +33,8 @@ impl Login {
         }
     }
 
-    /// The same for a program without a config file. A password in `flag` overrides the variables.
+    /// Like [`Self::of_product`], for a program without a config file. A password in `flag`
+    /// overrides the variables.
     ///
     /// # Errors
     /// A variable or its file cannot be read, or there is a user without a password.

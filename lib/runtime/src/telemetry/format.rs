@@ -1,6 +1,7 @@
-//! The form of a line: `2026-11-20T10:21:25.216Z [INFO] codis_proxy::admin: message field=value`.
+//! The format of a log line: `2026-11-20T10:21:25.216Z [INFO] codis_proxy::admin: message
+//! field=value`.
 //!
-//! Texts in it may come from anybody, so what would end the line or steer a terminal is escaped.
+//! Messages may contain untrusted text, so line breaks and terminal control characters are escaped.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -47,8 +48,8 @@ where
     }
 }
 
-/// `text` as a part of one line: line breaks, control characters and those that turn the direction
-/// of writing become `\n`, `\u{1b}` and the like.
+/// Escapes line breaks, control characters and bidirectional overrides in `text` as `\n`, `\u{1b}`
+/// and so on.
 pub fn one_line(text: &str) -> Cow<'_, str> {
     if !text.contains(is_steering) {
         return Cow::Borrowed(text);

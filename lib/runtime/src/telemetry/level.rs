@@ -1,4 +1,4 @@
-//! Log levels by the names of Codis.
+//! Log levels, with the names that Codis uses.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,25 +10,25 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 pub enum Level {
     /// Nothing.
     None,
-    /// What is broken and needs a person.
+    /// Failures that need an operator.
     Error,
-    /// What is worth an alert when it is frequent.
+    /// Problems that deserve an alert if they are frequent.
     Warn,
     /// Changes of state that an operator cares about.
     #[default]
     Info,
-    /// Small decisions.
+    /// Details for debugging.
     Debug,
 }
 
-/// Text that is no level.
+/// The string is not a log level.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid loglevel")]
 pub struct InvalidLevel;
 
 impl Level {
-    /// What passes at this level. Libraries are kept to warnings: their small decisions are not
-    /// ours.
+    /// Returns the filter for this level. Libraries log at most warnings, because their details are
+    /// noise.
     pub(super) fn targets(self) -> Targets {
         let own = match self {
             Self::None => LevelFilter::OFF,

@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use super::explain::{Failure, failure};
 use super::{Stream, Tls, explained};
 
-/// After this long, a handshake with a Redis server is suspected of meeting a plaintext port.
+/// After this long without a handshake, the Redis port is suspected of being plaintext.
 const SUSPECT_AFTER: Duration = Duration::from_millis(400);
 
 /// Both an oversized TLS record and an unknown Redis command, so every port rejects it at once in
@@ -45,7 +45,7 @@ pub struct Dialer {
     tls: Option<Arc<Tls>>,
 }
 
-/// What a port answered to [`PROBE`].
+/// A port's response to [`PROBE`].
 enum Probe {
     /// A reply after which the connection can be used.
     Plaintext(TcpStream),

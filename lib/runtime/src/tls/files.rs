@@ -20,15 +20,13 @@ const BEGIN_LINE: &str = "it is not valid PEM: a BEGIN line must end after its f
                           restore the line ends if they were lost, or written as \\n";
 const NOT_BASE64: &str = "it is not valid PEM: the text between BEGIN and END is not base64";
 
-/// Why TLS cannot be used as configured. Each text is complete.
+/// Why TLS cannot be used as configured. Each message needs no further context.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A directive is absent.
     #[error("TLS needs `{name}`, which is not set")]
-    Missing {
-        /// The directive.
-        name: &'static str,
-    },
+    Missing { name: &'static str },
     /// Neither directive that names authorities is set.
     #[error(
         "`tls-ca-cert-file` or `tls-ca-cert-dir` must be set when `tls-replication` is yes or \
@@ -37,20 +35,10 @@ pub enum Error {
     NoAuthorities,
     /// A file cannot be read.
     #[error("cannot read {path}: {error}")]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// What the system says.
-        error: io::Error,
-    },
-    /// A file does not hold what it should.
+    File { path: PathBuf, error: io::Error },
+    /// The content of a file is invalid.
     #[error("cannot use {path}: {reason}")]
-    Content {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        reason: String,
-    },
+    Content { path: PathBuf, reason: String },
     /// The certificates and keys do not work together.
     #[error("cannot set up TLS: {0}")]
     Refused(rustls::Error),
@@ -162,7 +150,7 @@ pub(super) fn fingerprint(settings: &Settings) -> u64 {
     hasher.finish()
 }
 
-/// The certificate with those that lead to its authority, and its key.
+/// Reads a certificate chain and its key.
 pub(super) fn identity(
     identity: &Identity<'_>,
 ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), Error> {

@@ -7,7 +7,7 @@ use rustls::version::{TLS12, TLS13};
 
 use super::{Error, Mode};
 
-/// Which certificates clients must show.
+/// Which certificates clients must present.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AuthClients {
@@ -50,19 +50,19 @@ pub struct Settings {
     pub ca_cert_dir: Option<PathBuf>,
     /// `tls-auth-clients`.
     pub auth_clients: AuthClients,
-    /// `tls-replication`: links use TLS.
+    /// `tls-replication`: outgoing connections use TLS.
     pub replication: bool,
     /// `tls-replication mixed`: but only to peers that use it.
     pub mixed: bool,
     /// `tls-verify-name`: a server's certificate must name the host. Redis never checks this.
     pub verify_name: bool,
-    /// The dates of a certificate that is its own authority count even without `verify_name`.
+    /// Checks the dates of a certificate that is its own authority, even without `verify_name`.
     pub verify_dates: bool,
-    /// `tls-protocols`; all that there are when absent.
+    /// `tls-protocols`; all supported versions when absent.
     pub protocols: Option<Protocols>,
 }
 
-/// The versions of `tls-protocols` that are spoken; at least one.
+/// The enabled versions of `tls-protocols`; at least one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Protocols {
     tls12: bool,
@@ -99,10 +99,10 @@ pub const WITHOUT_EFFECT: &[&str] = &[
 ];
 
 impl Settings {
-    /// Takes a directive with one argument; false when it is none of these.
+    /// Applies a directive with one argument. Returns false if it is not a TLS directive.
     ///
     /// # Errors
-    /// What is wrong with the argument.
+    /// The argument is invalid.
     pub fn apply(&mut self, keyword: &str, value: &str) -> Result<bool, String> {
         let text = || (!value.is_empty()).then(|| value.to_owned());
         let path = || text().map(PathBuf::from);
@@ -167,7 +167,8 @@ impl Settings {
         })
     }
 
-    /// What links show: the client certificate, or that of the port.
+    /// Returns the identity for outgoing connections: the client certificate, or else that of the
+    /// port.
     pub(super) fn client_identity(&self) -> Result<Identity<'_>, Error> {
         let Some(cert) = &self.client_cert_file else {
             return self.server_identity();
@@ -192,7 +193,7 @@ fn yes_no(value: &str) -> Result<bool, String> {
     }
 }
 
-/// The versions named, as far as they are safe enough to be spoken here; none named is all.
+/// Parses `tls-protocols`, ignoring insecure versions. An empty list enables all versions.
 fn protocols(value: &str) -> Result<Option<Protocols>, String> {
     let mut spoken = Protocols {
         tls12: false,

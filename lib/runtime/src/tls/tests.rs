@@ -57,7 +57,7 @@ impl Authority {
     }
 }
 
-/// Whether a client gets an answer from a server.
+/// Returns true if the client gets a reply from the server.
 async fn talk(client: Option<&Tls>, server: &Tls) -> bool {
     let connector = client.map_or_else(anonymous, |tls| tls.connector().unwrap());
     let (near, far) = duplex(16 * 1024);
@@ -78,7 +78,7 @@ async fn talk(client: Option<&Tls>, server: &Tls) -> bool {
     spoke.is_ok() && answered.is_ok()
 }
 
-/// A client that believes everything and shows no certificate.
+/// A client that trusts any server and presents no certificate.
 fn anonymous() -> TlsConnector {
     let authority = Authority::new();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -160,7 +160,7 @@ async fn both_sides_are_checked_against_the_authority() {
         };
         let server = Tls::load(settings, true).unwrap();
         assert!(talk(None, &server).await, "{auth_clients:?}");
-        // A client that trusts us and shows what another authority signed.
+        // A client that trusts our authority but presents a certificate from another one.
         let mixed = Settings {
             ca_cert_file: Some(ours.path("ca.crt")),
             ..theirs.settings()
@@ -183,7 +183,7 @@ async fn versions_are_those_configured() {
     assert!(!talk(Some(&old), &new).await);
 }
 
-/// One certificate signed by itself, given to everybody as identity and authority.
+/// One self-signed certificate is both the identity and the authority of every peer.
 #[tokio::test]
 async fn a_self_signed_certificate_can_be_the_authority() {
     let authority = Authority::new();

@@ -1,4 +1,4 @@
-//! What runs as processes of their own: see [`codis_bed::again`].
+//! Code that runs in child processes: see [`codis_bed::again`].
 
 use std::time::Duration;
 

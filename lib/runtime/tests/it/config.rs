@@ -1,4 +1,4 @@
-//! Settings: what is read, and what is said about what cannot be read.
+//! Tests of reading settings, and of the messages for invalid ones.
 
 use std::fs;
 
@@ -111,7 +111,7 @@ fn all_problems_come_at_once_in_the_order_of_the_file() {
     );
 }
 
-/// Codis reads over what it does not know, and takes names in any case.
+/// Codis 3.2 ignores unknown keys, and matches keys case-insensitively.
 #[test]
 fn keys_of_other_versions_are_warnings_unless_the_reading_is_strict() {
     let text = "zk = 'h:2181'\nProduct_Name = 'p'\nprimary_onli = true\n[proxy]\nport = 2\n";

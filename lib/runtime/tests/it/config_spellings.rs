@@ -51,7 +51,7 @@ fn key(name: &'static str) -> impl Strategy<Value = String> {
     })
 }
 
-/// Seeded, so that a run of the tests is like the next.
+/// Uses a fixed seed, so that runs are reproducible.
 fn config() -> ProptestConfig {
     ProptestConfig {
         rng_seed: RngSeed::Fixed(0x0c0d_1500),

@@ -1,4 +1,4 @@
-//! What a host says about itself, and the small things around a process.
+//! Tests of the host's description, and of the process utilities.
 
 use std::process::Command;
 

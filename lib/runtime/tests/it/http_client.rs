@@ -1,4 +1,4 @@
-//! The client side: what it says about answers of every kind, and about none.
+//! Tests of the HTTP client with all kinds of responses and failures.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -159,7 +159,7 @@ async fn a_server_that_restarts_is_reached_again() {
     task.await.unwrap().unwrap();
 }
 
-/// Whoever waits for something to go must not take an old reading for the present.
+/// A caller that waits for something to disappear must not mistake stale data for current data.
 #[tokio::test]
 async fn an_answer_from_old_records_is_none_for_those_who_ask_for_fresh_ones() {
     let server = Server::start(router()).await;

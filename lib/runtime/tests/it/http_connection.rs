@@ -1,4 +1,4 @@
-//! A connection of one who asks again and again.
+//! Tests of the connection for polling one peer.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Passing requests on: what arrives there, what comes back, and when.
+//! Tests of forwarding: what the next server receives, what the client receives, and when.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use crate::support::Server;
 use codis_bed::wait::WAIT_MAX;
 
-/// A server that passes everything on to `to`.
+/// Starts a server that forwards every request to `to`.
 async fn hop_to(to: impl Into<String>) -> Server {
     let (to, forwarder) = (to.into(), Forwarder::new(WAIT_MAX));
     let pass = move |request: Request| {
@@ -31,7 +31,7 @@ async fn pass(forwarder: &Forwarder, to: &str, request: Request, hop: &Hop) -> R
     answer.unwrap_or_else(|error| (StatusCode::BAD_GATEWAY, error.to_string()).into_response())
 }
 
-/// A server of one connection, to say and see every byte of it.
+/// A server for one connection, with full control over its bytes.
 struct Raw {
     listener: TcpListener,
     addr: SocketAddr,
@@ -50,7 +50,7 @@ impl Raw {
     }
 }
 
-/// Reads until `end` was seen; gives everything up to there.
+/// Reads until `end` has arrived, and returns everything that was read.
 async fn read_until(stream: &mut TcpStream, end: &str) -> String {
     let reading = async {
         let mut text = String::new();
@@ -188,7 +188,7 @@ async fn a_refused_dial_is_told_from_a_broken_call() {
 
 #[tokio::test]
 async fn a_dial_without_an_answer_ends_in_time() {
-    // The kernel drops the dials of a listener whose queue is full.
+    // The kernel drops connection attempts when the listener's backlog is full.
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let listener = socket.listen(0).unwrap();

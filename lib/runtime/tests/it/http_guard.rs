@@ -1,4 +1,4 @@
-//! Who is answered: by name, by origin, with a password; and when too many are connected.
+//! Tests of access control by host name, origin and password, and of the connection limit.
 
 use axum::Router;
 use axum::extract::Request;
@@ -53,7 +53,7 @@ async fn a_strangers_page_is_not_answered() {
     assert_eq!(status(&called(&server, "PUT", &own).await), "200");
 }
 
-/// Figures are guarded by name too, although nothing there has a password.
+/// Host names are checked for metrics too, although they need no password.
 #[tokio::test]
 async fn a_plain_router_is_guarded() {
     let server = Server::start(routes()).await;
@@ -84,7 +84,7 @@ async fn a_password_is_asked_for_and_passed_on() {
     let mut connection = known.connection(&addr);
     assert_eq!(connection.get::<String>("/what").await.unwrap(), "read");
 
-    // A server in between passes on what it was given, by whatever name the next one is called.
+    // A forwarding server passes the credentials on, whatever the name of the next server is.
     let (to, forwarder) = (addr, Forwarder::new(WAIT_MAX));
     let pass = move |request: Request| async move {
         let passed = forwarder.forward(&to, request, &Hop::default()).await;
@@ -98,7 +98,7 @@ async fn a_password_is_asked_for_and_passed_on() {
     );
 }
 
-/// More connections than there is room for, all of them idle, keep nobody out.
+/// Idle connections beyond the limit do not lock other clients out.
 #[tokio::test]
 async fn idle_connections_give_way() {
     // Both ends of each are in this process.

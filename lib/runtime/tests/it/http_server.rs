@@ -1,4 +1,4 @@
-//! The server side, byte for byte where Codis's clients look.
+//! Tests of the HTTP server, byte for byte where Codis clients depend on it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -299,7 +299,7 @@ async fn an_address_in_use_is_named() {
     assert!(http::bind("nonsense").await.is_err());
 }
 
-/// A large answer is compressed for a client that takes gzip, and for no other.
+/// A large response is compressed only for a client that accepts gzip.
 #[tokio::test]
 async fn answers_are_compressed_on_request() {
     let large = || async { http::json(&"x".repeat(10_000)) };

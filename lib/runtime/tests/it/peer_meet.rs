@@ -1,4 +1,4 @@
-//! Whom a password is given to when an address is new.
+//! Tests of which new addresses receive the password.
 
 use codis_bed::fake::Trap;
 use codis_bed::process::{Spec, free_port, local};

@@ -30,7 +30,7 @@ impl Server {
         }
     }
 
-    /// Sends a request without a body on a connection of its own; gives the whole answer.
+    /// Sends a request without a body on a new connection, and returns the whole response.
     pub async fn ask(&self, method: &str, path: &str) -> String {
         self.send(&format!(
             "{method} {path} HTTP/1.1\r\nHost: t\r\nConnection: close\r\n\r\n"

@@ -1,9 +1,9 @@
-//! By which names a browser may call a port.
+//! The host names that a browser may use for a port.
 //!
-//! A page can have a name of its own lead to the address of a port. For the browser both are then
-//! one site, and the page may call and read what it likes there (DNS rebinding). `Host` carries
-//! that name. So a call is answered only under a name that no stranger can have: `docs/access.md`
-//! lists them, with the reason for each.
+//! A web page can make its own name resolve to the address of a port. The browser then treats both
+//! as one site, and lets the page send any request there and read the response (DNS rebinding).
+//! `Host` carries that name. So a request is served only under a name that no third party can
+//! control: `docs/security.md` lists them.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use crate::host;
 
-/// Domains in which nobody can register a name.
+/// Domains in which names cannot be registered publicly.
 const PRIVATE: [&str; 4] = [".localhost", ".internal", ".home.arpa", ".cluster.local"];
 
 type IsKnown = Arc<dyn Fn(&str) -> bool + Send + Sync>;
@@ -21,14 +21,14 @@ type IsKnown = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 /// The names of a daemon.
 #[derive(Clone)]
 pub(super) struct Names {
-    /// Whole names, and domains with a dot before them.
+    /// Exact names, and domains with a leading dot.
     own: BTreeSet<String>,
-    /// Whether a name is in a record.
+    /// Returns true if a name appears in the product's records.
     recorded: IsKnown,
 }
 
 impl Names {
-    /// Those that this host has by its own files.
+    /// Returns the names from this host's own configuration files.
     pub fn of_host() -> Self {
         // A comment may hold any bytes.
         let read = |file: &str| {
@@ -54,19 +54,19 @@ impl Names {
         }
     }
 
-    /// Sets what is asked for names in records.
+    /// Sets the lookup for names in the product's records.
     pub fn record(&mut self, is_known: impl Fn(&str) -> bool + Send + Sync + 'static) {
         self.recorded = Arc::new(is_known);
     }
 
-    /// Whether a browser may call by this name, or address.
+    /// Returns true if a browser may use this name or address.
     pub fn may_call(&self, host: &str) -> bool {
         let host = plain(host);
         is_nobodys(&host) || self.is_own(&host)
     }
 
-    /// Whether the name is one of the operator's. An address is none, nor is `localhost`: other
-    /// programs of the same host serve their pages there.
+    /// Returns true if the name belongs to the operator. IP addresses and `localhost` do not count,
+    /// because other programs on the same host serve pages there.
     pub fn is_operators(&self, host: &str) -> bool {
         let host = plain(host);
         let is_shared = host.parse::<IpAddr>().is_ok() || host == "localhost";
@@ -89,7 +89,7 @@ impl fmt::Debug for Names {
     }
 }
 
-/// A name as it is compared: in small letters, without brackets and the dot of the root.
+/// Normalizes a name: lower case, without brackets or a trailing dot.
 fn plain(name: &str) -> String {
     let name = name.trim();
     let bare = name
@@ -99,14 +99,14 @@ fn plain(name: &str) -> String {
     name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase()
 }
 
-/// Whether no stranger can have the name, whatever host this is.
+/// Returns true if no third party can control the name, on any host.
 fn is_nobodys(host: &str) -> bool {
     host.parse::<IpAddr>().is_ok()
         || !host.contains('.')
         || PRIVATE.iter().any(|domain| host.ends_with(domain))
 }
 
-/// What the files of a host say of its names.
+/// Collects a host's names from its host name, hosts file and resolver configuration.
 fn of_files(hostname: &str, hosts: &str, resolver: &str) -> BTreeSet<String> {
     let hostname = plain(hostname);
     let mut own = BTreeSet::new();
@@ -116,7 +116,7 @@ fn of_files(hostname: &str, hosts: &str, resolver: &str) -> BTreeSet<String> {
     for line in hosts.lines() {
         let line = line.split('#').next().unwrap_or_default();
         let names = line.split_whitespace().skip(1).map(plain);
-        // Other lines may well name strangers: lists that block advertisers do.
+        // Other lines may name third parties, as ad-blocking lists do.
         if names.clone().any(|name| name == hostname) {
             own.extend(names);
         }

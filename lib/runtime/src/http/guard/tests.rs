@@ -119,7 +119,7 @@ fn with_a_password_only_that_counts() {
         Err(Refusal::Password)
     );
     assert_eq!(guard.judge(&Method::GET, "/live", &headers(&[])), Ok(()));
-    // A browser sends the password with the calls of strangers' pages too.
+    // A browser also sends the password with requests from third-party pages.
     let password = credentials("a:b \u{e4}");
     let sent = [
         ("host", "127.0.0.1:18090"),
