@@ -1,4 +1,4 @@
-//! What the codec costs for each request: `cargo bench -p codis-core`.
+//! Measures the codec's cost per request: `cargo bench -p codis-core`.
 
 use codis_core::command;
 use codis_core::resp::{Limits, ReplyScanner, RequestScanner, encode_command};

@@ -23,9 +23,9 @@ pub fn unix_path(text: &str) -> Option<&str> {
     path.starts_with('/').then_some(path)
 }
 
-/// The address to dial for `addr`: a port alone (`:18080`) is one of this host.
+/// Returns the address to connect to. A port alone (`:18080`) means this host.
 ///
-/// No [`Addr`] is a port alone: it names a server to other hosts too.
+/// An [`Addr`] always has a host, because other hosts use it too.
 pub fn to_dial(addr: &str) -> Cow<'_, str> {
     match lone_port(addr) {
         Some(port) => Cow::Owned(format!("127.0.0.1:{port}")),
@@ -40,7 +40,7 @@ pub fn lone_port(addr: &str) -> Option<u16> {
     port.parse().ok().filter(|_| digits)
 }
 
-/// Text that is not `host:port`.
+/// The string is not `host:port`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "invalid server address `{0}`: expected host:port, or [ipv6]:port, with a port of 0..=65535"

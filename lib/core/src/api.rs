@@ -38,16 +38,16 @@ pub const STATUS_ERROR_LEGACY: u16 = 1500;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RemoteError {
-    /// The text for people.
+    /// The error message.
     #[serde(rename = "Cause", alias = "cause")]
     pub cause: String,
-    /// Always `null` from us; the original puts call frames here.
+    /// Always `null` in Codis HA; Codis 3.2 puts a stack trace here.
     #[serde(rename = "Stack", alias = "stack")]
     pub stack: Option<serde_json::Value>,
 }
 
 impl RemoteError {
-    /// An error that says `cause`.
+    /// Creates an error with the message `cause`.
     pub fn new(cause: impl Into<String>) -> Self {
         Self {
             cause: cause.into(),
@@ -56,8 +56,8 @@ impl RemoteError {
     }
 }
 
-/// The beginning of a dashboard's error when a server refused its promotion. A codis-ha of another
-/// version reads it too, so it stays as it is.
+/// Returns the prefix of a dashboard's error when a server refused its promotion. Other versions of
+/// codis-ha match this text, so it must not change.
 pub fn did_not_lead(server: &str) -> String {
     format!("server-[{server}] did not take the order to lead")
 }

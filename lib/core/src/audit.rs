@@ -1,4 +1,4 @@
-//! Who asks for a change, as the audit log of a dashboard has it.
+//! The origin of a change, as a dashboard's audit log records it.
 
 use std::fmt;
 
@@ -7,17 +7,17 @@ use serde::{Deserialize, Serialize};
 /// The header that names the person behind a call, percent-encoded.
 pub const USER_HEADER: &str = "x-codis-user";
 
-/// Who asked.
+/// Who requested a change.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Origin {
     /// The address of the peer, `dashboard` for a part of the dashboard itself, or `sentinel` with
     /// an address for what the sentinels decided.
     #[serde(rename = "from")]
     pub peer: String,
-    /// For whom the peer says that it asks.
+    /// The client on whose behalf the peer claims to forward the request.
     #[serde(rename = "for", skip_serializing_if = "Option::is_none")]
     pub forwarded: Option<String>,
-    /// Which program the peer says that it is.
+    /// The program that the peer claims to be.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub agent: Option<String>,
     /// The person that the peer names: the login at codis-fe, or the account that runs codis-admin.
@@ -26,7 +26,7 @@ pub struct Origin {
 }
 
 impl Origin {
-    /// A peer that speaks for itself and does not say which program it is.
+    /// Creates the origin of a direct request from an unnamed program.
     pub fn peer(peer: impl Into<String>) -> Self {
         Self {
             peer: peer.into(),
@@ -36,7 +36,7 @@ impl Origin {
         }
     }
 
-    /// A part of the dashboard.
+    /// Returns the origin of a change that the dashboard makes on its own.
     pub fn own() -> Self {
         Self::peer("dashboard")
     }
@@ -59,7 +59,7 @@ impl Origin {
         self.user.as_deref().or(first).unwrap_or_else(host)
     }
 
-    /// Whether nobody from outside asked.
+    /// Returns true if the dashboard made the change on its own.
     pub fn is_own(&self) -> bool {
         self.peer == "dashboard"
     }

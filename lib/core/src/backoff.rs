@@ -1,4 +1,4 @@
-//! Waiting longer after each failure, and not in step with others.
+//! Exponential backoff with jitter.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use crate::rng::SplitMix64;
 
 /// Delays that double from `initial` to `max`, each shortened by a random part of up to a half.
 ///
-/// The random part keeps many that failed together from trying again together.
+/// The jitter keeps clients that failed together from retrying together.
 #[derive(Clone, Debug)]
 pub struct Backoff {
     initial: Duration,
@@ -16,8 +16,8 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// A backoff that stands at `initial`. An `initial` of nothing counts as a millisecond, so that
-    /// no loop spins; a `max` below `initial` counts as `initial`.
+    /// Creates a backoff that starts at `initial`. `initial` is raised to a millisecond, so that no
+    /// loop spins, and `max` is raised to `initial`.
     pub fn new(initial: Duration, max: Duration, seed: u64) -> Self {
         let initial = initial.max(Duration::from_millis(1));
         Self {
@@ -28,8 +28,8 @@ impl Backoff {
         }
     }
 
-    /// How long to wait before the next try, between a half and the whole of the current delay,
-    /// which then doubles.
+    /// Returns the time to wait before the next attempt, between half and all of the current delay,
+    /// and doubles that delay.
     pub fn next_delay(&mut self) -> Duration {
         let whole = self.current;
         self.current = whole.saturating_mul(2).min(self.max);

@@ -1,7 +1,7 @@
 //! Epochs: the numbers that order every change of a group's master.
 //!
-//! A config epoch comes out of a sentinel election and is carried by everything that names a
-//! master. Nobody applies a topology with a lower epoch than the one it holds.
+//! A sentinel election produces a config epoch, and every record that names a master carries one.
+//! No process applies a topology with a lower epoch than the one it holds.
 
 use std::fmt;
 

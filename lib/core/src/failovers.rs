@@ -15,13 +15,14 @@ pub struct Failover {
     pub name: String,
     /// The epoch of the new master.
     pub epoch: Epoch,
-    /// The last answer of the old master, in milliseconds since 1970; the beginning of the failover
+    /// The last reply of the old master, in milliseconds since 1970; the beginning of the failover
     /// if the old master was not down.
     pub start_unix_ms: u64,
-    /// The time from there until a replica was the master. Absent if none was promoted.
+    /// The time from the start until a replica was the master. Absent if none was promoted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub took_ms: Option<u64>,
-    /// The time from there until a client had written to it. Absent if no proxy has reported that.
+    /// The time from the start until a client first wrote to the new master. Absent if no proxy has
+    /// reported that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_write_ms: Option<u64>,
     /// The old master.
@@ -33,14 +34,15 @@ pub struct Failover {
     pub cause: String,
     /// How it ended: `end`, `promoted`, `not-elected`, ...
     pub outcome: String,
-    /// The sentinel that led. Sentinels have their address here, or their id if that is unknown.
+    /// The sentinel that led the failover. Sentinels are identified by address, or by id if the
+    /// address is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
     /// The sentinels that elected it.
     pub voters: Vec<String>,
     /// What happened, in order.
     pub stages: Vec<Stage>,
-    /// The replicas when one of them was chosen, best first.
+    /// The replicas at the time of the selection, best first.
     pub candidates: Vec<Candidate>,
     /// What the new master lacked. Absent if no loss is known or suspected.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -1,4 +1,4 @@
-//! Checks that hold for any bytes. The fuzz targets and the tests run the same ones.
+//! Properties that hold for any input. The fuzz targets and the tests share them.
 
 use bytes::Bytes;
 
@@ -17,7 +17,7 @@ const TIGHT: Limits = Limits {
 /// Scans the bytes as a request, whole and in pieces.
 ///
 /// # Panics
-/// Something that must hold does not.
+/// A property is violated.
 pub fn resp_request(bytes: &[u8]) {
     for limits in [Limits::default(), TIGHT] {
         let mut whole = RequestScanner::new(limits);
@@ -43,10 +43,10 @@ pub fn resp_request(bytes: &[u8]) {
     }
 }
 
-/// How a word of an inline request is typed.
+/// How a word of an inline request is quoted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Quotes {
-    /// As it is.
+    /// Unquoted.
     None,
     /// Between single quotes.
     Single,
@@ -54,8 +54,8 @@ pub enum Quotes {
     Double,
 }
 
-/// Types words as an inline request, with `gap` between them. A word that cannot be typed in its
-/// way gets double quotes, between which any byte can be written.
+/// Writes words as an inline request, separated by `gap`. A word that cannot be written with its
+/// requested quotes gets double quotes, which can express any byte.
 pub fn write_inline(out: &mut Vec<u8>, words: &[(Vec<u8>, Quotes)], gap: &[u8]) {
     for (n, (word, quotes)) in words.iter().enumerate() {
         if n > 0 {
@@ -90,11 +90,11 @@ pub fn write_inline(out: &mut Vec<u8>, words: &[(Vec<u8>, Quotes)], gap: &[u8]) 
     out.extend(b"\r\n");
 }
 
-/// Types the bytes as the words of an inline request, and reads them back. The first byte of a word
-/// says how it is typed.
+/// Writes the bytes as the words of an inline request, and parses them back. The first byte of each
+/// word selects its quotes.
 ///
 /// # Panics
-/// Something that must hold does not.
+/// A property is violated.
 pub fn inline_words(bytes: &[u8]) {
     let typed = bytes.split(|&byte| byte == 0xff).map(|part| {
         let quotes = match part.first() {
@@ -128,7 +128,7 @@ pub fn inline_words(bytes: &[u8]) {
 /// Scans the bytes as a reply, whole and in pieces, and reads its value.
 ///
 /// # Panics
-/// Something that must hold does not.
+/// A property is violated.
 pub fn resp_reply(bytes: &[u8]) {
     for limits in [Limits::default(), TIGHT] {
         let result = ReplyScanner::new(limits).scan(bytes);
@@ -154,8 +154,8 @@ pub fn resp_reply(bytes: &[u8]) {
     }
 }
 
-/// A complete one takes no more than there is and is not complete a byte earlier; an error points
-/// into the bytes.
+/// Checks that a complete message lies within the input and is incomplete one byte earlier, and
+/// that an error's offset lies within the input.
 fn check_bounds(
     bytes: &[u8],
     result: Result<Option<usize>, ProtocolError>,
@@ -179,7 +179,7 @@ fn check_bounds(
     }
 }
 
-/// Bytes that come in pieces give what the whole gives, once enough of them are there.
+/// Checks that scanning in pieces has the same result as scanning the whole input.
 fn in_pieces<F>(bytes: &[u8], whole: Result<Option<usize>, ProtocolError>, start: impl Fn() -> F)
 where
     F: FnMut(&[u8], bool) -> Result<Option<usize>, ProtocolError>,
@@ -197,7 +197,7 @@ where
             }
             if result != Ok(None) {
                 assert_eq!(result, whole, "in steps of {step}, after {end}");
-                // The same answer is given again, whatever follows.
+                // The result stays the same, whatever follows.
                 assert_eq!(scan(bytes, true), whole);
                 break;
             }
@@ -205,11 +205,11 @@ where
     }
 }
 
-/// Arguments lie in order inside of the request and are the same when it is written anew.
+/// Checks that the arguments lie in order within the request, and survive re-encoding.
 fn check_request(request: &[u8], scanner: &RequestScanner, limits: Limits) {
     let mut end = 0;
     for arg in scanner.args() {
-        // At least one byte ends an inline request behind its last argument.
+        // In an inline request, at least one byte follows the last argument.
         assert!(end <= arg.start && arg.start <= arg.end && arg.end < request.len());
         end = arg.end;
     }
@@ -233,8 +233,8 @@ fn check_request(request: &[u8], scanner: &RequestScanner, limits: Limits) {
     assert!(second.args().iter().map(|arg| &anew[arg.clone()]).eq(args));
 }
 
-/// A value that was read can be written and read again, in both versions. (A lone CR in a line is
-/// not kept.)
+/// Checks that a parsed value survives a round trip in both protocol versions. (A lone CR in a line
+/// is not preserved.)
 fn check_value(value: &Value, limits: Limits) {
     // A long error is a bulk string in one version and a line in the other.
     let limits = Limits {

@@ -1,7 +1,7 @@
-//! Glob patterns as Redis matches them: `*`, `?`, `[a-c]`, `[^x]` and `\` to take the next
-//! character as it is.
+//! Glob patterns as Redis matches them: `*`, `?`, `[a-c]`, `[^x]` and `\` to escape the next
+//! character.
 
-/// The most bytes behind the first `*` of a pattern that a client may subscribe to.
+/// The maximum number of bytes after the first `*` in a pattern that a client subscribes to.
 pub const TAIL_BYTES_MAX: usize = 1024;
 
 /// Returns true if matching takes at most [`TAIL_BYTES_MAX`] steps for each byte of a text. What
@@ -10,10 +10,10 @@ pub fn is_bounded(pattern: &[u8]) -> bool {
     memchr::memchr(b'*', pattern).is_none_or(|star| pattern.len() - star - 1 <= TAIL_BYTES_MAX)
 }
 
-/// Whether the whole of `text` matches.
+/// Returns true if the pattern matches all of `text`.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    // Only the last star needs to be tried again with one more byte: a match before an earlier one
-    // can always be moved there. So the time is bounded by the product of the lengths.
+    // Backtracking to the last star suffices, because it can absorb whatever an earlier star could.
+    // So the time is bounded by the product of the lengths.
     let (mut at, mut from) = (0, 0);
     let mut star: Option<(usize, usize)> = None;
     loop {
@@ -58,7 +58,7 @@ fn one(pattern: &[u8], byte: u8) -> (bool, usize) {
     }
 }
 
-/// The same for a class, after its bracket. One that is not closed reaches to the end.
+/// Like [`one`], for the class after a `[`. An unclosed class extends to the end of the pattern.
 fn class(rest: &[u8], byte: u8) -> (bool, usize) {
     let negated = rest.first() == Some(&b'^');
     let mut at = usize::from(negated);

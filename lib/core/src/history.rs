@@ -1,5 +1,5 @@
-//! The record of a failover as one sentinel saw it: what `SENTINEL HISTORY` tells, and what is kept
-//! in its file, one JSON object a line.
+//! The record of a failover as one sentinel saw it. `SENTINEL HISTORY` returns these records, and
+//! the history file has one per line, as JSON.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::addr::Addr;
 use crate::epoch::Epoch;
 
-/// One failover, or several attempts in a row that ended alike while a master was down.
+/// One failover, or consecutive attempts with the same outcome while a master was down.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
     /// The monitored name.
@@ -19,23 +19,23 @@ pub struct Record {
     pub first_epoch: Epoch,
     /// How many attempts, at least 1.
     pub attempts: u32,
-    /// The sentinel that tells.
+    /// The sentinel that wrote the record.
     pub sentinel: String,
-    /// What it did.
+    /// Its role in the failover.
     pub role: Role,
-    /// Who led, as far as it knows.
+    /// The leader of the failover, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
-    /// Why, in a word: `o_down`, `operator`, ...; `unknown` when somebody else decided.
+    /// The cause: `o_down`, `operator`, ...; `unknown` if another sentinel decided.
     pub cause: String,
-    /// The moment from which stages count, in milliseconds since 1970: the last proof of life of
-    /// the old master, or the beginning when it was not down. 0 until the shell sets it.
+    /// The origin of the stage times, in milliseconds since 1970: the old master's last sign of
+    /// life, or the start of the failover if it was not down. 0 until the shell sets it.
     pub start_unix_ms: u64,
     /// What happened, in order.
     pub stages: Vec<Stage>,
-    /// The votes of `epoch` that it heard of.
+    /// The votes of `epoch` that this sentinel knows of.
     pub votes: Vec<Vote>,
-    /// The replicas when one of them was to be chosen.
+    /// The replicas at the time of the selection.
     pub candidates: Vec<Candidate>,
     /// The old master.
     pub from: Addr,
@@ -54,14 +54,14 @@ pub struct Record {
     pub in_sync: Option<Vec<Addr>>,
 }
 
-/// What a promoted replica lacked of its master's data. Both sizes are lower bounds. Without
-/// either, the replica could not be compared with its master and may lack the last writes.
+/// The data that a promoted replica lacked. Both sizes are lower bounds. If both are absent, the
+/// replica could not be compared with its master and may lack the last writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loss {
     /// Bytes of the replication stream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
-    /// How many keys it had fewer than the master.
+    /// How many fewer keys it had than the master.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<u64>,
 }
@@ -83,16 +83,16 @@ impl fmt::Display for Loss {
 pub enum Role {
     /// It was elected.
     Leader,
-    /// It stood, and was not elected.
+    /// It ran for election and lost.
     Candidate,
-    /// It voted for another.
+    /// It voted for another sentinel.
     Voter,
-    /// It heard of the result.
+    /// It only received the result.
     Observer,
 }
 
 impl Role {
-    /// Its name in replies.
+    /// Returns the role's name in replies.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Leader => "leader",
@@ -116,7 +116,7 @@ pub struct Stage {
     pub addr: Option<Addr>,
 }
 
-/// Who voted for whom.
+/// One vote of an election.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Vote {
     /// The id of the voter.
@@ -126,7 +126,7 @@ pub struct Vote {
 }
 
 impl Stage {
-    /// What the address of such a stage is of, in `SENTINEL HISTORY`.
+    /// Returns the field name for a stage's address in `SENTINEL HISTORY`.
     pub fn subject(name: &str) -> &'static str {
         if matches!(name, "proxy-stopped" | "first-write") {
             "proxy"
@@ -136,10 +136,10 @@ impl Stage {
     }
 }
 
-/// A replica at the choice.
+/// A replica at the time of the selection.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Candidate {
-    /// The replica.
     pub addr: Addr,
     /// Its replication offset in bytes.
     pub offset: u64,
@@ -151,7 +151,7 @@ pub struct Candidate {
 }
 
 impl Record {
-    /// Whether `later` is this record with more attempts, which replaces it.
+    /// Returns true if `later` is this record with more attempts, and so replaces it.
     pub fn is_continued_by(&self, later: &Self) -> bool {
         let key = |it: &Self| (it.name.clone(), it.first_epoch, it.outcome.clone());
         key(self) == key(later) && self.role == later.role

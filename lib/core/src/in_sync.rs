@@ -15,11 +15,11 @@ pub const LATE_AFTER: Duration = Duration::from_millis(500);
 pub const MEMBERS_MAX: usize = 16;
 
 /// A replica process.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     /// Its run id. After a restart it is no member, whatever its disk has.
     pub run_id: String,
-    /// Its address.
     pub addr: Addr,
 }
 

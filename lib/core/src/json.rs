@@ -1,4 +1,4 @@
-//! JSON in the one form that Codis writes: four spaces, `&<>` escaped, no newline at the end.
+//! JSON exactly as Codis writes: four spaces, `&<>` escaped, no newline at the end.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -25,10 +25,10 @@ pub fn encode<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
 /// # Errors
 /// The text is not JSON, or a member has the wrong type; the error names the place.
 pub fn decode<T: DeserializeOwned>(text: &[u8]) -> Result<T, serde_json::Error> {
-    // Some editors put a byte order mark in front of a record in a directory.
+    // Some editors put a byte order mark in front of a record in a filesystem store.
     let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text);
-    // Nearly all texts are in the form that Codis writes, and need no tree of values in between.
-    // Whatever is wrong with one is told by the way for all texts.
+    // Fast path: nearly all input is in the form that Codis writes, and needs no intermediate tree
+    // of values. Errors are reported by the general path.
     if is_plain(text)
         && let Ok(value) = serde_json::from_slice(text)
     {
@@ -39,7 +39,7 @@ pub fn decode<T: DeserializeOwned>(text: &[u8]) -> Result<T, serde_json::Error> 
     serde_json::from_value(value)
 }
 
-/// Decodes a file that people edit: as [`decode`], and a comma may stand behind the last element.
+/// Decodes a file that people edit: as [`decode`], but trailing commas are allowed.
 ///
 /// # Errors
 /// Those of [`decode`], with the line and column of the file.
@@ -50,7 +50,7 @@ pub fn decode_file<T: DeserializeOwned>(text: &str) -> Result<T, serde_json::Err
         at += found + 1;
         let behind = &text[at..];
         if text[at - 1] == b'"' {
-            // An open string is an error, which is found again below.
+            // An unterminated string is reported by the parser below.
             at += string_len(behind).map_or(behind.len(), |len| len + 1);
         } else if matches!(behind.trim_ascii_start().first(), Some(b']' | b'}')) {
             text[at - 1] = b' ';
@@ -59,12 +59,12 @@ pub fn decode_file<T: DeserializeOwned>(text: &str) -> Result<T, serde_json::Err
     decode(&text)
 }
 
-/// Whether [`normalize`] would change nothing: member names are lower case already, and nothing is
-/// `null`. A text that is no JSON may be called plain.
+/// Returns true if [`normalize`] would change nothing: all member names are lower case, and no
+/// value is `null`. May return true for invalid JSON.
 fn is_plain(text: &[u8]) -> bool {
     let mut rest = text;
     while let Some(at) = memchr::memchr2(b'"', b'n', rest) {
-        // No other literal has this letter.
+        // Only the literal `null` contains this letter.
         if rest[at] == b'n' {
             return false;
         }
@@ -116,8 +116,8 @@ fn normalize(value: &mut Value) {
 }
 
 /// `&`, `<`, `>` and the line separators U+2028/2029 appear only inside strings in JSON text, so
-/// replacing the characters is enough.
-/// Most bodies have nothing to escape, and the largest ones have megabytes of it.
+/// replacing the characters is enough. Most bodies have nothing to escape, and the largest ones
+/// have several megabytes.
 fn escape_html(plain: Vec<u8>) -> Vec<u8> {
     if memchr::memchr3(b'&', b'<', b'>', &plain)
         .or_else(|| memchr::memchr(0xe2, &plain))
@@ -233,7 +233,7 @@ mod tests {
         }
     }
 
-    /// A member that comes twice fails the short way, and its last value counts as ever.
+    /// A duplicate member fails the fast path, and its last value still wins.
     #[test]
     fn both_ways_of_reading_read_the_same() {
         let texts = [

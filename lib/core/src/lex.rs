@@ -1,7 +1,7 @@
-//! Lines of words: the quoting rules that Redis uses for its config files and inline commands.
+//! Splits and quotes words by the rules of Redis config files and inline commands.
 
-/// Splits a line into words, or `None` when a quote is not closed, or is followed by anything but
-/// a blank.
+/// Splits a line into words. Returns `None` if a quote is not closed, or a closing quote is not
+/// followed by white space.
 pub fn split(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut words = Vec::new();
     let mut rest = line;
@@ -27,7 +27,7 @@ pub fn split_text(line: &str) -> Option<Vec<String>> {
     )
 }
 
-/// A word that does not start its line, where `#` means nothing.
+/// Like [`quote`], for a word that does not start its line, where `#` is not special.
 pub fn quote_inside(value: &str) -> String {
     match value.strip_prefix('#') {
         Some(rest) if !rest.is_empty() && quote(rest) == rest => value.to_owned(),
@@ -35,7 +35,7 @@ pub fn quote_inside(value: &str) -> String {
     }
 }
 
-/// A value as one word: as it is when that reads back the same, else in double quotes.
+/// Formats a value as one word, in double quotes only if necessary.
 pub fn quote(value: &str) -> String {
     let plain = |b: u8| b.is_ascii_graphic() && !matches!(b, b'"' | b'\'' | b'\\');
     if !value.is_empty() && !value.starts_with('#') && value.bytes().all(plain) {
@@ -44,7 +44,7 @@ pub fn quote(value: &str) -> String {
     quote_always(value)
 }
 
-/// A value as one word in double quotes.
+/// Formats a value as one word in double quotes.
 pub fn quote_always(value: &str) -> String {
     let mut out = String::from("\"");
     for byte in value.bytes() {
@@ -65,7 +65,7 @@ pub fn quote_always(value: &str) -> String {
     out
 }
 
-/// The first word of a text that does not start with a blank, and what follows it.
+/// Returns the first word and the rest of a text that does not start with white space.
 fn word(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     let mut out = Vec::new();
     let mut at = 0;
@@ -83,7 +83,7 @@ fn word(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     Some((out, text.get(next..).unwrap_or_default()))
 }
 
-/// One step inside quotes: the byte meant, and how many bytes say it.
+/// Decodes one character inside quotes: returns its byte and the length of its encoding.
 type Step = fn(&[u8]) -> (u8, usize);
 
 fn quoted(text: &[u8], start: usize, mut out: Vec<u8>, step: Step) -> Option<(Vec<u8>, &[u8])> {

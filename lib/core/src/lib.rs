@@ -1,4 +1,4 @@
-//! The pure vocabulary of Codis HA: what every part says and stores, and nothing that acts.
+//! The types, formats and rules that all parts of Codis HA share. This crate performs no I/O.
 
 #![forbid(unsafe_code)]
 #![warn(clippy::wildcard_enum_match_arm)]

@@ -1,14 +1,14 @@
-//! The link of a replica to its master, as its `INFO` tells of it.
+//! The state of a replica's link to its master, from its `INFO`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Nobody waits for a master for ten years: a longer time is counted from 1970.
+/// A longer downtime than ten years is really the time since 1970.
 const DOWN_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
-/// How long the link has been down. Nothing when it was never up since the replica was started,
-/// which Redis 6.2 and later write as -1 and older ones as the time since 1970; and nothing while
-/// it is up.
+/// Returns how long the link has been down. Returns `None` while it is up, or if it has not been up
+/// since the replica started. Redis 6.2 and later report the latter as -1, and older versions as
+/// the time since 1970.
 pub fn down_for(info: &BTreeMap<String, String>) -> Option<Duration> {
     let seconds = info.get("master_link_down_since_seconds")?.parse().ok()?;
     Some(Duration::from_secs(seconds)).filter(|span| *span < DOWN_MAX)

@@ -13,7 +13,7 @@ pub struct BadProductName(pub String);
 /// Checks `^\w[\w.\-]*$`, the rule for product names.
 ///
 /// # Errors
-/// The name is empty or holds another character.
+/// The name is empty or contains an invalid character.
 pub fn check_product_name(name: &str) -> Result<(), BadProductName> {
     let word = |c: char| c.is_ascii_alphanumeric() || c == '_';
     let mut chars = name.chars();
@@ -70,7 +70,7 @@ pub fn sentinel(product: &str) -> String {
     format!("{ROOT}/{product}/sentinel")
 }
 
-/// The directory of what Codis HA stores beside the records of Codis.
+/// The directory of the additional records of Codis HA.
 pub fn ha_groups(product: &str) -> String {
     format!("{ROOT}/{product}/ha")
 }
@@ -80,12 +80,12 @@ pub fn ha_group(product: &str, id: u32) -> String {
     format!("{ROOT}/{product}/ha/group-{id:04}")
 }
 
-/// How slot actions are carried out.
+/// The settings and state of migrations.
 pub fn ha_slot_action(product: &str) -> String {
     format!("{ROOT}/{product}/ha/slot-action")
 }
 
-/// Which sentinels are still to forget the product.
+/// The removed sentinels that still monitor the product.
 pub fn ha_sentinel_leaving(product: &str) -> String {
     format!("{ROOT}/{product}/ha/sentinel-leaving")
 }
@@ -105,7 +105,7 @@ pub fn ha_maintenance(product: &str) -> String {
     format!("{ROOT}/{product}/ha/maintenance")
 }
 
-/// Whether a record of [`ha_groups`] is an adopted topology.
+/// Returns true if a record in [`ha_groups`] is an adopted topology.
 pub fn is_ha_group(path: &str) -> bool {
     path.rsplit('/')
         .next()
@@ -122,17 +122,17 @@ pub fn ha_arrivals(product: &str) -> String {
     format!("{ROOT}/{product}/ha/arrivals")
 }
 
-/// Who leads.
+/// The current leader and its term.
 pub fn ha_leader(product: &str) -> String {
     format!("{ROOT}/{product}/ha/leader")
 }
 
-/// An edit that is larger than one commit, while it is carried out.
+/// An edit in progress that is too large for one commit.
 pub fn ha_edit(product: &str) -> String {
     format!("{ROOT}/{product}/ha/edit")
 }
 
-/// The mark of a restore that is under way, or was cut.
+/// Marks a restore that is in progress or was interrupted.
 pub fn ha_restore(product: &str) -> String {
     format!("{ROOT}/{product}/ha/restore")
 }

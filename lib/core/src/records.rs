@@ -1,9 +1,14 @@
-//! What Codis HA stores beside the records of Codis, under `/codis3/{product}/ha/`: the adopted
-//! topology of each group in `group-%04d`, whose turn it is to lead in `leader`, how slot actions
-//! are carried out in `slot-action`, which sentinels are still to forget the product in
-//! `sentinel-leaving`, which proxies are being removed in `proxy-leaving`, the slot fence with
-//! the acknowledgement mode in `fence`, pauses and acknowledged findings in `maintenance`, the
-//! pinned databases in `group-pins`, and the order of slots for SCAN in `arrivals`.
+//! The additional records of Codis HA, under `/codis3/{product}/ha/`:
+//!
+//! - `group-%04d`: the adopted topology of each group
+//! - `leader`: the leading dashboard and its term
+//! - `slot-action`: the settings and state of migrations
+//! - `sentinel-leaving`: removed sentinels that still monitor the product
+//! - `proxy-leaving`: proxies that are being removed
+//! - `fence`: the slot fence and the acknowledgement mode
+//! - `maintenance`: pauses and acknowledged findings
+//! - `group-pins`: the pinned databases
+//! - `arrivals`: the order of slots for SCAN
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,48 +22,48 @@ use crate::pins::Pins;
 use crate::write_ack::WriteAck;
 
 /// The newest topology of a group that the dashboard has adopted.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GroupTopology {
-    /// The group.
     pub group_id: u32,
-    /// The config epoch of `master`; never falls.
+    /// The config epoch of `master`; never decreases.
     pub epoch: Epoch,
     /// `host:port` of the master at `epoch`, as written in the group's record.
     pub master: String,
     /// The master's run id when known, else empty.
     pub run_id: String,
-    /// The sentinel that told of it (its id), or `dashboard` without sentinels.
+    /// The id of the sentinel that reported it, or `dashboard` without sentinels.
     pub source: String,
     /// RFC 3339 time of adoption.
     pub adopted_at: String,
-    /// Replica priorities to give back, by address: a promotion through stock sentinels is under
-    /// way, or was cut short.
+    /// Replica priorities to restore, by address. Not empty while a promotion through stock
+    /// sentinels is in progress, or after one was interrupted.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub priorities: BTreeMap<String, u32>,
-    /// Servers that are not of the group and follow its master all the same, with the replica
-    /// priority to give back: theirs is 0, so that no sentinel promotes them.
+    /// Servers that replicate the master but are not in the group, with the replica priority to
+    /// restore. Their priority is set to 0, so that no sentinel promotes them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub strays: BTreeMap<String, u32>,
-    /// `min-replicas-to-write` to give back, by address: the dashboard has raised it for
+    /// `min-replicas-to-write` to restore, by address: the dashboard has raised it for
     /// `proxy_write_ack`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub min_replicas: BTreeMap<String, u32>,
 }
 
-/// How slot actions are carried out. The original forgets the first two at each restart.
+/// The settings and state of migrations. Codis 3.2 does not persist the first two fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SlotActions {
-    /// Microseconds between two migrate commands of a slot, `0..=1_000_000`.
+    /// Microseconds between two migration commands of a slot, `0..=1_000_000`.
     pub interval: u32,
     /// No pending action is started, and no key is moved.
     pub disabled: bool,
-    /// Slots whose started action is to be turned round, each with the group that it goes to: the
-    /// wish has no meaning for an action with another target.
+    /// Slots whose started migration is to be reversed, each with its target group. The entry does
+    /// not apply to a migration with another target.
     pub cancelled: BTreeMap<u16, u32>,
-    /// Slots of which a group may have keys that nobody is served from, by group: a copy that is
-    /// being made, or one that was given away and is not deleted yet.
+    /// By group, the slots of which it may have keys that it does not serve: a copy in progress, or
+    /// the old keys of a migrated slot that are not deleted yet.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub copies: BTreeMap<u32, BTreeSet<u16>>,
     /// What the new owners of copied slots must still have for the old keys to be deleted.
@@ -67,12 +72,12 @@ pub struct SlotActions {
 }
 
 /// Slots that were copied to one master, and whose old keys are not deleted yet.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Flip {
     /// The position of the master after the last of these copies.
     pub mark: Mark,
-    /// The slots.
     pub slots: BTreeSet<u16>,
 }
 
@@ -83,7 +88,7 @@ impl SlotActions {
         flip.map(|it| &it.mark)
     }
 
-    /// Notes the mark of a slot. Slots of one stream share the highest offset.
+    /// Records the mark of a slot. Slots of one stream share the highest offset.
     pub fn note_flip(&mut self, slot: u16, mark: &Mark) {
         let mut flips = self.flips.iter_mut();
         match flips.find(|it| it.mark.stream == mark.stream) {
@@ -106,24 +111,24 @@ impl SlotActions {
         });
     }
 
-    /// Whether any group may have such keys of a slot.
+    /// Returns true if any group may have keys of the slot that it does not serve.
     pub fn has_copies(&self, slot: u16) -> bool {
         self.groups_with_copies(slot).next().is_some()
     }
 
-    /// The groups that may have such keys of a slot.
+    /// Returns the groups that may have keys of the slot that they do not serve.
     pub fn groups_with_copies(&self, slot: u16) -> impl Iterator<Item = u32> {
         let has =
             move |(group, slots): (&u32, &BTreeSet<u16>)| slots.contains(&slot).then_some(*group);
         self.copies.iter().filter_map(has)
     }
 
-    /// Notes that a group may have such keys.
+    /// Records that a group may have keys of the slot that it does not serve.
     pub fn note_copy(&mut self, group: u32, slot: u16) {
         self.copies.entry(group).or_default().insert(slot);
     }
 
-    /// It has none any more.
+    /// Records that a group no longer has such keys.
     pub fn forget_copy(&mut self, group: u32, slot: u16) {
         if let Some(slots) = self.copies.get_mut(&group) {
             slots.remove(&slot);
@@ -137,21 +142,21 @@ impl SlotActions {
     }
 }
 
-/// Sentinels that were dropped from the record of Codis and have not been made to forget the
-/// product yet. One that nobody remembers would go on watching, and vote.
+/// Sentinels that were removed from the product's record but may still monitor it. Without this
+/// record they would never be asked to stop, and would continue to vote.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LeavingSentinels {
-    /// Their addresses.
+    /// `host:port` each.
     pub servers: Vec<String>,
 }
 
-/// Proxies that are being removed: they are told to end before their records go, and one that has
-/// ended must not stay on record because its dashboard died in between.
+/// Proxies that are being removed. A proxy is shut down before its record is deleted, and this
+/// record lets the next dashboard finish if the leader dies in between.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LeavingProxies {
-    /// Their tokens, each with whether the record goes although the proxy does not answer.
+    /// Their tokens, each with whether to delete the record even if the proxy does not respond.
     pub proxies: BTreeMap<String, bool>,
 }
 
@@ -228,13 +233,13 @@ pub struct Maintenance {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Pause {
-    /// Who has paused it.
+    /// The operator who paused it.
     pub by: String,
-    /// When.
+    /// The start of the pause.
     pub at: i64,
     /// When it ends.
     pub until: i64,
-    /// Why.
+    /// The operator's reason.
     pub note: String,
 }
 
@@ -242,7 +247,7 @@ pub struct Pause {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Acknowledgement {
-    /// Who.
+    /// The operator.
     pub by: String,
     /// When, in seconds since 1970.
     pub at: i64,
@@ -252,11 +257,11 @@ pub struct Acknowledgement {
     pub note: String,
 }
 
-/// The header of a call to a proxy that says under which [`Term`] its dashboard leads.
+/// The header that carries the dashboard's [`Term`] in calls to a proxy.
 pub const TERM_HEADER: &str = "x-codis-term";
 
-/// Which leadership of a product this is, counted from 1. Each leader has a higher one than all
-/// before it; whoever was told of a term takes no order under a lower one.
+/// The number of a period of leadership, counted from 1. Each leader has a higher term than all
+/// earlier ones. A process that has seen a term rejects requests with a lower one.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -264,7 +269,7 @@ pub const TERM_HEADER: &str = "x-codis-term";
 pub struct Term(pub u64);
 
 impl Term {
-    /// The next one.
+    /// Returns the next term.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
@@ -277,22 +282,22 @@ impl fmt::Display for Term {
     }
 }
 
-/// Who leads, or led last. The record is never deleted: the next leader changes it from one term to
-/// the next, and each commit of a leader requires that it still holds the leader's own bytes.
+/// The current or most recent leader. The record is never deleted: each new leader replaces it with
+/// the next term, and each commit of a leader requires that it is unchanged.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LeaderRecord {
-    /// The term.
     pub term: Term,
     /// The dashboard's token.
     pub token: String,
-    /// Where it serves.
+    /// The dashboard's admin address.
     pub admin_addr: String,
-    /// RFC 3339 time at which it took over, for people.
+    /// RFC 3339 time at which it took over, for display only.
     pub since: String,
-    /// Its process id.
+    /// The dashboard's process id.
     pub pid: u32,
-    /// When it was started, as in its lock: with token and process id it tells one run of a
-    /// dashboard from all others.
+    /// The dashboard's start time, as in its lock. With the token and the process id it identifies
+    /// one run of a dashboard.
     pub start_time: String,
 }

@@ -1,17 +1,17 @@
-//! RESP, the protocol of Redis, in the form that a proxy needs it.
+//! RESP, the protocol of Redis, as a proxy needs it.
 //!
-//! Requests are those of both versions of the protocol; replies are read and written in either
-//! ([`Protocol`]). Of RESP3, attributes and strings of unknown length are not read: Redis sends
+//! Requests are the same in both protocol versions; replies are read and written in either
+//! ([`Protocol`]). RESP3 attributes and streamed strings are not supported, because Redis sends
 //! neither.
 //!
-//! Most bytes that pass through are never looked into: a router has to know where a request ends,
-//! which bytes are its name and key, and where a reply ends. So the two scanners only find
-//! boundaries. They keep their place when the bytes run out, and take it up when more have come, so
-//! a value that arrives in a thousand pieces is still looked at once. [`Value`] is for those who
-//! want the content of a reply, and the `write_*` functions are for those who make one.
+//! Most bytes are forwarded without being parsed: a router only needs to know where a request ends,
+//! where its name and key are, and where a reply ends. So the two scanners only find boundaries.
+//! They resume where they stopped when more bytes arrive, so a value that arrives in a thousand
+//! pieces is still scanned once. [`Value`] holds the parsed content of a reply, and the `write_*`
+//! functions encode one.
 //!
-//! Nothing in here believes a header: an announced length is checked against [`Limits`], and memory
-//! is taken only for bytes that have arrived.
+//! Headers are not trusted: an announced length is checked against [`Limits`], and memory is
+//! allocated only for bytes that have arrived.
 
 mod build;
 mod encode;
@@ -31,8 +31,8 @@ pub use reply::ReplyScanner;
 pub use request::RequestScanner;
 pub use value::Value;
 
-/// What is refused for its size. The defaults are those of Codis, with a length for lines and a
-/// depth for replies, which Codis does not limit.
+/// Size limits for requests and replies. The defaults are those of Codis 3.2, which however does
+/// not limit the length of lines or the depth of replies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// Elements of one array, in requests and replies; a map has two for each pair.
@@ -64,17 +64,17 @@ impl Default for Limits {
 pub struct ProtocolError {
     /// What is wrong.
     pub fault: Fault,
-    /// Where, counted from the start of the request or reply.
+    /// The offset from the start of the request or reply.
     pub offset: usize,
 }
 
 /// What can be wrong with the bytes of a request or reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// A length or integer that is none, or does not fit 64 bits.
+    /// A length or integer is malformed, or does not fit 64 bits.
     #[error("invalid number")]
     Number,
-    /// A header without CRLF within the length that any number needs.
+    /// A header has no CRLF within the maximum length of a number.
     #[error("header line too long")]
     HeaderTooLong,
     /// A line or bulk string that does not end with CRLF.
@@ -83,17 +83,18 @@ pub enum Fault {
     /// An element of a request is not a bulk string.
     #[error("expected '$', got '{}'", .0.escape_ascii())]
     NotBulk(u8),
-    /// A reply starts with a byte that no type has.
+    /// A reply starts with an unknown type byte.
     #[error("unknown reply type '{}'", .0.escape_ascii())]
     UnknownType(u8),
     /// A request with a count of arguments below one or above the limit, or a reply array with a
     /// count below -1 or above the limit.
     #[error("invalid multibulk length")]
     ArrayLength,
-    /// A bulk string shorter than nothing or above the limit; in a request also a null one.
+    /// A bulk length is below -1 or above the limit. In a request, -1 is invalid too.
     #[error("invalid bulk length")]
     BulkLength,
-    /// A quote of an inline request that is not closed, or something right behind a closed one.
+    /// A quote in an inline request is not closed, or a closing quote is not followed by white
+    /// space.
     #[error("unbalanced quotes in request")]
     Quotes,
     /// An inline request above the limit.
@@ -102,7 +103,7 @@ pub enum Fault {
     /// A simple string or error above the limit.
     #[error("too big line")]
     LineTooLong,
-    /// A null, boolean, double or verbatim string that is none.
+    /// A malformed null, boolean, double or verbatim string.
     #[error("invalid value")]
     Value,
     /// Arrays nested above the limit.

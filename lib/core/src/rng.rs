@@ -1,8 +1,8 @@
 //! A small seeded random source.
 //!
-//! A machine that needs chance gets a seed from its shell, so that a run can be repeated number for
-//! number. The generator is SplitMix64 (Steele, Lea, Flood 2014): one 64-bit word of state, every
-//! seed good, fast. It is not for secrets.
+//! A state machine that needs randomness gets a seed from its shell, so that runs are reproducible.
+//! The generator is SplitMix64 (Steele, Lea, Flood 2014): one 64-bit word of state, no bad seeds,
+//! and fast. It is not cryptographically secure.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -14,7 +14,7 @@ pub struct SplitMix64 {
 }
 
 impl SplitMix64 {
-    /// A generator that gives the sequence of `seed`.
+    /// Creates a generator from a seed.
     pub const fn new(seed: u64) -> Self {
         Self { state: seed }
     }
@@ -33,7 +33,7 @@ impl SplitMix64 {
         ((self.next_u64() as u128 * bound as u128) >> 64) as u64
     }
 
-    /// A number of the range, both ends included. An empty range gives its start.
+    /// Returns a number in the range, or its start if the range is empty.
     pub fn within(&mut self, range: RangeInclusive<u64>) -> u64 {
         let (start, end) = range.into_inner();
         match end.saturating_sub(start).checked_add(1) {
@@ -42,19 +42,19 @@ impl SplitMix64 {
         }
     }
 
-    /// Yes in `percent` of a hundred cases.
+    /// Returns true with a probability of `percent` in a hundred.
     pub const fn percent(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
 
-    /// A span below `span`, to the nanosecond; nothing when `span` is nothing. Spans beyond 584
-    /// years count as that long.
+    /// Returns a duration below `span`, in nanosecond steps; zero if `span` is zero. `span` is
+    /// capped at 584 years.
     pub fn span_below(&mut self, span: Duration) -> Duration {
         let nanos = u64::try_from(span.as_nanos()).unwrap_or(u64::MAX);
         Duration::from_nanos(self.below(nanos))
     }
 
-    /// One of the elements, or none of an empty slice.
+    /// Returns a random element, or `None` for an empty slice.
     pub fn pick<'a, T>(&mut self, elements: &'a [T]) -> Option<&'a T> {
         elements.get(self.below(elements.len() as u64) as usize)
     }
@@ -67,7 +67,8 @@ impl SplitMix64 {
         }
     }
 
-    /// An independent generator, for a part that must not be disturbed by how much the others draw.
+    /// Creates an independent generator, whose sequence does not depend on later draws from this
+    /// one.
     #[must_use]
     pub const fn fork(&mut self) -> Self {
         Self::new(self.next_u64())

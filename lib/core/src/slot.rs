@@ -1,7 +1,7 @@
-//! Slots: the 1024 parts into which the key space is cut.
+//! Slots: the 1024 parts into which the key space is divided.
 //!
-//! A key belongs to the slot that the CRC-32 of its hash tag names, or of the whole key when it has
-//! no tag. The rule is Codis's and not that of Redis Cluster: an empty tag `{}` counts as a tag.
+//! A key belongs to the slot given by the CRC-32 of its hash tag, or of the whole key if it has no
+//! tag. The rule differs from that of Redis Cluster: an empty tag `{}` counts as a tag.
 
 use std::fmt;
 
@@ -18,7 +18,7 @@ pub const SLOTS: usize = 1024;
 #[serde(try_from = "u16", into = "u16")]
 pub struct SlotId(u16);
 
-/// A number that is no slot.
+/// The number is not a slot id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("use of invalid slot id {0}: expected 0..=1023")]
 pub struct InvalidSlot(pub u16);

@@ -111,10 +111,10 @@ impl Route {
 ///
 /// As text: the revision, `leases` or `no-leases`, then runs of slots as `count:group` or
 /// `count:group:source`, then pins as `database@slot`, separated by spaces.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Layout {
-    /// The revision.
     pub revision: Revision,
     /// The product uses leases: a proxy never writes without one.
     pub leases: bool,

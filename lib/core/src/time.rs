@@ -1,7 +1,7 @@
-//! Time as the machines see it: a point on one process's monotonic clock.
+//! Time for the state machines: a point on one process's monotonic clock.
 //!
-//! A machine never asks what time it is; its shell tells it with every input. [`Time`] counts from
-//! an origin of the shell's choosing, so a wall clock that jumps changes nothing.
+//! A machine never reads a clock; its shell passes the time with every input. [`Time`] counts from
+//! an origin that the shell chooses, so a jump of the wall clock has no effect.
 
 use std::fmt;
 use std::ops::{Add, AddAssign};

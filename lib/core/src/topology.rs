@@ -1,8 +1,8 @@
 //! The topology record: what `SENTINEL TOPOLOGY` answers and `+topology` publishes, as JSON.
 //!
-//! One record tells all that a peer needs to follow a group: who is master, at which epoch, and who
-//! could follow it. A record with a lower epoch than the one held is never applied; one with an
-//! equal epoch refreshes flags and replicas but cannot move the master.
+//! One record has all that a peer needs to track a group: its master, the epoch, and the replicas
+//! that could replace the master. A record with a lower epoch than the one held is never applied;
+//! one with an equal epoch refreshes flags and replicas but cannot move the master.
 
 use serde::{Deserialize, Serialize};
 
@@ -40,7 +40,7 @@ pub struct Topology {
     /// The highest epoch at which this sentinel fences the name (it voted at that epoch).
     #[serde(default)]
     pub fence_epoch: Epoch,
-    /// The id of the sentinel that speaks.
+    /// The id of the reporting sentinel.
     pub sentinel: String,
     /// Candidates that were refused in the last failover, with the reason.
     #[serde(default)]
@@ -64,9 +64,9 @@ pub struct Topology {
 }
 
 /// A replica as one sentinel knows it.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replica {
-    /// Its address.
     pub addr: Addr,
     /// Its run id, empty while unknown.
     #[serde(default)]
@@ -89,10 +89,10 @@ pub struct Replica {
 }
 
 /// Why a replica was not promoted.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refusal {
-    /// The replica.
     pub addr: Addr,
-    /// The rule that ruled it out, in words.
+    /// The rule that excluded it, as text.
     pub reason: String,
 }

@@ -1,8 +1,8 @@
-//! Sizes and spans of time as the config files of Codis write them.
+//! Sizes and durations as the config files of Codis write them.
 //!
 //! Both are one decimal number with one unit (`1.5kb`, `500ms`); a size without a unit is in bytes,
 //! a span without a unit in seconds. Both are shown with the largest unit that divides them evenly.
-//! Negative values can be written and are for the reader of a setting to refuse, with its range.
+//! Negative values parse; the range check of each setting rejects them.
 
 use std::fmt;
 use std::str::FromStr;
@@ -53,17 +53,17 @@ const SPAN_UNITS: Units = &[
 ];
 
 impl ByteSize {
-    /// So many bytes.
+    /// Creates a size in bytes.
     pub const fn from_bytes(bytes: i64) -> Self {
         Self(bytes)
     }
 
-    /// So many times 1024 bytes, as long as that fits.
+    /// Creates a size in KiB, saturating on overflow.
     pub const fn from_kib(kib: i64) -> Self {
         Self(kib.saturating_mul(1 << 10))
     }
 
-    /// So many times 1024 * 1024 bytes, as long as that fits.
+    /// Creates a size in MiB, saturating on overflow.
     pub const fn from_mib(mib: i64) -> Self {
         Self(mib.saturating_mul(1 << 20))
     }
@@ -73,24 +73,24 @@ impl ByteSize {
         self.0
     }
 
-    /// The number of bytes as a length; nothing when negative.
+    /// Returns the number of bytes as a length; 0 if it is negative.
     pub fn as_usize(self) -> usize {
         usize::try_from(self.0.max(0)).unwrap_or(usize::MAX)
     }
 }
 
 impl TimeSpan {
-    /// So many nanoseconds.
+    /// Creates a span in nanoseconds.
     pub const fn from_nanos(nanos: i64) -> Self {
         Self(nanos)
     }
 
-    /// So many milliseconds, as long as that fits.
+    /// Creates a span in milliseconds, saturating on overflow.
     pub const fn from_millis(millis: i64) -> Self {
         Self(millis.saturating_mul(1_000_000))
     }
 
-    /// So many seconds, as long as that fits.
+    /// Creates a span in seconds, saturating on overflow.
     pub const fn from_secs(secs: i64) -> Self {
         Self(secs.saturating_mul(NANOS_PER_SECOND))
     }
@@ -100,14 +100,14 @@ impl TimeSpan {
         self.0
     }
 
-    /// The span; nothing when negative.
+    /// Returns the span as a `Duration`; zero if it is negative.
     pub fn duration(self) -> Duration {
         Duration::from_nanos(u64::try_from(self.0).unwrap_or(0))
     }
 }
 
 impl From<Duration> for TimeSpan {
-    /// A span beyond 292 years becomes that long.
+    /// Saturates at 292 years.
     fn from(span: Duration) -> Self {
         Self(i64::try_from(span.as_nanos()).unwrap_or(i64::MAX))
     }
@@ -175,7 +175,7 @@ impl<'de> Deserialize<'de> for TimeSpan {
     }
 }
 
-/// Reads text by `read` and integers by `whole`.
+/// A serde visitor that parses strings with `read` and integers with `whole`.
 struct Reader<T, E> {
     expected: &'static str,
     read: fn(&str) -> Result<T, E>,
@@ -240,8 +240,8 @@ fn read(text: &str, units: Units) -> Option<i64> {
     i64::try_from(if negative { -value } else { value }).ok()
 }
 
-/// Digits behind the point that are looked at: what comes after them is less than a byte of a
-/// petabyte and less than a nanosecond of an hour.
+/// The number of fractional digits that are read. Further ones amount to less than a byte even in
+/// petabytes, and less than a nanosecond even in hours.
 const FRACTION_DIGITS_MAX: usize = 18;
 
 const fn is_space(c: char) -> bool {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "Json", try_from = "Json")]
 pub enum WriteAck {
-    /// When any so many replicas have it.
+    /// When this many replicas have it.
     Replicas(u8),
     /// When all members of the group's in-sync set have it.
     Sync,
@@ -31,7 +31,7 @@ impl Default for WriteAck {
     }
 }
 
-/// Text that is no value of `proxy_write_ack`.
+/// The string is not a valid value of `proxy_write_ack`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("must be \"sync\" or a number of replicas from 0 to 255")]
 pub struct Invalid;

@@ -24,7 +24,7 @@ pub fn proxy_token(macs: &[String], product_name: &str, listen: &str, admin: &st
     ))
 }
 
-/// A dashboard's identity, from the same parts less the client listener.
+/// A dashboard's identity, computed like a proxy's but without the client listener.
 pub fn dashboard_token(macs: &[String], product_name: &str, admin: &str) -> String {
     digest::<Md5>(&format!(
         "Codis-Token@{}-{{{product_name}}}-{{{admin}}}",

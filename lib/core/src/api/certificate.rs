@@ -3,11 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 /// The period in which a certificate is valid, in Unix seconds.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Validity {
-    /// Its start.
     pub not_before: i64,
-    /// Its end.
     pub not_after: i64,
 }
 

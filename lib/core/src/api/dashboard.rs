@@ -16,36 +16,31 @@ fn is_zero<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 /// `GET /topom`.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Overview {
-    /// Version text.
     pub version: String,
-    /// How it was built.
+    /// The compiler, target and profile.
     pub compile: String,
     /// Settings by their name in the file, without passwords.
     pub config: serde_json::Value,
-    /// Who it is.
     pub model: model::Topom,
-    /// All figures.
     pub stats: Stats,
 }
 
 /// `GET /topom/stats`.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Stats {
-    /// Shut down.
+    /// The dashboard has been shut down.
     pub closed: bool,
-    /// All 1024.
+    /// All 1024 slots.
     pub slots: Vec<model::SlotMapping>,
-    /// Groups and their servers.
     pub group: GroupSection,
-    /// Proxies.
     pub proxy: ProxySection,
-    /// Migration settings and progress.
     pub slot_action: SlotActionSection,
-    /// Sentinels.
     pub sentinels: SentinelSection,
     /// Extension: what is wrong, one finding per cause. Older dashboards omit it.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -91,8 +86,8 @@ pub struct GroupSet {
 }
 
 impl Stats {
-    /// Reads the body. Programs that do so all the time have one copy of the code, optimized in
-    /// each profile.
+    /// Decodes the body. It is not generic, so that all programs share one copy of the code, which
+    /// is optimized in every profile.
     ///
     /// # Errors
     /// Those of [`json::decode`].
@@ -109,8 +104,8 @@ pub struct GroupSection {
     pub models: Vec<model::Group>,
     /// By server address; an entry is missing until the first poll ends.
     pub stats: BTreeMap<String, ServerStats>,
-    /// By group id, in decimal: what would leave the group without a master if its master died now.
-    /// A group without an entry could replace it. The original has no such member.
+    /// Extension: by group id, in decimal, what would prevent a failover if the master died now. A
+    /// group without an entry could fail over.
     pub blocked: BTreeMap<String, Vec<Blocked>>,
     /// Extension: the groups whose automatic failover is paused, by id in decimal.
     #[serde(skip_serializing_if = "is_zero")]
@@ -121,7 +116,7 @@ pub struct GroupSection {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Blocked {
-    /// A word for programs, as `no-replica` or `too-few-sentinels`.
+    /// A machine-readable code, such as `no-replica` or `too-few-sentinels`.
     pub reason: String,
     /// The server or sentinel that it is about; empty when it is about the group.
     pub server: String,
@@ -129,25 +124,25 @@ pub struct Blocked {
     pub text: String,
 }
 
-/// The last poll of a server: figures, an error, or neither with `timeout`.
+/// The last poll of a server: its statistics, an error, or a timeout.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ServerStats {
     /// INFO, all as text, with `maxmemory` and `master_addr` added.
     #[serde(skip_serializing_if = "is_zero")]
     pub stats: BTreeMap<String, String>,
-    /// What went wrong.
+    /// Why the poll failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<RemoteError>,
     /// Seconds since 1970.
     pub unixtime: i64,
-    /// It did not answer in time.
+    /// The poll timed out.
     #[serde(skip_serializing_if = "is_zero")]
     pub timeout: bool,
-    /// How long it has not answered; only while it does not.
+    /// How long it has not responded; absent while it responds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub age_ms: Option<u64>,
-    /// Its last good answer; only while it does not answer.
+    /// The last successful poll; absent while it responds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last: Option<Box<ServerStats>>,
 }
@@ -166,21 +161,21 @@ pub struct ProxySection {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ProxyReport {
-    /// Its figures.
+    /// Absent if the poll failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stats: Option<ProxyStats>,
-    /// What went wrong.
+    /// Why the poll failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<RemoteError>,
     /// Seconds since 1970.
     pub unixtime: i64,
-    /// It did not answer in time.
+    /// The poll timed out.
     #[serde(skip_serializing_if = "is_zero")]
     pub timeout: bool,
-    /// How long it has not answered; only while it does not.
+    /// How long it has not responded; absent while it responds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub age_ms: Option<u64>,
-    /// Its last good answer; only while it does not answer.
+    /// The last successful poll; absent while it responds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last: Option<Box<ProxyReport>>,
     /// Why the last attempt to send or compare its slots failed; only while it answers polls.
@@ -192,18 +187,18 @@ pub struct ProxyReport {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SlotActionSection {
-    /// Microseconds between two migrate commands, 0..=1000000.
+    /// Microseconds between two migration commands, 0..=1000000.
     pub interval: u32,
-    /// No pending slot is started.
+    /// No pending migration is started.
     pub disabled: bool,
     /// The last status text.
     pub progress: Progress,
-    /// Migrate commands in flight.
+    /// Migration commands in flight.
     pub executor: u32,
-    /// How far each slot is that is under way. The original has no such member.
+    /// Extension: the progress of each slot that is migrating.
     #[serde(skip_serializing_if = "is_zero")]
     pub slots: Vec<SlotProgress>,
-    /// How far the copies of slots are that move whole.
+    /// The progress of the copies, for slots that migrate as a whole.
     #[serde(skip_serializing_if = "is_zero")]
     pub copies: Vec<CopyProgress>,
     /// Slots that have reached their target since the queue was last empty.
@@ -211,37 +206,37 @@ pub struct SlotActionSection {
     pub migrated: usize,
 }
 
-/// How far the copy of the slots is that leave one server.
+/// The progress of copying the slots that leave one server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CopyProgress {
-    /// The server.
+    /// The address of the source server.
     pub source: String,
     /// Keys that were copied.
     pub keys: u64,
-    /// The length of their values.
+    /// The total size of their values.
     pub bytes: u64,
-    /// Keys that are left, as far as the part shows that was searched.
+    /// The remaining keys, estimated from the part that has been scanned.
     pub keys_left: u64,
     /// The rate; 0 while the copy is stalled.
     pub keys_per_second: u64,
 }
 
-/// How far a slot is that is under way; its state and its groups are in its mapping.
+/// The progress of a migrating slot. Its state and its groups are in its mapping.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SlotProgress {
-    /// The slot.
+    /// 0..=1023.
     pub id: u16,
-    /// The database whose keys are moved.
+    /// The database whose keys are migrating.
     pub db: u32,
-    /// Keys that were left there after the last migrate command.
+    /// The keys left in that database after the last migration command.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub left: Option<u64>,
-    /// Tries in a row that failed.
+    /// Consecutive failed attempts.
     #[serde(skip_serializing_if = "is_zero")]
     pub failures: u32,
-    /// Why the last of them did, with the next step.
+    /// Why the last attempt failed, with advice.
     #[serde(skip_serializing_if = "is_zero")]
     pub error: String,
 }
@@ -254,7 +249,7 @@ pub struct Progress {
     pub status: String,
 }
 
-/// Sentinels and what they say.
+/// Sentinels and the last poll of each.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SentinelSection {
@@ -276,18 +271,18 @@ pub struct SentinelStats {
     /// By monitored name.
     #[serde(skip_serializing_if = "is_zero")]
     pub sentinel: BTreeMap<String, SentinelMonitored>,
-    /// What went wrong.
+    /// Why the poll failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<RemoteError>,
     /// Seconds since 1970.
     pub unixtime: i64,
-    /// It did not answer in time.
+    /// The poll timed out.
     #[serde(skip_serializing_if = "is_zero")]
     pub timeout: bool,
-    /// How long it has not answered; only while it does not.
+    /// How long it has not responded; absent while it responds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub age_ms: Option<u64>,
-    /// Its last good answer; only while it does not answer.
+    /// The last successful poll; absent while it responds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last: Option<Box<SentinelStats>>,
 }
@@ -296,16 +291,15 @@ pub struct SentinelStats {
 pub type MasterFields = BTreeMap<String, String>;
 
 /// A monitored group: the fields of `SENTINEL MASTERS` and `SENTINEL SLAVES`, as text.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SentinelMonitored {
-    /// The master.
     pub master: MasterFields,
-    /// Its replicas.
     pub slaves: Vec<MasterFields>,
 }
 
-/// One of `GET /topom/slots/ranges`: neighbours with the same group and action.
+/// An element of `GET /topom/slots/ranges`: adjacent slots with the same group and action.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SlotRange {

@@ -8,10 +8,10 @@ use super::Stats;
 use crate::model::ActionState;
 
 /// One database.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DatabaseStatus {
-    /// Its number.
     pub db: u16,
     /// The slot that it is pinned to; `None` if it is sharded.
     pub slot: Option<u16>,

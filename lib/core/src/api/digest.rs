@@ -1,4 +1,4 @@
-//! One word for the slots that a proxy holds.
+//! A digest of the slots that a proxy holds.
 
 use std::borrow::Borrow;
 use std::fmt::Write as _;
@@ -8,13 +8,13 @@ use sha2::{Digest, Sha256};
 
 use super::Slot;
 
-/// What `GET /api/proxy/slots/digest/X` says of `slots`, which are in the order of their ids: the
-/// SHA-256 of each as compact JSON with a newline behind it, in hexadecimal. Asking for it instead
-/// of the slots spares both sides a quarter of a megabyte.
+/// Returns the result of `GET /api/proxy/slots/digest/X` for `slots`, which are sorted by id: the
+/// SHA-256, in hexadecimal, of each slot as compact JSON followed by a newline. Comparing digests
+/// instead of slots saves a quarter of a megabyte per request.
 pub fn slots_digest<S: Borrow<Slot>>(slots: impl IntoIterator<Item = S>) -> String {
     let mut sink = Sink(Sha256::new());
     for slot in slots {
-        // A slot serializes without failing, and so does a write to memory.
+        // Neither serializing a slot nor writing to the hasher can fail.
         let _ = serde_json::to_writer(&mut sink, slot.borrow());
         sink.0.update(b"\n");
     }

@@ -9,7 +9,7 @@ pub struct Problem {
     /// The effect: [`Self::WRITES_FAIL`], [`Self::DATA_AT_RISK`], [`Self::DATA_LOST`] or
     /// [`Self::NOT_FENCED`].
     pub kind: String,
-    /// The cause as a word for programs, such as `no-lease` or `maxmemory`.
+    /// The cause as a machine-readable code, such as `no-lease` or `maxmemory`.
     pub reason: String,
     /// The affected group; 0 if it is not about one group.
     pub group: u32,

@@ -14,14 +14,13 @@ fn is_zero<T: Default + PartialEq>(value: &T) -> bool {
 
 /// One slot as a proxy routes it: an element of `fillslots` and of `GET /proxy/slots`.
 ///
-/// The two epochs are an extension; the original ignores them, and a body without them comes from
-/// an original dashboard.
+/// The two epochs are an extension: Codis 3.2 ignores them, and its dashboard omits them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Slot {
     /// 0..=1023.
     pub id: u16,
-    /// Requests wait.
+    /// The proxy holds requests for this slot.
     #[serde(skip_serializing_if = "is_zero")]
     pub locked: bool,
     /// The owner, or the target of a migration; empty means offline.
@@ -66,30 +65,28 @@ impl Slot {
 }
 
 /// `GET /proxy/stats`.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ProxyStats {
-    /// Started by a dashboard.
+    /// A dashboard has started the proxy.
     pub online: bool,
-    /// Shut down.
+    /// The proxy has been shut down.
     pub closed: bool,
     /// What it learned from sentinels.
     pub sentinels: ProxySentinels,
-    /// Request counters.
     pub ops: Ops,
-    /// Client sessions.
     pub sessions: Sessions,
-    /// Resource use.
     pub rusage: Rusage,
-    /// Backend settings.
     pub backend: Backend,
-    /// Ours: after its process was stopped it holds its clients until a dashboard has spoken.
+    /// Extension: after a stall of its process, the proxy holds requests until a dashboard contacts
+    /// it.
     #[serde(skip_serializing_if = "is_zero")]
     pub stall_fence: bool,
-    /// Ours: how often one of its workers was stopped.
+    /// Extension: how often one of its workers has stalled.
     #[serde(skip_serializing_if = "is_zero")]
     pub stalls: u64,
-    /// Ours: the newest revision of the slot table that it has received.
+    /// Extension: the newest revision of the slot table that it has received.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub table_revision: Option<Revision>,
     /// Extension: the slot fence covers this proxy.
@@ -114,19 +111,19 @@ pub struct ProxyStats {
     /// Extension: the counters for the dashboard's charts and findings.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub traffic: Option<super::Traffic>,
-    /// The language's runtime; only with flag 4.
+    /// Runtime statistics; only with flag 4.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub runtime: Option<Runtime>,
 }
 
-/// The runtime in the shape of the original's. There is no garbage collector and there are no
-/// counts of allocations here: those members are always 0.
+/// Runtime statistics in the format of Codis 3.2. There is no garbage collector and allocations are
+/// not counted, so those fields are always 0.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Runtime {
-    /// Memory as a whole.
+    /// Overall memory use.
     pub general: RuntimeGeneral,
-    /// Memory of the heap.
+    /// Heap memory.
     pub heap: RuntimeHeap,
     /// Garbage collection.
     pub gc: RuntimeGc,
@@ -136,17 +133,17 @@ pub struct Runtime {
     pub num_goroutines: u64,
     /// Always 0.
     pub num_cgo_call: u64,
-    /// Always 0: no buffer is hidden from a collector.
+    /// Always 0: there are no off-heap buffers.
     pub mem_offheap: u64,
 }
 
-/// Memory as a whole.
+/// Overall memory use.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RuntimeGeneral {
-    /// Bytes in RAM that no file stands behind.
+    /// Resident anonymous memory, in bytes.
     pub alloc: u64,
-    /// Bytes reserved for it.
+    /// Reserved anonymous memory, in bytes.
     pub sys: u64,
     /// Always 0.
     pub lookups: u64,
@@ -156,7 +153,7 @@ pub struct RuntimeGeneral {
     pub frees: u64,
 }
 
-/// Memory of the heap.
+/// Heap memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RuntimeHeap {
@@ -172,7 +169,7 @@ pub struct RuntimeHeap {
     pub objects: u64,
 }
 
-/// Garbage collection, which there is none of.
+/// Garbage collection statistics, which are always 0.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RuntimeGc {
@@ -197,8 +194,8 @@ pub struct ProxySentinels {
     /// Extension: group id, in decimal, to the config epoch held.
     #[serde(skip_serializing_if = "is_zero")]
     pub epochs: BTreeMap<String, Epoch>,
-    /// Extension: group id, in decimal, to whether writes have the leave of the sentinels: `held`,
-    /// `lost`, or `off` where they need none. Absent while no group needs it.
+    /// Extension: group id, in decimal, to the state of its lease: `held`, `lost`, or `off` if it
+    /// needs none. Absent while no group needs a lease.
     #[serde(skip_serializing_if = "is_zero")]
     pub leases: BTreeMap<String, String>,
     /// Extension: the sentinels that cannot be followed, and why.
@@ -263,6 +260,7 @@ pub struct Sessions {
 }
 
 /// Resource use of the process.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Rusage {
@@ -272,11 +270,10 @@ pub struct Rusage {
     pub cpu: f64,
     /// Resident bytes.
     pub mem: u64,
-    /// The raw figures.
     pub raw: RusageRaw,
 }
 
-/// Raw resource figures; times in nanoseconds, sizes in bytes.
+/// Raw resource counters; times in nanoseconds, sizes in bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[allow(missing_docs, reason = "the names are those of getrusage(2)")]
@@ -299,18 +296,16 @@ pub struct Backend {
 }
 
 /// `GET /proxy`.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ProxyOverview {
-    /// Version text.
     pub version: String,
-    /// How it was built.
+    /// The compiler, target and profile.
     pub compile: String,
     /// Settings by their name in the file, without passwords.
     pub config: serde_json::Value,
-    /// Who it is.
     pub model: model::Proxy,
-    /// All figures.
     pub stats: ProxyStats,
     /// All slots; left out of reports.
     #[serde(skip_serializing_if = "is_zero")]

@@ -58,11 +58,11 @@ pub struct Health {
     pub down_since: Option<i64>,
 }
 
-/// A group.
+/// A group and its servers.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GroupStatus {
-    /// Its id.
     pub id: u32,
     /// How many slots it owns.
     pub slots: usize,
@@ -74,12 +74,12 @@ pub struct GroupStatus {
 }
 
 /// A server. The sizes of one that is down are those of its last answer.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ServerStatus {
     /// Its address on record.
     pub addr: String,
-    /// Its data center.
     pub datacenter: String,
     /// Whether it answers.
     #[serde(flatten)]
@@ -104,19 +104,17 @@ pub struct ServerStatus {
     pub action: ActionState,
 }
 
-/// A proxy.
+/// A proxy and its last poll.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ProxyStatus {
-    /// Its id.
     pub id: u32,
-    /// Its token.
     pub token: String,
     /// The address for clients.
     pub addr: String,
     /// The address of its API.
     pub admin_addr: String,
-    /// Its data center.
     pub datacenter: String,
     /// Whether it answers.
     #[serde(flatten)]
@@ -131,11 +129,11 @@ pub struct ProxyStatus {
     pub held: u64,
 }
 
-/// A sentinel.
+/// A sentinel and its last poll.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SentinelStatus {
-    /// Its address.
     pub addr: String,
     /// Whether it answers.
     #[serde(flatten)]

@@ -85,7 +85,7 @@ pub struct Point {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SlowRequest {
-    /// Its number at its proxy.
+    /// The id of the entry, unique within its proxy.
     pub id: u64,
     /// Seconds since 1970.
     pub time: u64,

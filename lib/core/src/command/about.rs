@@ -1,7 +1,7 @@
-//! What `COMMAND` answers: the table, in the shapes of Redis.
+//! The replies to `COMMAND`, built from the table in the format of Redis.
 //!
-//! Clients read it to learn which commands there are and where their keys are. What the proxy
-//! refuses is left out, and what it forwards without knowing it cannot be listed.
+//! Clients use them to learn which commands exist and where their keys are. Refused commands are
+//! omitted, and unknown commands, which the proxy forwards, cannot be listed.
 
 mod entry;
 
@@ -11,8 +11,8 @@ use super::table::TABLE;
 use super::{Handling, Keys, index};
 use crate::resp::Value;
 
-/// The most names in `COMMAND INFO` and `COMMAND DOCS`: more than there are commands. The entry for
-/// one name can have several KiB.
+/// The maximum number of names in `COMMAND INFO` and `COMMAND DOCS`, which exceeds the number of
+/// commands. The entry for one name can have several KiB.
 const NAMES_MAX: usize = 1024;
 
 /// The reply to `COMMAND ...` with these arguments, the name included. `codis-acl` adds
@@ -73,7 +73,7 @@ fn listed() -> impl Iterator<Item = &'static Row> {
     TABLE.iter().filter(|row| row.handling != Handling::Refuse)
 }
 
-/// A command, or with `|` one of its sub-commands, and its name in lower case.
+/// Looks up `command` or `command|sub-command`, and returns its row and its lower-case name.
 fn find(name: &[u8]) -> Option<(&'static Row, String)> {
     let mut words = name.split(|&byte| byte == b'|');
     let (_, row) = index::find(words.next().filter(|name| !name.is_empty())?)?;
@@ -98,7 +98,7 @@ fn keys(request: &[&[u8]]) -> Value {
     let Some(command) = command else {
         return Value::error("ERR Invalid command specified");
     };
-    // Shard channels are in the positions of keys, but are none.
+    // Shard channels are in key positions, but are not keys.
     if command.keys() == Keys::None || matches!(command.handling(), Handling::PubSub(_)) {
         return Value::error("ERR The command has no key arguments");
     }
@@ -107,7 +107,7 @@ fn keys(request: &[&[u8]]) -> Value {
     }
     match command.keys().positions(request) {
         Some(keys) => Value::array(keys.map(|key| Value::bulk(request[key].to_vec()))),
-        // Scripts need no keys, and Redis does not tell malformed ones from those without.
+        // A script may have no keys, and Redis replies the same to a malformed call.
         None if command.row.keys == row::SCRIPT => Value::array([]),
         None => Value::error("ERR Invalid arguments specified for command"),
     }

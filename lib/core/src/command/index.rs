@@ -1,19 +1,18 @@
-//! Where in the table a name is: hash tables that are laid out at compile time.
+//! Finds a name in the table, through hash tables that are built at compile time.
 //!
-//! A lookup is on the way of every request. Most names have at most eight bytes: those fit one
-//! word, which is put into upper case, hashed and compared as a whole. The other names are hashed
-//! word by word.
+//! Every request needs a lookup. Most names have at most eight bytes and fit one 64-bit word, which
+//! is upper-cased, hashed and compared as a whole. Longer names are hashed word by word.
 
 use super::row::Row;
 use super::table::TABLE;
 
-/// Places in each of the two tables; a power of two, several for each row.
+/// The number of buckets in each of the two tables: a power of two, and several per row.
 const PLACES: usize = 2048;
 
-/// Bytes of a name that fits one word.
+/// The maximum length of a name that fits one word.
 const SHORT: usize = 8;
 
-/// As many bytes as the longest name of the table has, in whole words.
+/// The length of the longest name, rounded up to whole words.
 const LONG: usize = 32;
 
 const EMPTY: u16 = u16::MAX;
@@ -23,17 +22,18 @@ const EMPTY: u16 = u16::MAX;
 struct Short {
     word: u64,
     row: u16,
-    /// Bytes of the name; a name may end in zeros, so the word does not tell. 0 is an empty place.
+    /// The length of the name, which the word does not show because a name may end in zeros. 0
+    /// marks an empty bucket.
     len: u8,
 }
 
-/// For each hash the short name that is there; a taken place sends a name to the next one.
+/// The hash table of short names, with linear probing.
 static SHORTS: [Short; PLACES] = shorts();
 
-/// For each hash the row that is there; a taken place sends a name to the next one.
+/// The hash table of long names, with linear probing. It holds row indexes.
 static LONGS: [u16; PLACES] = longs();
 
-/// The row of a name of any case that is not empty.
+/// Looks up a non-empty name, ignoring case.
 #[inline]
 pub(super) fn find(name: &[u8]) -> Option<(u16, &'static Row)> {
     if name.len() > SHORT {
@@ -74,7 +74,7 @@ fn find_long(name: &[u8]) -> Option<(u16, &'static Row)> {
     }
 }
 
-/// The bytes of a name of one to eight bytes, zeros behind them.
+/// Packs a name of one to eight bytes into a word, padded with zeros.
 #[inline]
 const fn word(name: &[u8]) -> u64 {
     if let Some(eight) = name.first_chunk::<8>() {
@@ -91,7 +91,7 @@ const fn word(name: &[u8]) -> u64 {
     first | (middle_byte << (8 * middle)) | (last_byte << (8 * last))
 }
 
-/// ASCII letters in upper case, in all eight bytes at once.
+/// Upper-cases the ASCII letters in all eight bytes at once.
 #[inline]
 const fn upper(word: u64) -> u64 {
     const ONES: u64 = u64::MAX / 255;
@@ -105,8 +105,8 @@ const fn upper(word: u64) -> u64 {
 
 #[inline]
 const fn mix(sum: u64, word: u64) -> u64 {
-    // An odd constant without a pattern, a multiplier of SplitMix64: of those that were tried, the
-    // one that spreads these names best.
+    // A multiplier of SplitMix64. Of the odd constants that were tried, it spreads these names
+    // best.
     const MIX: u64 = 0x94d0_49bb_1331_11eb;
     (sum.rotate_left(29) ^ word).wrapping_mul(MIX)
 }
@@ -212,7 +212,7 @@ mod tests {
     }
 
     proptest! {
-        /// A word keeps every byte of a name, and no byte of it but letters changes its case.
+        /// A word keeps every byte of a name, and only letters are changed.
         #[test]
         fn a_word_is_the_name_in_upper_case(name in prop::collection::vec(any::<u8>(), 1..=8)) {
             let bytes = upper(word(&name)).to_le_bytes();
@@ -220,7 +220,7 @@ mod tests {
             prop_assert!(bytes[name.len()..].iter().all(|byte| *byte == 0));
         }
 
-        /// The table answers as a search through all names does.
+        /// The hash tables agree with a linear search.
         #[test]
         fn lookups_agree_with_a_search(name in "[a-zA-Z.\\-_:\0]{1,34}") {
             let wanted = TABLE.iter().find(|row| row.name.eq_ignore_ascii_case(&name));

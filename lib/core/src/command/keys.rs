@@ -1,9 +1,9 @@
 //! Which arguments of a command are keys.
 //!
-//! A specification is data, [`Keys`]; [`Keys::positions`] applies it to a request. Most commands
-//! have one key at a fixed place, and nothing is computed for those. Where a request is malformed
-//! (a number of keys that is no number, or more keys than arguments) there are no positions, and
-//! the server that the request goes to says what is wrong.
+//! [`Keys`] is the specification of a command, and [`Keys::positions`] applies it to a request.
+//! Most commands have one key at a fixed position, which needs no computation. A malformed request
+//! (an invalid key count, or more keys than arguments) has no positions; it is forwarded, and the
+//! server reports the error.
 
 use std::iter::{Chain, StepBy, successors};
 use std::ops::Range;
@@ -14,49 +14,49 @@ use crate::slot::SlotId;
 /// Where the keys of a command are. Argument 0 is the name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keys {
-    /// Nowhere.
+    /// The command has no keys.
     None,
-    /// In that argument.
+    /// The argument with this index.
     One(u8),
-    /// From argument `first` to `last`, each `step`-th.
+    /// Every `step`-th argument from `first` to `last`.
     Range {
-        /// The first one.
+        /// The index of the first key.
         first: u8,
-        /// The last one; counted from the end when negative, -1 being the last argument.
+        /// The index of the last key. A negative one counts from the end: -1 is the last argument.
         last: i8,
-        /// From one to the next.
+        /// The distance between keys.
         step: u8,
     },
-    /// As many as argument `count` says, from the one behind it, each `step`-th.
+    /// Argument `count` is the number of keys, which follow it at every `step`-th argument.
     Counted {
-        /// One more key, the destination; 0 when there is none.
+        /// The index of an additional destination key; 0 if there is none.
         store: u8,
-        /// The argument with the number.
+        /// The index of the key count.
         count: u8,
-        /// From one to the next.
+        /// The distance between keys.
         step: u8,
     },
     /// The first half of what follows the word `STREAMS`.
     Streams,
-    /// Argument 1, and the one behind the last of `words`, if there is one.
+    /// Argument 1, and the argument after the last of `words`, if there is one.
     Stored {
-        /// Where options begin.
+        /// The index of the first option.
         from: u8,
         /// Options that name a destination, in upper case.
         words: &'static [&'static str],
-        /// Other options with as many values, so that no value is taken for an option.
+        /// Other options with their number of values, so that no value is mistaken for an option.
         valued: &'static [(&'static str, u8)],
-        /// Those of them whose value is a pattern that names more keys.
+        /// The options among `valued` whose value is a pattern that selects more keys.
         patterns: &'static [&'static str],
     },
 }
 
 /// The arguments of a request, name first.
 pub trait Args {
-    /// How many there are, with the name.
+    /// Returns the number of arguments, including the name.
     fn count(&self) -> usize;
 
-    /// One of them; empty when there is none at this index.
+    /// Returns an argument, or an empty slice if the index is out of range.
     fn get(&self, index: usize) -> &[u8];
 }
 
@@ -75,13 +75,13 @@ pub type Positions =
     Chain<Chain<option::IntoIter<usize>, StepBy<Range<usize>>>, option::IntoIter<usize>>;
 
 impl Keys {
-    /// Whether a request may have several.
+    /// Returns true if a request may have several keys.
     pub const fn may_be_several(self) -> bool {
         !matches!(self, Self::None | Self::One(_))
     }
 
-    /// Which argument routes a request: a key, or argument 1 for a command without keys. 0 when
-    /// that depends on the request.
+    /// Returns the index of the argument that routes a request: a key, or argument 1 for a command
+    /// without keys. Returns 0 if that depends on the request.
     pub const fn route(self) -> u8 {
         match self {
             Self::None | Self::Stored { .. } => 1,
@@ -134,7 +134,7 @@ impl Keys {
         }
     }
 
-    /// Whether a request names keys by patterns that may be in other slots than `slot`.
+    /// Returns true if a pattern in the request may select keys outside `slot`.
     pub(super) fn has_stray_patterns<A: Args + ?Sized>(self, args: &A, slot: SlotId) -> bool {
         let Self::Stored { patterns, .. } = self else {
             return false;
@@ -145,7 +145,7 @@ impl Keys {
     }
 
     /// Returns the indexes of the options of a command whose keys depend on them, without their
-    /// values. An unknown option counts as one word, so that none behind it is missed.
+    /// values. An unknown option counts as one word, so that none after it is missed.
     pub fn options<A: Args + ?Sized>(self, args: &A) -> impl Iterator<Item = usize> {
         let (first, stores, valued) = match self {
             Self::Streams => (1, &[][..], STREAM_OPTIONS),
@@ -178,7 +178,7 @@ impl Keys {
     /// The index of the argument that routes a request, which may be beyond its end.
     pub(super) fn route_of<A: Args + ?Sized>(self, args: &A) -> usize {
         match self {
-            // Without keys there is nothing to route by: like an empty key.
+            // A request without keys is routed like an empty key.
             Self::Streams => {
                 let option = self.last_option(args, &["STREAMS"]);
                 option.map_or(args.count(), |at| at + 1)
@@ -202,7 +202,7 @@ fn positions(
     first.into_iter().chain(range).chain(last)
 }
 
-/// A number of keys, as strict as Redis reads one: no sign, blank or leading zero.
+/// Parses a key count as strictly as Redis: no sign, space or leading zero.
 fn counted(digits: &[u8]) -> Option<usize> {
     let plain = digits == b"0"
         || (digits.first().is_some_and(|first| *first != b'0')
@@ -215,8 +215,8 @@ fn is<A: Args + ?Sized>(args: &A, index: usize, word: &str) -> bool {
     args.get(index).eq_ignore_ascii_case(word.as_bytes())
 }
 
-/// Whether the keys that a pattern makes may be in other slots than `slot`. They are in one slot
-/// when a tag stands in front of the `*`; without a `*` there are none.
+/// Returns true if a pattern may select keys outside `slot`. All its keys are in one slot if a hash
+/// tag precedes the `*`; without a `*` it selects no keys.
 fn is_stray(pattern: &[u8], slot: SlotId) -> bool {
     let Some(star) = memchr::memchr(b'*', pattern) else {
         return false;

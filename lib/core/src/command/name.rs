@@ -2,28 +2,28 @@
 
 use std::fmt::Write as _;
 
-/// Bytes of the longest name that is looked up.
+/// The maximum length of a command name.
 pub const NAME_LEN_MAX: usize = 64;
 
-/// A name without a length that the table could hold. The text goes to the client behind a `-`.
+/// A command name is empty or too long. The text is sent as an error reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("ERR handle request, bad command length, too short or too long")]
 pub struct BadName;
 
-/// How names are shown.
+/// Formats command names for logs and errors.
 #[derive(Clone, Copy, Debug)]
 pub struct Name;
 
 impl Name {
     /// Returns the part of a name that a log may show: its first word. A client that sends a whole
-    /// line as the name may have a password behind it.
+    /// line as the name may have a password after it.
     pub fn first_word(name: &[u8]) -> &[u8] {
         let mut words = name.split(|byte| b" \t\0=".contains(byte));
         words.next().unwrap_or_default()
     }
 
-    /// A name for an error: ASCII letters in upper case, bytes that are not printable ASCII as
-    /// escapes so that the text fits into one line, at most [`NAME_LEN_MAX`] bytes of it.
+    /// Formats a name for an error: upper case, with unprintable and non-ASCII bytes escaped so
+    /// that it stays on one line, and truncated to [`NAME_LEN_MAX`] bytes.
     pub fn shown(name: &[u8]) -> String {
         let mut shown = String::with_capacity(name.len().min(NAME_LEN_MAX));
         for byte in name.iter().take(NAME_LEN_MAX) {

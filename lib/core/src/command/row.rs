@@ -1,24 +1,24 @@
-//! One row of the table, and short ways to write one down.
+//! A row of the command table, and its constructors.
 
 use super::keys::Keys;
 use super::{Access, Blocking, Databases, Handling, Keyspace, Local, Masters, Special, Split};
 
-/// What is known of a command.
+/// The properties of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Row {
     /// In upper case.
     pub name: &'static str,
-    /// Arguments with the name; negative when more may follow. 0 where it does not matter, because
-    /// the command is refused.
+    /// The number of arguments including the name; negative if it is a minimum. 0 for a refused
+    /// command.
     pub arity: i8,
     pub access: Access,
     pub handling: Handling,
     pub keys: Keys,
-    /// [`Keys::route`], so that a lookup brings it along.
+    /// [`Keys::route`], precomputed.
     pub route: u8,
-    /// [`super::Command::resolve`] reads the arguments; set when the table is put together.
+    /// [`super::Command::resolve`] reads the arguments; set when the table is assembled.
     pub is_inspected: bool,
-    /// What Redis calls the kind of command; set when the table is put together.
+    /// The command group in Redis; set when the table is assembled.
     pub group: &'static str,
 }
 
@@ -33,11 +33,11 @@ impl Row {
     }
 }
 
-/// No key; argument 1 routes it all the same.
+/// No key; the request is still routed by argument 1.
 pub(super) const NONE: Keys = Keys::None;
 /// Argument 1 and no other.
 pub(super) const KEY: Keys = Keys::One(1);
-/// Argument 2, behind a sub-command.
+/// Argument 2, after a sub-command.
 pub(super) const KEY_2: Keys = Keys::One(2);
 /// Arguments 1 and 2.
 pub(super) const TWO: Keys = range(1, 2, 1);
@@ -141,7 +141,7 @@ pub(super) const fn local(name: &'static str, arity: i8, local: Local) -> Row {
     }
 }
 
-/// Forwarded by a rule of its own.
+/// Forwarded with special routing.
 pub(super) const fn special(
     name: &'static str,
     arity: i8,
@@ -168,7 +168,7 @@ pub(super) const fn split(
     }
 }
 
-/// Decided by the sub-command, argument 1; others than those listed are refused.
+/// Handled by its sub-command, argument 1. Unlisted sub-commands are refused.
 pub(super) const fn parts(name: &'static str, arity: i8, parts: &'static [Row]) -> Row {
     Row {
         handling: Handling::Parts(Parts(parts)),

@@ -1,6 +1,6 @@
-//! The table, put together from the files of its subjects.
+//! The command table, assembled from one file per command group.
 //!
-//! Within a subject the rows are sorted by name; [`super::index`] finds a row by a hash.
+//! Within a group the rows are sorted by name; [`super::index`] finds a row by its hash.
 
 mod connection;
 mod hashes;
@@ -21,7 +21,7 @@ mod vectors;
 use super::row::Row;
 use super::words::needs_inspection;
 
-/// The subjects, with the names that Redis has for them.
+/// The command groups, with their names in Redis.
 const GROUPS: &[(&str, &[Row])] = &[
     ("string", strings::STRINGS),
     ("bitmap", strings::BITMAPS),
@@ -62,7 +62,7 @@ pub(super) const LEN: usize = {
     len
 };
 
-/// All rows, subject by subject.
+/// All rows, group by group.
 pub(super) static TABLE: [Row; LEN] = {
     let mut table = [GROUPS[0].1[0]; LEN];
     let mut next = 0;

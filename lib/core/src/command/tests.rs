@@ -9,7 +9,7 @@ const LOCAL: &str = "\
     AUTH QUIT SELECT SLOTSMAPPING";
 const SPECIAL: &str = "\
     PING INFO ROLE SLOTSINFO SLOTSSCAN";
-/// Forwarded by the original; answered here, since any server would say the same.
+/// Codis 3.2 forwards these. The proxy answers them, since every server would reply the same.
 const LOCAL_HERE: [&str; 2] = ["COMMAND", "ECHO"];
 const SPLIT: &str = "\
     MGET MSET DEL EXISTS";
@@ -38,14 +38,14 @@ const REFUSED_WITH_DASH: &str = "\
     RESTORE-ASKING SLOTSMGRTONE-ASYNC SLOTSMGRTSLOT-ASYNC SLOTSMGRTTAGONE-ASYNC \
     SLOTSMGRTTAGSLOT-ASYNC SLOTSMGRT-ASYNC-FENCE SLOTSMGRT-ASYNC-CANCEL SLOTSMGRT-ASYNC-STATUS \
     SLOTSMGRT-EXEC-WRAPPER SLOTSRESTORE-ASYNC SLOTSRESTORE-ASYNC-AUTH SLOTSRESTORE-ASYNC-ACK";
-/// Refused here, and forwarded by the original as names that it does not know.
+/// Refused here; Codis 3.2 forwards them as unknown commands.
 const REFUSED_BESIDES: &str = "\
     HOST: POST SLOTSRESTORE-ASYNC-SELECT SLOTSMGRTONE-ASYNC-DUMP SLOTSMGRTTAGONE-ASYNC-DUMP \
     REPLICAOF FAILOVER ACL MODULE FUNCTION HIMPORT HOTKEYS COMMANDLOG CLUSTERSCAN TRIMSLOTS \
     TS.MGET TS.QUERYINDEX FT.SEARCH FT.CREATE SLOTSRESTORE-ASYNC-NEW SLOTSANYTHING";
-/// Refused by the original; here only some of their sub-commands are.
+/// Refused by Codis 3.2; here only some of their sub-commands are.
 const PARTLY_ALLOWED_HERE: [&str; 5] = ["CLIENT", "CONFIG", "LATENCY", "OBJECT", "SCRIPT"];
-/// Refused by the original, and not here.
+/// Refused by Codis 3.2, and allowed here.
 const ALLOWED_HERE: &str = "\
     ASKING BITOP BLPOP BRPOP BRPOPLPUSH CLUSTER DBSIZE DISCARD EXEC FLUSHALL FLUSHDB KEYS MOVE \
     MSETNX MULTI PSUBSCRIBE PUBLISH PUNSUBSCRIBE RANDOMKEY READONLY READWRITE RENAME RENAMENX \
@@ -59,7 +59,7 @@ fn words(list: &str) -> Vec<&str> {
     list.split_ascii_whitespace().collect()
 }
 
-/// What a line of words is, the name first.
+/// Resolves a request, written as one line.
 fn resolve(line: &str) -> Result<Command, String> {
     let args = words(line);
     let command = find(args[0]);
@@ -272,7 +272,7 @@ fn keys_of_one_request_must_share_a_slot() {
         "XREAD STREAMS {t}a {t}b 0 0",
         "MSETEX 2 {t}a 1 {t}b 2 EX 5",
         "GET a",
-        // The server says what is wrong with these.
+        // The server reports the errors in these.
         "ZUNIONSTORE a x b c",
         "ZUNIONSTORE a 5 b",
         "EVAL s -1 a b",

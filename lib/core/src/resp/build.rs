@@ -1,23 +1,23 @@
-//! Building the value of a reply that was found to be complete.
+//! Builds the value of a complete reply.
 
 use bytes::Bytes;
 
 use super::{ProtocolError, Value, number};
 
-/// Bytes of the format in front of a verbatim string, with its colon.
+/// The length of a verbatim string's format prefix, including its colon.
 const FORMAT_BYTES: usize = 4;
 
 /// An aggregate whose elements are being read.
 struct Open {
     elements: Vec<Value>,
-    /// Elements in all; twice the pairs of a map.
+    /// The total number of elements; two per pair of a map.
     len: usize,
     kind: u8,
 }
 
-/// Builds the value of one whole reply. The scanner has been over it, so every count in it is
-/// backed by bytes, and what the scanner cannot promise to the compiler comes out as `None`. `own`
-/// makes a string of a part of the reply.
+/// Builds the value of one reply. The scanner has already validated it, so every count is backed by
+/// data; the cases that the scanner rules out return `None`. `own` converts a part of the reply
+/// into an owned string.
 pub(super) fn build(
     reply: &[u8],
     own: &impl Fn(&[u8]) -> Bytes,
@@ -57,7 +57,7 @@ pub(super) fn build(
     }
 }
 
-/// The aggregate of that type byte.
+/// Builds the aggregate with the type byte `kind`.
 fn aggregate(kind: u8, elements: Vec<Value>) -> Value {
     match kind {
         b'%' => {
@@ -76,7 +76,7 @@ fn aggregate(kind: u8, elements: Vec<Value>) -> Value {
 
 enum Leaf {
     Value(Value),
-    /// The header of an aggregate of that type byte with so many elements.
+    /// The header of an aggregate: its type byte and its number of elements.
     Open(u8, usize),
 }
 
@@ -114,7 +114,7 @@ fn leaf(
     })
 }
 
-/// The value that is the rest of a line.
+/// Builds a value that ends with its line.
 fn line(kind: u8, text: Bytes) -> Value {
     match kind {
         b'-' => Value::Error(text),
@@ -126,7 +126,7 @@ fn line(kind: u8, text: Bytes) -> Value {
     }
 }
 
-/// The value that is a number of bytes.
+/// Builds a length-prefixed value.
 fn blob(kind: u8, bytes: &[u8], own: &impl Fn(&[u8]) -> Bytes) -> Value {
     match kind {
         b'!' => Value::Error(own(bytes)),

@@ -1,23 +1,23 @@
-//! Inline requests: the line that people and health checks type in place of a multi-bulk.
+//! Inline requests: the plain lines that people and health checks send instead of a multi-bulk.
 //!
-//! Words are cut as redis-server cuts them. Most lines have no quotes, and then each word lies in
-//! the line as it is meant. Between double quotes `\n`, `\r`, `\t`, `\a`, `\b` and `\xHH` stand for
-//! a byte, and any other character behind a `\` for itself; between single quotes only `\'` does.
-//! A closing quote ends its word.
+//! Words are split as in redis-server. Most lines have no quotes, and then each word is a slice of
+//! the line. In double quotes, `\n`, `\r`, `\t`, `\a`, `\b` and `\xHH` are escapes for a byte, and
+//! any other character after a `\` stands for itself. In single quotes only `\'` is an escape. A
+//! closing quote ends its word.
 
 use std::ops::Range;
 
-/// What stands between two words.
+/// Returns true for a byte that is skipped between words.
 const fn is_blank(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\n' | b'\r' | 0x0b | 0x0c)
 }
 
-/// What ends a word outside of quotes; vertical tabs and form feeds do not.
+/// Returns true for a byte that ends an unquoted word; vertical tabs and form feeds do not.
 const fn ends_word(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\n' | b'\r')
 }
 
-/// Gives the place of each word of a line without quotes.
+/// Calls `each` with the range of each word of a line without quotes.
 pub(super) fn each_word(line: &[u8], mut each: impl FnMut(Range<usize>)) {
     let mut at = 0;
     while let Some(start) = next_word(line, at) {
@@ -33,8 +33,8 @@ fn next_word(line: &[u8], at: usize) -> Option<usize> {
     Some(at + skipped)
 }
 
-/// The words of any line, as they are meant; `None` when a quote is not closed, or something
-/// follows a closed one at once.
+/// Splits a line into unescaped words. Returns `None` if a quote is not closed, or a closing quote
+/// is not followed by white space.
 pub(super) fn unquote(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut words = Vec::new();
     let mut at = 0;
@@ -46,7 +46,7 @@ pub(super) fn unquote(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     Some(words)
 }
 
-/// Reads the word that begins at `at`, and gives where it ends.
+/// Reads the word that begins at `at`, and returns its end offset.
 fn take_word(line: &[u8], mut at: usize, word: &mut Vec<u8>) -> Option<usize> {
     while let Some(&byte) = line.get(at) {
         match byte {
@@ -63,7 +63,7 @@ fn take_word(line: &[u8], mut at: usize, word: &mut Vec<u8>) -> Option<usize> {
     Some(at)
 }
 
-/// Reads up to the closing `quote`, and gives what is behind it.
+/// Reads up to the closing `quote`, and returns the offset after it.
 fn take_quoted(line: &[u8], mut at: usize, quote: u8, word: &mut Vec<u8>) -> Option<usize> {
     loop {
         let rest = line.get(at..)?;
@@ -84,7 +84,7 @@ fn take_quoted(line: &[u8], mut at: usize, quote: u8, word: &mut Vec<u8>) -> Opt
     }
 }
 
-/// The byte that a character behind a `\` stands for.
+/// The byte that a character after a `\` stands for.
 const fn meant(escaped: u8) -> u8 {
     match escaped {
         b'n' => b'\n',

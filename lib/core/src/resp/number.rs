@@ -2,14 +2,14 @@
 
 use super::{Fault, ProtocolError};
 
-/// Bytes of a header after its type byte, line end included. A 64-bit number has 20 at most; the
-/// rest is room for leading zeros.
+/// The maximum length of a header after its type byte, including CRLF. A 64-bit number needs at
+/// most 20 bytes; the rest allows for leading zeros.
 pub(super) const HEADER_BYTES_MAX: usize = 32;
 
 /// Reads the number that starts at `start` and ends with CRLF. `None` when the line is not
-/// complete; else the number and the offset behind the line.
+/// complete; else the number and the offset after the line.
 ///
-/// Like Codis, this takes a leading `+`.
+/// Like Codis, this accepts a leading `+`.
 #[inline]
 pub(super) fn read(buf: &[u8], start: usize) -> Result<Option<(i64, usize)>, ProtocolError> {
     if let Some(short) = read_short(buf, start) {
@@ -65,7 +65,7 @@ pub(super) fn read(buf: &[u8], start: usize) -> Result<Option<(i64, usize)>, Pro
     Ok(Some((number, at + 2)))
 }
 
-/// The same for what most lengths are: one or two digits, with the line end already there.
+/// The fast path of [`read`] for most lengths: one or two digits, followed by CRLF.
 #[inline]
 fn read_short(buf: &[u8], start: usize) -> Option<(i64, usize)> {
     match buf.get(start..)?.first_chunk()? {
@@ -78,8 +78,8 @@ fn read_short(buf: &[u8], start: usize) -> Option<(i64, usize)> {
     }
 }
 
-/// Whether the length that was read from `start` to `next` is written as Redis demands it: no sign
-/// and no zero in front. [`read`] has seen that the rest are digits.
+/// Returns true if the length from `start` to `next` has no sign and no leading zero, as Redis
+/// requires. [`read`] has already checked the digits.
 #[inline]
 pub(super) fn is_plain(buf: &[u8], start: usize, next: usize) -> bool {
     matches!(buf[start], b'1'..=b'9') || next - start == "0\r\n".len()

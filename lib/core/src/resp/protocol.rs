@@ -62,7 +62,7 @@ impl<'a> Rest<'a> {
 impl Value {
     /// Writes the value. A line end inside of a simple string or error becomes a space.
     pub fn encode_as(&self, protocol: Protocol, out: &mut impl BufMut) {
-        // Not recursive: a value that was made by hand may be of any depth.
+        // Not recursive: a value that was built in code may be of any depth.
         let mut open = vec![Rest::Elements(std::slice::from_ref(self).iter())];
         while let Some(rest) = open.last_mut() {
             match rest.next() {
@@ -75,7 +75,7 @@ impl Value {
     }
 }
 
-/// Writes a value up to its elements, which are to follow.
+/// Writes a scalar, or the header of an aggregate, whose elements it returns.
 fn start<'a>(value: &'a Value, protocol: Protocol, out: &mut impl BufMut) -> Option<Rest<'a>> {
     if protocol == Protocol::Resp3 {
         if let Some(rest) = start_aggregate(value, out) {
@@ -108,7 +108,7 @@ fn start<'a>(value: &'a Value, protocol: Protocol, out: &mut impl BufMut) -> Opt
     None
 }
 
-/// The same for the aggregates that RESP2 does not have.
+/// Like [`start`], for the aggregates that only RESP3 has.
 fn start_aggregate<'a>(value: &'a Value, out: &mut impl BufMut) -> Option<Rest<'a>> {
     let (kind, len, rest) = match value {
         Value::Map(pairs) => (b'%', pairs.len(), Rest::Pairs(pairs.iter(), None)),
@@ -131,7 +131,7 @@ fn start_aggregate<'a>(value: &'a Value, out: &mut impl BufMut) -> Option<Rest<'
     Some(rest)
 }
 
-/// Writes what RESP2 does not have and has no elements; whether it was such a value.
+/// Writes a scalar that only RESP3 has. Returns false for any other value.
 fn write_resp3(value: &Value, out: &mut impl BufMut) -> bool {
     match value {
         Value::Null | Value::Bulk(None) | Value::Array(None) => out.put_slice(b"_\r\n"),

@@ -1,47 +1,46 @@
-//! Where a reply ends.
+//! Finds the end of a reply.
 
 use memchr::memchr;
 
 use super::request::within;
 use super::{Fault, Limits, ProtocolError, number};
 
-/// Depth of nesting that a scanner keeps room for between replies.
+/// The nesting depth for which a scanner keeps memory between replies.
 const DEPTH_KEPT_MAX: usize = 64;
 
-/// Finds one reply at the start of a buffer, in as many steps as its bytes arrive in.
+/// Incrementally finds one reply at the start of a buffer.
 ///
-/// The scanner holds offsets and no bytes: between two calls the buffer may grow and move, but what
-/// was in it must stay at its place. Only a reply with an array in an array costs an allocation,
-/// and only the first one.
+/// The scanner stores offsets, not bytes: between calls the buffer may grow and move, but existing
+/// bytes must keep their offsets. Only the first reply with nested arrays causes an allocation.
 #[derive(Debug)]
 pub struct ReplyScanner {
     limits: Limits,
-    /// Start of the element at hand; everything before it is done with.
+    /// The start of the current element; everything before it has been scanned.
     at: usize,
-    /// How far the element at hand was searched for its line end, or where a bulk string ends with
-    /// its CRLF. At most `at` when nothing is known of it.
+    /// How far the current element has been searched for CRLF, or the end of a bulk string
+    /// including its CRLF. At most `at` if neither is known.
     ahead: usize,
-    /// Elements that the innermost array still lacks; none outside of an array.
+    /// The outstanding elements of the innermost array; 0 outside an array.
     left: usize,
-    /// The same for the arrays around it, outermost first.
+    /// The outstanding elements of the enclosing arrays, outermost first.
     outer: Vec<usize>,
-    /// Whether the element at hand is inside of an array.
+    /// Whether the current element is inside an array.
     nested: bool,
     done: bool,
 }
 
-/// What was found at the place of an element.
+/// The result of scanning one element.
 enum Element {
     /// It is not complete.
     Partial,
-    /// It ends there.
+    /// A scalar that ends at this offset.
     Leaf(usize),
-    /// An array with so many elements, which start there.
+    /// An array header: the number of elements, and the offset of the first.
     Array(usize, usize),
 }
 
 impl ReplyScanner {
-    /// A scanner that stands before a reply.
+    /// Creates a scanner at the start of a reply.
     pub const fn new(limits: Limits) -> Self {
         Self {
             limits,
@@ -54,11 +53,11 @@ impl ReplyScanner {
         }
     }
 
-    /// Goes on in `buf`, whose first byte is the first one of the reply. `Some(len)` when the reply
-    /// is complete, and again on every further call; it takes `len` bytes of `buf`.
+    /// Continues scanning `buf`, which starts with the reply. Returns its length once it is
+    /// complete, and again on every later call.
     ///
     /// # Errors
-    /// The bytes are no reply. The same error comes again until [`Self::reset`].
+    /// The bytes are not a valid reply. The same error is returned until [`Self::reset`].
     #[inline]
     pub fn scan(&mut self, buf: &[u8]) -> Result<Option<usize>, ProtocolError> {
         while !self.done {
@@ -102,7 +101,7 @@ impl ReplyScanner {
         len
     }
 
-    /// Stands before the next reply.
+    /// Prepares the scanner for the next reply.
     #[inline]
     pub fn reset(&mut self) {
         self.at = 0;
@@ -135,7 +134,7 @@ impl ReplyScanner {
         }
     }
 
-    /// Whether one more array may open here.
+    /// Checks that another level of nesting is allowed.
     fn check_depth(&self) -> Result<(), ProtocolError> {
         let depth = usize::from(self.nested) + self.outer.len();
         if depth < self.limits.depth_max {
@@ -197,7 +196,7 @@ impl ReplyScanner {
         Ok(element)
     }
 
-    /// A null, a boolean or a double, which are a line of few forms.
+    /// Scans a null, a boolean or a double, and validates its line.
     fn scalar(&mut self, buf: &[u8], kind: u8) -> Result<Element, ProtocolError> {
         let element = self.line(buf)?;
         let Element::Leaf(end) = element else {
@@ -242,7 +241,7 @@ impl ReplyScanner {
         let text = self.at + 1;
         let from = self.ahead.max(text);
         let newline = memchr(b'\n', &buf[from..]).map(|found| from + found);
-        // With the line end still to come, the last byte may be its CR.
+        // If the LF has not arrived, the last byte may be the CR.
         let shown = newline.unwrap_or(buf.len()).saturating_sub(text + 1);
         if shown > self.limits.inline_bytes_max {
             return Err(Fault::LineTooLong.at(self.at));

@@ -1,4 +1,4 @@
-//! Where a request ends, and where its arguments are.
+//! Finds the end of a request and the positions of its arguments.
 
 use std::ops::Range;
 
@@ -6,24 +6,24 @@ use memchr::{memchr, memchr2};
 
 use super::{Fault, Limits, ProtocolError, encode_command, inline, number};
 
-/// Room for arguments that a scanner keeps between requests. One huge request must not make a
-/// session big for the rest of its life.
+/// The argument capacity that a scanner keeps between requests. One huge request must not enlarge a
+/// session permanently.
 const ARGS_KEPT_MAX: usize = 1024;
 
-/// Finds one request at the start of a buffer, in as many steps as its bytes arrive in.
+/// Incrementally finds one request at the start of a buffer.
 ///
-/// The scanner holds offsets and no bytes: between two calls the buffer may grow and move, but what
-/// was in it must stay at its place.
+/// The scanner stores offsets, not bytes: between calls the buffer may grow and move, but existing
+/// bytes must keep their offsets.
 #[derive(Debug)]
 pub struct RequestScanner {
     limits: Limits,
     state: State,
-    /// Everything before this offset is done with.
+    /// Everything before this offset has been scanned.
     at: usize,
     args: Vec<Range<usize>>,
-    /// A length is written in a way that servers refuse.
+    /// A length has a form that servers reject.
     odd: bool,
-    /// It is an inline request whose words are not in the buffer as they are meant.
+    /// The request is inline and has quotes, so its words must be unescaped.
     quoted: bool,
 }
 
@@ -33,7 +33,7 @@ enum State {
     Start,
     /// The header of a multi-bulk request is not complete.
     Count,
-    /// At the header of an argument; so many are to come, that one included.
+    /// At the header of an argument; `left` arguments remain, including this one.
     Header { left: usize },
     /// Inside an argument that ends at `end`, without its CRLF.
     Body { left: usize, end: usize },
@@ -44,7 +44,7 @@ enum State {
 }
 
 impl RequestScanner {
-    /// A scanner that stands before a request.
+    /// Creates a scanner at the start of a request.
     pub const fn new(limits: Limits) -> Self {
         Self {
             limits,
@@ -56,11 +56,11 @@ impl RequestScanner {
         }
     }
 
-    /// Goes on in `buf`, whose first byte is the first one of the request. `Some(len)` when the
-    /// request is complete, and again on every further call; it takes `len` bytes of `buf`.
+    /// Continues scanning `buf`, which starts with the request. Returns its length once it is
+    /// complete, and again on every later call.
     ///
     /// # Errors
-    /// The bytes are no request. The same error comes again until [`Self::reset`].
+    /// The bytes are not a valid request. The same error is returned until [`Self::reset`].
     pub fn scan(&mut self, buf: &[u8]) -> Result<Option<usize>, ProtocolError> {
         loop {
             match self.state {
@@ -104,16 +104,16 @@ impl RequestScanner {
         }
     }
 
-    /// Where the arguments are in the buffer, name first; all of them once [`Self::scan`] said that
-    /// the request is complete. Empty for an inline request of nothing but spaces, and for one with
-    /// quotes: see [`Self::unquoted`].
+    /// Returns the ranges of the arguments in the buffer, name first. The list is complete once
+    /// [`Self::scan`] has returned a length. It is empty for a blank inline request, and for one
+    /// with quotes: see [`Self::unquoted`].
     pub fn args(&self) -> &[Range<usize>] {
         &self.args
     }
 
-    /// Whether a server takes the bytes of the request as they are; known when it is complete. An
-    /// inline request may not be told apart from what follows it, and a server ends the connection
-    /// over a length like `+1` or `03`, which Codis takes.
+    /// Returns true if the complete request can be forwarded unchanged. An inline request cannot,
+    /// because a server might not separate it from the next one. Nor can a request with a length
+    /// like `+1` or `03`: Codis accepts that, but a server closes the connection.
     pub const fn is_verbatim(&self) -> bool {
         !self.odd && matches!(self.state, State::Done { inline: false })
     }
@@ -123,7 +123,7 @@ impl RequestScanner {
         matches!(self.state, State::Done { inline: true } | State::Inline)
     }
 
-    /// The complete `request` as a multi-bulk, if it is an inline one with quotes.
+    /// Re-encodes a complete inline request with quotes as a multi-bulk. Returns `None` for others.
     pub fn unquoted(&self, request: &[u8]) -> Option<Vec<u8>> {
         let words = self.quoted.then(|| inline::unquote(request))??;
         let mut out = Vec::with_capacity(request.len() + 16 * (words.len() + 1));
@@ -131,7 +131,7 @@ impl RequestScanner {
         Some(out)
     }
 
-    /// Stands before the next request.
+    /// Prepares the scanner for the next request.
     pub fn reset(&mut self) {
         self.state = State::Start;
         self.at = 0;
@@ -141,7 +141,7 @@ impl RequestScanner {
         self.args.shrink_to(ARGS_KEPT_MAX);
     }
 
-    /// The length of the argument whose header is at the current place; leaves the place behind it.
+    /// Reads the length in the argument header at the current offset, and advances past it.
     #[inline]
     fn argument_header(&mut self, buf: &[u8]) -> Result<Option<usize>, ProtocolError> {
         match buf.get(self.at) {
@@ -159,7 +159,8 @@ impl RequestScanner {
         Ok(Some(len))
     }
 
-    /// Whether the argument that ends at `end` is complete; leaves the place behind its CRLF.
+    /// Returns true if the argument that ends at `end` is complete, and then advances past its
+    /// CRLF.
     #[inline]
     fn argument_body(&mut self, buf: &[u8], end: usize) -> Result<bool, ProtocolError> {
         let Some(tail) = buf.get(end..end + 2) else {
@@ -173,11 +174,11 @@ impl RequestScanner {
         Ok(true)
     }
 
-    /// Whether the line is complete; `at` is how far it was searched before.
+    /// Returns true if the line is complete. The search resumes at `at`.
     fn inline(&mut self, buf: &[u8]) -> Result<bool, ProtocolError> {
         let fresh = &buf[self.at..];
         let newline = memchr(b'\n', fresh).map(|found| self.at + found);
-        // With the line end still to come, the last byte may be its CR.
+        // If the LF has not arrived, the last byte may be the CR.
         let shown = newline.unwrap_or(buf.len()).saturating_sub(1);
         if shown > self.limits.inline_bytes_max {
             return Err(Fault::InlineTooLong.at(self.limits.inline_bytes_max));
@@ -186,7 +187,7 @@ impl RequestScanner {
             self.at = buf.len();
             return Ok(false);
         };
-        // People and health checks type a bare LF; Redis takes it, so it is no error here either.
+        // People and health checks send a bare LF, which Redis accepts too.
         let line = &buf[..newline];
         if memchr2(b'"', b'\'', line).is_some() {
             inline::unquote(line).ok_or(Fault::Quotes.at(0))?;

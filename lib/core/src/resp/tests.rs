@@ -50,7 +50,7 @@ fn requests_of_both_kinds_are_cut_into_arguments() {
     assert_eq!(words(b"\n"), [b""; 0]);
 }
 
-/// What redis-server 7.0 stores for the same line.
+/// The expected words are those that redis-server 7.0 stores for the same line.
 #[test]
 fn quotes_of_inline_requests_are_read_as_servers_read_them() {
     for (line, meant) in [

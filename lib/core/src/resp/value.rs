@@ -7,10 +7,10 @@ use bytes::{BufMut, Bytes};
 use super::build::build;
 use super::{Limits, Protocol, ProtocolError, ReplyScanner};
 
-/// One value of either version of the protocol.
+/// One value of either protocol version.
 ///
-/// Whoever makes a reply says what it means, and the version of the connection decides how that is
-/// written: [`Value::encode_as`] makes a flat array of a [`Value::Map`] in RESP2, for instance.
+/// The producer of a reply chooses the type, and the connection's version determines its encoding.
+/// For example, [`Value::encode_as`] writes a [`Value::Map`] as a flat array in RESP2.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
     /// A status such as `OK`; has no line end inside.
@@ -27,21 +27,21 @@ pub enum Value {
     Null,
     /// Pairs in order; a flat array in RESP2.
     Map(Vec<(Value, Value)>),
-    /// Values of which each is there once; an array in RESP2.
+    /// Unique values; an array in RESP2.
     Set(Vec<Value>),
-    /// Something that nobody asked for, such as a message; an array in RESP2.
+    /// Out-of-band data, such as a pub/sub message; an array in RESP2.
     Push(Vec<Value>),
-    /// Truth; 1 or 0 in RESP2.
+    /// 1 or 0 in RESP2.
     Boolean(bool),
-    /// A number with a fraction, as its text; a bulk string in RESP2.
+    /// A floating-point number, as text; a bulk string in RESP2.
     Double(Bytes),
     /// An integer of any size, as its text; a bulk string in RESP2.
     BigNumber(Bytes),
-    /// A text for people; a bulk string in RESP2.
+    /// Human-readable text; a bulk string in RESP2.
     Verbatim {
         /// `txt` or `mkd`.
         format: [u8; 3],
-        /// The text.
+        /// The content, without the format prefix.
         text: Bytes,
     },
 }
@@ -72,7 +72,7 @@ impl Value {
         Self::Bulk(Some(bytes.into()))
     }
 
-    /// A plain text for people.
+    /// A verbatim string with the format `txt`.
     pub fn verbatim(text: impl Into<Bytes>) -> Self {
         Self::Verbatim {
             format: *b"txt",
@@ -85,12 +85,12 @@ impl Value {
         Self::Array(Some(elements.into_iter().collect()))
     }
 
-    /// Reads the reply at the start of `buf`. `None` when it is not complete; else the value and
-    /// how many bytes it takes. For replies that come in pieces, find the end with [`ReplyScanner`]
-    /// first: this function starts from the front each time.
+    /// Parses the reply at the start of `buf`. Returns the value and its length, or `None` if it is
+    /// incomplete. For replies that arrive in pieces, find the end with [`ReplyScanner`] first:
+    /// this function starts from the beginning each time.
     ///
     /// # Errors
-    /// The bytes are no reply.
+    /// The bytes are not a valid reply.
     pub fn parse(buf: &[u8], limits: &Limits) -> Result<Option<(Self, usize)>, ProtocolError> {
         let Some(len) = ReplyScanner::new(*limits).scan(buf)? else {
             return Ok(None);
@@ -103,7 +103,7 @@ impl Value {
     /// memory of the reply. `None` when the reply is not complete.
     ///
     /// # Errors
-    /// The bytes are no reply.
+    /// The bytes are not a valid reply.
     pub fn of_reply(reply: &Bytes) -> Result<Option<Self>, ProtocolError> {
         build(reply, &|part| reply.slice_ref(part))
     }

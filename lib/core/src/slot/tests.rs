@@ -1,6 +1,6 @@
 use super::*;
 
-/// Key, slot and CRC-32 of the hashed part, as the original server's `SLOTSHASHKEY` computes them.
+/// Key, slot and CRC-32 of the hashed part, as `SLOTSHASHKEY` of codis-server 3.2 computes them.
 const VECTORS: &[(&[u8], u16, u32)] = &[
     (b"", 0, 0x0000_0000),
     (b"a", 579, 0xe8b7_be43),

@@ -29,7 +29,7 @@ const REPLIES: &[&[u8]] = &[
     b"*4\r\n,1.5e3\r\n(12345678901234567890\r\n=8\r\ntxt:some\r\n!5\r\nERR x\r\n",
 ];
 
-/// Pieces that mean something to the codec.
+/// Tokens that are significant to the codec.
 const TOKENS: &[&[u8]] = &[
     b"\r\n",
     b"\r",

@@ -1,4 +1,5 @@
-//! What other programs rely on: stored bytes, and a codec that no bytes can break.
+//! Tests of what other programs rely on: the bytes of stored records, and a codec that survives any
+//! input.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 

@@ -1,6 +1,6 @@
 use crate::command::lookup;
 
-/// The keys of a line.
+/// Returns the keys of a request, written as one line.
 fn keys(line: &str) -> Option<Vec<&str>> {
     let args: Vec<&str> = line.split(' ').collect();
     let command = lookup(args[0].as_bytes()).unwrap();

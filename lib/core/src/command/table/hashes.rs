@@ -2,7 +2,6 @@
 
 use crate::command::row::{KEY, Row, read, read_master, refuse, write};
 
-/// Hashes.
 pub(super) const HASHES: &[Row] = &[
     write("HDEL", -3, KEY),
     read("HEXISTS", 3, KEY),

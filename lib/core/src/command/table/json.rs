@@ -2,7 +2,6 @@
 
 use crate::command::row::{ALL_BUT_LAST, KEY, KEY_2, Row, TRIPLES, read, write};
 
-/// Documents.
 pub(super) const JSON: &[Row] = &[
     write("JSON.ARRAPPEND", -3, KEY),
     read("JSON.ARRINDEX", -4, KEY),

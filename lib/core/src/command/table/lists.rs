@@ -3,7 +3,6 @@
 use crate::command::Blocking;
 use crate::command::row::{ALL_BUT_LAST, COUNTED, KEY, Row, SCRIPT, TWO, blocking, read, write};
 
-/// Lists.
 pub(super) const LISTS: &[Row] = &[
     blocking("BLMOVE", 6, TWO, Blocking::BlMove),
     blocking("BLMPOP", -5, SCRIPT, Blocking::BlmPop),

@@ -3,7 +3,6 @@
 use crate::command::row::{Row, SCRIPT, masters, parts, read, read_master, special, write};
 use crate::command::{Access, Function, Masters, Script, Special};
 
-/// Scripts and functions.
 pub(super) const SCRIPTS: &[Row] = &[
     write("EVAL", -3, SCRIPT),
     write("EVALSHA", -3, SCRIPT),

@@ -5,7 +5,6 @@ use crate::command::row::{
 };
 use crate::command::{Access, Acl, Cluster, Databases, Keyspace, Local, Masters, Special};
 
-/// The server as a whole.
 pub(super) const SERVER: &[Row] = &[
     parts("ACL", -2, &ACL),
     cluster("ASKING", 1, Cluster::Mode),

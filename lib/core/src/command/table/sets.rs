@@ -2,7 +2,6 @@
 
 use crate::command::row::{ALL, COUNTED, KEY, Row, TWO, read, read_master, write};
 
-/// Sets.
 pub(super) const SETS: &[Row] = &[
     write("SADD", -3, KEY),
     read("SCARD", 2, KEY),

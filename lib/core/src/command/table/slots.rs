@@ -3,7 +3,6 @@
 use crate::command::row::{NONE, Row, TRIPLES, local, read, refuse, special, write};
 use crate::command::{Access, Local, Special};
 
-/// Slots.
 pub(super) const SLOTS: &[Row] = &[
     refuse("SLOTSCHECK"),
     refuse("SLOTSDEL"),

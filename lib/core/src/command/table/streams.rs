@@ -3,7 +3,6 @@
 use crate::command::Access;
 use crate::command::row::{KEY, KEY_2, Row, read, unblocked, write};
 
-/// Streams.
 pub(super) const STREAMS: &[Row] = &[
     write("XACK", -4, KEY),
     write("XACKDEL", -6, KEY),

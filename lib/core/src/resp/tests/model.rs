@@ -1,7 +1,7 @@
-//! The scanners beside models that any reader can check: what was written says what must be read.
+//! Compares the scanners with simple models: the generated input determines the expected result.
 //!
-//! Bytes come in pieces that are cut anywhere, limits are low enough to be reached, and the seed is
-//! the same in every run.
+//! The bytes arrive in arbitrary pieces, the limits are low enough to be reached, and the seed is
+//! fixed.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -51,7 +51,7 @@ fn read_all(bytes: &[u8], ends: &[usize]) -> Result<Vec<Vec<Vec<u8>>>, Fault> {
     Ok(all)
 }
 
-/// The first thing in a request that is beyond the limits.
+/// Returns the first limit that a request violates.
 fn fault_of(request: &[Vec<u8>]) -> Option<Fault> {
     if request.len() > LOW.array_len_max {
         return Some(Fault::ArrayLength);
@@ -60,7 +60,7 @@ fn fault_of(request: &[Vec<u8>]) -> Option<Fault> {
     request.iter().any(is_long).then_some(Fault::BulkLength)
 }
 
-/// The same for a reply, element by element in the order of the wire.
+/// Returns the first limit that a reply violates, in wire order.
 fn reply_fault(value: &Value, depth: usize) -> Option<Fault> {
     match value {
         Value::Simple(text) | Value::Error(text) => {
