@@ -1,7 +1,7 @@
-//! Every action of the tool with the options that it needs and may have.
+//! Every action of the tool, with its required and optional options.
 //!
-//! The original describes its command line as a list of usage patterns. The same patterns are rows
-//! of [`ACTIONS`], so an option that an action would ignore is an error and not a surprise.
+//! Codis 3.2 describes its command line as a list of usage patterns. The same patterns are the rows
+//! of [`ACTIONS`], so an option that an action would ignore is reported as an error.
 
 mod table;
 #[cfg(test)]
@@ -11,7 +11,7 @@ pub use table::ACTIONS;
 
 use codis_coordinator::BACKENDS;
 
-/// What an action talks to; also the option that names it.
+/// What an action operates on, which an option selects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Target {
     /// `--proxy=ADDR`.
@@ -20,43 +20,44 @@ pub enum Target {
     Dashboard,
     /// `--filesystem=ROOT`, `--zookeeper=ADDR` or `--etcd=ADDR`.
     Store,
-    /// Nobody: the action works on a file.
+    /// A local file.
     File,
 }
 
 /// One usage pattern.
 #[derive(Debug)]
 pub struct Action {
-    /// What it talks to.
+    /// What the action operates on.
     pub target: Target,
     /// The option that chooses it; empty for the overview.
     pub verb: &'static str,
-    /// The option that tells it from other patterns with the same verb; empty for the plain one.
+    /// The option that distinguishes it from other patterns with the same verb; empty for the plain
+    /// one.
     pub form: &'static str,
-    /// Options that must all be there.
+    /// Required options.
     pub needs: &'static [&'static str],
-    /// Options of which exactly one must be there.
+    /// Options of which exactly one is required.
     pub one_of: &'static [&'static str],
-    /// Options that may be there.
+    /// Optional options.
     pub may: &'static [&'static str],
 }
 
-/// Options that go with any action of a target.
+/// Returns the options that every action of a target accepts.
 pub const fn common(target: Target) -> &'static [&'static str] {
     match target {
         Target::Proxy => &["proxy", "auth", "admin-auth", "verbose", "output"],
         Target::Dashboard => &["dashboard", "admin-auth", "verbose", "output"],
-        // A restore asks whether a dashboard runs.
+        // A restore checks whether a dashboard is running.
         Target::Store => &["admin-auth", "verbose", "output"],
         Target::File => &["verbose", "output"],
     }
 }
 
-/// Finds the action that the given options describe; `has_dashboard` when the environment names a
-/// dashboard for those that name nothing.
+/// Finds the action that the given options describe. `has_dashboard` is true if the environment
+/// names a default dashboard.
 ///
 /// # Errors
-/// A text that says which option is missing, or does not belong.
+/// An option is missing or not allowed; the message names it.
 pub fn resolve(given: &[&str], has_dashboard: bool) -> Result<&'static Action, String> {
     let target = target(given, has_dashboard)?;
     let has = |option: &str| given.contains(&option);
@@ -79,7 +80,7 @@ fn of(target: Target) -> impl Iterator<Item = &'static Action> {
     ACTIONS.iter().filter(move |action| action.target == target)
 }
 
-/// What the options say the action talks to.
+/// Returns the target that the options select.
 fn target(given: &[&str], has_dashboard: bool) -> Result<Target, String> {
     let has = |option: &str| given.contains(&option);
     let stores = BACKENDS.iter().filter(|store| has(store.flag())).count();
@@ -108,7 +109,7 @@ fn target(given: &[&str], has_dashboard: bool) -> Result<Target, String> {
     }
 }
 
-/// The pattern of a verb that the other options ask for.
+/// Returns the pattern of a verb that the other options select.
 fn pattern(target: Target, verb: &str, given: &[&str]) -> Result<&'static Action, String> {
     let patterns = || of(target).filter(|action| action.verb == verb);
     let mut formed = patterns().filter(|action| given.contains(&action.form));
@@ -181,7 +182,7 @@ fn check(action: &Action, given: &[&str]) -> Result<(), String> {
     }
 }
 
-/// Why an option does not belong. One that chooses an action of another target says which.
+/// Explains why an option is not allowed. If it belongs to another target, the message names that.
 fn stray_option(stray: &str, action: &Action, shown: &str) -> String {
     let elsewhere = ACTIONS
         .iter()
@@ -204,7 +205,7 @@ fn stray_option(stray: &str, action: &Action, shown: &str) -> String {
     }
 }
 
-/// An option as it is typed.
+/// Returns an option with its dashes.
 fn dashed(option: &str) -> String {
     match option {
         "verbose" => "-v".to_owned(),

@@ -14,7 +14,7 @@ use codis_coordinator::{FlagError, Flags, Named};
 use crate::actions::{self, Action};
 use crate::command::Request;
 
-/// The variable of the environment that names the dashboard when no option does.
+/// The environment variable that names the dashboard if no option does.
 pub const DASHBOARD_VARIABLE: &str = "CODIS_DASHBOARD";
 
 /// A command line with the flags of Codis 3.2 that passed its checks.
@@ -34,12 +34,12 @@ pub struct Options {
     dashboard: Option<String>,
 }
 
-/// Why there is nothing to do.
+/// Why a command line runs no action.
 #[derive(Debug)]
 pub enum Refusal {
-    /// The text to print; whether it is an answer (help) or an error.
+    /// A help text or a usage error to print.
     Grammar(clap::Error),
-    /// Options that do not go together.
+    /// An invalid combination of options.
     Pattern(String),
     /// `--version`.
     Version,

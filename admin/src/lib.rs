@@ -1,8 +1,8 @@
 //! `codis-admin`: the command line of a Codis cluster.
 //!
 //! [`cli`] reads sub-commands, or the flags of Codis 3.2 whose patterns [`actions`] lists, into one
-//! [`command::Command`]. One module for each target carries it out, and the result is printed in
-//! one place. Stdout carries data only; notes and progress go to stderr.
+//! [`command::Command`]. One module for each target executes it, and the result is printed in one
+//! place. Stdout carries data only; notes and progress go to stderr.
 
 #![forbid(unsafe_code)]
 
@@ -35,19 +35,19 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to wait for an answer.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Carries out a command line in the syntax of Codis 3.2, and prints its result.
+/// Runs a command line in the syntax of Codis 3.2, and prints its result.
 ///
 /// # Errors
-/// What was refused or failed, with the next step where there is one.
+/// The command was refused or failed; the message includes advice if there is any.
 pub async fn run(invocation: &Invocation) -> anyhow::Result<()> {
     execute(&invocation.request()?).await.map(drop)
 }
 
-/// Carries out a request and prints its result. The exit code is a failure if `status` has found
-/// something wrong.
+/// Runs a request and prints its result. The exit code is a failure if `status` has found something
+/// wrong.
 ///
 /// # Errors
-/// What was refused or failed, with the next step where there is one.
+/// The command was refused or failed; the message includes advice if there is any.
 pub async fn execute(request: &Request) -> anyhow::Result<ExitCode> {
     let common = &request.common;
     let as_json = common.output == Format::Json;

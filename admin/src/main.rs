@@ -1,4 +1,4 @@
-//! The binary: reads the command line, runs the action, says how it ended.
+//! The binary: parses the command line, runs the command, and reports the outcome.
 
 #![forbid(unsafe_code)]
 
@@ -26,7 +26,7 @@ fn main() -> ExitCode {
         Ok(request) => request,
         Err(Refusal::Grammar(error)) => {
             let error = codis_runtime::secret::usage_error(error, &words);
-            // Printing fails only when nobody reads; there is nobody to tell then.
+            // A failed print cannot be reported.
             let _ = error.print();
             return ExitCode::from(u8::from(error.use_stderr()));
         }

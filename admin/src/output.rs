@@ -1,4 +1,4 @@
-//! What goes to stdout: JSON in the form of Codis, and aligned status lines. Notes go to stderr.
+//! The output on stdout: JSON in the format of Codis, and aligned status lines. Notes go to stderr.
 
 use std::io::{ErrorKind, IsTerminal as _, Write};
 use std::process::ExitCode;
@@ -9,49 +9,49 @@ use jiff::tz::TimeZone;
 use serde::Serialize;
 use serde_json::Value;
 
-/// What an action that came to its end has to say.
+/// The result of a command that has finished.
 #[derive(Debug)]
 pub enum Answer {
-    /// It is done; as text there is nothing to add.
+    /// Success, which prints nothing as text.
     Done,
-    /// A value, JSON in either form of output.
+    /// A value that is printed as JSON in both output formats.
     Json(Value),
-    /// Lines for people, and the same as a value.
+    /// Human-readable lines, with an equivalent JSON value.
     Lines {
         /// Ends in a line break.
         text: String,
-        /// What a script that reads the lines must not get, on stderr.
+        /// Notes for stderr, which a script that parses the lines must not see.
         notes: String,
         /// For `--output=json`.
         value: Value,
     },
-    /// It was printed while it was done.
+    /// The output has already been printed.
     Printed,
     /// A status that has found something wrong.
     Unwell(Box<Self>),
 }
 
 impl Answer {
-    /// A value, JSON in either form of output.
+    /// Creates a result that is printed as JSON in both output formats.
     ///
     /// # Errors
-    /// It has no form in JSON.
+    /// The value cannot be serialized.
     pub fn json<T: Serialize + ?Sized>(value: &T) -> anyhow::Result<Self> {
         Ok(Self::Json(serde_json::to_value(value)?))
     }
 
-    /// Lines for people, and the same as a value.
+    /// Creates a result from human-readable lines and an equivalent value.
     ///
     /// # Errors
-    /// The value has no form in JSON.
+    /// The value cannot be serialized.
     pub fn lines<T: Serialize + ?Sized>(text: String, value: &T) -> anyhow::Result<Self> {
         Self::lines_and_notes(text, String::new(), value)
     }
 
-    /// The same with notes for people.
+    /// Like [`Self::lines`], with notes for stderr.
     ///
     /// # Errors
-    /// The value has no form in JSON.
+    /// The value cannot be serialized.
     pub fn lines_and_notes<T: Serialize + ?Sized>(
         text: String,
         notes: String,
@@ -61,7 +61,7 @@ impl Answer {
         Ok(Self::Lines { text, notes, value })
     }
 
-    /// Prints it.
+    /// Prints the result.
     ///
     /// # Errors
     /// Stdout cannot be written.
@@ -86,7 +86,7 @@ impl Answer {
 }
 
 /// Prints one round of `--watch`: on a terminal in place of the last one, and JSON as one line.
-/// Returns false if nobody reads the output any more.
+/// Returns false if stdout has been closed.
 ///
 /// # Errors
 /// Stdout cannot be written.
@@ -124,7 +124,7 @@ fn print_json<T: Serialize + ?Sized>(value: &T) -> anyhow::Result<()> {
     print(&text)
 }
 
-/// Prints bytes. A reader that has seen enough (`| head`) is no failure.
+/// Prints bytes. A closed pipe (`| head`) is not an error.
 ///
 /// # Errors
 /// Stdout cannot be written.

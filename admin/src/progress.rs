@@ -1,12 +1,12 @@
-//! Progress of long work: how far, how fast, how long still. It goes to stderr, and only when that
-//! is a terminal, so that scripts and logs see nothing of it.
+//! A progress bar with the count, the rate and the remaining time. It is drawn on stderr, and only
+//! on a terminal, so that it does not appear in scripts and logs.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-/// How often the clock of a bar moves on when nothing else happens.
+/// How often a bar is redrawn when nothing changes.
 const TICK: Duration = Duration::from_millis(200);
 /// Work that has not advanced for this long is stalled.
 const STALLED_AFTER: Duration = Duration::from_secs(10);
@@ -15,7 +15,7 @@ const TEMPLATE_STALLED: &str = "{prefix} [{bar:32}] {pos}/{len} stalled {wide_ms
 const TEMPLATE: &str = "{prefix} [{bar:32}] {pos}/{len} {per_sec} {eta} left {wide_msg}";
 const TEMPLATE_WITH_STATUS: &str = "{prefix} [{bar:32}] {pos}/{len}\n{msg}";
 
-/// A bar that goes away when it is dropped.
+/// A bar that is cleared when it is dropped.
 pub struct Bar {
     bar: ProgressBar,
     /// When the work last advanced; `None` before its first step.
@@ -41,12 +41,12 @@ impl Bar {
         self.advanced.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether anybody sees it.
+    /// Returns true if the bar is visible.
     pub fn is_seen(&self) -> bool {
         !self.bar.is_hidden()
     }
 
-    /// So many steps are done. The time left is shown only while this number grows.
+    /// Sets the number of finished steps. The time left is shown only while this number grows.
     pub fn at(&self, done: usize) {
         let mut advanced = self.advanced();
         // The length may be an estimate.
@@ -69,13 +69,13 @@ impl Bar {
         self.tell(status);
     }
 
-    /// One more step is done.
+    /// Advances the bar by one step.
     pub fn step(&self) {
         set_template(&self.bar, TEMPLATE);
         self.bar.inc(1);
     }
 
-    /// What is going on, beside the figures. A new text counts as progress within a step.
+    /// Sets the status text next to the count. A new text counts as progress within a step.
     pub fn tell(&self, text: &str) {
         if let Some(at) = self
             .advanced()
@@ -87,13 +87,13 @@ impl Bar {
         self.bar.set_message(text.to_owned());
     }
 
-    /// A line for stderr that stays, above the bar.
+    /// Prints a permanent line to stderr, above the bar.
     pub fn note(&self, text: &str) {
         let line = format!("codis-admin: {text}\n");
         self.bar.suspend(|| crate::output::note(&line));
     }
 
-    /// Does something to the terminal while the bar is out of the way.
+    /// Runs `action` while the bar is hidden.
     pub fn aside<T>(&self, action: impl FnOnce() -> T) -> T {
         self.bar.suspend(action)
     }

@@ -13,10 +13,10 @@ use crate::command::{ProxyAction, ProxyCall};
 use crate::output::Answer;
 use crate::verbose_client::{VerboseClient, is_locked};
 
-/// Carries out one action on a proxy.
+/// Runs one action on a proxy.
 ///
 /// # Errors
-/// What the proxy refused, or why it cannot be reached.
+/// The proxy refused the action or cannot be reached.
 pub async fn run(client: VerboseClient, call: &ProxyCall) -> anyhow::Result<Answer> {
     let addr = &without_scheme(&call.addr);
     let (verb, route, value) = match &call.action {

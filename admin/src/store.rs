@@ -30,8 +30,8 @@ struct ListRow {
     dashboard: String,
 }
 
-/// Carries out one action on the store. Only a restore talks to a dashboard, to learn that there is
-/// none.
+/// Runs one action on the store. Only a restore contacts a dashboard, to check that none is
+/// running.
 ///
 /// # Errors
 /// The store cannot be read or written.

@@ -6,7 +6,7 @@ use codis_runtime::http::{Client, ClientError, masked, scheme};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Whether the port asks for a password that it was not given.
+/// Returns true if the port rejected the call for a missing or wrong password.
 pub const fn is_locked(error: &ClientError) -> bool {
     matches!(error, ClientError::Status { code: 401, .. })
 }
@@ -24,7 +24,7 @@ impl VerboseClient {
         Self { client, verbose }
     }
 
-    /// The same with another limit on a whole call.
+    /// Returns a client with another timeout for a whole call.
     #[must_use]
     pub fn within(&self, limit: Duration) -> Self {
         Self {
@@ -33,7 +33,7 @@ impl VerboseClient {
         }
     }
 
-    /// The same, which takes an answer from old records for none.
+    /// Returns a client that treats a response from stale records as an error.
     #[must_use]
     pub fn fresh_only(&self) -> Self {
         Self {

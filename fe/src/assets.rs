@@ -1,4 +1,4 @@
-//! The files of the web page: embedded, or from a directory of the operator's.
+//! The files of the web page: embedded, or from the operator's directory.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -48,7 +48,7 @@ const EMBEDDED: &[(&str, &[u8])] = embedded![
     "zh.js",
 ];
 
-/// The page needs nothing from elsewhere, and nobody else may frame it.
+/// The page loads nothing from other origins, and no other site may frame it.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
                       img-src 'self' data:; frame-ancestors 'none'; base-uri 'none'; \
                       form-action 'none'";
@@ -58,17 +58,17 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
 pub enum Assets {
     /// In this program.
     Embedded,
-    /// Below this directory, links resolved.
+    /// Below this directory, whose path is canonical.
     Dir(PathBuf),
 }
 
 impl Assets {
-    /// The page that this program carries.
+    /// Returns the embedded page.
     pub const fn embedded() -> Self {
         Self::Embedded
     }
 
-    /// A page of the operator's.
+    /// Returns the operator's page in `dir`.
     ///
     /// # Errors
     /// There is no `index.html` in the directory.
@@ -85,7 +85,7 @@ impl Assets {
         })?))
     }
 
-    /// The file that a path names, if there is one.
+    /// Returns the file for a request path, if there is one.
     pub async fn find(&self, path: &str) -> Option<Response> {
         let name = match path.trim_start_matches('/') {
             "" => INDEX,
@@ -111,7 +111,7 @@ impl Assets {
     }
 }
 
-/// The file below `root` that `name` leads to; nothing outside of it, by dots or by links.
+/// Resolves `name` below `root`. Returns `None` if `..` or a symbolic link leads outside.
 async fn inside(root: &Path, name: &str) -> Option<PathBuf> {
     let name = percent_decoded(name)?;
     let relative = Path::new(&name);
@@ -127,7 +127,7 @@ async fn inside(root: &Path, name: &str) -> Option<PathBuf> {
 fn file(name: &str, body: Body) -> Response {
     let headers: [(HeaderName, HeaderValue); 3] = [
         (header::CONTENT_TYPE, HeaderValue::from_static(kind(name))),
-        // A new binary brings a new page: none is kept without asking.
+        // An upgrade changes the page, so browsers must revalidate it.
         (header::CACHE_CONTROL, HeaderValue::from_static("no-cache")),
         (
             header::X_CONTENT_TYPE_OPTIONS,

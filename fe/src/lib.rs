@@ -1,15 +1,15 @@
 //! codis-fe: one web page for all products.
 //!
-//! The problem: browsers want one address, while each product has a dashboard of its own that moves
-//! between hosts. The idea: a table of products and their dashboards ([`directory`]), read from the
-//! coordinator or from a file; whatever a browser asks for with `?forward=NAME` goes to the
-//! dashboard of that product as it is. The page itself ([`assets`]) is embedded.
+//! Browsers need one address, but each product has its own dashboard, which moves between hosts. So
+//! codis-fe keeps a table of products and their dashboards ([`directory`]), read from the
+//! coordinator or from a file, and forwards each request with `?forward=NAME` unchanged to that
+//! product's dashboard. The page itself ([`assets`]) is embedded.
 //!
-//! Invariants: the last good table is kept when it cannot be read again; a dashboard that hangs
-//! delays its own callers and nobody else; nothing is answered from files outside of the assets.
+//! Invariants: the last good table is kept if a reload fails; a hung dashboard delays only its own
+//! callers; no file outside the assets is served.
 //!
-//! With `--users`, every call passes [`login`], which checks the caller's role and names the caller
-//! to the dashboard.
+//! With `--users`, every call passes through [`login`], which checks the caller's role and sends
+//! the caller's name to the dashboard.
 
 pub mod assets;
 pub mod cli;

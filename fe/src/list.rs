@@ -19,19 +19,19 @@ struct Row {
     dashboard: String,
 }
 
-/// What a file gives.
+/// The parsed file.
 #[derive(Debug, Default)]
 pub struct List {
-    /// The products of all entries that can be used.
+    /// The products of all valid entries.
     pub dashboards: Dashboards,
-    /// What is wrong with the others.
+    /// A warning for each invalid entry.
     pub doubts: Vec<String>,
 }
 
 /// Reads the file.
 ///
 /// # Errors
-/// It cannot be read, or is no list.
+/// It cannot be read, or is not a list.
 pub fn load(file: &Path) -> anyhow::Result<List> {
     let text = read_text(file).map_err(anyhow::Error::from);
     text.and_then(|text| parse(&text))

@@ -1,4 +1,4 @@
-//! A front end from start to stop.
+//! Starts and stops the front end.
 
 use std::sync::Arc;
 
@@ -13,11 +13,11 @@ use super::cli::Options;
 use super::directory::{Directory, Source};
 use super::serve::{self, Counters, Fe};
 
-/// Serves until it is told to stop.
+/// Serves until shutdown is requested.
 ///
 /// # Errors
-/// The port, the assets or the address of the coordinator cannot be used. A coordinator that does
-/// not answer is asked again and again, and so is a file that cannot be read.
+/// The port, the assets or the coordinator's address cannot be used. An unreachable coordinator or
+/// an unreadable file is not an error: the read is retried.
 pub async fn run(options: Options, log: telemetry::Handle) -> anyhow::Result<()> {
     let shutdown = Shutdown::on_signals().context("cannot install signal handlers")?;
     let assets = match &options.assets_dir {

@@ -1,4 +1,4 @@
-//! The status of each product. That of an older dashboard is computed here.
+//! The status of each product. For a dashboard without that route, it is computed here.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

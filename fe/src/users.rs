@@ -24,11 +24,11 @@ pub enum Role {
 }
 
 /// A line of the file.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
     /// The bcrypt hash of the password; `None` for a user that only a reverse proxy can name.
     pub hash: Option<String>,
-    /// The role.
     pub role: Role,
 }
 

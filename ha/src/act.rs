@@ -1,4 +1,4 @@
-//! Carrying out what was decided, through the dashboard.
+//! Executes decisions through the dashboard.
 
 use codis_runtime::http::{Client, ClientError};
 
@@ -7,7 +7,7 @@ use crate::judge::Act;
 /// Asks the dashboard at `addr` for `act`.
 ///
 /// # Errors
-/// The dashboard refused or did not answer; it may have acted then.
+/// The dashboard refused or did not answer; in the latter case it may have acted.
 pub async fn carry_out(
     client: &Client,
     addr: &str,
@@ -15,8 +15,8 @@ pub async fn carry_out(
     act: &Act,
 ) -> Result<(), ClientError> {
     let path = match act {
-        // All checks agree that the master is dead, also if its host is and refuses nothing. A
-        // dashboard of Codis does not look at the query.
+        // All checks agree that the master is dead. `force` covers a dead host, which does not even
+        // refuse connections. A Codis 3.2 dashboard ignores the parameter.
         Act::Promote { group, candidate } => {
             format!("/api/topom/group/promote/{xauth}/{group}/{candidate}?force=1")
         }

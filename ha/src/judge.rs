@@ -33,20 +33,13 @@ use history::History;
 pub const SAMPLES_MIN: u32 = 3;
 
 /// A request to the dashboard.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Act {
     /// Makes a replica the master of its group.
-    Promote {
-        /// The group.
-        group: u32,
-        /// The replica.
-        candidate: String,
-    },
+    Promote { group: u32, candidate: String },
     /// Makes a server replicate its group's master.
-    Reattach {
-        /// The server.
-        server: String,
-    },
+    Reattach { server: String },
 }
 
 /// The result of one health check.

@@ -1,16 +1,16 @@
-//! codis-ha: puts a replica in the place of a dead master, for products without sentinels.
+//! codis-ha: promotes a replica in place of a dead master, for products without sentinels.
 //!
-//! The problem: a product without sentinels has nobody to notice a dead master. The original
-//! codis-ha acts on one look of one observer: it throws out proxies that paused for a second,
-//! deletes old masters from their groups and shuts them down. The idea: [`judge`] decides on
-//! several samples in a row and on checks that do not depend on each other (the dashboard's
-//! polls, a direct PING, what the replicas say of their link), and every doubt means no act.
+//! Without sentinels, nothing else detects a dead master. The codis-ha of Codis 3.2 acts on a
+//! single poll by a single observer: it removes proxies that paused for a second, and deletes old
+//! masters from their groups and shuts them down. Here [`judge`] requires several consecutive polls
+//! and independent checks (the dashboard's polls, a direct PING, and the link state that the
+//! replicas report), and does nothing in case of doubt.
 //!
-//! Invariants: nothing is ever removed or shut down; nothing is done for a product with sentinels,
-//! which decide for themselves; a server whose data is not known to be of its group is never
-//! overwritten; at most one act an interval; a dashboard that is away is waited for.
+//! Invariants: nothing is ever removed or shut down; a product with sentinels is left to them; a
+//! server is never overwritten unless its data is known to belong to its group; there is at most
+//! one action per interval; an unreachable dashboard is retried.
 //!
-//! With `-c` the program is the [`watchdog`] of one server instead, for sets behind twemproxy.
+//! With `-c` the program is instead the [`watchdog`] of one server, for sets behind twemproxy.
 
 #![forbid(unsafe_code)]
 

@@ -12,13 +12,13 @@ use tokio::task::JoinSet;
 
 /// How long a server may take to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
-/// How often it is asked before it counts as silent.
+/// How many probes must fail before it counts as silent.
 const TRIES: u32 = 2;
 
-/// Whether each server answered us, whatever it said.
+/// Whether each server replied to our probe, even with an error.
 pub type ProbeResults = BTreeMap<String, bool>;
 
-/// Asks all `servers` at once.
+/// Probes all `servers` concurrently.
 pub async fn ask(servers: impl IntoIterator<Item = String>) -> ProbeResults {
     let mut asked = JoinSet::new();
     for addr in servers {
@@ -40,7 +40,7 @@ async fn answers(addr: &str) -> bool {
     false
 }
 
-/// A server that wants a password, or loads its data, lives too: any reply of Redis will do.
+/// Any Redis reply counts: a server that requires a password or is loading its data is alive.
 async fn ping(addr: &str) -> std::io::Result<bool> {
     let mut stream = TcpStream::connect(addr).await?;
     stream.write_all(b"*1\r\n$4\r\nPING\r\n").await?;

@@ -1,4 +1,4 @@
-//! The command line, in the form of redis-server: a config file, then settings as options.
+//! The command line, in the syntax of redis-server: a config file, then settings as options.
 
 use std::path::PathBuf;
 
@@ -22,7 +22,7 @@ pub struct Arguments {
     pub file: PathBuf,
     /// Where the `redis.conf` of this start is written.
     pub state_dir: Option<PathBuf>,
-    /// Settings from the command line, one a line.
+    /// Settings from the command line, one per line.
     pub lines: String,
 }
 
@@ -58,7 +58,7 @@ Environment:
   CODIS_TLS_VERIFY_NAME     false: certificates need not name their host
 ";
 
-/// Reads the words after the program's name; an error is a sentence for the user.
+/// Parses the arguments after the program's name. An error is a message for the user.
 ///
 /// # Errors
 /// No file is named, or a word is neither an option nor a value.
@@ -88,8 +88,8 @@ pub fn parse(words: &[String]) -> Result<Invocation, String> {
             let word = without_value(word);
             return Err(format!("`{word}`: expected `--name value`; try --help"));
         };
-        // The first word behind a name is its value, whatever it looks like, as in Redis. A whole
-        // line may stand in one word too.
+        // As in Redis, the first word after a name is its value, even if it looks like an option.
+        // One word may also hold a whole line.
         let is_line = name.contains(' ');
         let sure = usize::from(!is_line && !tail.is_empty());
         let others = tail.iter().skip(sure);

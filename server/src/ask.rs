@@ -1,4 +1,4 @@
-//! Asks all sentinels at once, once a second, until the role of the server is decided.
+//! Queries all sentinels concurrently, once a second, until the server's role is decided.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -21,22 +21,22 @@ use crate::followers;
 
 /// How long a sentinel may take to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
-/// How long the others may take after a majority answered. A server that crashed and is back
-/// before its failover begins must not be late because the host of a sentinel is down.
+/// How long to wait for the other sentinels after a majority has answered. A sentinel on a dead
+/// host must not delay a crashed server that could be back before its failover begins.
 const OTHERS_MAX: Duration = Duration::from_millis(100);
-/// The time from one question to the next.
+/// The interval between queries.
 const ROUND: Duration = Duration::from_secs(1);
-/// How long systemd waits for the next sign of life: a few rounds.
+/// How far each round extends the start timeout of systemd.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(15);
 
-/// Whom to ask, and for how long.
+/// The sentinels to query, and for how long.
 #[derive(Clone, Debug)]
 pub struct Question {
-    /// All sentinels.
+    /// The addresses of all sentinels.
     pub sentinels: Vec<String>,
-    /// As whom.
+    /// The login at the sentinels.
     pub login: Login,
-    /// For how long, until the server starts in its last role.
+    /// The time after which a server with data starts in its last role.
     pub wait: Duration,
 }
 
@@ -60,7 +60,7 @@ pub struct Starting<'a> {
     pub tls: &'a tls::Settings,
 }
 
-/// Asks until the role is decided, or the time is over.
+/// Queries the sentinels until the role is decided.
 pub async fn settle(question: &Question, server: &Starting<'_>) -> Settled {
     let (before, begun) = (server.before, Instant::now());
     sign_of_life("asking the sentinels for the master");
@@ -141,7 +141,7 @@ async fn check_followers(server: &Starting<'_>) -> Option<Decision> {
     replica_at_risk(&replicas, &probed).map(Decision::AskAgain)
 }
 
-/// Asks several servers at once; those that do not answer are left out.
+/// Probes several servers concurrently, and omits those that do not answer.
 async fn probe_all(addrs: BTreeSet<&Addr>, login: &Login) -> BTreeMap<Addr, Probed> {
     let mut asked = JoinSet::new();
     for addr in addrs {
@@ -176,7 +176,7 @@ pub async fn probe(addr: &Addr, login: &Login) -> Option<Probed> {
     })
 }
 
-/// Shows `status` in `systemctl status`, and puts off the end of the start.
+/// Shows `status` in `systemctl status`, and extends the start timeout.
 fn sign_of_life(status: &str) {
     let limit = u32::try_from(SIGN_OF_LIFE.as_micros()).unwrap_or(u32::MAX);
     let state = [
@@ -188,7 +188,7 @@ fn sign_of_life(status: &str) {
     }
 }
 
-/// The lists of the sentinels that answer in time, and what the others say.
+/// Returns the lists of the sentinels that answer in time, and the errors of the others.
 async fn ask_all(question: &Question) -> (Vec<Vec<Group>>, Vec<String>) {
     let mut asked = JoinSet::new();
     let mut silent: BTreeMap<_, _> = BTreeMap::new();
@@ -218,7 +218,7 @@ async fn ask_all(question: &Question) -> (Vec<Vec<Group>>, Vec<String>) {
     (answers, failures)
 }
 
-/// All groups of a sentinel: in one answer of ours, in one for each group of a stock one.
+/// Lists all groups of a sentinel. A stock sentinel needs one more request for each group.
 async fn list(sentinel: &str, login: &Login) -> Result<Vec<Group>, Error> {
     let mut peer = connect(sentinel, login, ANSWER_MAX).await?;
     match peer.topology("*").await {
@@ -254,7 +254,7 @@ fn of_fields(name: &str, master: &Fields, replicas: &[Fields]) -> Option<Group> 
     Some(Group {
         name: name.to_owned(),
         master: addr(master)?,
-        // While it leads a failover it lists the new epoch beside the old master.
+        // While it leads a failover, a sentinel lists the new epoch with the old master.
         epoch: (!failing_over).then_some(epoch),
         replicas: replicas.iter().filter_map(addr).collect(),
         failing_over,

@@ -18,7 +18,7 @@ const ASIDE: &str = "set-aside";
 const HELD: &str = ".master-files";
 /// How many sets are kept.
 const SETS_MAX: usize = 2;
-/// More than a snapshot without keys takes.
+/// An upper bound on the size of a snapshot without keys.
 const EMPTY_MAX: u64 = 1024;
 /// The bytes of the checksum that ends a snapshot.
 const CHECKSUM: usize = 8;
@@ -36,7 +36,7 @@ pub struct DataFiles {
 }
 
 impl DataFiles {
-    /// Finds them. With `appendonly yes` a server ignores its snapshot.
+    /// Finds the data files. With `appendonly yes` a server ignores its snapshot.
     ///
     /// # Errors
     /// The directory of the append-only files cannot be read.
@@ -133,9 +133,9 @@ impl DataFiles {
     /// server replaces its files by renaming, so the links keep the present content.
     ///
     /// # Errors
-    /// The file system refuses.
+    /// An I/O operation failed.
     pub fn set_aside(&self) -> io::Result<PathBuf> {
-        // A server that restarts again and again must not push the older set out.
+        // A server in a restart loop must not evict the older set.
         if let Some(last) = self.own_sets()?.pop()
             && self.is_linked_in(&last)
         {
@@ -148,7 +148,7 @@ impl DataFiles {
     /// them, the links become a new set, whose directory is returned.
     ///
     /// # Errors
-    /// The file system refuses.
+    /// An I/O operation failed.
     pub fn hold(&self, is_master: impl Fn() -> bool) -> io::Result<Option<PathBuf>> {
         let held = self.held();
         if self.is_linked_in(&held) || !(held.exists() || self.has_data() && is_master()) {
@@ -170,7 +170,7 @@ impl DataFiles {
     /// Removes the links of [`Self::hold`].
     ///
     /// # Errors
-    /// The file system refuses.
+    /// An I/O operation failed.
     pub fn release(&self) -> io::Result<()> {
         // It may have this server's links even if the server has another directory for them now.
         let usual = self.dir.join(HELD);

@@ -1,5 +1,5 @@
-//! Where the other processes of a cluster know this server, and which of the addresses that
-//! sentinels list are its own.
+//! The address under which the cluster knows this server, and which of the addresses that sentinels
+//! list are its own.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -14,10 +14,10 @@ const RESOLVE_MAX: Duration = Duration::from_millis(500);
 /// The address of the server: hosts, any of which may be the one that others use, and a port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
-    /// Names or addresses; none stands for every address of this host.
+    /// Names or addresses; empty means every address of this host.
     hosts: Vec<String>,
     port: u16,
-    /// Where it listens. Behind address translation that is not what it announces.
+    /// The addresses that it listens on. Behind NAT they differ from the announced one.
     local: Vec<Addr>,
 }
 
@@ -35,7 +35,7 @@ impl Endpoint {
     /// An endpoint from an announced host, or from the values of `bind`.
     pub fn new(hosts: &[&str], port: u16) -> Self {
         let is_wildcard = |host: &&str| matches!(*host, "*" | "0.0.0.0" | "::" | "");
-        // A `-` allows an address to be missing.
+        // A leading `-` marks an address as optional.
         let hosts: Vec<&str> = hosts
             .iter()
             .map(|host| host.strip_prefix('-').unwrap_or(host))
@@ -44,7 +44,7 @@ impl Endpoint {
             true => Vec::new(),
             false => hosts,
         };
-        // Beside another address, loopback is for processes of this host alone.
+        // If there is another address, the cluster does not use the loopback one.
         if !kept.iter().all(|host| is_loopback(host)) {
             kept.retain(|host| !is_loopback(host));
         }
@@ -72,7 +72,7 @@ impl Endpoint {
         &self.local
     }
 
-    /// Those of `listed` that lead to this server.
+    /// Returns those of `listed` that refer to this server.
     pub async fn own(&self, listed: impl IntoIterator<Item = &Addr>) -> BTreeSet<Addr> {
         let same_port = listed.into_iter().filter(|addr| addr.port() == self.port);
         let same_port: BTreeSet<&Addr> = same_port.collect();
@@ -103,7 +103,7 @@ fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
-/// What a host stands for; nothing when that takes too long.
+/// Resolves a host. Returns no addresses on a timeout.
 async fn resolve(host: &str) -> Vec<IpAddr> {
     if let Ok(ip) = host.parse() {
         return vec![ip];
@@ -115,8 +115,8 @@ async fn resolve(host: &str) -> Vec<IpAddr> {
     }
 }
 
-/// Whether an interface has this address: packets to it would come from it. Connecting a datagram
-/// socket sends nothing.
+/// Returns true if an interface has this address, which is then the source of packets sent to it.
+/// Connecting a datagram socket sends nothing.
 fn is_of_this_host(ip: IpAddr) -> bool {
     let any: IpAddr = match ip {
         IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),

@@ -1,10 +1,10 @@
-//! Starts a stock Redis or Valkey server in the role that the sentinels have for it.
+//! Starts a stock Redis or Valkey server in the role that the sentinels assign to it.
 //!
-//! A server that was away during a failover still has the role of a master on disk. Started with
-//! that, it would accept writes until a sentinel reconfigures it, and those writes would be lost.
-//! So the role is settled first ([`decide`], pure), from what the sentinels list ([`ask`]). Then
-//! the `redis.conf` of this start is written ([`state`]) over the operator's file ([`operator`]),
-//! which is only read, and the process becomes the server ([`start`]).
+//! A server that was down during a failover is still a master according to its files. Started in
+//! that role, it would accept writes until a sentinel reconfigures it, and those writes would be
+//! lost. So the role is decided first ([`decide`], pure), from what the sentinels list ([`ask`]).
+//! Then a `redis.conf` for this start is generated ([`state`]) on top of the operator's file
+//! ([`operator`]), which is never modified, and the process executes the server ([`start`]).
 
 #![forbid(unsafe_code)]
 

@@ -1,6 +1,6 @@
-//! The operator's settings: a file in the form of redis.conf, the files that it includes, and the
-//! options of the command line. They are read to find who the server is; the server itself reads
-//! and checks them all.
+//! The operator's settings: a file in the format of redis.conf, the files that it includes, and the
+//! options of the command line. They are read only to identify the server, which itself reads and
+//! validates them all.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -14,11 +14,12 @@ use codis_runtime::config::{TEXT_MAX, Text};
 use crate::decide::Role;
 use crate::endpoint::Endpoint;
 
-/// `include` inside `include`, at most.
+/// The maximum nesting depth of `include`.
 const INCLUDE_DEPTH_MAX: usize = 16;
 /// The names of the setting that makes a server a replica.
 const ROLE: [&str; 2] = ["replicaof", "slaveof"];
-/// The characters that make the path of an `include` a pattern. One without a match is no error.
+/// The characters that make the path of an `include` a pattern. A pattern without a match is not an
+/// error.
 pub(crate) const WILDCARDS: [char; 3] = ['*', '?', '['];
 /// The settings whose one value is a password.
 const PASSWORDS: [&str; 5] = [
@@ -30,18 +31,18 @@ const PASSWORDS: [&str; 5] = [
 ];
 /// The default of `dbfilename`.
 pub(crate) const SNAPSHOT_DEFAULT: &str = "dump.rdb";
-/// What stands for the options of the command line in errors.
+/// The name of the command line in error messages.
 const COMMAND_LINE: &str = "command line";
 
 /// The settings of a server, in the order in which they apply.
 #[derive(Debug)]
 pub struct Operator {
-    /// The file.
+    /// The path of the main file.
     pub file: PathBuf,
     lines: Vec<Line>,
     /// The first file that Redis could not read: it has a byte order mark, or is in UTF-16.
     marked: Option<PathBuf>,
-    /// From where relative paths count: `dir` changes it, as in Redis.
+    /// The base of relative paths. `dir` changes it, as in Redis.
     dir: PathBuf,
 }
 
@@ -94,7 +95,7 @@ impl Operator {
         Ok(operator)
     }
 
-    /// Takes the lines of a file.
+    /// Adds the lines of a file.
     fn include(&mut self, file: &Path, depth: usize) -> anyhow::Result<()> {
         let text = Text::load(file, TEXT_MAX)?.lossy();
         if self.marked.is_none() && is_marked(file) {
@@ -138,7 +139,7 @@ impl Operator {
         Ok(())
     }
 
-    /// Takes what an `include` names: a file, or with a pattern any number of them.
+    /// Adds the files that an `include` names, which may be a pattern.
     fn follow(&mut self, line: &Line, path: &str, depth: usize) -> anyhow::Result<()> {
         let place = line.place();
         if depth >= INCLUDE_DEPTH_MAX {
@@ -158,7 +159,7 @@ impl Operator {
         Ok(())
     }
 
-    /// The line that counts of a setting with these names: the last one.
+    /// Returns the effective line of a setting with these names, which is the last one.
     fn line(&self, names: &[&str]) -> Option<&Line> {
         let is_named = |line: &&Line| {
             let name = line.words.first();
@@ -167,7 +168,7 @@ impl Operator {
         self.lines.iter().rev().find(is_named)
     }
 
-    /// The value of a setting of one word; none when it is empty or not set.
+    /// Returns the value of a single-word setting; `None` if it is empty or not set.
     pub fn value(&self, names: &[&str]) -> Option<&str> {
         let value = self.line(names)?.values().first()?;
         (!value.is_empty()).then_some(value)
@@ -179,7 +180,7 @@ impl Operator {
         lines.join("\n")
     }
 
-    /// A port; 0 and none are no port.
+    /// Parses a port setting; `None` if it is 0 or not set.
     fn port(&self, names: &[&str]) -> anyhow::Result<Option<u16>> {
         let Some((line, value)) = self.line(names).zip(self.value(names)) else {
             return Ok(None);
@@ -200,10 +201,10 @@ impl Operator {
         value.is_some_and(|it| it.eq_ignore_ascii_case("yes"))
     }
 
-    /// Where sentinels and replicas know the server.
+    /// Returns the address under which sentinels and replicas know the server.
     ///
     /// # Errors
-    /// A port is none.
+    /// A port is invalid.
     pub fn endpoint(&self) -> anyhow::Result<Endpoint> {
         let announced = self.port(&["replica-announce-port", "slave-announce-port"])?;
         let plain = match self.line(&["port"]) {
@@ -222,7 +223,7 @@ impl Operator {
     /// The role in the file, for a server that was never started.
     ///
     /// # Errors
-    /// It names no address.
+    /// `replicaof` has no valid address.
     pub fn role(&self) -> anyhow::Result<Role> {
         let Some(line) = self.line(&["replicaof", "slaveof"]) else {
             return Ok(Role::Master);
@@ -231,7 +232,7 @@ impl Operator {
         role.ok_or_else(|| anyhow!("{}: {}: expected host and port", line.place(), line.text))
     }
 
-    /// Whether the file has a role, which that of this start must replace.
+    /// Returns true if the file sets a role, which this start must override.
     pub fn has_role(&self) -> bool {
         self.line(&ROLE).is_some()
     }
@@ -252,9 +253,9 @@ impl Operator {
         Some((Path::new(line.values().first()?), line.place()))
     }
 
-    /// The settings for a start in `role`. Redis must not read the `replicaof` of a server that is
-    /// a master by now: a later `slaveof no one` clears only the host, and the server would copy
-    /// whatever listens on that port of its own host.
+    /// The settings for a start in `role`. Redis must not read the `replicaof` of a server that has
+    /// since become a master: a later `slaveof no one` clears only the host, and the server would
+    /// copy whatever listens on that port of its own host.
     pub(crate) fn lines_for(&self, role: &Role) -> String {
         if *role != Role::Master || !self.has_role() {
             return self.to_lines();
@@ -310,7 +311,8 @@ impl Role {
     }
 }
 
-/// Whether a file begins with what Redis takes for a part of the first name.
+/// Returns true if a file starts with bytes, such as a byte order mark, that Redis would read as
+/// part of the first directive.
 fn is_marked(file: &Path) -> bool {
     let mut start = Vec::new();
     let read = File::open(file).and_then(|file| file.take(3).read_to_end(&mut start));

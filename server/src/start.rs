@@ -46,7 +46,7 @@ const START_EMPTY: &str = "start-empty";
 const WAIT_DEFAULT: Duration = Duration::from_secs(30);
 const WAIT_SECONDS_MAX: u64 = 3600;
 
-/// Runs the command line. It ends only when no server could be started.
+/// Runs the command line. Returns only if no server was started.
 pub fn main() -> ExitCode {
     signals::exit_as_init();
     let words: Vec<String> = env::args_os()
@@ -75,7 +75,7 @@ fn fail(Err(error): anyhow::Result<Infallible>) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Settles the role, writes the `redis.conf` and becomes the server.
+/// Decides the role, writes the `redis.conf`, and executes the server.
 fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let log = telemetry::init(telemetry::Options::default())?;
     let operator = Operator::read(&arguments.file, &arguments.lines)?;
@@ -110,11 +110,12 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
                 tls: &install_tls(&Directives::new(&operator, &dir))?,
             };
             let settled = runtime.block_on(settle(&question, &starting));
-            // Only now: a snapshot may be old, so a replica with data must be preferred to it.
+            // After the role is decided: a snapshot may be old, so a replica with data must be
+            // preferred to it.
             let kept = files
                 .adopt_snapshot(&operator)
                 .and_then(|()| runtime.block_on(keep_files(&files, &starting, &settled.0)));
-            // A name lookup may go on; the server ends it.
+            // Do not wait for a pending name lookup; executing the server ends it.
             runtime.shutdown_background();
             kept?;
             settled
@@ -138,7 +139,7 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     let is_notified = env::var_os(NOTIFY_SOCKET).is_some();
     state.write(&state.render(&operator, &role, group.as_deref(), is_notified))?;
     log.flush();
-    // The server rewrites the file for everybody to read, and it may hold passwords.
+    // The server would rewrite the file as world-readable, and it may contain passwords.
     umask(umask(Mode::empty()) | Mode::RWXO);
     preserver::spawn(&dir, lock, data_lock)?;
     let mut command = Command::new(&program);
@@ -199,7 +200,7 @@ async fn keep_files(files: &DataFiles, server: &Starting<'_>, role: &Role) -> an
     Ok(())
 }
 
-/// A variable of the environment; an empty one is none.
+/// Reads an environment variable; an empty one counts as not set.
 fn variable(name: &str) -> anyhow::Result<Option<String>> {
     match env::var(name) {
         Ok(value) if value.trim().is_empty() => Ok(None),
@@ -211,7 +212,7 @@ fn variable(name: &str) -> anyhow::Result<Option<String>> {
     }
 }
 
-/// Whom to ask; nobody without sentinels.
+/// Returns the sentinels to query; `None` if there are none.
 fn question() -> anyhow::Result<Option<Question>> {
     let wait = match variable(SENTINEL_WAIT)? {
         None => WAIT_DEFAULT,
@@ -230,7 +231,7 @@ fn question() -> anyhow::Result<Option<Question>> {
         return Ok(None);
     };
     codis_runtime::secret::check_address(SENTINELS, &listed)?;
-    // One that is listed twice has one voice.
+    // A sentinel that is listed twice counts once.
     let mut sentinels = BTreeSet::new();
     for sentinel in listed
         .split(',')
@@ -270,10 +271,10 @@ fn program() -> anyhow::Result<PathBuf> {
     })
 }
 
-/// Where the state is: the directory that is asked for, else that of systemd, else the data's.
+/// Returns the state directory: the requested one, else that of systemd, else the data directory.
 fn state_dir(wanted: Option<&Path>, operator: &Operator) -> anyhow::Result<PathBuf> {
     let of_systemd = || {
-        // Several have colons between.
+        // Several directories are separated by colons.
         let dirs = env::var_os(STATE_DIRECTORY)?;
         let first = env::split_paths(&dirs).next()?;
         first.is_absolute().then_some(first)

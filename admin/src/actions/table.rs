@@ -51,7 +51,7 @@ const fn store(verb: &'static str) -> Action {
     Action::new(Target::Store, verb)
 }
 
-/// All usage patterns; those of one verb stand together.
+/// All usage patterns; those of one verb are adjacent.
 pub static ACTIONS: &[Action] = &[
     proxy("").may(&["part"]),
     proxy("start"),

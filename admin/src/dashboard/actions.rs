@@ -40,7 +40,8 @@ pub async fn put(
         .await
 }
 
-/// The slots that were idle elsewhere before, and now are on their way to `group`, or there.
+/// Returns the slots that were idle in other groups before, and have since been queued for `group`
+/// or reached it.
 fn queued(before: &[SlotMapping], now: &[SlotMapping], group: u32) -> BTreeMap<u16, u32> {
     let idle =
         |slot: &&SlotMapping| slot.action.state == ActionState::Nothing && slot.group_id != group;

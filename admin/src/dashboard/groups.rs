@@ -13,7 +13,7 @@ use crate::output::Answer;
 const CONFIRM_MAX: Duration = Duration::from_secs(5);
 const RESYNC_PAUSE: Duration = Duration::from_millis(300);
 
-/// Carries out a command for groups.
+/// Runs a command for groups.
 pub async fn run(dashboard: &Dashboard, command: &GroupCommand) -> anyhow::Result<Answer> {
     let put = async |call, group: &u32, more: &[&str]| {
         let group = group.to_string();
@@ -84,7 +84,7 @@ pub async fn run(dashboard: &Dashboard, command: &GroupCommand) -> anyhow::Resul
     }
 }
 
-/// Promotes a replica; with `force` also over a master that does not answer.
+/// Promotes a replica; with `force` even if the master does not respond.
 async fn promote(
     dashboard: &Dashboard,
     group: u32,
@@ -93,7 +93,7 @@ async fn promote(
 ) -> anyhow::Result<Answer> {
     let parameters = [&group.to_string(), server];
     let outcome = put_forced(dashboard, force, "group/promote", &parameters).await;
-    // The text is that of Codis, and does not say that the promotion took place.
+    // This is the message of Codis 3.2, which does not say that the promotion has taken place.
     if let Err(error) = &outcome
         && format!("{error:#}").ends_with("resync slots failed")
         && is_master(dashboard, server).await
@@ -123,7 +123,7 @@ async fn is_master(dashboard: &Dashboard, addr: &str) -> bool {
     })
 }
 
-/// A call that `--force` changes.
+/// Sends a change, with or without `--force`.
 async fn put_forced(
     dashboard: &Dashboard,
     force: bool,

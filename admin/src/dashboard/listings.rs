@@ -1,11 +1,10 @@
-//! `--proxy-status` and `--group-status`: one line each, with a mark in front.
+//! `--proxy-status` and `--group-status`: one line per proxy or server, starting with a mark.
 //!
-//! `[?]` not polled yet, `[E]` error, `[T]` timeout, `[X]` not following as it should, `[!]` writes
-//! fail, `[ ]` fine.
-//! Of one that does not answer, the line ends with how long that has been so; the original has
-//! nothing there, and nothing else in the line moves for it.
+//! `[?]` not polled yet, `[E]` error, `[T]` timeout, `[X]` wrong replication state, `[!]` writes
+//! fail, `[ ]` healthy. The line of a process that does not respond ends with how long it has been
+//! silent. Codis 3.2 prints nothing there, and the other columns keep their positions.
 //!
-//! Below the groups stands which of them could not replace its master now, and what to do about it.
+//! Notes below the groups list those that could not fail over now, with advice.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +23,7 @@ struct ProxyLine {
     token: String,
     admin_addr: String,
     proxy_addr: String,
-    /// How long it has not answered; only while it does not.
+    /// How long it has not responded; absent while it responds.
     #[serde(skip_serializing_if = "Option::is_none")]
     age_ms: Option<u64>,
     /// Why it does not accept slots although it answers.
@@ -44,10 +43,10 @@ struct ServerLine {
     server: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     follows: Option<String>,
-    /// How long it has not answered; only while it does not.
+    /// How long it has not responded; absent while it responds.
     #[serde(skip_serializing_if = "Option::is_none")]
     age_ms: Option<u64>,
-    /// Whom it followed when it last answered; only while it does not.
+    /// Its master at its last successful poll; absent while it responds.
     #[serde(skip_serializing_if = "Option::is_none")]
     last_follows: Option<String>,
     /// Whether a replica is in the in-sync set; only if its group has one.
@@ -56,8 +55,8 @@ struct ServerLine {
     /// For how long the set has been empty; only in the line of the master.
     #[serde(skip_serializing_if = "Option::is_none")]
     single_copy_ms: Option<u64>,
-    /// What would leave the group without a master if its master died now: each reason with the
-    /// server that it is about, the others with the master.
+    /// What would prevent a failover now. A reason about one server is in that server's line, and
+    /// the others are in the master's.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     blocked: Vec<Blocked>,
     /// The problems of the group; only in the line of its master.
@@ -116,7 +115,7 @@ fn drop_unconfirmed(stats: &mut Stats) {
     }
 }
 
-/// Numbers are filled up with zeros, addresses with blanks, as in the original.
+/// Pads numbers with zeros and addresses with spaces, as Codis 3.2 does.
 fn proxy_table(lines: &[ProxyLine]) -> String {
     let width = width(lines.iter().map(|line| line.id as usize));
     let row = |line: &ProxyLine| {
@@ -158,7 +157,7 @@ fn server_table(lines: &[ServerLine]) -> String {
     aligned(&lines.iter().map(row).collect::<Vec<_>>())
 }
 
-/// The notes below the table: a line for each trouble, with the groups that have it.
+/// Returns the notes below the table: one line per reason, with the affected groups.
 fn blocked_text(section: &GroupSection) -> String {
     let mut troubles: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
     for group in &section.models {
@@ -180,7 +179,7 @@ fn blocked_text(section: &GroupSection) -> String {
     text
 }
 
-/// What stands at the end of the line of one that does not answer.
+/// Returns the end of the line of a process that does not respond.
 fn stale(age_ms: u64) -> String {
     format!(
         "stale: no answer for {}.{} s",
@@ -189,7 +188,7 @@ fn stale(age_ms: u64) -> String {
     )
 }
 
-/// The digits of the longest number.
+/// Returns the number of digits of the largest number.
 fn width(numbers: impl Iterator<Item = usize>) -> usize {
     let longest = numbers.max().unwrap_or(0);
     longest.checked_ilog10().unwrap_or(0) as usize + 1
@@ -281,7 +280,7 @@ fn judge(polled: Option<&ServerStats>, expected: &str) -> (char, Option<String>)
     (if link == expected { ' ' } else { 'X' }, Some(link))
 }
 
-/// Whom a server followed when it answered.
+/// Describes the master that a server replicated in a poll.
 fn link_of(polled: &ServerStats) -> String {
     let told = |name| polled.stats.get(name).map(String::as_str);
     match told("master_addr") {

@@ -15,7 +15,7 @@ const ENTRIES_MAX: &str = "1000";
 /// The most characters of a slow request in the table.
 const REQUEST_WIDTH: usize = 60;
 
-/// An entry of the audit log; see `docs/audit.md`.
+/// An entry of the audit log.
 #[derive(Debug, Deserialize, Serialize)]
 struct Entry {
     at: String,

@@ -9,7 +9,7 @@ use crate::command::{ProxyCommand, ProxyName};
 use crate::output::{Answer, print};
 use crate::progress::Bar;
 
-/// Carries out a command for proxies.
+/// Runs a command for proxies.
 pub async fn run(
     dashboard: &Dashboard,
     command: &ProxyCommand,
@@ -33,7 +33,7 @@ pub async fn run(
     }
 }
 
-/// Fills one proxy again, or all. With `force` one that fails does not keep the others from it.
+/// Sends all slots to one proxy again, or to all. With `force`, continues after a proxy that fails.
 async fn reinit(
     dashboard: &Dashboard,
     name: Option<&ProxyName>,
@@ -63,7 +63,7 @@ async fn reinit(
     Ok(Answer::Done)
 }
 
-/// Returns the named proxy, or all. With `force` it is no error if there is none.
+/// Returns the named proxy, or all. With `force` a missing proxy is not an error.
 async fn chosen(
     dashboard: &Dashboard,
     name: Option<&ProxyName>,

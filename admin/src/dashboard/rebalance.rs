@@ -18,7 +18,7 @@ pub struct Options {
     pub as_json: bool,
 }
 
-/// Shows the plan, and with `--confirm` has it carried out.
+/// Shows the plan, and with `--confirm` starts it.
 pub async fn run(
     dashboard: &Dashboard,
     by: Option<&str>,
@@ -55,8 +55,8 @@ pub async fn run(
     Ok(answer)
 }
 
-/// Refuses `--by` at a dashboard that would ignore it and plan by slots: an original one, told by a
-/// page that it does not have.
+/// Refuses `--by` for a Codis 3.2 dashboard, which would ignore it and plan by slots. Such a
+/// dashboard is recognized by a route that it lacks.
 async fn knows_weights(dashboard: &Dashboard) -> anyhow::Result<()> {
     let page: Result<Value, _> = dashboard.get_path("/topom/slots/ranges").await;
     match page {
@@ -68,7 +68,7 @@ async fn knows_weights(dashboard: &Dashboard) -> anyhow::Result<()> {
     }
 }
 
-/// Runs of slots with the same target, and the closing word.
+/// Formats runs of slots with the same target, followed by a closing line.
 fn lines(plan: &BTreeMap<u16, u32>) -> String {
     let mut runs: Vec<(u16, u16, u32)> = Vec::new();
     for (slot, group) in plan {

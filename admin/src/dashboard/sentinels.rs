@@ -4,7 +4,7 @@ use super::{Dashboard, flag, views};
 use crate::command::SentinelCommand;
 use crate::output::Answer;
 
-/// Carries out a command for sentinels.
+/// Runs a command for sentinels.
 pub async fn run(dashboard: &Dashboard, command: &SentinelCommand) -> anyhow::Result<Answer> {
     match command {
         SentinelCommand::List => views::sentinels(dashboard).await,

@@ -1,4 +1,4 @@
-//! Slots: who owns them.
+//! Commands for slots and their owners.
 
 use std::time::Duration;
 
@@ -12,12 +12,12 @@ use crate::command::{Slots, SlotsCommand};
 use crate::output::Answer;
 use crate::progress::Bar;
 
-/// Between two looks at how far an assignment is.
+/// The interval between polls of an assignment's progress.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// The highest slot.
 const SLOT_MAX: u32 = 1023;
 
-/// Carries out a command for slots.
+/// Runs a command for slots.
 pub async fn run(
     dashboard: &Dashboard,
     command: &SlotsCommand,
@@ -109,8 +109,8 @@ async fn assign(
     Ok(Answer::Done)
 }
 
-/// Sends the mapping in one call, which the dashboard carries out as a whole. Who watches a
-/// terminal sees how far it is: the dashboard tells meanwhile who owns which slot.
+/// Sends the mapping in one call, which the dashboard applies as a whole. On a terminal, polls the
+/// owners of the slots meanwhile to show the progress.
 async fn send(dashboard: &Dashboard, path: &str, slots: &[SlotMapping]) -> anyhow::Result<()> {
     let put = async |addr: &str| dashboard.client.put_json(addr, path, slots).await;
     let call = dashboard.call_with_retry(put, had_no_effect);

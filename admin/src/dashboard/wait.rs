@@ -1,4 +1,4 @@
-//! `--wait`: stays until queued slots are where they should be.
+//! `--wait`: waits until queued slots have migrated.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -11,14 +11,14 @@ use codis_transfer::{OVERTAKEN, STOPPED};
 use super::Dashboard;
 use crate::progress::Bar;
 
-/// Between two looks at the slots.
+/// The interval between polls of the slots.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// How long no dashboard may answer: the migration goes on meanwhile, and so does a takeover.
+/// How long all dashboards may be unreachable. The migration and a takeover continue meanwhile.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
-/// Slots that an error lists.
+/// The maximum number of slots that an error lists.
 const SLOTS_SHOWN_MAX: usize = 16;
 
-/// How many of the wanted slots moved, and those that nobody moves any more.
+/// The number of wanted slots that have migrated, and the slots whose migration was abandoned.
 #[derive(Debug, PartialEq, Eq)]
 struct Seen {
     moved: usize,

@@ -1,4 +1,4 @@
-//! What makes a dump one that can be restored.
+//! Validates a dump before it is restored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use super::dump::{self, Dump};
 /// The highest group id.
 pub const GROUP_MAX: u32 = 9999;
 
-/// Records that lack what identifies them. They would decode as slot 0 or group 0.
+/// Reports records without an id or token. They would decode as slot 0 or group 0.
 pub fn nameless(dump: &Value) -> Vec<String> {
     let mut problems = Vec::new();
     for (list, key) in [("slots", "id"), ("group", "id"), ("proxy", "token")] {
@@ -25,7 +25,7 @@ pub fn nameless(dump: &Value) -> Vec<String> {
     problems
 }
 
-/// Everything that keeps a dump from being restored.
+/// Returns all problems that prevent a restore.
 pub fn problems(dump: &Dump) -> Vec<String> {
     let mut problems = Vec::new();
     if dump.ha.contains_key(dump::EDIT) {
@@ -74,7 +74,7 @@ pub fn problems(dump: &Dump) -> Vec<String> {
     problems
 }
 
-/// What is wrong with the groups of a slot: each must be there with a server, or be 0.
+/// Checks the owner and the target of a slot: each must be 0, or a group that has a server.
 fn owners(slot: &SlotMapping, groups: &BTreeMap<u32, &Group>) -> Vec<String> {
     let target = (slot.action.state != ActionState::Nothing).then_some(slot.action.target_id);
     let owner = (slot.group_id != 0).then_some(slot.group_id);

@@ -1,8 +1,8 @@
 //! `--config-convert`: the dump of a Codis 1 or 2 tree in the form of Codis 3.
 //!
 //! A slot of those versions is `{id, group_id, state: {status}}`, a server `{addr, group_id, type}`
-//! below `servers/group_N/`. Slots that are `online` and all servers are taken over; the master of
-//! a group comes first. Proxies are not: those of Codis 3 register themselves.
+//! below `servers/group_N/`. Slots that are `online` and all servers are converted; the master of a
+//! group comes first. Proxies are not converted: those of Codis 3 register themselves.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ pub fn run(file: &str) -> anyhow::Result<Answer> {
     Answer::json(&dump)
 }
 
-/// The dump, and what its reader should look after.
+/// Returns the converted dump, and warnings for the operator.
 fn convert(tree: &Value) -> anyhow::Result<(Dump, Vec<String>)> {
     ensure!(
         tree.get("group").is_none(),
@@ -95,7 +95,7 @@ fn notes(dump: &Dump, masters: &BTreeMap<u32, usize>) -> Vec<String> {
     notes
 }
 
-/// A slot that is online, or nothing.
+/// Converts a slot. Returns `None` unless it is online.
 fn slot(record: &Value) -> anyhow::Result<Option<SlotMapping>> {
     let id = number(record, "id")?;
     let status = text(record.get("state").unwrap_or(&Value::Null), "status")
@@ -117,7 +117,7 @@ fn slot(record: &Value) -> anyhow::Result<Option<SlotMapping>> {
     }))
 }
 
-/// Group, address, and whether it is the master.
+/// Returns a server's group, its address, and whether it is the master.
 fn server(record: &Value) -> anyhow::Result<(u32, String, bool)> {
     let group = number(record, "group_id")?;
     ensure!(

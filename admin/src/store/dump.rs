@@ -1,6 +1,6 @@
 //! `--config-dump`: all records of a product.
 //!
-//! The members `slots`, `group` and `proxy` are those of the original, which reads over the others.
+//! The members `slots`, `group` and `proxy` are those of Codis 3.2, which ignores the others.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,11 +14,11 @@ use serde_json::Value;
 use super::records::Records;
 use crate::output::Answer;
 
-/// How often records are read until two readings in a row are alike.
+/// The maximum number of reads while waiting for two consecutive ones to match.
 const READINGS_MAX: usize = 10;
-/// Between two readings that differ.
+/// The delay between two reads that differ.
 const PAUSE: Duration = Duration::from_millis(200);
-/// The record below `ha/` of an edit that is larger than what a store changes in one step.
+/// The record below `ha/` of an edit that is too large for one commit.
 pub const EDIT: &str = "edit";
 
 /// A dump.
@@ -65,8 +65,8 @@ pub async fn run(records: &Records, product: &str) -> anyhow::Result<Answer> {
     Answer::json(&dump)
 }
 
-/// Reads until two readings in a row are alike and none is in the middle of an edit, but not for
-/// ever; and whether that was so.
+/// Reads until two consecutive reads match and no edit is in progress, up to a limit. The flag is
+/// false if the limit was reached.
 async fn read_steadily(records: &Records, product: &str) -> anyhow::Result<(Dump, bool)> {
     let mut dump = read(records, product).await?;
     for _ in 1..READINGS_MAX {

@@ -1,7 +1,7 @@
 //! `--config-dump -1`: the tree of Codis 1 and 2, which keeps a product below `/zk/codis/db_NAME`.
 //!
-//! A node with children becomes an object of them, another one its value. Of those trees this tool
-//! writes nothing.
+//! A node with children becomes an object, and a leaf becomes its value. This tool never writes to
+//! such a tree.
 
 use anyhow::bail;
 use codis_core::paths;
@@ -50,8 +50,8 @@ async fn read(records: &Records, path: String, depth: usize, bar: &Bar) -> anyho
     Ok(Value::Object(members))
 }
 
-/// The value of a node. What is no JSON stays as text: a lock or a foreign node must not keep the
-/// rest from being saved.
+/// Returns the value of a leaf. Invalid JSON is kept as a string, so that a lock or a foreign node
+/// does not prevent the dump.
 fn leaf(path: &str, value: &[u8], bar: &Bar) -> Value {
     if value.is_empty() {
         return Value::Null;

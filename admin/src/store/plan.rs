@@ -1,4 +1,4 @@
-//! What a restore has to write.
+//! Computes the changes of a restore.
 
 use std::collections::BTreeSet;
 
@@ -11,14 +11,14 @@ use super::records::Change;
 
 /// The record below `ha/` that counts the terms of leaders.
 pub const LEADER: &str = "leader";
-/// How far the term of leaders is put ahead of the dumped one: further than dashboards have come
-/// since the dump, because a proxy refuses what comes with an older term than it has seen.
+/// How far the restored term is ahead of the dumped one. It must exceed every term since the dump,
+/// because a proxy rejects requests with a lower term than it has seen.
 const TERM_AHEAD: u64 = 1000;
 
-/// What the product has already: nothing that matters, unless a restore was cut short.
+/// The records that the product already has, which matter only after an interrupted restore.
 #[derive(Debug, Default)]
 pub struct ExistingRecords {
-    /// The paths of all records, but of the mark of the restore.
+    /// The paths of all records, except the mark of the restore.
     pub paths: BTreeSet<String>,
     /// The record that counts the terms of leaders.
     pub leader: Option<Value>,
@@ -29,8 +29,8 @@ pub fn ha_path(product: &str, name: &str) -> String {
     format!("{}/{name}", paths::ha_groups(product))
 }
 
-/// All records of the dump, and the end of those that are there and not in it. With `is_fresh` no
-/// group and no proxy may be there yet.
+/// Returns writes for all records of the dump, and deletions for existing records that it lacks.
+/// With `is_fresh`, no group or proxy may exist yet.
 pub fn changes(
     product: &str,
     dump: &Dump,
@@ -51,7 +51,7 @@ pub fn changes(
             id: slot.id,
             ..SlotMapping::default()
         };
-        // No record says the same as a blank one.
+        // A missing record is equivalent to a blank one.
         if *slot != blank || existing.paths.contains(&path) {
             put(path, false, json::encode(slot));
         }
@@ -88,7 +88,7 @@ pub fn changes(
     changes
 }
 
-/// The leader's record with a term above those that were given before the dump or in this store.
+/// Returns the leader's record, with a term above those in the dump and in this store.
 fn leader(dumped: Option<&Value>, existing: Option<&Value>) -> Option<Value> {
     let term = |record: Option<&Value>| record?.get("term")?.as_u64();
     let ahead = term(dumped).map(|term| term.saturating_add(TERM_AHEAD));

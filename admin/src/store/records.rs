@@ -1,28 +1,28 @@
-//! Records of a coordinator, decoded; every access is told of on stderr when asked to.
+//! Reads and writes the decoded records of a coordinator. With `-v`, logs each access to stderr.
 
 use anyhow::Context;
 use codis_coordinator::{COMMIT_WRITES_MAX, Expected, Guard, Shared, VALUE_BYTES_MAX, Write};
 use codis_core::json;
 use serde::de::DeserializeOwned;
 
-/// A coordinator, and whether it tells.
+/// A coordinator, with optional logging.
 pub struct Records {
     store: Shared,
     verbose: bool,
 }
 
-/// One record to be written, or deleted for no value.
+/// One record to write or delete.
 pub struct Change {
-    /// Its path.
+    /// The full path of the record.
     pub path: String,
-    /// Whether it must not be there yet.
+    /// Whether the record must not exist yet.
     pub is_new: bool,
-    /// What it shall hold.
+    /// The new value; `None` deletes the record.
     pub value: Option<Vec<u8>>,
 }
 
 impl Records {
-    /// Works on `store`; `verbose` tells of each access on stderr.
+    /// Wraps `store`; `verbose` logs each access to stderr.
     pub const fn new(store: Shared, verbose: bool) -> Self {
         Self { store, verbose }
     }
@@ -33,7 +33,7 @@ impl Records {
         Ok(self.store.list(path).await?)
     }
 
-    /// The full paths of the children of a node that may be a record, which has none.
+    /// Like [`Self::list`], but returns no children for a record.
     pub async fn children(&self, path: &str) -> anyhow::Result<Vec<String>> {
         self.log("list", path);
         match self.store.list(path).await {
@@ -68,7 +68,7 @@ impl Records {
         decoded.collect()
     }
 
-    /// Removes a record; one that is missing is no error.
+    /// Removes a record; a missing one is not an error.
     pub async fn delete(&self, path: &str) -> anyhow::Result<()> {
         self.log("delete", path);
         Ok(self.store.delete(path).await?)
@@ -85,7 +85,7 @@ impl Records {
         Ok(self.store.write_if(path, expected, value, &[]).await?)
     }
 
-    /// Makes all changes of a piece, or none, if the guarding record holds its value.
+    /// Applies all changes atomically, if the guard record has its value.
     pub async fn commit(&self, changes: &[Change], guard: (&str, &[u8])) -> anyhow::Result<()> {
         for change in changes {
             self.log("write", &change.path);
@@ -113,7 +113,7 @@ impl Records {
     }
 }
 
-/// Changes in pieces of what one commit takes.
+/// Splits changes into pieces that each fit one commit.
 pub fn pieces(changes: &[Change]) -> impl Iterator<Item = &[Change]> {
     let mut rest = changes;
     std::iter::from_fn(move || {
@@ -122,7 +122,7 @@ pub fn pieces(changes: &[Change]) -> impl Iterator<Item = &[Change]> {
             bytes += change.value.as_ref().map_or(0, Vec::len);
             bytes <= VALUE_BYTES_MAX
         });
-        // One that is too large by itself is a piece too: the store says so by name.
+        // An oversized change gets its own piece, so that the store's error names it.
         let count = fits.count().max(1).min(rest.len());
         let (piece, left) = rest.split_at(count);
         rest = left;

@@ -1,9 +1,8 @@
 //! `--config-restore`: writes a dump into a product that has no groups and no proxies.
 //!
-//! The records are written in pieces, each whole or not at all. A mark beside them says which dump
-//! is being written, and every piece is written only while the mark is there. A restore that was
-//! cut short is finished by the same command: it finds its mark and writes all pieces again. The
-//! mark goes when everything is there.
+//! The records are written in atomic pieces. A mark record identifies the dump that is being
+//! written, and guards every piece. Repeating the command finishes an interrupted restore: it finds
+//! its mark and writes all pieces again. The mark is deleted at the end.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -28,21 +27,21 @@ use crate::verbose_client::VerboseClient;
 
 /// The name of the mark below `ha/`.
 pub const MARK: &str = "restore";
-/// How long the dashboard of the product may take to show that it lives.
+/// The timeout for checking whether the product's dashboard is running.
 const DASHBOARD_MAX: Duration = Duration::from_secs(3);
-/// Problems that an error lists.
+/// The maximum number of problems that an error lists.
 const PROBLEMS_SHOWN_MAX: usize = 10;
 
 /// What the mark holds.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Mark {
-    /// Tells one dump from another.
+    /// Identifies the dump.
     digest: String,
     /// How many records it has.
     records: usize,
 }
 
-/// What a dashboard of ours says of itself.
+/// The reply of a Codis HA dashboard to `GET /topom/leader`.
 #[derive(Deserialize)]
 struct Who {
     leading: bool,
@@ -73,7 +72,7 @@ pub async fn run(
     Ok(Answer::Done)
 }
 
-/// A dump that passed all checks.
+/// Reads and validates a dump.
 fn load(file: &str) -> anyhow::Result<Dump> {
     parse(file, &file::read(file)?)
 }
@@ -104,7 +103,7 @@ fn parse(file: &str, text: &str) -> anyhow::Result<Dump> {
     bail!("{file} cannot be restored: {message}; fix the file and try again")
 }
 
-/// What goes on, or is odd, once the dump is restored.
+/// Returns notes on what will resume, or need attention, after the restore.
 fn notes(dump: &Dump, product: &str) -> Vec<String> {
     let mut notes = Vec::new();
     let acting = |slot: &&SlotMapping| slot.action.state != ActionState::Nothing;
@@ -133,7 +132,7 @@ fn notes(dump: &Dump, product: &str) -> Vec<String> {
     notes
 }
 
-/// Refuses to write below a dashboard that lives: it keeps the records in memory.
+/// Refuses to write while a dashboard serves the product, because it caches the records.
 async fn nobody_serves(
     client: &VerboseClient,
     records: &Records,
@@ -145,7 +144,7 @@ async fn nobody_serves(
     let addr = topom.admin_addr;
     let client = client.within(DASHBOARD_MAX);
     if records.bytes(&paths::ha_restore(product)).await?.is_some() {
-        // Nobody begins to lead on half of a dump: one that waits for the rest is in no way.
+        // No dashboard starts leading on a partial dump, so a standby is no obstacle.
         let who: Result<Who, _> = client.get(&addr, "/topom/leader").await;
         if who.is_ok_and(|who| !who.leading) {
             return Ok(());
@@ -172,8 +171,8 @@ struct Restore<'a> {
 }
 
 impl<'a> Restore<'a> {
-    /// Takes the product: it must be empty, or hold the part that an earlier restore of the same
-    /// dump has written; with `force`, of any dump.
+    /// Starts a restore. The product must be empty, or hold an interrupted restore of the same
+    /// dump; with `force`, of any dump.
     async fn begin(
         records: &'a Records,
         product: &'a str,
@@ -227,7 +226,7 @@ impl<'a> Restore<'a> {
         })
     }
 
-    /// Writes everything, then takes the mark away.
+    /// Writes all records, then deletes the mark.
     async fn write(self, dump: &Dump) -> anyhow::Result<()> {
         let existing = self.existing().await?;
         let changes = plan::changes(self.product, dump, &existing, !self.is_resumed);

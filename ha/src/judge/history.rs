@@ -1,4 +1,5 @@
-//! What earlier readings said: polls missed in a row, who was in which group, what was ordered.
+//! The history of earlier checks: consecutive missed polls, group memberships, and requested
+//! actions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,29 +11,29 @@ use codis_core::time::Time;
 use super::line::{Mark, mark};
 use super::{Act, SAMPLES_MIN};
 
-/// The longest pause between two equal orders.
+/// The longest delay before an action is repeated.
 const PAUSE_MAX: Duration = Duration::from_secs(300);
 
-/// One server through the polls.
+/// The history of one server.
 #[derive(Clone, Debug, Default)]
 struct Row {
     /// When the last counted poll was made, on the dashboard's clock.
     unixtime: i64,
-    /// Polls in a row that failed.
+    /// Consecutive failed polls.
     missed: u32,
-    /// Polls in a row that found it alive and following the wrong server, or nobody.
+    /// Consecutive polls that found it running but not replicating its group's master.
     astray: u32,
-    /// The first of the failed ones, on our clock.
+    /// The time of the first of the failed polls, on our clock.
     silent_since: Option<Time>,
-    /// The history of writes that it had when it last answered.
+    /// Its replication id at its last successful poll.
     lineage: Option<String>,
-    /// Groups in which it led or followed.
+    /// The groups in which it has been seen as master or replica.
     groups: BTreeSet<u32>,
-    /// How often it was not made a master, since it last followed one that lives.
+    /// How often it has refused promotion since it last replicated a live master.
     refusals: u32,
 }
 
-/// How often something was ordered, and when last.
+/// How often an action was requested, and when last.
 #[derive(Clone, Copy, Debug)]
 struct Ordered {
     times: u32,
@@ -42,7 +43,7 @@ struct Ordered {
 #[derive(Clone, Debug, Default)]
 pub struct History {
     rows: BTreeMap<String, Row>,
-    /// By what was ordered, as text.
+    /// By the action, as text.
     ordered: BTreeMap<String, Ordered>,
 }
 
@@ -61,7 +62,7 @@ impl History {
         self.rows.retain(|addr, _| seen.contains(addr));
     }
 
-    /// A gap in the readings: nothing is in a row any more.
+    /// Resets the counts of consecutive polls after a gap in the statistics.
     pub fn forget_samples(&mut self) {
         for row in self.rows.values_mut() {
             (row.missed, row.astray, row.silent_since) = (0, 0, None);
@@ -77,14 +78,14 @@ impl History {
         ordered.at = now;
     }
 
-    /// A server did not take the order to lead.
+    /// Records that a server refused its promotion.
     pub fn handle_refused(&mut self, candidate: &str) {
         if let Some(row) = self.rows.get_mut(candidate) {
             row.refusals = row.refusals.saturating_add(1);
         }
     }
 
-    /// How often each server of a group did not.
+    /// Returns how often each server of a group has refused promotion.
     pub fn refusals(&self, group: &Group) -> BTreeMap<&str, u32> {
         let of = |server: &GroupServer| {
             let (addr, row) = self.rows.get_key_value(&server.addr)?;
@@ -93,7 +94,7 @@ impl History {
         group.servers.iter().filter_map(of).collect()
     }
 
-    /// How long an order has still to wait because it was given before.
+    /// Returns the remaining backoff of an action that was requested before.
     pub fn wait(&self, now: Time, act: &Act, interval: Duration) -> Option<Duration> {
         let ordered = self.ordered.get(&key(act))?;
         let doubled = interval * SAMPLES_MIN * (1 << ordered.times.min(6));
@@ -135,7 +136,8 @@ impl Row {
         expected: Option<&str>,
     ) {
         let Some(polled) = stats.group.stats.get(addr) else {
-            // A dashboard that has not asked yet knows nothing, and its next word is its first.
+            // The dashboard has not polled the server yet, so counting restarts with its first
+            // poll.
             (self.missed, self.astray, self.silent_since) = (0, 0, None);
             return;
         };
@@ -161,7 +163,7 @@ impl Row {
             self.refusals = 0;
         }
         if follows == expected {
-            // A link that is down for now is no reason to give the same order again.
+            // A link that is temporarily down is no reason to repeat the command.
             self.astray = 0;
             self.groups.insert(group);
         } else {

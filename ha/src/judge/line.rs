@@ -4,18 +4,18 @@ use std::fmt;
 
 use codis_core::api::{ServerStats, Stats};
 
-/// What one look says of a peer.
+/// The state of a proxy or server in one poll.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mark {
-    /// As it should be.
+    /// Healthy, and in the expected role.
     Fine,
     /// Not polled yet.
     Unknown,
     /// The poll failed.
     Error,
-    /// The poll was not answered in time.
+    /// The poll timed out.
     Timeout,
-    /// It does not follow as it should.
+    /// It replicates the wrong server, or has the wrong role.
     Astray,
 }
 
@@ -31,12 +31,12 @@ impl fmt::Display for Mark {
     }
 }
 
-/// A line of the log.
+/// A status line for the log.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
-    /// Its mark.
     pub mark: Mark,
-    /// The rest of it.
+    /// The text after the mark.
     pub text: String,
 }
 
@@ -85,7 +85,7 @@ pub fn lines(stats: &Stats) -> Vec<Line> {
     lines
 }
 
-/// What a poll says of a server that should follow `master`, or nobody.
+/// Returns the mark of a server that should replicate `master`, or be a master for `None`.
 pub fn mark(polled: Option<&ServerStats>, master: Option<&str>) -> Mark {
     let Some(polled) = polled else {
         return Mark::Unknown;
@@ -104,7 +104,7 @@ pub fn mark(polled: Option<&ServerStats>, master: Option<&str>) -> Mark {
     }
 }
 
-/// Whether the last poll found a master that follows nobody.
+/// Returns true if the last poll found the server to be a master.
 pub fn leads(stats: &Stats, addr: &str) -> bool {
     mark(stats.group.stats.get(addr), None) == Mark::Fine
 }

@@ -1,4 +1,4 @@
-//! Tables of what is judged, row by row of what the original does and of what it must not do.
+//! Tests of the decisions, including the cases in which codis-ha of Codis 3.2 acts wrongly.
 
 use codis_core::api::{ProxyReport, ProxyStats, RemoteError, ServerStats};
 use codis_core::model::{Group, GroupServer, Proxy};
@@ -9,13 +9,13 @@ mod follow;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// A product as a dashboard tells of it, and a judge who has looked at it.
+/// The statistics of a product, and a judge that observes them.
 struct Bed {
     judge: Judge,
     stats: Stats,
-    /// Counts looks; polls are made between them.
+    /// The number of checks so far; each has a new poll.
     looks: u64,
-    /// Servers that do not answer us.
+    /// Servers that do not answer our probes.
     silent: BTreeSet<String>,
 }
 
@@ -96,7 +96,8 @@ impl Bed {
         self.stats.group.stats.insert(addr.to_owned(), polled);
     }
 
-    /// The master is gone, for the dashboard and for us; the replicas lost their link.
+    /// Makes the master unreachable for the dashboard and for us, and takes its replicas' links
+    /// down.
     fn kill_master(&mut self) {
         self.fail("m");
         self.silent.insert("m".to_owned());
@@ -114,7 +115,7 @@ impl Bed {
         Time::ZERO + INTERVAL * self.looks as u32
     }
 
-    /// One look, with a new poll of every server before it.
+    /// Polls every server again, and runs one check.
     fn look(&mut self) -> Judgement {
         self.looks += 1;
         let unixtime = self.looks as i64;
@@ -124,7 +125,7 @@ impl Bed {
         self.look_again()
     }
 
-    /// One look at the same polls.
+    /// Runs one check on the same polls.
     fn look_again(&mut self) -> Judgement {
         let now = self.now();
         self.judge.handle_stats(now, &self.stats);
@@ -136,7 +137,7 @@ impl Bed {
         self.judge.decide(now, &self.stats, &probed.collect())
     }
 
-    /// So many looks; the last judgement.
+    /// Runs several checks, and returns the last judgement.
     fn looks(&mut self, times: u32) -> Judgement {
         let mut last = Judgement::default();
         for _ in 0..times {
@@ -145,7 +146,7 @@ impl Bed {
         last
     }
 
-    /// Looks and carries out what is decided, so many times; gives the acts.
+    /// Runs several checks, records their actions as requested, and returns them.
     fn acts(&mut self, times: u32) -> Vec<Act> {
         let mut acts = Vec::new();
         for _ in 0..times {
@@ -176,7 +177,7 @@ fn reattach(server: &str) -> Option<Act> {
     Some(Act::Reattach { server })
 }
 
-/// Kills the master after a healthy look, changes something, and looks long enough.
+/// Kills the master after a healthy check, applies `change`, and checks until a decision is due.
 fn judged(change: impl Fn(&mut Bed)) -> Judgement {
     let mut bed = Bed::new();
     bed.look();
@@ -255,7 +256,7 @@ fn a_master_that_somebody_reaches_is_not_replaced() {
         |bed| bed.follows("b", "m", "up", &[("master_last_io_seconds_ago", "1")]),
         "replica b is still connected to master m",
     );
-    // A link to a master that hangs stays up until the replica gives up on it.
+    // The link to a hung master stays up until the replica times out.
     let hangs = |bed: &mut Bed| {
         for addr in ["a", "b"] {
             bed.follows(addr, "m", "up", &[("master_last_io_seconds_ago", "15")]);
@@ -390,7 +391,7 @@ fn an_order_that_did_not_help_is_repeated_ever_later() {
     assert!((10..20).contains(&acts.len()), "{}", acts.len());
 }
 
-/// A store or a proxy that failed says nothing against the replica with the most data.
+/// A failure of the store or of a proxy is no reason to skip the replica with the most data.
 #[test]
 fn only_a_replica_that_did_not_take_the_order_is_passed_over() {
     let mut bed = Bed::new();

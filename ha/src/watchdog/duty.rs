@@ -280,7 +280,8 @@ impl Duty {
         }))
     }
 
-    /// The local server has the data, or had it before it restarted.
+    /// Decides for the record's master: the local server has the data, or had it before it
+    /// restarted.
     fn lead(
         &mut self,
         look: Look<'_>,
@@ -345,7 +346,7 @@ impl Duty {
         kept
     }
 
-    /// Another server has the data.
+    /// Decides for a replica: another server has the data.
     fn follow(
         &mut self,
         look: Look<'_>,

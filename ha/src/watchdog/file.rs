@@ -43,20 +43,15 @@ pub struct Settings {
 }
 
 /// Why a file cannot be used.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It cannot be read.
     #[error("{}: {reason}", .file.display())]
-    Read {
-        /// The file.
-        file: PathBuf,
-        /// The cause.
-        reason: TextError,
-    },
+    Read { file: PathBuf, reason: TextError },
     /// A line is wrong, or one is missing.
     #[error("{}: {problem}", .file.display())]
     Problem {
-        /// The file.
         file: PathBuf,
         /// What is wrong, and what is expected.
         problem: String,

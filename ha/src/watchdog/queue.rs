@@ -52,16 +52,12 @@ pub struct Reading {
 }
 
 /// Why a write failed.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// ZooKeeper refused it, or the connection broke.
     #[error("{path}: {fault}")]
-    Fault {
-        /// The node.
-        path: String,
-        /// The cause.
-        fault: Fault,
-    },
+    Fault { path: String, fault: Fault },
     /// A timeout; the write may still be applied.
     #[error("{0}: ZooKeeper did not answer in time")]
     TimedOut(String),

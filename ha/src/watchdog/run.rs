@@ -24,6 +24,7 @@ const PERIOD: Duration = Duration::from_millis(250);
 const LEAVE_MAX: Duration = Duration::from_secs(2);
 
 /// The options of a watchdog.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Debug)]
 pub struct Options {
     /// The server that it watches.
@@ -36,9 +37,7 @@ pub struct Options {
     pub login: Login,
     /// The address for metrics, if any.
     pub listen: Option<String>,
-    /// The common flags.
     pub base: Base,
-    /// The log.
     pub log: telemetry::Handle,
 }
 

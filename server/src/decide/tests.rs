@@ -1,4 +1,4 @@
-//! Single cases, then any histories of a group.
+//! Tests of single cases, and of random histories of a group.
 
 use codis_core::rng::SplitMix64;
 
@@ -29,7 +29,7 @@ fn was(role: Role) -> Before {
     }
 }
 
-/// The decision for the server with port 1, in few words.
+/// Summarizes the decision for the server with port 1.
 fn told(sentinels: usize, answers: &[Vec<Group>], before: &Before) -> String {
     match decide(sentinels, answers, &BTreeSet::from([addr(1)]), before) {
         Decision::Start { role, .. } => role.to_string(),
@@ -117,7 +117,7 @@ fn a_server_that_no_sentinel_lists_keeps_its_place() {
         told(1, &others, &was(Role::ReplicaOf(addr(2)))),
         "replica of 10.0.0.1:3"
     );
-    // The sentinels were reset while it was away.
+    // The sentinels were reset while the server was down.
     let master_of = |name: &str| Before {
         master_of: Some(name.to_owned()),
         ..was(Role::Master)
@@ -138,9 +138,9 @@ fn of_several_groups_the_one_that_it_leads_or_followed_counts() {
     );
 }
 
-/// A group with a history of masters, of which each sentinel knows a part: at least a majority knew
-/// each change before the next one. Whoever answers, the server starts in the role of the last
-/// change that they know, and never as a master that a later one replaced.
+/// Generates a history of masters, of which each sentinel knows a part: a majority knew each change
+/// before the next one. Whichever sentinels answer, the server starts in the role of the last
+/// change that they know, and never as a master that has been replaced.
 #[test]
 fn no_replaced_master_starts_as_a_master() {
     for seed in 0..20_000 {
@@ -153,7 +153,7 @@ fn no_replaced_master_starts_as_a_master() {
         let masters: Vec<u16> = (0..changes)
             .map(|_| ports().nth(below(servers)).unwrap())
             .collect();
-        // So many may not know the last change.
+        // This many sentinels may have missed the last change.
         let late = below(sentinels.div_ceil(2));
         let mut answers: Vec<Vec<Group>> = (0..sentinels)
             .map(|sentinel| {

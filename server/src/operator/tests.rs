@@ -67,7 +67,7 @@ fn included_files_and_options_apply_in_order() {
     );
 }
 
-/// Redis refuses such files, so their text stands in the file that it reads.
+/// Redis rejects such files, so their text is copied into the generated file.
 #[test]
 fn a_file_with_a_byte_order_mark_is_handed_on_as_text() {
     let utf16: Vec<u8> = "\u{feff}port 5\r\n"

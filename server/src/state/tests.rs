@@ -1,4 +1,4 @@
-//! One start after the other, with what servers and operators write between them.
+//! Tests of consecutive starts, with changes by the server and the operator in between.
 
 use super::*;
 
@@ -12,7 +12,7 @@ impl Place {
         Operator::read(&file, "").unwrap()
     }
 
-    /// What is written for a master of `g`, less comments and `include`.
+    /// Returns the lines generated for a master of `g`, without comments and `include`.
     fn start(&self, operator: &str) -> Vec<String> {
         let operator = self.operator(operator);
         let state = State::open(self.0.path()).unwrap();
@@ -65,7 +65,7 @@ fn the_operators_last_word_counts() {
     let edited = "replica-priority 50\nmasterauth new\n";
     let wanted = started(&["slave-priority 50", "masterauth new"]);
     assert_eq!(place.start(edited), wanted);
-    // A password that the dashboard took away does not come back.
+    // A password that the dashboard removed does not come back.
     place.rewrite("\nmasterauth new", "");
     let without = started(&["slave-priority 50", "masterauth \"\""]);
     assert_eq!(place.start(edited), without);
@@ -89,7 +89,7 @@ fn the_saved_role_goes_before_that_of_the_operators_file() {
     // Promoted again, the server drops the line.
     place.rewrite("\nreplicaof 10.0.0.8 2", "");
     assert_eq!(place.before().role, Role::Master);
-    // Nothing is left after a power cut of an old server, which wrote in place.
+    // An old server rewrites the file in place, so a power failure can leave it empty.
     fs::write(place.0.path().join(FILE), "").unwrap();
     assert!(!place.before().is_saved);
 }

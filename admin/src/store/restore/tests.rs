@@ -1,4 +1,4 @@
-//! For any product: what is restored is what was dumped, in whatever form its JSON has.
+//! For any product, restoring a dump reproduces its records, however the JSON is formatted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use super::*;
 
 const PRODUCT: &str = "demo";
 const SEED: u64 = 20;
-/// Texts as people and hosts have them.
+/// Strings with characters that need escaping, and non-ASCII ones.
 const TEXT: &str = "[a-z0-9 \"\\\\/<&\u{e9}\u{4e2d}\u{2028}]{0,12}";
 
 fn runner(cases: u32) -> TestRunner {
@@ -145,7 +145,7 @@ fn any_product_comes_back_from_its_dump() {
     runner(6).run(&products(), in_files).unwrap();
 }
 
-/// Writes JSON as no encoder of Codis does and its decoder reads: by Go's rules.
+/// Writes JSON in forms that Go's decoder accepts, but that no encoder of Codis produces.
 struct Odd<'a> {
     dice: std::iter::Cycle<std::slice::Iter<'a, u8>>,
     text: String,
@@ -226,7 +226,7 @@ impl Odd<'_> {
 fn a_dump_opens_in_any_form_that_the_original_reads() {
     let forms = (products(), vec(any::<u8>(), 61));
     let opens = |(mut dump, dice): (Dump, Vec<u8>)| {
-        // Ours are kept as they are, blank members included.
+        // The records of Codis HA are preserved verbatim, including blank members.
         dump.ha.clear();
         let plain = serde_json::to_value(&dump).unwrap();
         let mut odd = Odd {

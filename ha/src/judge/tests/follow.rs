@@ -1,4 +1,4 @@
-//! Which servers are made to follow again, and which are left with their data.
+//! Tests of which servers are reattached to their master, and which keep their data.
 
 use super::*;
 
@@ -6,7 +6,7 @@ use super::*;
 fn an_old_master_follows_again() {
     let mut bed = Bed::new();
     bed.look();
-    // It died and `a` was promoted; then it comes back, alone, with its data.
+    // `m` died and `a` was promoted; then `m` returns as a master, with its data.
     bed.stats.group.models[0] = group(1, &["a", "b", "m"]);
     bed.poll("a", LEADS);
     bed.follows("b", "a", "up", &[]);
@@ -33,7 +33,7 @@ fn a_stray_replica_follows_again() {
 
 #[test]
 fn data_that_is_not_known_to_be_of_the_group_is_kept() {
-    // Nobody saw `b` follow: a server that was just added, say.
+    // `b` was never seen as a replica, like a server that was just added.
     let mut bed = Bed::new();
     bed.poll("b", LEADS);
     let judgement = bed.looks(5);
@@ -41,7 +41,7 @@ fn data_that_is_not_known_to_be_of_the_group_is_kept() {
     assert!(judgement.why_not[0].contains("--sync-action --create --addr=b"));
     bed.poll("b", &[("role", "master")]);
     assert_eq!(bed.look().act, reattach("b"), "an empty one loses nothing");
-    // A master that lost everything is no source.
+    // A master that has lost its data must not overwrite a replica.
     let mut bed = Bed::new();
     bed.look();
     bed.poll("m", &[("role", "master")]);

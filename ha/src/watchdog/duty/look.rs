@@ -7,9 +7,9 @@ use codis_core::time::Time;
 use super::view::{Facts, Queue, Record, Servers, serving};
 
 /// A snapshot of the servers and nodes.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Copy)]
 pub struct Look<'a> {
-    /// The time.
     pub now: Time,
     /// The last observed state of each server.
     pub servers: &'a Servers,

@@ -1,4 +1,4 @@
-//! Sets of three servers with their watchdogs, through faults in an order that a seed chooses.
+//! Simulates sets of three servers and their watchdogs, with faults chosen by a seed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +12,7 @@ const TICK: Duration = Duration::from_millis(50);
 const DOWN_AFTER: Duration = Duration::from_secs(2);
 /// In ticks: how long a session outlives its watchdog.
 const SESSION: u64 = 60;
-/// In ticks: how long a server takes to start, and a replica to connect again, at least.
+/// In ticks: the minimum time for a server to start, and for a replica to reconnect.
 const START: u64 = 4;
 const FAULTS_UNTIL: u64 = 1200;
 const CALM: u64 = 500;
@@ -22,7 +22,7 @@ const SEEDS: u64 = 100;
 #[derive(Clone, Default)]
 struct Server {
     facts: Facts,
-    /// When it starts; a running one has started.
+    /// The tick at which it starts; in the past for a running server.
     starts: u64,
     is_up: bool,
     keeps_data: bool,
@@ -34,7 +34,7 @@ struct Dog {
     is_up: bool,
     reaches_zookeeper: bool,
     session: u64,
-    /// The tick at which ZooKeeper heard from it last.
+    /// The tick of its last contact with ZooKeeper.
     heard: u64,
 }
 
@@ -106,7 +106,7 @@ impl World {
             0
         };
         let old = std::mem::take(&mut server.facts);
-        // With its data a replica finds its replication id, a master starts a new one.
+        // A replica that kept its data keeps its replication id; a master starts a new one.
         let history = match old.follows.is_some() && server.keeps_data {
             true => old.history,
             false => history,
@@ -187,7 +187,7 @@ impl World {
         self.tell("all is repaired".to_owned());
     }
 
-    /// What Redis does by itself.
+    /// Simulates the restarts and the replication that need no watchdog.
     fn replicate(&mut self) {
         for id in 1..=3 {
             let addr = addr(id);
@@ -237,7 +237,7 @@ impl World {
 
     fn end_sessions(&mut self) {
         if !self.has_zookeeper {
-            // No time passes for sessions.
+            // Sessions do not expire while ZooKeeper is down.
             self.dogs.values_mut().for_each(|dog| dog.heard += 1);
             return;
         }
@@ -361,7 +361,7 @@ impl World {
     fn run(mut self) -> Vec<String> {
         while self.tick < FAULTS_UNTIL + CALM {
             self.tick += 1;
-            // The first master is chosen in peace.
+            // No faults occur until the first master is chosen.
             if (200..FAULTS_UNTIL).contains(&self.tick) && self.dice.below(30) == 0 {
                 self.fault();
             }

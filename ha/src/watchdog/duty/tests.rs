@@ -1,4 +1,4 @@
-//! Single decisions, where the simulation shows only that all ends well.
+//! Tests of single decisions; the simulation checks only the final outcome.
 
 use super::*;
 
@@ -23,7 +23,7 @@ fn servers(rows: &[(&str, Seen)]) -> Servers {
     rows.iter().map(row).collect()
 }
 
-/// Master `a` with replica `b` in step; the queue as seen by the watchdog of `ours`.
+/// Master `a` with replica `b` in sync; the queue as seen by the watchdog of `ours`.
 fn queue(order: &[&str], ours: &str) -> Queue {
     let member = |addr: &&str| Member {
         addr: (*addr).to_owned(),
