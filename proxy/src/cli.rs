@@ -23,16 +23,16 @@ use crate::settings::Settings;
 
 /// The commented settings that `--default-config` prints.
 const DEFAULT_CONFIG: &str = include_str!("../../conf/proxy.toml");
-/// Worker threads when the command line names no number, on a machine with as many CPUs.
+/// The default number of worker threads, if the machine has that many CPUs.
 const WORKERS_DEFAULT_MAX: usize = 4;
-/// Worker threads at all.
+/// The maximum number of worker threads.
 const WORKERS_MAX: usize = 1024;
 
-/// The pause between two rounds of asking a dashboard while the proxy serves without one.
+/// The delay between attempts to reach a dashboard while the proxy serves without one.
 const ASK_AGAIN: Duration = Duration::from_secs(3);
-/// How long the end of the process waits for the last routes to be written.
+/// How long the process waits at exit for the last routes to be written.
 const CACHE_WRITE_MAX: Duration = Duration::from_secs(10);
-/// Files that a proxy opens beside those of its clients, about.
+/// The approximate number of files that a proxy opens besides client connections.
 const FILES_BESIDE_CLIENTS: u64 = 256;
 
 /// Proxy that forwards each Redis command to the master of its key's slot.
@@ -104,7 +104,7 @@ impl daemon::Flags for Flags {
     }
 }
 
-/// Runs the command line: 0 after an orderly stop, 1 on any error, as the original.
+/// Runs the program. Exits with 0 after a clean shutdown and 1 on any error, like Codis 3.2.
 pub fn main() -> ExitCode {
     daemon::main(DEFAULT_CONFIG, start)
 }
@@ -112,7 +112,7 @@ pub fn main() -> ExitCode {
 /// The settings: defaults, then the file, then the flags.
 ///
 /// # Errors
-/// Everything that is wrong with them.
+/// The settings are invalid; the error lists all problems.
 pub fn settings(flags: &Flags) -> anyhow::Result<Settings> {
     let mut document = flags.common.document()?;
     if let Some(name) = &flags.product_name {
@@ -164,7 +164,7 @@ fn start(flags: &Flags) -> anyhow::Result<()> {
         inherited: None,
     };
     let run = serve(settings, options, flags, dashboard, slots);
-    // The control side is light; its thread never does a client's work.
+    // The control plane needs only one thread, which never serves clients.
     base.run(Threads::One, &log, run)
 }
 
@@ -211,7 +211,7 @@ async fn serve(
     tell_supervisor(&[NotifyState::Stopping]);
     proxy.stop().await;
     if let Some(keeping) = keeping {
-        // A process that ends while it writes would leave half a file behind.
+        // Exiting during the write would leave a partial file behind.
         let _late_or_done = tokio::time::timeout(CACHE_WRITE_MAX, keeping).await;
     }
     outcome
@@ -252,7 +252,7 @@ async fn launch(
     Ok(proxy)
 }
 
-/// The routes of the last run. A file that cannot be used is told and costs nothing else.
+/// Returns the routes of the last run. An unusable file is logged and ignored.
 fn read_cache(settings: &Settings) -> Option<Snapshot> {
     if settings.ha_cache.is_empty() {
         return None;
@@ -288,7 +288,7 @@ async fn come_online(
     loop {
         let asked = bring_online(&dashboard, settings, &proxy.control.model.admin_addr).await;
         match asked {
-            // A proxy that serves by what it knows goes on, and goes on asking.
+            // A proxy that is already serving from known routes continues, and keeps retrying.
             Err(error) if proxy.control.is_online() => {
                 tracing::warn!("serving without a dashboard: {error:#}");
                 tokio::time::sleep(ASK_AGAIN).await;
@@ -312,8 +312,8 @@ fn dashboard(flags: &Flags) -> anyhow::Result<Option<Dashboard>> {
     Ok(flags.dashboard.clone().map(Dashboard::Address).or(named))
 }
 
-/// Worker threads at the start, and under load, on a machine with so many CPUs. The original takes
-/// any number, and what is below 1 for none.
+/// Returns the number of worker threads at the start and under load, given the number of CPUs. As
+/// in Codis 3.2, any number is accepted, and one below 1 counts as 0.
 fn workers(flags: &Flags, cpus: usize) -> (usize, usize) {
     let count = |number: i64| {
         let number = usize::try_from(number).ok().filter(|number| *number > 0);
@@ -345,7 +345,7 @@ fn check_ulimit(wanted: Option<i64>) -> anyhow::Result<()> {
     }
 }
 
-/// Lets this process open as many files as it may, and warns when that is too few for its clients.
+/// Raises the limit of open files to its maximum, and warns if that is too low for the clients.
 fn raise_file_limit(settings: &Settings) {
     use rustix::process::{Resource, getrlimit, setrlimit};
     let mut limit = getrlimit(Resource::Nofile);

@@ -1,4 +1,4 @@
-//! Checks that hold for any bytes of clients and of backends. The fuzz targets in `fuzz/` and
+//! Properties that hold for any input from clients and backends. The fuzz targets in `fuzz/` and
 //! the tests run the same ones.
 
 use std::ops::Range;
@@ -12,7 +12,7 @@ use codis_core::slot::SlotId;
 
 use crate::data::routing::split::{Kind, Split};
 
-/// What servers of a test are.
+/// The number of servers in a test.
 const SERVERS: u16 = 3;
 
 /// A user whose rights depend on the keys and on the options of a request.
@@ -21,12 +21,11 @@ static USERS: LazyLock<Users> = LazyLock::new(|| {
     acl::parse_file("fuzzing", rules).expect("the rules are valid")
 });
 
-/// Takes the bytes for what a client sends: every request in them is refused, or gets a route and
-/// means the same to a server. One that is split loses no key, gains none, and keeps their order
-/// within each part.
+/// Parses the bytes as client input. Every request is either refused, or routed and means the same
+/// to a server. A split request loses no key, gains none, and keeps their order within each part.
 ///
 /// # Panics
-/// Something that must hold does not.
+/// A property is violated.
 pub fn client_bytes(bytes: &[u8]) {
     let mut rest = bytes;
     let mut scanner = RequestScanner::new(Limits::default());
@@ -86,7 +85,7 @@ fn check_reading(command: Command, args: &[&[u8]]) {
         read.and_then(|it| it.resolve(&upper[..]).ok()),
         Some(command)
     );
-    // A number of keys with a zero byte is no number for a server either.
+    // A server also rejects a key count with a zero byte.
     if let Some(keys) = command.keys().positions(args) {
         let read = command.keys().positions(&upper[..]);
         assert!(read.is_some_and(|it| it.eq(keys)), "other keys");
@@ -103,7 +102,7 @@ fn check_reading(command: Command, args: &[&[u8]]) {
     }
 }
 
-/// What goes to a client as an error must fit into one.
+/// Checks that an error text fits on one line.
 fn one_line(text: &str) {
     assert!(!text.contains(['\r', '\n']), "{text:?}");
 }
@@ -157,11 +156,11 @@ fn check_parts(command: Command, kind: Kind, args: &[&[u8]]) {
     assert_eq!(seen, entries.len());
 }
 
-/// Takes the bytes for what backends answer to the parts of a split command: whatever they say,
-/// the client gets exactly one whole reply.
+/// Uses the bytes as the backends' replies to the parts of a split command. Whatever they contain,
+/// the client gets exactly one complete reply.
 ///
 /// # Panics
-/// Something that must hold does not.
+/// A property is violated.
 pub fn backend_bytes(bytes: &[u8]) {
     let mut rest = bytes;
     let mut replies = Vec::new();
@@ -203,6 +202,6 @@ fn merge(kind: Kind, args: &[&[u8]], replies: &[Bytes]) {
     }
     let merged = merged.expect("all parts have a reply");
     let scanned = ReplyScanner::new(Limits::default()).scan(&merged);
-    // One level of arrays is added by nobody, so the limits that let the parts in hold.
+    // Merging adds no level of nesting, so the limits that accepted the parts still hold.
     assert_eq!(scanned, Ok(Some(merged.len())), "{}", merged.escape_ascii());
 }

@@ -1,7 +1,7 @@
 //! Which backend a slot's requests go to, as a value: no socket, no clock.
 //!
 //! [`RouteState`] is what the control side holds and changes: slots as the dashboard filled them,
-//! and the master of each group with its epoch. [`Table`] is the immutable picture of it that the
+//! and the master of each group with its epoch. [`Table`] is the immutable snapshot of it that the
 //! workers route by.
 
 mod route_state;

@@ -31,9 +31,9 @@ use workers::WorkerPool;
 pub use workers::abort_when_a_worker_panics;
 
 /// How long clients wait in the queue of an inherited socket for the proxy to come online. After
-/// that they are told that it is not.
+/// that they get an error.
 const ONLINE_MAX: Duration = Duration::from_secs(10);
-/// How often a stop looks whether the workers have ended.
+/// How often shutdown checks whether the workers have ended.
 const STOP_POLL: Duration = Duration::from_millis(5);
 
 /// What the command line adds to the settings.
@@ -49,7 +49,7 @@ pub struct Options {
     pub host_proxy: Option<String>,
     /// Changes the log level.
     pub log: Option<telemetry::Handle>,
-    /// Listening sockets that somebody else opened.
+    /// Listening sockets that another process opened.
     pub inherited: Option<Inherited>,
 }
 
@@ -81,7 +81,8 @@ struct Admin {
     /// The same socket, for a successor.
     copy: OwnedFd,
     serving: Option<JoinHandle<()>>,
-    /// Ends it, later than the process is told to stop: `/ready` says so meanwhile.
+    /// Stops the admin API. That happens after shutdown is requested, so that `/ready` can report
+    /// it.
     end: Shutdown,
 }
 
@@ -211,8 +212,9 @@ impl Proxy {
         }));
     }
 
-    /// Stops in stages: `/ready` has said so since the order came, the jodis record goes, after a
-    /// delay no new clients, then the replies of what is in flight, the end.
+    /// Shuts down in stages. `/ready` has been failing since the request; the jodis record is
+    /// removed; after a delay no new clients are accepted; requests in flight get their replies;
+    /// the workers end.
     pub async fn stop(mut self) {
         // Clients that look for a proxy now must not find this one.
         self.control.jodis.leave().await;
@@ -300,7 +302,7 @@ async fn load_users(shared: &Arc<Shared>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Leaves clients in the queue until the proxy is online; but not for ever.
+/// Leaves clients in the accept queue until the proxy is online, for at most [`ONLINE_MAX`].
 fn wait_with_accepting(shared: Arc<Shared>) {
     shared.accepting.send_replace(false);
     tokio::spawn(async move {
@@ -309,7 +311,7 @@ fn wait_with_accepting(shared: Arc<Shared>) {
     });
 }
 
-/// A socket file, known again by its inode.
+/// A socket file, identified by its inode.
 #[derive(Debug)]
 struct SocketFile {
     path: PathBuf,

@@ -9,26 +9,18 @@ use crate::progress::OVERTAKEN;
 pub const PINS_CHANGED: &str = "a database was pinned or unpinned; restarting";
 
 /// Why a copy, a check or a comparison failed.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// A server did not answer in time.
     #[error("{addr}: no answer in time")]
-    TimedOut {
-        /// The server.
-        addr: String,
-    },
+    TimedOut { addr: String },
     /// A connection could not be opened, broke, or carried an unexpected reply.
     #[error("{addr}: {reason}")]
-    Broken {
-        /// The server.
-        addr: String,
-        /// What happened.
-        reason: String,
-    },
+    Broken { addr: String, reason: String },
     /// A server refused the login.
     #[error("{addr}: {reason}")]
     WrongPassword {
-        /// The server.
         addr: String,
         /// Its error reply.
         reason: String,
@@ -36,7 +28,6 @@ pub enum Error {
     /// A server answered a command with an error.
     #[error("{addr}: {reply}")]
     Refused {
-        /// The server.
         addr: String,
         /// Its error reply.
         reply: String,

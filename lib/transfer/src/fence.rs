@@ -51,8 +51,8 @@ impl Names {
         }
     }
 
-    /// The same names for a process that may write only while this succeeds, such as the holder of
-    /// a lease.
+    /// Returns the same names with a guard, such as a check of a lease. The process may write only
+    /// while the guard succeeds.
     pub fn guarded(
         mut self,
         may_write: impl Fn() -> Result<(), String> + Send + Sync + 'static,

@@ -226,8 +226,8 @@ impl Ledger {
         }
     }
 
-    /// Relies on no key of a database any longer. The caller must then mark as stale all keys
-    /// that the source or a target has there.
+    /// Stops trusting the copies of all keys in a database. The caller must then mark as stale all
+    /// keys that the source or a target has there.
     pub fn distrust(&mut self, db: u32) {
         let keys = self.keys.entry(db).or_default();
         let before = keys.len();
@@ -417,7 +417,7 @@ impl Ledger {
         found
     }
 
-    /// The number of stale keys, at most.
+    /// Returns an upper bound on the number of stale keys.
     pub fn stale_len(&self) -> usize {
         self.stale.len()
     }

@@ -1,4 +1,5 @@
-//! Marks where the keyspace notifications of a server begin and cease to be those of clients.
+//! Publishes markers that show proxies which keyspace notifications come from clients, and which
+//! from a copy or a sweep.
 
 use codis_core::slot::SlotId;
 

@@ -54,7 +54,7 @@ pub struct Figures {
 }
 
 impl Progress {
-    /// A scan starts.
+    /// Records the start of a scan.
     pub fn begin(&self) {
         self.found.store(0, Ordering::Relaxed);
         self.listed.store(0, Ordering::Relaxed);
@@ -104,7 +104,7 @@ impl Progress {
         }
     }
 
-    /// The scan has ended.
+    /// Records the end of the scan.
     pub fn end(&self) {
         self.scanned.store(WHOLE, Ordering::Relaxed);
     }
@@ -144,7 +144,7 @@ impl Progress {
         self.reach(before + own, databases.values().sum());
     }
 
-    /// So much of `all` is read.
+    /// Records that `read` of `all` keys have been read.
     pub fn reach(&self, read: u64, all: u64) {
         let part = u128::from(read) * u128::from(WHOLE) / u128::from(all.max(1));
         // Keys are left until the end is reported: the last ones are still being read.

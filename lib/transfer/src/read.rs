@@ -23,15 +23,14 @@ pub use whole::Outline;
 
 /// `COUNT` of a `SCAN`.
 const SCAN_COUNT: &str = "200";
-/// The same when most keys belong to other slots.
+/// `COUNT` of a `SCAN` when most keys belong to other slots.
 const SPARSE_COUNT: &str = "1000";
 
 /// Keys of one database that are read together.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug)]
 pub struct Keys {
-    /// The database.
     pub db: u32,
-    /// The keys.
     pub keys: Vec<Bytes>,
     /// A scan found them; the others were written.
     pub is_found: bool,
@@ -40,13 +39,13 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// Other keys of the same origin.
+    /// Returns a batch with other keys and the same database and flags.
     pub const fn with(&self, keys: Vec<Bytes>) -> Self {
         Self { keys, ..*self }
     }
 
-    /// Those that the source has, by the answer to a read. A size is no evidence: old servers have
-    /// none for any key.
+    /// Returns the keys that the source has, according to the reply to a read. A size proves
+    /// nothing, because old servers report none for any key.
     pub fn present(&self, aspect: Aspect, answer: &[Value]) -> Vec<&Bytes> {
         let (values, step) = match (aspect, answer) {
             (Aspect::String, [Value::Array(Some(strings)), ..]) => (&strings[..], 1),
@@ -74,19 +73,18 @@ pub enum Aspect {
     Dump,
 }
 
-/// A read.
+/// A read at the source.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug)]
 pub enum Read {
     /// The next page of a `SCAN`.
     Scan {
-        /// The database.
         db: u32,
-        /// The cursor.
         cursor: String,
         /// Most keys belong to other slots.
         is_sparse: bool,
     },
-    /// The same of several keys.
+    /// One aspect of several keys.
     Keys(Keys, Aspect),
     /// A piece of a large key, and then its TTL.
     Piece(Large, Piece),

@@ -53,8 +53,8 @@ async fn wait(link: &mut Link, replicas: usize, millis: &str) -> Result<usize, E
     Ok(have.as_int().and_then(|it| it.try_into().ok()).unwrap_or(0))
 }
 
-/// By the text of `INFO`. A copier that follows the replication stream is listed with port 0, and
-/// has no data.
+/// Parses the replicas in the text of `INFO`. A copier that follows the replication stream is
+/// listed with port 0, and has no data.
 fn listed(info: &str) -> Vec<Replica> {
     let replica = |line: &str| {
         let (_, fields) = line.trim_end().strip_prefix("slave")?.split_once(':')?;

@@ -81,7 +81,7 @@ impl Position {
         Ok(Self { id, offset })
     }
 
-    /// That of a snapshot, by the answer to its `PSYNC`.
+    /// Parses the position of a snapshot from the reply to its `PSYNC`.
     pub fn of_snapshot(answer: &str) -> Option<Self> {
         let (id, offset) = answer.strip_prefix("FULLRESYNC ")?.split_once(' ')?;
         Some(Self {

@@ -11,50 +11,36 @@ use crate::error::Error;
 use crate::obstacle::Obstacle;
 
 /// A request to a copier.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Debug)]
 pub enum Request {
     /// Copy slots to a server, and follow their changes. Answered when the copy is in sync, also at
     /// the replicas, but for the changes of the last milliseconds. Dropping the receiver of the
     /// answer ends the copy.
     Copy {
-        /// The slots.
         slots: Vec<SlotId>,
         /// The address of the server.
         target: String,
         /// The number of all slots that are to leave the source, if it is known. When all are
         /// requested, the copy starts without waiting for more.
         queued: Option<usize>,
-        /// For the answer.
         done: Done,
     },
     /// Copy the last changes of slots that no client writes, also to the replicas of the target.
     /// After a success the slots are not followed.
-    Complete {
-        /// The slots.
-        slots: Vec<SlotId>,
-        /// For the answer.
-        done: Done,
-    },
+    Complete { slots: Vec<SlotId>, done: Done },
     /// Read keys of followed slots again, and delete the copies of those that the source lacks.
     /// Answered when the reads are queued.
     Reread {
-        /// The database.
         db: u32,
-        /// The keys.
         keys: Vec<Bytes>,
-        /// For the answer.
         done: Done,
     },
     /// Stop following slots. Answered when no command for them is in flight.
-    Leave {
-        /// The slots.
-        slots: Vec<SlotId>,
-        /// For the answer.
-        done: Done,
-    },
+    Leave { slots: Vec<SlotId>, done: Done },
 }
 
-/// Takes the result of a request.
+/// The sender for the result of a request.
 pub type Done = oneshot::Sender<Result<(), Failure>>;
 
 /// Why a request failed.

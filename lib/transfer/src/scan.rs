@@ -32,8 +32,8 @@ impl Page {
         Self::receive(link, is_wanted).await
     }
 
-    /// Reads the next reply. Any other than a page is an error: as an empty page it would end the
-    /// scan too early.
+    /// Reads the next reply. Anything but a page is an error, because treating it as an empty page
+    /// would end the scan too early.
     pub async fn receive(
         link: &mut Link,
         is_wanted: impl Fn(&[u8]) -> bool,

@@ -23,8 +23,8 @@ use rdb::Batch;
 
 /// A scan of a smaller server takes a few tenths of a second.
 const MEMORY_MIN: u64 = 8 * 1024 * 1024;
-/// What a server must be set to. A snapshot on its disk would be loaded at its next start, with the
-/// keys of slots that have left. A delay takes as long as a scan.
+/// The settings that a server must have. A snapshot on its disk would be loaded at its next start,
+/// with the keys of slots that have left. A sync delay takes as long as a scan.
 const SETTINGS: [(&str, &str); 2] = [
     ("repl-diskless-sync", "yes"),
     ("repl-diskless-sync-delay", "0"),

@@ -34,7 +34,8 @@ pub async fn databases(link: &mut Link) -> Result<Vec<(u32, bool)>, Error> {
     Ok(databases_in(&info))
 }
 
-/// The same by the text of `INFO`, which has a line `db0:keys=1,expires=0,avg_ttl=0` for each.
+/// Like [`databases`], from the text of `INFO`, which has a line `db0:keys=1,expires=0,avg_ttl=0`
+/// for each.
 pub fn databases_in(info: &str) -> Vec<(u32, bool)> {
     let line = |line: &str| {
         let (name, figures) = line.trim_end().strip_prefix("db")?.split_once(':')?;

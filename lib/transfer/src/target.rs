@@ -54,7 +54,7 @@ pub enum Argument<'a> {
 /// servers continue.
 #[derive(Debug)]
 pub struct Target {
-    /// Those of the server.
+    /// The features of the server.
     pub features: Features,
     link: Link,
     run_id: String,
@@ -168,7 +168,7 @@ impl Target {
         self.queue(db, |out| encode_command(out, args));
     }
 
-    /// The same for a command with words that are encoded.
+    /// Like [`Self::push`], for a command whose arguments may be encoded already.
     pub fn push_arguments(&mut self, db: u32, arguments: &[Argument<'_>]) {
         let words = |argument: &Argument<'_>| match argument {
             Argument::Word(_) => 1,
@@ -349,7 +349,8 @@ impl Target {
         self.inspect(false).await;
     }
 
-    /// The same, but skips a server that is busy. The next check covers that time too.
+    /// Like [`Self::check_memory`], but skips a server that is busy. The next check covers that
+    /// time too.
     pub async fn poll_memory(&mut self) {
         self.inspect(true).await;
     }

@@ -38,9 +38,9 @@ pub struct Snapshot {
 }
 
 /// The master of a group and its epoch.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Master {
-    /// The config epoch.
     pub epoch: u64,
     /// `host:port`.
     pub addr: String,

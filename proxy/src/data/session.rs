@@ -45,12 +45,12 @@ pub const UNREAD_BYTES_MAX: usize = 1024 * 1024;
 /// Bytes of replies that the requests in flight of one session may bring, by the size of its last
 /// replies. A client that asks for large values has few in flight, so it cannot fill the memory.
 const EXPECTED_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// What a reply is expected to bring before the first one has come.
+/// The expected size of a reply, until the first one has arrived.
 const EXPECTED_BYTES_FIRST: usize = 32 * 1024;
 /// Requests in flight that a session is always allowed, if its pipeline is that long.
 const IN_FLIGHT_MIN: usize = 32;
 
-/// What backends complete replies into.
+/// The part of a client connection into which backends deliver replies.
 #[derive(Debug)]
 pub struct Session {
     /// Unique in the process.
@@ -90,7 +90,7 @@ struct State {
     next: u64,
     /// The mean size of the last replies.
     reply_bytes: usize,
-    /// A reply that is to be the last one is there; no more requests are taken.
+    /// The final reply is ready, so no more requests are accepted.
     ending: bool,
     /// The last reply has been delivered.
     last: bool,
@@ -152,7 +152,7 @@ impl Session {
         self.closed.get()
     }
 
-    /// Says where the other half is.
+    /// Records the id of the connection that owns the socket.
     pub(crate) fn settle(&self, id: PeerId) {
         self.peer_id.set(Some(id));
     }
@@ -177,13 +177,13 @@ impl Session {
         }
     }
 
-    /// Its turn has come. What wakes it meanwhile is seen in the same turn.
+    /// Starts the session's turn. Wake-ups during the turn are handled in the same turn.
     pub(crate) fn begin_turn(&self) {
         self.woken.set(true);
         self.again.set(false);
     }
 
-    /// Its turn is not enough.
+    /// Schedules another turn after this one.
     pub(crate) fn wants_more(&self) {
         self.again.set(true);
     }
@@ -219,7 +219,7 @@ impl Session {
         (read, (self.unread() > 0).then_some(written))
     }
 
-    /// Bytes of replies that have not left.
+    /// Returns the bytes of replies that have not been sent.
     pub(crate) fn unread(&self) -> usize {
         let state = self.state.borrow();
         state.busy.as_ref().map_or(0, |busy| busy.out.len())
@@ -259,8 +259,8 @@ impl Session {
         self.put(place, reply, true, Outcome::Answered);
     }
 
-    /// Keeps a request in the slow log, if what it took belongs there. For one whose place was
-    /// gone, the time since it began to wait counts.
+    /// Adds a request to the slow log if it took long enough. If its place in the ring was gone,
+    /// the time since it began to wait is used.
     pub fn note_time(&self, took: Option<u64>, since: u64, raw: &[u8], backend: &str) {
         let micros = took.unwrap_or_else(|| self.local.now().saturating_sub(since));
         if self.local.is_slow(micros) {
@@ -394,7 +394,7 @@ impl Session {
 }
 
 impl State {
-    /// What the session waits for; lent by the worker when there was nothing.
+    /// Returns the buffers of a busy session, borrowing them from the worker if necessary.
     fn busy(&mut self, local: &Local) -> &mut Busy {
         self.busy
             .get_or_insert_with(|| local.buffers.lend(self.next))

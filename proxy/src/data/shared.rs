@@ -1,7 +1,7 @@
 //! What the workers and the rest of the process share.
 //!
-//! To the workers go the route table and the wish to stop; from each of them come counters, the
-//! version of the table that it routes by, and the held slots that still have something in flight.
+//! The workers receive the route table and the request to stop. Each publishes its counters, the
+//! version of its table, and the held slots that still have requests in flight.
 
 pub mod drained;
 pub mod fence;
@@ -43,16 +43,16 @@ const VERSION_MIN: (u32, u32) = (7, 0);
 pub struct Shared {
     /// Settings of the process.
     pub settings: Arc<Settings>,
-    /// From when the clocks of the process count.
+    /// The origin of the process's clocks.
     pub origin: Instant,
     /// The routes in force.
     pub table: ArcSwap<Table>,
     /// Whether clients are served.
     pub online: AtomicBool,
-    /// Whether clients are taken in. Those in the queue of a socket that was open before this
-    /// process began wait until they can be served.
+    /// Whether clients are accepted. Those in the queue of an inherited socket wait until they can
+    /// be served.
     pub accepting: watch::Sender<bool>,
-    /// Whether the process ends.
+    /// Whether the process is shutting down.
     pub stopping: AtomicBool,
     /// Whether another process listens on the same sockets.
     pub handed_over: AtomicBool,
@@ -62,21 +62,21 @@ pub struct Shared {
     pub alive: AtomicUsize,
     /// Clients that wait in a blocking command.
     pub blocked: AtomicUsize,
-    /// A server was met that knows RESP3.
+    /// A server has been found to support RESP3.
     pub(super) knows_resp3: AtomicBool,
     /// The lowest Redis version that a server has reported to `HELLO`: major, then minor.
     version: Mutex<Option<(u32, u32)>>,
-    /// A server was met that does not know RESP3.
+    /// A server has been found not to support RESP3.
     lacks_resp3: AtomicBool,
     /// Bytes of requests and replies, in steps of 64 KiB.
     pub buffered: AtomicUsize,
     /// The sessions and connections that hold them.
     pub(super) holders: Holders,
-    /// What holds workers that stood still.
+    /// The stall fence, which holds back workers after a stall.
     pub fence: Arc<Fence>,
     /// How long requests wait for a new master.
     pub hold: HoldNow,
-    /// Bytes that wait for one.
+    /// The bytes of the requests that wait for a new master.
     pub(super) held: Arc<AtomicUsize>,
     /// `proxy_write_ack` of the product, which its dashboard has.
     pub product_write_ack: AtomicU16,
@@ -88,7 +88,7 @@ pub struct Shared {
     pub info: Info,
     /// Writes that servers refused recently.
     pub refusals: Refusals,
-    /// Counts what the sentinels should hear of masters: first writes, and lost connections.
+    /// Counts events to report to the sentinels: first writes at a master, and lost connections.
     pub noted: watch::Sender<u64>,
     /// What clients loaded with `SCRIPT LOAD`.
     pub scripts: Scripts,
@@ -96,26 +96,26 @@ pub struct Shared {
     pub pubsub: PubSub,
     /// The users of `proxy_acl_file`, and the counters of logins.
     pub(crate) users: Users,
-    /// Lets through what is logged of browsers.
+    /// Limits the log lines about requests from browsers.
     pub(super) browsers: Seldom,
-    /// Lets through what is logged of keys in several slots.
+    /// Limits the log lines about keys in several slots.
     pub(super) crossing: Seldom,
     /// Limits the log lines about clients in cluster mode.
     pub(super) cluster_clients: Seldom,
 }
 
-/// Where the control side meets one worker.
+/// The state that one worker shares with the control plane.
 #[derive(Debug)]
 pub struct Port {
     /// Whether there is such a worker; more may be started later.
     pub started: AtomicBool,
-    /// The worker looks at [`Shared`] again.
+    /// Wakes the worker, so that it reads [`Shared`] again.
     pub wake: Notify,
     /// The version of the table that it routes by.
     pub applied: AtomicU64,
     /// Which slots that are held have something in flight.
     pub drained: Drained,
-    /// What it counts.
+    /// The worker's counters.
     pub counters: Counters,
     /// Its slow requests.
     pub slow: SlowLog,
@@ -138,7 +138,7 @@ impl Port {
         }
     }
 
-    /// What its connections show of themselves.
+    /// Returns the metrics of the worker's connections.
     pub fn links(&self) -> Vec<Arc<LinkMetrics>> {
         let links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
         links.iter().filter_map(Weak::upgrade).collect()
@@ -192,7 +192,7 @@ impl Shared {
         }
     }
 
-    /// Returns true if a server was met that does not know RESP3.
+    /// Returns true if a server has been found not to support RESP3.
     pub fn lacks_resp3(&self) -> bool {
         self.lacks_resp3.load(Ordering::Relaxed)
     }
@@ -244,13 +244,13 @@ impl Shared {
         self.ports.iter().map(|port| &port.slow)
     }
 
-    /// The workers that there are.
+    /// Iterates over the workers that have been started.
     pub fn started(&self) -> impl Iterator<Item = &Port> {
         let is_started = |port: &&Port| port.started.load(Ordering::Acquire);
         self.ports.iter().map(|port| &**port).filter(is_started)
     }
 
-    /// Makes every worker look.
+    /// Wakes all workers, so that they read this state again.
     pub fn wake_workers(&self) {
         for port in &self.ports {
             port.wake.notify_one();

@@ -41,7 +41,7 @@ fn a_key_is_read_once_and_then_followed() {
     let target = ledger.routes.of(0, b"{a}1").unwrap();
     let forward = Verdict::Forward { target, db: 0 };
     assert_eq!(take(&mut ledger, at(0), "INCR {a}1"), forward);
-    // The other key is not known, so neither is what becomes of both.
+    // The other key is not in sync, so the result of both is unknown.
     assert_eq!(
         take(&mut ledger, at(0), "SMOVE {a}1 {a}2 member"),
         Verdict::Drop

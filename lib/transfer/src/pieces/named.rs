@@ -1,9 +1,9 @@
 //! Large hashes, sets and sorted sets, whose elements have names.
 //!
 //! They are scanned once, and all commands that name their elements are forwarded meanwhile. Such a
-//! command keeps a right element right. An element that the source lacks at any moment is right
-//! from then on, and the scan overwrites every other one. So the copy ends with the scan, however
-//! often the key is written.
+//! command keeps a correct element correct. An element that the source lacks at any moment is
+//! correct from then on, and the scan overwrites every other one. So the copy ends with the scan,
+//! however often the key is written.
 
 use codis_core::command::Args;
 

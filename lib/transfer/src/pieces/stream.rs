@@ -38,7 +38,7 @@ pub struct Cursor {
     added: usize,
 }
 
-/// What came of a piece.
+/// The result of adding a piece.
 #[derive(Debug)]
 pub struct Extended {
     /// The length of its fields and values.
@@ -141,7 +141,7 @@ fn create(key: &[u8], page: &Page<'_>, push: &mut impl FnMut(&[&[u8]])) {
 }
 
 /// A delivery stays pending when its entry is deleted, but `XCLAIM` creates it only for an entry
-/// that exists. So such an entry is there for a moment.
+/// that exists. So a placeholder entry is created, and deleted again.
 fn put_entries(key: &[u8], page: &Page<'_>, push: &mut impl FnMut(&[&[u8]])) {
     let pending = page.deliveries.iter().map(|it| &it.id);
     let ids: BTreeSet<&Id> = page.entries.keys().chain(pending).collect();

@@ -62,7 +62,7 @@ async fn count_keys(link: &mut Link, info: &str, slots: &BTreeSet<SlotId>) -> Re
     Ok(keys)
 }
 
-/// Returns the mean memory of a key. A codis-server has no `MEMORY USAGE`.
+/// Returns the mean memory of a key. codis-server 3.2 has no `MEMORY USAGE`.
 fn key_bytes(info: &str) -> u64 {
     let number = |name| field(info, name).and_then(|it| it.parse::<u64>().ok());
     let backlog = number("repl_backlog_size").filter(|_| number("repl_backlog_active") == Some(1));

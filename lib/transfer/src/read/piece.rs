@@ -25,7 +25,8 @@ pub struct Large {
 pub enum Kind {
     /// Fields with values.
     Hash,
-    /// The same at a server where each field may have a TTL, which `HSCAN` does not show.
+    /// Fields with values, at a server where each field may have a TTL, which `HSCAN` does not
+    /// show.
     ExpiringHash,
     /// Members.
     Set,

@@ -13,7 +13,7 @@ pub fn invalid(what: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what.into())
 }
 
-/// What stands before a string.
+/// The prefix of a string.
 enum Prefix {
     Length(u64),
     /// The string is a number, in this many bytes.
@@ -137,7 +137,7 @@ impl<R: Read> Input<R> {
         string.ok_or_else(|| invalid("a string is too long"))
     }
 
-    /// The same, but a string that is longer than `max` is skipped.
+    /// Like [`Self::string`], but skips a string that is longer than `max`.
     #[inline]
     pub fn string_up_to(&mut self, max: usize) -> io::Result<Option<&[u8]>> {
         match self.prefix()? {

@@ -11,7 +11,7 @@ use crate::data::request::{Composite, Outcome, Request};
 use crate::data::session::local::Local;
 use crate::route::{BackendId, Hold, Table};
 
-/// A reply that is not longer is kept without memory of its own.
+/// A reply up to this size is stored inline, without an allocation.
 const SHORT_BYTES_MAX: usize = 30;
 
 #[derive(Debug)]
@@ -40,7 +40,7 @@ impl Kept {
     }
 }
 
-/// See the module.
+/// A write that its master has answered, with its withheld reply.
 #[derive(Debug)]
 pub(crate) struct Answered {
     pub request: Request,

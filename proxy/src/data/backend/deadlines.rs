@@ -1,4 +1,4 @@
-//! The deadlines of a connection to a backend: for a reply, for what waits, and for a sign of life.
+//! The timeouts of a backend connection: for replies, for queued requests, and for liveness.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,12 +10,12 @@ use super::pool::Backends;
 use crate::data::reply::{self, Reply};
 use crate::data::request::{Outcome, Request};
 
-/// With requests in flight and no reply for so long, no more is sent: the server is busy, and then
-/// sending more gains nothing, or frozen, and then what was not sent can go to the next master.
+/// With requests in flight and no reply for this long, nothing more is sent. If the server is busy,
+/// sending more gains nothing; if it is frozen, unsent requests can go to the next master.
 const STALL_MIN: Duration = Duration::from_millis(100);
 /// A connection whose reply is overdue by this much is reported as failed, and probed this often.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
-/// A replica that does not answer for so long is not asked any more; its reads go elsewhere.
+/// A replica that does not answer for this long is no longer used; its reads go elsewhere.
 const REPLICA_QUIET_MAX: Duration = Duration::from_millis(500);
 /// How long requests wait for the first dial, however short the hold is.
 const FIRST_DIAL_MAX: Duration = Duration::from_secs(1);
@@ -25,7 +25,7 @@ const PROBE_PERIOD_MIN: Duration = Duration::from_secs(1);
 pub(super) const PROBE: Bytes = Bytes::from_static(b"*1\r\n$4\r\nPING\r\n");
 
 impl Conn {
-    /// Looks at the deadlines of this connection.
+    /// Checks the timeouts of this connection.
     pub fn sweep(&self, backends: &Rc<Backends>) {
         self.show(backends);
         if self.is_up() {
@@ -100,7 +100,7 @@ impl Conn {
     fn sweep_queue(&self, backends: &Rc<Backends>) {
         let now = backends.local.now();
         let mut state = self.state.borrow_mut();
-        // A request may be old when it gets here: a worker is busy with a huge one for a while.
+        // A request may already be old when it is queued, if the worker was busy with a huge one.
         let (reason, from, limit): (Rc<str>, u64, u64) = match &state.link {
             LinkState::Down(_, reason) => (reason.clone(), 0, backends.hold()),
             LinkState::Dialled(since) => {

@@ -1,4 +1,4 @@
-//! Dialling a backend: connect, authenticate, select the database, hear an answer, and bring the
+//! Dials a backend: connects, authenticates, selects the database, awaits a reply, and loads the
 //! scripts.
 
 use std::convert::Infallible;
@@ -21,11 +21,11 @@ use crate::settings::Settings;
 
 /// How long a dial and its handshake may take.
 const DIAL_MAX: Duration = Duration::from_secs(5);
-/// How often a server that takes no scripts yet is asked whether it does.
+/// The interval between attempts to load scripts on a server that is not ready for them.
 const LOAD_RETRY: Duration = Duration::from_secs(1);
 
-/// Dials, authenticates, agrees on the protocol, selects the database and brings the server the
-/// scripts of clients; `false` when it cannot take them yet.
+/// Dials, authenticates, negotiates the protocol, selects the database and loads the scripts of
+/// clients. The flag is `false` if the server cannot load them yet.
 pub(crate) async fn open(backends: &Backends, conn: &Conn) -> Result<(Stream, bool), String> {
     let opened = tokio::time::timeout(DIAL_MAX, dial(backends, conn)).await;
     match opened {
@@ -45,7 +45,7 @@ enum Step {
     Auth,
     Hello,
     Select,
-    /// A frozen server accepts connections: only an answer shows that somebody is there.
+    /// A frozen server still accepts connections; only a reply shows that it is running.
     Ping,
 }
 
@@ -177,8 +177,8 @@ fn say(error: io::Error) -> String {
     error.to_string()
 }
 
-/// Loads those scripts of clients that the server lacks; `false` when it cannot take them yet. One
-/// that it has is not loaded again: before Redis 7 a server writes each `SCRIPT LOAD` to its
+/// Loads the scripts of clients that the server lacks. Returns `false` if it cannot load them yet.
+/// One that it has is not loaded again: before Redis 7 a server writes each `SCRIPT LOAD` to its
 /// replicas and its append-only file, and a new master has many connections opened at once.
 async fn load_scripts(
     backends: &Backends,
@@ -216,8 +216,8 @@ fn flags(found: &Value) -> Option<Vec<bool>> {
     all.map(|one| Some(one.as_int()? != 0)).collect()
 }
 
-/// Brings the scripts to a server that could not take them when its link was opened, because it
-/// was loading its data for instance, over a connection of its own.
+/// Loads the scripts, over a separate connection, on a server that refused them when its link was
+/// opened, for instance because it was loading its data.
 pub(crate) async fn load_scripts_late(backends: &Backends, conn: &Conn) -> Infallible {
     loop {
         tokio::time::sleep(LOAD_RETRY).await;

@@ -1,8 +1,8 @@
-//! What waits for the lease of a master, while reads continue.
+//! Requests that wait for a master's lease, while reads continue.
 //!
-//! A write without a lease is put aside when its turn comes, and with it what its session sent
-//! after it: clients rely on the order of their requests. Reads are put aside too if the slot table
-//! is outdated, or with `ha_read_lease`.
+//! A write without a lease is set aside when its turn comes, together with its session's later
+//! requests, because clients rely on the order of their requests. Reads are set aside too if the
+//! slot table is outdated, or with `ha_read_lease`.
 
 use std::collections::HashSet;
 use std::rc::Rc;
@@ -16,11 +16,11 @@ use crate::data::reply::{self, Reply};
 use crate::data::request::{Outcome, Request};
 use crate::route::{BackendId, WriteLease};
 
-/// Why a write had no lease, for its client.
+/// The reason in the error for a write without a lease.
 pub(crate) const REASON: &str =
     "no lease: more than half of the sentinels cannot be reached, or elect another master";
 
-/// The same for a request that the slot fence has stopped.
+/// The reason in the error for a request that the slot fence has stopped.
 const REASON_OUTDATED: &str =
     "no lease: the slot table of this proxy is outdated, and no dashboard has updated it";
 
@@ -28,7 +28,7 @@ const REASON_OUTDATED: &str =
 const TOO_FEW: &str = "NOREPLICAS the group has fewer replicas in sync than ha_min_sync requires; \
                        the write was not executed";
 
-/// Which requests of clients may leave for a backend.
+/// Which client requests may be sent to a backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Permit {
     All,
@@ -58,7 +58,7 @@ pub(crate) fn needs_lease(request: &Request) -> bool {
 }
 
 impl State {
-    /// The next request that may leave.
+    /// Removes the next request that may be sent.
     #[inline]
     pub(crate) fn take_next(&mut self, permit: Permit) -> Option<Request> {
         if permit == Permit::All && self.unleased.is_empty() {
@@ -85,8 +85,8 @@ impl State {
         None
     }
 
-    /// Puts what was put aside back to the head of the queue, and wakes the link: nothing else
-    /// looks at the queue of a link that is up.
+    /// Moves the requests that were set aside back to the head of the queue, and wakes the link,
+    /// because nothing else checks the queue of a link that is up.
     pub(crate) fn release_unleased(&mut self) {
         if self.unleased.is_empty() {
             return;
@@ -120,7 +120,7 @@ impl Conn {
 }
 
 impl Backends {
-    /// Returns true if writes may leave for a backend.
+    /// Returns true if writes may be sent to a backend.
     #[inline]
     pub(crate) fn may_write(&self, backend: BackendId) -> bool {
         let table = self.table.borrow();
@@ -136,7 +136,7 @@ impl Backends {
             .is_some_and(|it| it.in_sync().is_some())
     }
 
-    /// Writes wait for the member at `index` of a backend's in-sync set.
+    /// Records that writes are waiting for the member at `index` of a backend's in-sync set.
     pub(crate) fn note_late(&self, backend: BackendId, index: usize) {
         if let Some(lease) = self.table.borrow().lease(backend) {
             lease.note_late(index);
@@ -146,7 +146,7 @@ impl Backends {
         }
     }
 
-    /// Which requests may leave for a backend.
+    /// Returns which requests may be sent to a backend.
     #[inline]
     pub(crate) fn permit(&self, backend: BackendId) -> Permit {
         let table = self.table.borrow();
@@ -179,8 +179,8 @@ impl Backends {
         }
     }
 
-    /// Which requests may leave for a backend, and whether no client has written to it as a master
-    /// yet.
+    /// Returns which requests may be sent to a backend, and whether no client has written to it as
+    /// a master yet.
     #[inline]
     pub(crate) fn write_state(&self, backend: BackendId) -> (Permit, bool) {
         let table = self.table.borrow();
@@ -189,7 +189,7 @@ impl Backends {
         lease.map_or((Permit::All, false), state)
     }
 
-    /// A client has written to a master for the first time.
+    /// Records a client's first write to a master.
     #[cold]
     pub(crate) fn note_write(&self, backend: BackendId) {
         if let Some(lease) = self.table.borrow().lease(backend) {
@@ -198,7 +198,7 @@ impl Backends {
         }
     }
 
-    /// A connection to a master was lost.
+    /// Records that a connection to a master was lost.
     pub(crate) fn note_loss(&self, backend: BackendId) {
         let table = self.table.borrow();
         if let Some(lease) = table.lease(backend).filter(|_| table.is_master(backend)) {
@@ -214,7 +214,8 @@ impl Backends {
         lease.is_some_and(|lease| lease.is_new(self.local.now(), self.hold()))
     }
 
-    /// For how long what was put aside may wait: no longer once it has long been hopeless.
+    /// Returns how long requests may wait for a lease: the hold, or 0 once the lease has been
+    /// missing for so long that waiting is pointless.
     pub(crate) fn lease_wait(&self, backend: BackendId) -> u64 {
         let table = self.table.borrow();
         let lacked = table.lease(backend).map(|it| it.lacked(self.local.now()));
@@ -225,7 +226,7 @@ impl Backends {
         }
     }
 
-    /// Lets go what waited for a lease that is there.
+    /// Releases the requests that were waiting for a lease that is now held.
     pub(crate) fn check_leases(self: &Rc<Self>) {
         for conn in self.conns() {
             conn.confirm_marked(self);
@@ -237,8 +238,8 @@ impl Backends {
     }
 }
 
-/// Answers a request whose lease ended before its reply came: another server may be master by now,
-/// without it. An error promises nothing, and stays what it is.
+/// Answers a request whose lease ended before its reply arrived: by now another server may be the
+/// master, without this write. An error reply promises nothing, and is delivered unchanged.
 #[cold]
 pub(crate) fn answer_too_late(backends: &Backends, request: Request, reply: &[u8]) {
     const LATE: &str = "the lease ended before the reply came";

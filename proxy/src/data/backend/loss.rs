@@ -1,4 +1,4 @@
-//! What becomes of the requests of a connection that cannot answer them.
+//! Retries or fails the requests of a connection that cannot answer them.
 
 use std::rc::Rc;
 
@@ -10,20 +10,20 @@ use super::retry::{self, Sent, Verdict};
 use crate::data::reply::{self, Reply};
 use crate::data::request::{Outcome, Request};
 
-/// How often a request is sent again of which anything had left: a server that always closes the
-/// link on it must not lose the link for ever.
+/// The limit on retries of a request that was at least partly sent. Otherwise a request that always
+/// makes the server close the link would break it forever.
 const ATTEMPTS_MAX: u8 = 3;
 
-/// A request in flight. The request is gone once it was given up; its reply is then dropped.
+/// A request in flight. If it has been abandoned, the request is absent and its reply is dropped.
 #[derive(Debug)]
 pub(crate) struct Flight {
     pub request: Option<Request>,
-    /// The number of bytes that this link has sent once this request has left.
+    /// The link's count of sent bytes at the end of this request.
     pub end: u64,
 }
 
 impl Flight {
-    /// How far it got on a link that has sent that many bytes.
+    /// Returns how much of the request was sent, given the link's count of sent bytes.
     pub(crate) fn reached(&self, sent: u64) -> Sent {
         let len = self.request.as_ref().map_or(0, |r| r.raw.len() as u64);
         if self.end <= sent {
@@ -36,7 +36,7 @@ impl Flight {
     }
 }
 
-/// Returns how a request counts that was in flight on a server that is `stalled` or not.
+/// Classifies a request that was in flight, depending on whether its server is `stalled`.
 pub(crate) fn suspect(request: &Request, sent: Sent, stalled: bool) -> Sent {
     let is_read = request.access != Access::Write && request.is_routed();
     if sent == Sent::Whole && stalled && is_read && retry::may_block(&request.raw) {
@@ -47,8 +47,9 @@ pub(crate) fn suspect(request: &Request, sent: Sent, stalled: bool) -> Sent {
 }
 
 impl Conn {
-    /// Resolves what was in flight when the link was lost. What may be sent again goes back to
-    /// the head of the queue, or to another backend if this one is not the owner of its slots.
+    /// Resolves the requests that were in flight when the link was lost. Those that may be retried
+    /// return to the head of the queue, or go to another backend if this one does not own their
+    /// slots.
     pub(crate) fn lost(&self, backends: &Rc<Backends>, reason: &str) {
         let now = backends.local.now();
         let is_replica = !backends.is_master(self.backend);
@@ -64,7 +65,7 @@ impl Conn {
             };
             if state.link == LinkState::Up {
                 self.metrics.losses.add(1);
-                // Their hold starts now: until now they waited for a server that was there.
+                // Their hold starts now, because until now their server was reachable.
                 state.queue.restart_holds(now);
             }
             state.link = LinkState::Down(since, Rc::from(reason));
@@ -73,7 +74,7 @@ impl Conn {
         if is_first && !is_replica {
             backends.note_loss(self.backend);
         }
-        // A replica is given up long before it could be taken for dead.
+        // A silent replica is abandoned long before it could be considered dead.
         let stalled = self.state.borrow().stalled && !is_replica;
         let mut again = Vec::new();
         for mut flight in flights {
@@ -85,7 +86,7 @@ impl Conn {
                 && is_replica
                 && request.access == Access::Read
             {
-                // What was too much for one replica need not keep all others busy, too.
+                // A read that overloaded one replica should not overload the others too.
                 request.access = Access::ReadMaster;
             }
             if let Some(request) = flight.request
@@ -128,8 +129,8 @@ impl Conn {
     }
 }
 
-/// Applies the rule to a request whose connection cannot answer: returns it back if it is to be
-/// sent again, else tells its client.
+/// Applies the retry rule to a request whose connection cannot answer. Returns the request if it
+/// should be retried, and otherwise sends an error to its client.
 pub(crate) fn give_up(
     backends: &Backends,
     mut request: Request,

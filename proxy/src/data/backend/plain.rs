@@ -14,7 +14,7 @@ use crate::data::request::raw;
 /// The least room for one read.
 const READ_BYTES_MIN: usize = 512;
 
-/// See the module. Each error is the reason why the connection is unusable.
+/// A connection without a queue. After any error it is unusable.
 #[derive(Debug)]
 pub(crate) struct Plain {
     stream: tls::Stream,

@@ -29,7 +29,7 @@ pub(crate) trait Reroute {
 /// The connections to one backend, indexed by [`Backends::place`].
 type Lanes = Vec<Option<Rc<Conn>>>;
 
-/// See the module.
+/// The backend connections of one worker.
 #[derive(Debug)]
 pub struct Backends {
     pub(crate) local: Rc<Local>,
@@ -46,7 +46,8 @@ pub struct Backends {
     /// The scripts that other proxies are being asked for.
     pub(super) script_searches: RefCell<BTreeSet<Name>>,
     pub(super) trackers: RefCell<HashMap<BackendId, Rc<Tracker>>>,
-    /// Notified when the table or a lease has changed, a link has opened, or the fence has fallen.
+    /// Notified when the table or a lease has changed, a link has opened, or the fence has been
+    /// lifted.
     pub(crate) changed: Notify,
     router: Weak<dyn Reroute>,
 }

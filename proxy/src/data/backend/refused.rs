@@ -1,12 +1,10 @@
-//! Requests that a server refused because of its role or for lack of a script: kept, and tried
-//! again.
+//! Retries requests that a server refused because of its role or a missing script.
 //!
-//! A master that was just demoted, or has just started, refuses what its successor, or itself a
-//! moment later, will run; one that lacks a script is being sent it. Every sweep tries what was
-//! refused again until the hold is over; then the client gets the refusal. Trying again must not
-//! change the order in which a client's requests for one slot run, so two rules hold: a request is
-//! not tried again while a later one of the same session and slot may still run, and once a later
-//! one has run it is not tried any more.
+//! A master that was just demoted, or has just started, refuses requests that its successor, or the
+//! same server a moment later, will run. A missing script is being loaded. Every sweep retries the
+//! refused requests until their hold expires; then the client gets the refusal. A retry must not
+//! reorder a client's requests for one slot, so two rules hold: a request is not retried while a
+//! later one of the same session and slot may still run, and never after a later one has run.
 
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
@@ -20,9 +18,9 @@ use crate::data::reply::Reply;
 use crate::data::request::{Outcome, Request};
 use crate::data::stats::metrics::Refusal;
 
-/// Requests that one worker keeps.
+/// The maximum number of refused requests per worker.
 const REFUSED_MAX: usize = 65_536;
-/// Bytes of requests that one worker keeps.
+/// Their maximum total size per worker.
 const REFUSED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// A request with the refusal that it got.
@@ -73,8 +71,8 @@ impl Backends {
         !self.refused.borrow().is_empty()
     }
 
-    /// A later request of the same session for the same slot was run, so an earlier one that was
-    /// refused must not run any more.
+    /// Stops retrying the earlier requests of the same session and slot, because `run` has been
+    /// executed.
     pub fn keep_order(&self, run: &Request) {
         let Some(session) = run.session() else {
             return;
@@ -90,7 +88,7 @@ impl Backends {
         }
     }
 
-    /// Takes out what may be tried again now, oldest first.
+    /// Removes and returns the requests that may be retried now, oldest first.
     pub(crate) fn take_refused(&self) -> Vec<Request> {
         if !self.has_refused() {
             return Vec::new();
@@ -109,7 +107,7 @@ impl Backends {
         taken.into_iter().map(|refused| refused.request).collect()
     }
 
-    /// What the sessions with refused requests have in flight or queued.
+    /// Returns the last queued or in-flight requests of the sessions that have refused ones.
     fn last_pending(&self) -> Last {
         let sessions: HashSet<u64> = self
             .refused

@@ -17,7 +17,7 @@ const SINK_BYTES: usize = 256 * 1024;
 /// Replaces a push message, which answers no request. As an invalidation it stands for all keys.
 const EMPTY_PUSH: &[u8] = b">0\r\n";
 
-/// See the module.
+/// The size limit of the reply that is being read.
 #[derive(Debug)]
 pub(super) struct ReplyLimit {
     share: Share,

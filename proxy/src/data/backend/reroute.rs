@@ -1,8 +1,8 @@
-//! What a new route table means for the requests on connections.
+//! Applies a new route table to the requests on connections.
 //!
-//! A request in flight on a backend that no longer serves its slot is given up at once, by the
-//! rules of [`super::retry`]: nothing waits for a dead or frozen master. Queued requests are handed
-//! back to be routed again. A backend that no slot refers to loses its connections.
+//! A request in flight on a backend that no longer serves its slot is abandoned immediately, by the
+//! rules of [`super::retry`], so that nothing waits for a dead or frozen master. Queued requests
+//! are routed again. The connections to a backend that no slot refers to are closed.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -204,7 +204,7 @@ fn serves(table: &Table, backend: BackendId, slot: SlotId, request: &Request) ->
     request.belongs_on(route, backend) || (request.access == Access::Read && is_replica())
 }
 
-/// Returns true if what is in flight for a slot on a backend is given up.
+/// Returns true if a slot's requests in flight on a backend must be abandoned.
 fn is_cut(table: &Table, backend: BackendId, slot: SlotId, request: &Request) -> bool {
     table.route(slot).hold == Hold::Cut || !serves(table, backend, slot, request)
 }

@@ -5,7 +5,7 @@ use codis_runtime::peer::explain_denial;
 
 use crate::settings::Settings;
 
-/// Of a larger request, the name is not looked up for the log.
+/// The command name is parsed for the log only from requests up to this size.
 const PARSED_BYTES_MAX: usize = 4096;
 
 /// Returns true if a reply denies a command, a key or a channel.
@@ -28,7 +28,7 @@ pub(crate) fn note(settings: &Settings, address: &str, command: &str, reply: &[u
     }
 }
 
-/// The same for an encoded request.
+/// Like [`note`], for an encoded request.
 pub(crate) fn note_request(settings: &Settings, address: &str, request: &[u8], reply: &[u8]) {
     if is_denial(reply) {
         explain(settings, address, &name_of(request), reply);

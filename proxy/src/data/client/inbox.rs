@@ -1,8 +1,8 @@
-//! What has been read from a client and is not taken up yet.
+//! The bytes that have been read from a client but not yet consumed.
 //!
-//! While the requests of a pipeline are taken up, what was read is frozen and each request becomes
-//! a part of it: one shared piece of memory for all of them instead of one each. What is left of an
-//! unfinished request moves back to the buffer before more is read, at most once for each read.
+//! While the requests of a pipeline are consumed, the buffer is frozen and each request is a slice
+//! of it, so all share one allocation. The rest of an incomplete request moves back to the buffer
+//! before the next read, at most once per read.
 
 use std::ops::Deref;
 use std::rc::Rc;
@@ -12,14 +12,15 @@ use bytes::{Buf, Bytes, BytesMut};
 use crate::data::net::buffer;
 use crate::data::request::raw::Raw;
 
-/// A buffer that holds more is not frozen: what is left of it might be much to move back.
+/// A larger buffer is not frozen, because moving its rest back could be expensive.
 const FREEZE_BYTES_MAX: usize = 128 * 1024;
 
 /// Bytes of a client, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct Inbox {
     buf: BytesMut,
-    /// What is being taken up, and how much of it is. Then the buffer is empty.
+    /// The frozen bytes, and how many of them have been consumed. While this is set, the buffer is
+    /// empty.
     frozen: Option<(Rc<Bytes>, usize)>,
 }
 
@@ -64,15 +65,15 @@ impl Inbox {
         raw
     }
 
-    /// No more is taken up for now: what is left may be added to.
+    /// Ends the frozen state, so that more bytes can be appended to the rest.
     pub fn thaw(&mut self) {
         if let Some((whole, at)) = self.frozen.take() {
             self.buf.extend_from_slice(&whole[at..]);
         }
     }
 
-    /// The buffer without what is in it, which moves elsewhere if that is at most `len_max` bytes;
-    /// `None` when it is more.
+    /// Returns the emptied buffer, after copying out its content. Returns `None` if the content is
+    /// larger than `len_max`.
     pub fn give_back(&mut self, len_max: usize) -> Option<BytesMut> {
         if self.buf.len() > len_max {
             return None;
@@ -91,13 +92,13 @@ impl Inbox {
         self.buf.clear();
     }
 
-    /// Where more is read into; nothing may be frozen.
+    /// Returns the buffer to read into. The inbox must not be frozen.
     pub fn buffer(&mut self) -> &mut BytesMut {
         debug_assert!(self.frozen.is_none(), "what is frozen comes first");
         &mut self.buf
     }
 
-    /// Bytes that it holds or has room for.
+    /// Returns the allocated size in bytes.
     pub fn capacity(&self) -> usize {
         let frozen = self.frozen.as_ref();
         let frozen = frozen.map_or(0, |(whole, at)| whole.len() - at);

@@ -25,9 +25,9 @@ use crate::data::shared::Shared;
 use crate::data::shared::tls_port::TlsPort;
 use crate::data::stats::tls::Reason;
 
-/// Refused clients of one worker that are given the time to read why.
+/// The maximum number of refused clients per worker that get time to read the error.
 const LINGERING_MAX: usize = 1024;
-/// The pause after a failed accept: out of file descriptors, most often.
+/// The delay after `accept` has failed, usually for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// What happens to the clients of a listening socket.
@@ -177,7 +177,7 @@ struct Acceptor {
 }
 
 impl Acceptor {
-    /// What is set on a listening socket holds for the clients that it accepts.
+    /// Accepted sockets inherit the options of the listening socket.
     fn new(listener: Listener, keepalive_period: Duration) -> io::Result<Self> {
         let has_packets = listener.has_packets()?;
         let is_tcp = matches!(listener.bound()?, Bound::Tcp(_));
@@ -203,7 +203,7 @@ impl Acceptor {
         }
     }
 
-    /// A client that is in the queue now.
+    /// Accepts a client that is already in the queue, without waiting.
     fn accept_now(&self) -> io::Result<(OwnedFd, Option<SocketAddr>)> {
         let (accepted, peer) = socket::accept(self.listener.get_ref())?;
         if self.has_packets {
@@ -231,7 +231,7 @@ fn greet(clients: &Rc<Clients>, stream: Stream, peer: Option<SocketAddr>, first_
     match refusal {
         Some(refusal) => {
             counters.fails.add(1);
-            // It takes no place of those that could be served.
+            // A refused client does not count towards the limit.
             drop(alive_guard);
             refuse(clients, stream, refusal);
         }

@@ -16,7 +16,7 @@ use crate::data::session::local::Local;
 /// A session that has read nothing for this long is not in the middle of a request.
 const QUIET_MIN: Duration = Duration::from_millis(500);
 
-/// See the module.
+/// The sessions of one worker.
 #[derive(Debug)]
 pub(crate) struct Clients {
     pub local: Rc<Local>,

@@ -1,6 +1,7 @@
 //! `CLIENT` for the connection that sends it: its name, library, id, description and replies.
 //!
-//! `NO-TOUCH ON` would change a shared connection and is refused, like all about other clients.
+//! `NO-TOUCH ON` would change a shared connection and is refused, like all sub-commands that
+//! concern other clients.
 
 use bytes::Bytes;
 use codis_core::command::{self, Args, Channels, Client, Name};
@@ -33,7 +34,7 @@ impl Call<'_> {
             Client::NoEvict => self.only(&["ON", "OFF"]),
             Client::NoTouch => self.only(&["OFF"]),
             Client::Reply => self.switch_replies(),
-            // A capability is what the server may use; this one has no need to.
+            // The proxy uses none of the capabilities that a client declares.
             Client::Capa => reply::OK,
             // `Call::tracking` handles these.
             Client::Tracking | Client::Caching | Client::TrackingInfo | Client::GetRedir => {
@@ -87,7 +88,7 @@ impl Call<'_> {
         reply::OK
     }
 
-    /// Takes one of `words` as argument 2, and refuses what else Redis would take.
+    /// Accepts one of `words` as argument 2, and refuses the other values that Redis would accept.
     fn only(&self, words: &[&str]) -> Bytes {
         let given = self.get(2);
         let is = |word: &&str| given.eq_ignore_ascii_case(word.as_bytes());
@@ -148,7 +149,7 @@ impl Call<'_> {
         name.to_ascii_lowercase()
     }
 
-    /// The members that Redis has, as far as they mean something here.
+    /// Returns the client's line, with those fields of Redis that apply to a proxy.
     pub(super) fn line(&self) -> String {
         let shown = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let library = self.client.library.as_deref();
@@ -208,7 +209,7 @@ impl Call<'_> {
     }
 }
 
-/// Returns true if a name can stand in a line of `CLIENT LIST`.
+/// Returns true if a name is valid in a line of `CLIENT LIST`.
 pub(super) fn is_plain(name: &[u8]) -> bool {
     name.len() <= NAME_BYTES_MAX && name.iter().all(|byte| matches!(byte, b'!'..=b'~'))
 }

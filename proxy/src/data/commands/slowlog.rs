@@ -7,7 +7,7 @@ use super::call::Call;
 use crate::data::reply;
 use crate::data::stats::slow::{self, Entry};
 
-/// Entries that `SLOWLOG GET` gives without a number.
+/// The number of entries that `SLOWLOG GET` returns by default.
 const GET_DEFAULT: usize = 10;
 const HELP: [&str; 9] = [
     "SLOWLOG <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
@@ -76,7 +76,7 @@ impl Call<'_> {
     }
 }
 
-/// Exactly the members of Redis: client libraries fail on more.
+/// Writes exactly the fields of Redis, because client libraries fail on additional ones.
 fn write_entry(out: &mut Vec<u8>, entry: &Entry, hides_args: bool) {
     write_array(out, 6);
     for number in [entry.id, entry.time, entry.micros] {

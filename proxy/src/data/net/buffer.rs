@@ -1,16 +1,16 @@
-//! Giving the memory of large requests and replies back.
+//! Releases the memory of large requests and replies.
 //!
-//! A read buffer grows with what it has to hold, and what is split off it shares its memory. The
-//! rest of the buffer, even an empty one, would keep all of that memory for as long as the
-//! connection is idle. So the little that follows a large piece moves to memory of its own.
+//! A read buffer grows with its content, and pieces that are split off share its allocation. The
+//! rest of the buffer, even if empty, would keep the whole allocation alive while the connection is
+//! idle. So the small rest after a large piece is copied to a new allocation.
 
 use bytes::BytesMut;
 
-/// From this size on, a piece does not leave its memory behind.
+/// The size of a piece from which the rest of the buffer is moved.
 const LARGE_BYTES_MIN: usize = 256 * 1024;
 
-/// To be called once a piece of `len` bytes has been taken off the front. What is left is copied
-/// only when it is no longer than the piece, so that many pieces cost no more than their length.
+/// Call this after a piece of `len` bytes has been split off the front. The rest is copied only if
+/// it is no longer than the piece, so the total cost stays linear.
 pub fn release(buf: &mut BytesMut, len: usize) {
     if len >= LARGE_BYTES_MIN && buf.len() <= len {
         *buf = BytesMut::from(&buf[..]);

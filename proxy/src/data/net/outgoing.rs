@@ -1,7 +1,4 @@
-//! Bytes on their way to a socket: small pieces are gathered, large ones are passed on uncopied.
-//!
-//! Copying forty bytes is cheaper than a segment of a vectored write; copying a megabyte is not.
-//! So small pieces go into one growing buffer that is reused, and a large piece is queued as it is.
+//! The output queue of a socket: small pieces are copied together, and large ones are not copied.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -82,7 +79,7 @@ impl Outgoing {
         }
     }
 
-    /// Forgets everything.
+    /// Discards all queued bytes.
     pub fn clear(&mut self) {
         self.pieces.clear();
         self.len = 0;
@@ -161,8 +158,8 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// Every byte leaves once and in order, however the pieces and the writes fall: the socket
-        /// is read in steps of its own, and is full most of the time.
+        /// Every byte is sent once and in order, however the pieces and the writes are split. The
+        /// socket is read in unrelated steps, and is full most of the time.
         #[test]
         fn bytes_leave_in_order(
             sizes in prop::collection::vec(1usize..90_000, 1..20),

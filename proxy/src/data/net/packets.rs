@@ -1,7 +1,7 @@
 //! Clients of a packet socket (`unixpacket`).
 //!
-//! A session reads a stream, and a packet that does not fit a read would lose its end. So a task
-//! stands between: it reads whole packets, however long, and passes them on as a stream.
+//! A session reads a stream, and a packet that does not fit a read would lose its end. So a task in
+//! between reads whole packets, however long, and forwards them as a stream.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -16,10 +16,10 @@ use super::socket;
 /// The longest packet that is sent; the kernel takes this much with its default buffers.
 const PACKET_BYTES_MAX: usize = 64 * 1024;
 
-/// The stream that stands for a packet socket.
+/// Adapts a packet socket to a stream.
 ///
 /// # Errors
-/// No more file descriptors.
+/// The process has no file descriptor left.
 pub(crate) fn as_stream(packets: OwnedFd) -> io::Result<OwnedFd> {
     let (inner, outer) = PairOf::pair()?;
     inner.set_nonblocking(true)?;
@@ -39,7 +39,7 @@ pub(crate) fn as_stream(packets: OwnedFd) -> io::Result<OwnedFd> {
             loop {
                 let len = reader.read(&mut chunk).await?;
                 if len == 0 {
-                    // The session has ended: so does the packet socket.
+                    // The session has ended, so close the packet socket too.
                     return Err::<(), _>(io::Error::from(io::ErrorKind::UnexpectedEof));
                 }
                 pass_on(&packets, &chunk[..len]).await?;

@@ -9,14 +9,14 @@ use slotmap::SlotMap;
 use super::poller::{PeerId, Poller, Ready};
 use super::stream::Stream;
 
-/// What follows a turn.
+/// What happens to a peer after its turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Next {
-    /// Another turn, after the next event.
+    /// It waits for the next event.
     Wait,
-    /// The end, once the other side has read the last reply.
+    /// It is closed once the other side has read the last reply.
     Linger,
-    /// The end.
+    /// It is closed immediately.
     Close,
 }
 
@@ -36,7 +36,7 @@ pub(crate) trait Peer: Debug {
     }
 }
 
-/// See the module.
+/// The sessions and links of one worker, by id.
 #[derive(Debug)]
 pub(crate) struct Peers {
     pub poller: Poller,

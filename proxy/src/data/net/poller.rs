@@ -15,14 +15,14 @@ use slotmap::{Key, KeyData, new_key_type};
 const EVENTS_MAX: usize = 256;
 
 new_key_type! {
-    /// Names a session or link of a worker. No other one gets the same name later.
+    /// Identifies a session or link of a worker. Ids are not reused.
     pub struct PeerId;
 }
 
-/// What became possible on a socket.
+/// The readiness of a socket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Ready {
-    /// There is something to read, be it the end.
+    /// A read will not block; it may return the end of the stream.
     pub readable: bool,
     /// There is room to write.
     pub writable: bool,
@@ -61,7 +61,7 @@ impl Poller {
         Ok(epoll::add(&self.0, socket, data, flags)?)
     }
 
-    /// Forgets a socket that continues elsewhere.
+    /// Deregisters a socket that stays open elsewhere.
     pub fn remove(&self, socket: impl AsFd) {
         let _ = epoll::delete(&self.0, socket);
     }
@@ -82,7 +82,7 @@ impl Poller {
     }
 }
 
-/// Whose event it is, and what it says.
+/// Returns the peer and the readiness of an event.
 pub fn read(event: &Event) -> (PeerId, Ready) {
     let flags = event.flags;
     let ended = flags.intersects(EventFlags::RDHUP | EventFlags::HUP | EventFlags::ERR);

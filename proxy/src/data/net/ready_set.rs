@@ -1,4 +1,4 @@
-//! Which sessions and links of a worker want a turn although their sockets are silent.
+//! The sessions and links of a worker that need a turn without a socket event.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -18,13 +18,13 @@ pub struct ReadySet {
 }
 
 impl ReadySet {
-    /// Wants a turn for a session. Must not be called again before that turn.
+    /// Schedules a session. Must not be called again before that turn.
     pub fn session(&self, id: PeerId) {
         self.sessions.borrow_mut().push_back(id);
         self.tell();
     }
 
-    /// Wants a turn for a link. Must not be called again before that turn.
+    /// Schedules a link. Must not be called again before that turn.
     pub fn link(&self, id: PeerId) {
         self.links.borrow_mut().push_back(id);
         self.tell();

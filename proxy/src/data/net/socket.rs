@@ -1,4 +1,4 @@
-//! Listening sockets: TCP and Unix ones, opened here or taken over from somebody else.
+//! Listening sockets: TCP and Unix ones, opened here or inherited from another process.
 //!
 //! All stream sockets of this process are handled as [`TcpStream`](tokio::net::TcpStream): reading,
 //! writing and shutting down are the same calls for both families, and the data path has one type.
@@ -46,7 +46,7 @@ impl fmt::Display for Bound {
     }
 }
 
-/// What is to be listened on.
+/// The parameters of the sockets to open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Wanted<'a> {
     /// `tcp`, `tcp4`, `tcp6`, `unix` or `unixpacket`.
@@ -112,7 +112,7 @@ impl Listener {
         }
     }
 
-    /// A listening socket that somebody else opened.
+    /// Adopts a listening socket that another process opened.
     ///
     /// # Errors
     /// It does not listen, or is of an unknown family.
@@ -185,7 +185,7 @@ impl Listener {
     }
 }
 
-/// Opens what is wanted, each on the same address.
+/// Opens `wanted.count` sockets on the same address.
 ///
 /// # Errors
 /// The address does not resolve, is in use, or is not of this host.
@@ -228,7 +228,7 @@ fn resolve(proto: &str, address: &str) -> io::Result<SocketAddr> {
         "tcp6" => found.is_ipv6(),
         _ => true,
     };
-    // Nothing before the port stands for all addresses of the host.
+    // An empty host means all addresses of this host.
     let any = if proto == "tcp4" { "0.0.0.0" } else { "[::]" };
     let whole = match address.strip_prefix(':') {
         Some(port) => format!("{any}:{port}"),
@@ -265,7 +265,7 @@ fn bind_path(wanted: Wanted<'_>, kind: Type) -> io::Result<Vec<Listener>> {
     socket.set_nonblocking(true)?;
     socket.bind(&SockAddr::unix(path)?)?;
     if let Some(mode) = wanted.mode {
-        // Nobody can connect before the socket listens.
+        // No client can connect before the socket listens.
         fs::set_permissions(path, fs::Permissions::from_mode(mode))?;
     }
     let first = Listener::listen(socket, BACKLOG)?;
@@ -275,7 +275,7 @@ fn bind_path(wanted: Wanted<'_>, kind: Type) -> io::Result<Vec<Listener>> {
     Ok(all)
 }
 
-/// Removes a socket file that nobody listens on; a process that was killed leaves one behind.
+/// Removes a socket file without a listener, which a killed process leaves behind.
 fn remove_stale(path: &Path, kind: Type) -> io::Result<()> {
     let Ok(meta) = fs::symlink_metadata(path) else {
         return Ok(());
@@ -288,25 +288,25 @@ fn remove_stale(path: &Path, kind: Type) -> io::Result<()> {
     probe.set_nonblocking(true)?;
     match probe.connect(&SockAddr::unix(path)?) {
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => fs::remove_file(path),
-        // It accepts, its queue is full, or it is of another kind: somebody is there.
+        // The socket accepts, has a full queue, or is of another type, so it is in use.
         Ok(()) | Err(_) => Err(io::Error::from(io::ErrorKind::AddrInUse)),
     }
 }
 
-/// A connection that waits at a listening socket.
+/// Accepts a pending connection.
 ///
 /// # Errors
-/// None waits, or none can be taken.
+/// No connection is pending, or it cannot be accepted.
 pub(crate) fn accept(listener: impl AsFd) -> io::Result<(OwnedFd, Option<SocketAddr>)> {
     let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
     let (accepted, peer) = rustix::net::acceptfrom_with(listener, flags)?;
     Ok((accepted, peer.and_then(|peer| peer.try_into().ok())))
 }
 
-/// Dials a path.
+/// Connects to a Unix socket.
 ///
 /// # Errors
-/// Nobody listens there, or the queue is full.
+/// No process listens there, or its queue is full.
 pub async fn dial_path(path: &str) -> io::Result<tokio::net::TcpStream> {
     let dialled = tokio::net::UnixStream::connect(path).await?.into_std()?;
     stream(OwnedFd::from(dialled))

@@ -58,8 +58,8 @@ impl Stream {
         Self { fd, transport }
     }
 
-    /// Reads into the spare room of `buf`, which there must be. `None` when nothing is there,
-    /// 0 when the peer has closed its half.
+    /// Reads into the spare capacity of `buf`, which must not be zero. Returns `None` if the read
+    /// would block, and 0 if the peer has closed its side.
     ///
     /// # Errors
     /// The socket failed.
@@ -80,7 +80,7 @@ impl Stream {
         }
     }
 
-    /// Writes what the stream takes now; `None` when it takes nothing. These bytes count as sent,
+    /// Writes as much as the stream accepts; `None` if it would block. These bytes count as sent,
     /// but with TLS some of them may wait for [`Stream::flush`].
     ///
     /// # Errors
@@ -141,7 +141,7 @@ impl Stream {
         getsockname(&self.fd).ok()?.try_into().ok()
     }
 
-    /// Says that nothing more will be written.
+    /// Shuts down the writing side.
     pub fn finish(&self) {
         self.close_tls();
         let _ = shutdown(&self.fd, Shutdown::Write);

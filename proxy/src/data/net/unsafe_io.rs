@@ -1,5 +1,5 @@
-//! The unsafe steps of the data path: bytes that the kernel wrote into spare room join the buffer,
-//! the runtime watches a descriptor, and the kernel says what it has still to send.
+//! The unsafe operations of the data path: reading into a buffer's spare capacity, registering a
+//! descriptor with the runtime, and querying the kernel's send queue.
 
 #![allow(
     unsafe_code,
@@ -32,10 +32,10 @@ pub fn read_spare(socket: impl AsFd, buf: &mut BytesMut) -> io::Result<Option<us
     Ok(Some(read))
 }
 
-/// Bytes that were written to a socket and that its peer has not taken.
+/// Returns the bytes in a socket's send queue.
 ///
 /// # Errors
-/// The socket has no such number.
+/// The socket does not support the query.
 pub fn unsent(socket: impl AsFd) -> io::Result<usize> {
     const TIOCOUTQ: Opcode = 0x5411;
     // SAFETY: this call of Linux stores an int and reads nothing.
@@ -43,7 +43,7 @@ pub fn unsent(socket: impl AsFd) -> io::Result<usize> {
     Ok(usize::try_from(unsent).unwrap_or(0))
 }
 
-/// Lets the runtime tell when there is something to read on a descriptor.
+/// Registers a descriptor with the runtime, for read readiness.
 ///
 /// # Errors
 /// The runtime cannot watch it.

@@ -43,7 +43,7 @@ enum Waiter {
     Connect(oneshot::Sender<()>),
 }
 
-/// See the module.
+/// The state of the hub's task.
 #[derive(Debug)]
 pub(crate) struct Hub {
     shared: Arc<Shared>,

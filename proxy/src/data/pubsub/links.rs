@@ -127,7 +127,7 @@ impl Link {
     }
 }
 
-/// See the module.
+/// The state machine of the hub's links.
 #[derive(Debug)]
 pub(super) struct Links {
     table: Arc<Table>,

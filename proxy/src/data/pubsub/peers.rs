@@ -31,7 +31,7 @@ const QUESTIONS_MAX: usize = 16 * 1024;
 /// The answers to one question, by proxy.
 type Received = BTreeMap<Bytes, Vec<Bytes>>;
 
-/// See the module.
+/// The questions that this proxy asks and answers.
 #[derive(Debug)]
 pub(super) struct Peers {
     router: Rc<Router>,

@@ -32,7 +32,7 @@ impl Raw {
     /// The `len` bytes from `at` on.
     ///
     /// # Panics
-    /// They are not there.
+    /// The range is out of bounds.
     pub(crate) fn part(whole: &Rc<Bytes>, at: usize, len: usize) -> Self {
         assert!(at + len <= whole.len() && whole.len() <= u32::MAX as usize);
         Self {

@@ -202,7 +202,7 @@ impl Broadcast {
     }
 }
 
-/// Which scripts two servers have, by the replies of each to `SCRIPT EXISTS`.
+/// Merges two replies to `SCRIPT EXISTS`: a script exists only if both servers have it.
 fn both(one: &[u8], other: &[u8]) -> Option<Bytes> {
     let read = |reply| Value::parse(reply, &Limits::default()).ok()?;
     let ((one, _), (other, _)) = (read(one)?, read(other)?);

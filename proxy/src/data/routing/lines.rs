@@ -41,7 +41,7 @@ impl Listener for Signal {
 /// The clients of a line, by ticket.
 type Line = BTreeMap<u64, Rc<Signal>>;
 
-/// See the module.
+/// The lines of one worker, by name.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lines(Rc<RefCell<HashMap<Name, Line>>>);
 

@@ -166,7 +166,7 @@ impl Split {
         Bytes::from(out)
     }
 
-    /// Drops the replies that are kept: nothing waits for the merged one any more.
+    /// Drops the stored replies, because the merged one is no longer needed.
     pub fn forget(&mut self) {
         for reply in self.parts.iter_mut().flat_map(|part| &mut part.reply) {
             *reply = Bytes::new();
@@ -174,7 +174,7 @@ impl Split {
         self.kept_bytes = 0;
     }
 
-    /// Takes the reply of a part; returns the merged one when it was the last that lacked.
+    /// Stores the reply of a part. Returns the merged reply if this was the last outstanding one.
     pub fn answer(&mut self, part: usize, reply: Bytes) -> Option<Bytes> {
         let slot = &mut self.parts[part].reply;
         if slot.is_some() {
@@ -206,7 +206,7 @@ impl Split {
         merged.unwrap_or_else(|| self.bad_shape())
     }
 
-    /// What the client is told when a server answers with something else than the command gives.
+    /// Returns the error for a server's reply of an unexpected type.
     fn bad_shape(&self) -> Bytes {
         let name = Name::shown(self.arg(0)).to_ascii_lowercase();
         let is_bad = |part: &&Part| part.reply.as_ref().is_none_or(|r| !self.fits(part, r));
@@ -254,7 +254,7 @@ impl Split {
         for part in &self.parts {
             sum = sum.saturating_add(number(part.reply.as_ref()?)?);
         }
-        // An integer of the protocol has a sign.
+        // RESP integers are signed.
         Some(reply::integer(sum.min(i64::MAX as u64)))
     }
 
@@ -289,7 +289,7 @@ fn number(raw: &[u8]) -> Option<u64> {
     std::str::from_utf8(digits).ok()?.parse().ok()
 }
 
-/// A reply in the words of Codis: its type, and how long it is.
+/// Describes a reply's type and length, as the errors of Codis 3.2 do.
 fn shape(raw: &[u8], kind: Kind) -> String {
     let value = Value::parse(raw, &Limits::default()).ok().flatten();
     let (name, values, bytes) = match value.map(|(value, _)| value) {

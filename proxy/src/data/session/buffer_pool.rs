@@ -40,7 +40,8 @@ pub struct Busy {
 }
 
 impl Busy {
-    /// Bytes of replies that have not left, whether or not they may.
+    /// Returns the bytes of replies that have not been sent, including those that wait for earlier
+    /// ones.
     pub fn reply_bytes(&self) -> usize {
         self.ring.done_bytes() + self.part_bytes + self.out.len()
     }
@@ -49,9 +50,9 @@ impl Busy {
 /// Where the bytes of requests arrive.
 #[derive(Debug)]
 pub struct Intake {
-    /// What has been read and not been taken up.
+    /// Bytes that have been read but not consumed.
     pub buf: BytesMut,
-    /// Stands in the first request of the buffer.
+    /// The scanner of the first request in the buffer.
     pub scanner: RequestScanner,
 }
 
@@ -76,7 +77,7 @@ impl BufferPool {
         busy
     }
 
-    /// Takes back what is empty.
+    /// Takes back empty buffers.
     pub fn take_back(&self, mut busy: Box<Busy>) {
         debug_assert_eq!(busy.part_bytes, 0, "a part of a command without one");
         let mut kept = self.busy.borrow_mut();
@@ -100,7 +101,7 @@ impl BufferPool {
         intake
     }
 
-    /// Takes back an intake whose buffer is empty and whose scanner stands before a request.
+    /// Takes back an intake whose buffer is empty and whose scanner has been reset.
     pub fn take_back_intake(&self, intake: Intake) {
         if intake.buf.capacity() <= READ_KEPT_MAX {
             *self.intake.borrow_mut() = Some(intake);

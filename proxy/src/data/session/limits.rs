@@ -1,11 +1,11 @@
-//! What others of the worker ask of a session: how much it keeps, and to leave.
+//! Queries on a session's memory use, and the request to close it.
 
 use std::time::Duration;
 
 use super::Session;
 use crate::data::session::memory;
 
-/// Requests in progress, and their bytes, from which on a session counts as one that floods.
+/// The number and size of requests in progress from which a session counts as flooding.
 const MUCH_LEN: usize = 256;
 const MUCH_BYTES: usize = 64 * 1024;
 
@@ -27,8 +27,8 @@ impl Session {
             .is_some_and(|busy| busy.ring.len() >= MUCH_LEN || busy.ring.bytes() >= MUCH_BYTES)
     }
 
-    /// Returns true if it has more in progress, or keeps more replies, than a client needs that
-    /// gets on.
+    /// Returns true if it has more requests in progress, or more unread replies, than a client
+    /// needs to make progress.
     pub fn keeps_much(&self) -> bool {
         let state = self.state.borrow();
         state.busy.as_ref().is_some_and(|busy| {
@@ -37,7 +37,7 @@ impl Session {
         })
     }
 
-    /// The answered parts of a command had `before` bytes and have `after`.
+    /// Updates the size of the stored replies to split commands from `before` to `after`.
     pub fn count_parts(&self, before: usize, after: usize) {
         let mut state = self.state.borrow_mut();
         let Some(busy) = &mut state.busy else {

@@ -19,7 +19,7 @@ use crate::data::stats::slow::SlowLog;
 use crate::route::BackendId;
 use crate::settings::Settings;
 
-/// See the module. Nothing here is locked, because nothing leaves the thread.
+/// The state of one worker. It needs no locks, because it never leaves the thread.
 #[derive(Debug)]
 pub struct Local {
     /// Settings of the process.

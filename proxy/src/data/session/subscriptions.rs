@@ -25,7 +25,7 @@ const TOO_MANY_CLIENTS: &str =
 const TOO_MANY_NAMES: &str =
     "ERR too many subscriptions: their names exceed 256 MiB in this proxy; use another proxy";
 
-/// See the module.
+/// The subscribers of one worker, by topic.
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {
     /// The sessions that receive the messages of each topic, by id.

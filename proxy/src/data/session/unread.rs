@@ -1,29 +1,29 @@
-//! Clients that write on and on before they read anything.
+//! Clients that write a whole batch before they read any reply.
 //!
-//! A session that keeps many unread replies takes no more requests, so that a client that reads
-//! slowly fills no memory. But some clients write a whole batch before they read its first reply:
-//! such a client would wait for its session, and the session for it. The kernel tells the two
-//! apart. What it still has to send to a slow client gets less; when it stays as it is, nobody
-//! reads. Then requests are taken in all the same, as long as no more replies wait than
-//! `session_max_pipeline` and the sessions together keep no more than `session_max_buffered`.
+//! A session with many unread replies accepts no more requests, so that a slow reader cannot
+//! exhaust memory. But a client that writes a whole batch first would then deadlock with its
+//! session. The kernel's send queue distinguishes the two cases: it shrinks for a slow reader, and
+//! stays the same for a client that does not read. In the second case the session continues to
+//! accept requests, as long as at most `session_max_pipeline` replies are unread and all sessions
+//! together stay within `session_max_buffered`.
 
 use std::time::Duration;
 
 use super::{Session, UNREAD_BYTES_MAX};
 use crate::data::session::buffer_pool::Busy;
 
-/// A client that takes nothing for so long does not read for now.
+/// A client that reads nothing for this long counts as not reading.
 pub(in crate::data) const PAUSE: Duration = Duration::from_millis(100);
 
-/// What a session knows of how its client reads.
+/// Whether a session's client is reading its replies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Reader {
-    /// It does, as far as anybody knows.
+    /// It is assumed to be reading.
     #[default]
     Reads,
-    /// Since that time nothing has left, and the kernel had so much to send.
+    /// Nothing has been sent since this time, when the kernel's send queue had this size.
     Watched(u64, usize),
-    /// It does not.
+    /// It is not reading.
     Absent,
 }
 
@@ -36,8 +36,9 @@ impl Busy {
 }
 
 impl Session {
-    /// Looks whether the client reads, when the session takes no more requests. `unsent` tells what
-    /// the kernel has still to send. Returns whether to look again after [`PAUSE`].
+    /// Checks whether the client is reading, once the session accepts no more requests. `unsent`
+    /// returns the size of the kernel's send queue. Returns true if it should be called again after
+    /// [`PAUSE`].
     pub(in crate::data) fn watch_reader(&self, unsent: impl FnOnce() -> usize) -> bool {
         let mut state = self.state.borrow_mut();
         let Some(busy) = &mut state.busy else {

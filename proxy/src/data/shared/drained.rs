@@ -6,8 +6,8 @@ use crate::route::{SLOT_WORDS, SlotSet};
 
 /// Written by one worker, read by the control side.
 ///
-/// The set is written before the version, and a slot that is held gets no new requests in flight:
-/// whoever reads a version sees a set that is as new as that version or newer.
+/// The set is written before the version, and a held slot gets no new requests in flight. So a
+/// reader of a version sees a set that is at least as new.
 #[derive(Debug, Default)]
 pub struct Drained {
     version: AtomicU64,
@@ -15,8 +15,8 @@ pub struct Drained {
 }
 
 impl Drained {
-    /// Tells which of the slots that the table of `version` holds are busy. Returns whether that is
-    /// news.
+    /// Publishes which of the slots that table `version` holds are busy. Returns true if that
+    /// changed.
     pub fn report(&self, version: u64, busy: &SlotSet) -> bool {
         let mut news = self.version.load(Ordering::Relaxed) != version;
         for (known, word) in self.busy.iter().zip(busy.0) {

@@ -1,27 +1,28 @@
-//! The stall fence: what a worker that stood still does before it continues.
+//! The stall fence, which keeps a worker from using outdated routes after a stall.
 //!
-//! A process that was stopped for seconds continues with the routes of then. Meanwhile the
-//! dashboard may have moved slots without waiting for it, so a write by those routes would go to a
-//! server that the key has left. A worker therefore looks at its own clock on each wake-up. After a
-//! gap that only a stop explains it takes nothing from the queues of its links, until a dashboard
-//! says that the routes are current, or `ha_hold` passes, so that a proxy whose dashboard is gone
-//! serves on. What is queued meanwhile follows each new table as always.
+//! A process that was stopped for seconds resumes with its old routes. Meanwhile the dashboard may
+//! have migrated slots without waiting for it, so a write could go to a server that no longer has
+//! the key. Each worker therefore checks its clock on every wake-up. After a gap that only a stall
+//! explains, it sends nothing from the queues of its links until a dashboard confirms that the
+//! routes are current. The fence also expires after `ha_hold`, so that a proxy without a dashboard
+//! continues to serve. Queued requests follow each new table as usual.
 //!
-//! A word that was sent before the stop, and lay in a buffer since, must not count:
-//! it names how many stalls it knows of, and lifts the fence for those alone. The fence is armed by
-//! the first such word, for a dashboard that never sends one waits for every proxy anyway.
+//! A confirmation that was sent before the stall and waited in a buffer must not count. So it
+//! carries the number of stalls that the dashboard knows of, and lifts the fence only for those.
+//! The first confirmation arms the fence, because a dashboard that sends none waits for every proxy
+//! anyway.
 //!
-//! The cost is one comparison for each reading of the clock and one flag for each gathering. What
-//! is left open: bytes that were gathered for one write before the stop leave after it.
+//! The cost is one comparison per clock reading and one flag per batch of writes. One gap remains:
+//! bytes that were batched for a write before the stall are sent after it.
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// A gap between two readings of a worker's clock that shows a stop. An idle worker wakes up once a
-/// second; a dashboard counts a proxy as stopped after 3 s without an answer.
+/// The gap between two readings of a worker's clock that counts as a stall. An idle worker wakes up
+/// once a second; a dashboard counts a proxy as stopped after 3 s without an answer.
 pub const STALL_MIN: Duration = Duration::from_millis(2500);
-/// With a shorter `ha_hold` there is no fence: the dashboard's word would come too late.
+/// With a shorter `ha_hold` there is no fence: the dashboard's confirmation would come too late.
 pub const HOLD_MIN: Duration = Duration::from_secs(2);
 
 /// The fence of a process.
@@ -36,27 +37,27 @@ pub struct Fence {
 }
 
 impl Fence {
-    /// How often a worker stood still.
+    /// Returns how often a worker has stalled.
     pub fn stalls(&self) -> u64 {
         self.stalls.load(Ordering::Acquire)
     }
 
-    /// How often the fence went up before a worker.
+    /// Returns how often a worker's fence was raised.
     pub fn raised(&self) -> u64 {
         self.raised.load(Ordering::Relaxed)
     }
 
-    /// How often it fell before a worker without the word of a dashboard.
+    /// Returns how often a worker's fence expired without a dashboard's confirmation.
     pub fn expired(&self) -> u64 {
         self.expired.load(Ordering::Relaxed)
     }
 
-    /// For how long it was up before workers, summed; that of one where it is up comes at the end.
+    /// Returns the total time for which workers were fenced. A period is added when it ends.
     pub fn held(&self) -> Duration {
         Duration::from_micros(self.held_micros.load(Ordering::Relaxed))
     }
 
-    /// A dashboard that knew of so many stalls says that the routes are current.
+    /// Records that a dashboard, knowing of this many stalls, has confirmed the routes.
     pub fn lift(&self, stalls: u64) {
         if !self.armed.swap(true, Ordering::AcqRel) {
             tracing::info!("stall fence enabled by a dashboard");
@@ -69,23 +70,23 @@ impl Fence {
     }
 }
 
-/// The fence before one worker.
+/// The fence of one worker.
 #[derive(Debug, Default)]
 pub struct WorkerFence {
     up: Cell<bool>,
-    /// The number of the stall, and the microsecond at which the fence falls by itself.
+    /// The number of the stall, and the time in microseconds at which the fence expires.
     stall: Cell<(u64, u64)>,
-    /// The microsecond at which it went up.
+    /// When it was raised, in microseconds.
     since: Cell<u64>,
 }
 
 impl WorkerFence {
-    /// Returns true if nothing may leave.
+    /// Returns true if nothing may be sent.
     pub fn is_up(&self) -> bool {
         self.up.get()
     }
 
-    /// The worker stood still until `now`.
+    /// Handles a stall of the worker that ended at `now`.
     #[cold]
     pub fn raise(&self, fence: &Fence, gap: u64, now: u64, hold: Duration) {
         let stall = fence.stalls.fetch_add(1, Ordering::AcqRel) + 1;
@@ -107,7 +108,8 @@ impl WorkerFence {
         }
     }
 
-    /// Ends it when it is due; tells of which stall it was, and whether by a dashboard's word.
+    /// Lowers the fence if it is due. Returns the number of the stall, and whether a dashboard
+    /// confirmed the routes.
     pub fn fall(&self, fence: &Fence, now: u64) -> Option<(u64, bool)> {
         let (stall, until) = self.stall.get();
         let lifted = fence.is_lifted(stall);

@@ -1,7 +1,8 @@
 //! The budget for requests that wait for an unreachable server: `ha_hold_bytes`.
 //!
 //! All workers share it. At the limit, a session that would add to a queue is not read until there
-//! is room. So a client with a short timeout gives up, and none gets an error for lack of memory.
+//! is room. So a client with a short timeout abandons its request, and none gets an error for lack
+//! of memory.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ pub struct HoldBudget {
 }
 
 impl HoldBudget {
-    /// That of one more worker.
+    /// Creates the budget of one worker.
     pub fn new(all: Arc<AtomicUsize>) -> Self {
         Self {
             all,
@@ -23,7 +24,7 @@ impl HoldBudget {
         }
     }
 
-    /// One more request waits.
+    /// Adds the bytes of one waiting request.
     pub fn add(&self, bytes: usize) {
         self.all.fetch_add(bytes, Ordering::Relaxed);
         self.own.set(self.own.get() + bytes);

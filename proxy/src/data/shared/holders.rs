@@ -18,7 +18,7 @@ pub(crate) struct Holder {
     pub is_evictable: bool,
 }
 
-/// See the module.
+/// The holders of all workers.
 #[derive(Debug, Default)]
 pub(crate) struct Holders {
     next_number: AtomicU64,

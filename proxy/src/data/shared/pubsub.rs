@@ -31,7 +31,7 @@ const TOPIC_OVERHEAD_BYTES: usize = 128;
 /// A question is a message too, so a longer list is divided: see [`portions`].
 const QUESTION_BYTES: usize = 256 * 1024;
 
-/// See the module.
+/// The queue of orders for the hub, and the figures of pub/sub.
 #[derive(Debug, Default)]
 pub struct PubSub {
     orders: Mutex<Orders>,

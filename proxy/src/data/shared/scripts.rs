@@ -19,8 +19,8 @@ use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 use crate::data::stats::seldom::Seldom;
 
-/// What all scripts together may take. Beyond it those that were loaded longest ago are forgotten:
-/// servers that have them keep them, others do not get them any more.
+/// The total size of the cached scripts. Beyond it, the least recently loaded are evicted: servers
+/// that have them keep them, but other servers no longer receive them.
 pub const SCRIPTS_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// What a script takes beside its text.
 const OVERHEAD_BYTES: usize = 128;
@@ -89,7 +89,7 @@ impl Scripts {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Keeps a script that a server took and gave this name.
+    /// Stores a script that a server accepted under this name.
     pub fn keep(&self, name: &[u8], text: Bytes) {
         let Ok(name) = Name::try_from(name) else {
             return;

@@ -24,7 +24,7 @@ use super::Shared;
 use crate::data::stats::seldom::Seldom;
 use crate::settings::Settings;
 
-/// See the module.
+/// The current rules, and the counters of logins and denials.
 #[derive(Debug)]
 pub(crate) struct Users {
     rules: ArcSwap<Rules>,

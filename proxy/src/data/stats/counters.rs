@@ -65,7 +65,7 @@ impl Counter {
         self.0.store(n, Ordering::Relaxed);
     }
 
-    /// The number.
+    /// Returns the current value.
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }

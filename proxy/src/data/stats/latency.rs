@@ -11,7 +11,7 @@ use super::counters::Counter;
 /// Finite buckets of a class; one more holds what took longer than the last bound.
 const FINITE: usize = 37;
 const BUCKETS: usize = FINITE + 1;
-/// Times below the first bound are not told apart. The first bound is half an octave above it.
+/// Times below the first bound share one bucket. That bound is half an octave above this value.
 const SHORTEST_LOG2: u32 = 5;
 
 /// What a command does, as far as its time is concerned.
@@ -29,7 +29,7 @@ pub enum Class {
     Special,
     /// Not in the command table; forwarded as a write.
     Unknown,
-    /// Not let through.
+    /// Refused by the proxy.
     Refused,
 }
 
@@ -106,7 +106,7 @@ impl Latency {
 /// The sums of one class over several workers.
 pub type Sums = [u64; BUCKETS];
 
-/// Sums of nothing.
+/// An empty histogram.
 pub const EMPTY: Sums = [0; BUCKETS];
 
 /// The time in seconds that `part` of the requests did not exceed, as the upper bound of its

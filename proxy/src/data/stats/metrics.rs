@@ -1,4 +1,4 @@
-//! What connections show of themselves, and what clients may ask of the proxy as a whole.
+//! The metrics of backend connections, the source of `INFO proxy`, and recent refusals of writes.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,13 +16,13 @@ pub struct LinkMetrics {
     pub address: Arc<str>,
     /// 1 while the link is up.
     pub up: Counter,
-    /// Requests that have not left.
+    /// Requests that have not been sent.
     pub queued: Counter,
-    /// Requests that have left and have no reply.
+    /// Requests that have been sent and have no reply.
     pub in_flight: Counter,
-    /// Replies that came.
+    /// Replies received.
     pub replies: Counter,
-    /// How often the link was there and got lost.
+    /// How often the link was lost.
     pub losses: Counter,
     failure: Mutex<Option<String>>,
 }
@@ -54,14 +54,14 @@ impl LinkMetrics {
 
 type Tell = Box<dyn Fn() -> String + Send + Sync>;
 
-/// Tells the text of `INFO proxy`, which the control side knows.
+/// Provides the text of `INFO proxy`, which the control side computes.
 #[derive(Default)]
 pub struct Info(OnceLock<Tell>);
 
 impl Info {
-    /// Lets `tell` answer from now on.
+    /// Sets the function that returns the text.
     pub fn set(&self, tell: impl Fn() -> String + Send + Sync + 'static) {
-        // Nobody sets it twice.
+        // It is set only once.
         let _ = self.0.set(Box::new(tell));
     }
 
@@ -105,7 +105,7 @@ impl Refusal {
         found.map(|(_, refusal)| *refusal)
     }
 
-    /// The word for programs.
+    /// Returns the machine-readable code.
     pub const fn reason(self) -> &'static str {
         match self {
             Self::Memory => "maxmemory",
@@ -116,7 +116,7 @@ impl Refusal {
         }
     }
 
-    /// The text for people; it follows the name of the master, if it is about one.
+    /// Returns the message, which follows the name of the master if it concerns one.
     pub const fn text(self) -> &'static str {
         match self {
             Self::Memory => "is at maxmemory (OOM): raise the limit, or move slots away",

@@ -1,16 +1,16 @@
-//! Log lines that a client can cause at will: one a minute says enough.
+//! Limits log lines that a client can cause at will to one per minute.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 const PAUSE: Duration = Duration::from_secs(60);
 
-/// Lets one of many log lines of a kind through.
+/// The rate limit of one kind of log line.
 #[derive(Debug, Default)]
 pub struct Seldom(Mutex<Option<Instant>>);
 
 impl Seldom {
-    /// Returns true if a line is due; then the next one is a minute later.
+    /// Returns true if a line may be logged, at most once per minute.
     pub fn is_due(&self) -> bool {
         let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let is_due = last.is_none_or(|last| last.elapsed() >= PAUSE);

@@ -1,8 +1,8 @@
 //! The slow log: requests that took longer than `slowlog_log_slower_than`.
 //!
-//! Each worker keeps its own ring, so that a fast request costs one comparison; whoever reads the
-//! log merges the rings by the ids of their entries. Arguments are cut as Redis cuts them, and
-//! those that may be secret are left out.
+//! Each worker keeps its own ring, so that a fast request costs one comparison; a reader merges the
+//! rings by the ids of their entries. Arguments are truncated as in Redis, and those that may be
+//! secret are left out.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,7 +27,7 @@ pub struct Entry {
     pub time: u64,
     /// From its decoding to its reply, in microseconds.
     pub micros: u64,
-    /// The command and its arguments, cut.
+    /// The command and its arguments, truncated.
     pub args: Vec<Vec<u8>>,
     /// The client's address.
     pub client: String,
@@ -112,7 +112,7 @@ pub fn latest<'a>(rings: impl Iterator<Item = &'a SlowLog>, max: usize) -> Vec<A
     all
 }
 
-/// How many entries [`latest`] would give without a limit.
+/// Returns how many entries [`latest`] would return without a limit.
 pub fn len<'a>(rings: impl Iterator<Item = &'a SlowLog>) -> usize {
     let (mut all, mut len_max) = (0, 0);
     for ring in rings {
@@ -152,7 +152,7 @@ fn shown(raw: &[u8]) -> Vec<Vec<u8>> {
     args
 }
 
-/// The number behind `mark` at the start of `text`, and what comes behind its line.
+/// Parses the number after `mark` at the start of `text`, and returns it with the following lines.
 fn header(text: &[u8], mark: u8) -> Option<(usize, &[u8])> {
     let text = text.strip_prefix(&[mark])?;
     let end = text.iter().position(|byte| *byte == b'\r')?;

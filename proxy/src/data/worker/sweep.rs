@@ -24,7 +24,7 @@ const SESSIONS_PERIOD_MAX: Duration = Duration::from_secs(5);
 /// How much the process must have grown before freeing memory is worth it again.
 const GROWTH_BYTES_MIN: u64 = 32 * 1024 * 1024;
 
-/// See the module.
+/// The periodic task of one worker.
 pub(super) struct Sweeper {
     clients: Rc<Clients>,
     /// When the sessions are checked next.

@@ -1,4 +1,4 @@
-//! Asking the allocator to give back what it keeps for later.
+//! Makes the allocator return its cached memory to the system.
 
 #![allow(unsafe_code, reason = "the allocator is written in C")]
 
@@ -9,7 +9,7 @@ unsafe extern "C" {
     fn mi_collect(force: bool);
 }
 
-/// Returns free memory of this thread, and what no thread uses, back to the system.
+/// Returns the free memory of this thread, and memory that no thread owns, to the system.
 pub fn give_back() {
     // SAFETY: it may be called at any time, from any thread.
     unsafe { mi_collect(true) };

@@ -1,4 +1,4 @@
-//! Decides whether a worker yields its processor between two looks at the sockets.
+//! Decides whether a worker yields its processor between two polls of the sockets.
 //!
 //! Other workers, clients and servers give it back soon, and add requests to the next write. A
 //! process that computes, such as the child of a `BGSAVE`, keeps it for a whole time slice.
@@ -11,7 +11,7 @@ const WINDOW: u64 = 20_000;
 const GAP_MAX: u64 = 200;
 /// Yields that take longer on average cost more than they save.
 const YIELD_MAX: u64 = 500;
-/// So many such windows in a row are no accident.
+/// This many such windows in a row start a pause.
 const SLOW_WINDOWS: u32 = 3;
 /// The time without yields after that.
 const PAUSE: u64 = 3_000_000;
@@ -29,7 +29,7 @@ pub struct Yields {
 }
 
 impl Yields {
-    /// Counts the events of a look, and returns whether to yield before the next one.
+    /// Counts the events of a poll, and returns whether to yield before the next one.
     pub const fn after_poll(&mut self, now: u64, events: usize) -> bool {
         self.events += events as u64;
         let span = now.saturating_sub(self.began);
@@ -59,7 +59,7 @@ impl Yields {
 mod tests {
     use super::*;
 
-    /// The percentage of ten seconds in yields, if looks with ten events are `gap` apart.
+    /// The percentage of ten seconds in yields, if polls with ten events are `gap` apart.
     fn percent(yields: &mut Yields, now: &mut u64, gap: u64, each: u64) -> f64 {
         let (end, mut waited) = (*now + 10_000_000, 0);
         while *now < end {

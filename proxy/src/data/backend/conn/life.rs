@@ -16,7 +16,7 @@ use crate::data::request::Outcome;
 /// The first pause between two dials, and the longest one.
 const DIAL_PAUSE_MIN: Duration = Duration::from_millis(5);
 const DIAL_PAUSE_MAX: Duration = Duration::from_millis(250);
-/// A link that lasted so long was a good one: the next dial follows at once.
+/// After a link that lasted this long, the next dial follows immediately.
 const GOOD_LINK_MIN: Duration = Duration::from_secs(1);
 
 /// Keeps a connection alive for as long as a slot refers to its backend.
@@ -69,8 +69,8 @@ pub(crate) async fn run(backends: Rc<Backends>, conn: Rc<Conn>) {
     conn.lose_marks(&backends, "closed");
 }
 
-/// Returns true if a loss is to be logged. A bad certificate usually follows the restart of a
-/// server, so it is not the first reason of its outage.
+/// Returns true if a loss should be logged. A certificate error is logged even if the link is
+/// already down, because it usually follows a server's restart.
 fn is_news(link: &LinkState, reason: &str) -> bool {
     let is_tls = |reason: &str| reason.contains("TLS: ");
     match link {
@@ -100,7 +100,7 @@ async fn wanted(backends: &Backends, conn: &Conn) -> bool {
 }
 
 impl Conn {
-    /// Fails what waits for a link.
+    /// Fails the requests that wait for a link.
     fn fail_queue(&self, reason: &str) {
         let queue = self.state.borrow_mut().take_queue(|_| true);
         for request in queue {

@@ -11,7 +11,7 @@ use crate::data::stats::metrics::Refusal;
 use crate::route::BackendId;
 
 impl Backends {
-    /// What waits for replicas of a backend; `None` when writes do not.
+    /// Returns the writes that wait for a backend's replicas; `None` if writes do not wait.
     pub(crate) fn write_acks(self: &Rc<Self>, backend: BackendId) -> Option<Rc<WriteAcks>> {
         if self.local.write_ack.get() == 0 {
             return None;
@@ -49,7 +49,7 @@ impl Backends {
         }
     }
 
-    /// What waits for replicas, of all servers.
+    /// Iterates over the waiting writes of all servers.
     pub(crate) fn all_write_acks(&self) -> impl Iterator<Item = Rc<WriteAcks>> {
         let lanes = self.lanes.borrow();
         let conns = lanes
@@ -59,7 +59,7 @@ impl Backends {
         all.into_iter()
     }
 
-    /// Follows the number of replicas that must have a write.
+    /// Applies a change of the number of replicas that must have a write.
     pub(crate) fn check_write_ack(self: &Rc<Self>) {
         let needed = self.shared.write_ack();
         let before = self.local.write_ack.replace(needed);
@@ -72,7 +72,7 @@ impl Backends {
         for conn in self.conns() {
             if let Some(acks) = self.write_acks(conn.backend) {
                 acks.is_on.set(acks.is_open.get());
-                // One from before the last change is the same.
+                // If the cell is already set, it holds the same value.
                 let _ = conn.acks.set(acks);
             }
         }
@@ -97,7 +97,7 @@ impl Backends {
 }
 
 impl Conn {
-    /// Where the connection for `WAIT` is among those to its backend.
+    /// The index of the connection for `WAIT` among the connections to its backend.
     pub(super) const PLACE_OF_ACKS: usize = 0;
 
     /// Waits until writes of this connection can be confirmed.
@@ -109,7 +109,7 @@ impl Conn {
         }
     }
 
-    /// Says whether the connection for `WAIT` is there, if this is the one.
+    /// Records whether the connection for `WAIT` is open, if this is that connection.
     pub(crate) fn show_acks(&self, backends: &Backends, lost: Option<&str>) {
         let acks = self.acks.get().filter(|_| self.is_for_acks);
         match (acks, lost) {

@@ -22,7 +22,7 @@ pub(super) struct Piece {
     pub command: Remote,
 }
 
-/// See the module.
+/// The commands that one server runs between `MULTI` and `EXEC`.
 #[derive(Debug)]
 pub(super) struct Block {
     pub pieces: Vec<Piece>,

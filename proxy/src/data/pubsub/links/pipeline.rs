@@ -69,7 +69,7 @@ struct Batch {
     purpose: Purpose,
 }
 
-/// See the module.
+/// The queued and in-flight commands of one link.
 #[derive(Debug, Default)]
 pub(super) struct Pipeline {
     /// Oldest first.

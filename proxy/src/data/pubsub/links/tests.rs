@@ -1,4 +1,4 @@
-//! The links, driven by hand.
+//! Tests of the links' state machine, without I/O.
 
 use codis_core::api::Slot;
 use codis_core::epoch::Epoch;

@@ -1,17 +1,17 @@
-//! What the owner that a slot migrates from says to the steps of a request: its replies, read.
+//! Interprets the replies of a migration's source to the steps of a request.
 //!
-//! The texts of what fails are those of Codis 3.2, behind `ERR handle request, `.
+//! Error texts are those of Codis 3.2, and follow the prefix `ERR handle request, `.
 
 /// What a reply to one step means.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StepResult {
-    /// The key is not there any more, or never was.
+    /// The key does not exist at the source.
     Gone,
-    /// The key is being moved just now.
+    /// The key is being migrated.
     Busy,
     /// The command ran; its own reply starts at this byte.
     Ran(usize),
-    /// The server runs nothing that might write: it is out of memory, or cannot save.
+    /// The server refuses writes: it is out of memory, or cannot save.
     Full(String),
     /// The server does not reach the target.
     Unreachable(String),
@@ -101,7 +101,7 @@ enum Kind {
 }
 
 impl Kind {
-    /// As Codis 3.2 names it in errors.
+    /// Returns the name that Codis 3.2 uses in errors.
     const fn name(self) -> &'static str {
         match self {
             Kind::Simple => "<string>",
@@ -136,7 +136,7 @@ fn line(reply: &[u8]) -> String {
     String::from_utf8_lossy(text).trim_end().to_owned()
 }
 
-/// The length of a value as Codis 3.2 counts it: of a bulk string, what it holds.
+/// Returns the length of a value as Codis 3.2 counts it; for a bulk string, that of its content.
 fn value_len(reply: &[u8], first_line: &str) -> usize {
     match kind(reply) {
         Kind::Bulk => first_line.parse().unwrap_or(0),
@@ -145,7 +145,7 @@ fn value_len(reply: &[u8], first_line: &str) -> usize {
     }
 }
 
-/// The text of a reply without parts.
+/// Returns the text of a scalar reply.
 fn text_of(reply: &[u8]) -> String {
     match kind(reply) {
         Kind::Bulk => {
@@ -163,7 +163,7 @@ mod tests {
 
     use super::*;
 
-    /// The rows of the table in section 5.4 of the reference.
+    /// Each reply to a move has the result and the error text of Codis 3.2.
     #[test]
     fn a_move_is_told_as_the_original_tells_it() {
         assert_eq!(moved(b":1\r\n"), StepResult::Gone);
@@ -192,7 +192,7 @@ mod tests {
             if text == "bad slotsmgrt resp: IOERR error or timeout writing to target"));
     }
 
-    /// The rows of the table in section 5.5 of the reference.
+    /// Each reply to a wrapped command has the result and the error text of Codis 3.2.
     #[test]
     fn a_wrapped_command_is_told_as_the_original_tells_it() {
         assert_eq!(wrapped(b"*2\r\n:0\r\n-ERR absent\r\n"), StepResult::Gone);
@@ -227,7 +227,7 @@ mod tests {
     }
 
     proptest! {
-        /// No bytes of a server make the reader panic.
+        /// No input makes the parser panic.
         #[test]
         fn any_reply_is_read(reply in prop::collection::vec(any::<u8>(), 0..40)) {
             let _ = (moved(&reply), wrapped(&reply), counted(&reply));

@@ -1,4 +1,4 @@
-//! One request of a queue, on its way.
+//! The request at the head of a queue, while it runs.
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
@@ -18,18 +18,18 @@ use crate::data::routing::dispatch::Router;
 use crate::data::session::Session;
 use crate::route::{BackendId, Route};
 
-/// Requests of which session, for which slot.
+/// Identifies a queue by its session and its slot.
 pub type QueueId = (u64, SlotId);
 
-/// A request on its way through its machine, by one route.
+/// A request with its state machine, for one route.
 pub struct Job {
     /// The queue that it heads.
     pub queue: QueueId,
-    /// Who waits.
+    /// The session that waits for the reply.
     pub session: Rc<Session>,
-    /// The source.
+    /// The source of the migration.
     pub source: BackendId,
-    /// The target.
+    /// The target of the migration.
     pub target: BackendId,
     pub(super) machine: RefCell<Machine>,
     pub(super) words: Words,
@@ -38,7 +38,7 @@ pub struct Job {
     /// The request itself is in progress, so its deadline is that of its connection.
     pub(super) running: Cell<bool>,
     router: Rc<Router>,
-    /// Gone once it was answered or went another way.
+    /// `None` once the request has been answered or rerouted.
     request: RefCell<Option<Request>>,
 }
 
@@ -76,7 +76,7 @@ impl Job {
         })
     }
 
-    /// Takes the request out; replies to its steps mean nothing any more.
+    /// Removes the request. Later replies to its steps are ignored.
     pub(super) fn retire(&self) -> Option<Request> {
         self.request.borrow_mut().take()
     }
@@ -90,13 +90,13 @@ impl Job {
         self.request.borrow().as_ref().map(|request| request.since)
     }
 
-    /// What a step sends, as a request of its own.
+    /// Builds the request that a step sends.
     pub(super) fn request_of(self: &Rc<Self>, step: Step, target: &str) -> Option<Request> {
         let request = self.request.borrow();
         let request = request.as_ref()?;
         let access = match step {
             Step::Wrap | Step::Run => request.access,
-            // These may be sent again; and none may go to a replica.
+            // These steps may be retried, but must not go to a replica.
             Step::Move(_) | Step::MoveWrapped(_) | Step::Plain | Step::Exists => Access::ReadMaster,
         };
         let access = if access == Access::Read {
@@ -153,13 +153,13 @@ impl Composite for JobStep {
         is_current && runs_on == backend
     }
 
-    /// The job has its final reply confirmed by itself.
+    /// The job itself has its final reply confirmed.
     fn acknowledges(&self) -> bool {
         false
     }
 }
 
-/// The error of a step, which the client reads as that of its request.
+/// Converts the error of a step into the error of the client's request.
 pub(super) fn step_error(reply: &Bytes) -> Bytes {
     match reply.strip_prefix(b"-ERR handle response, backend") {
         Some(rest) if !rest.starts_with(b" conn failure, outcome") => {

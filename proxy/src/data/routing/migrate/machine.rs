@@ -50,11 +50,11 @@ pub enum Step {
     MoveWrapped(u32),
     /// To the source: run the request if its key is there.
     Wrap,
-    /// To the source: the request as it is.
+    /// To the source: the unwrapped request.
     Plain,
     /// To the source: count the keys that are there.
     Exists,
-    /// To the target: the request as it is.
+    /// To the target: the unwrapped request.
     Run,
 }
 
@@ -85,7 +85,7 @@ enum Phase {
         again: Vec<u32>,
         /// The refusal of a full server.
         full: Option<String>,
-        /// The source did not reach the new one.
+        /// The source could not reach the target.
         unreachable: bool,
     },
     /// The wrapped request is in flight.
@@ -94,7 +94,7 @@ enum Phase {
     Around {
         /// Its refusal.
         full: String,
-        /// Its reply to the request as it is.
+        /// Its reply to the unwrapped request.
         reply: Option<Bytes>,
     },
     /// The wrapped request is to be retried.

@@ -1,7 +1,8 @@
-//! The queues of a worker: whose turn it is, and what the machines say is done.
+//! The queues of a worker: starts each request in its turn, and executes the actions of its
+//! machine.
 //!
-//! A reply may lead to a request that fails at once, and that to the next one. So nothing here
-//! calls itself: what happens becomes an event, and events are handled one after the other.
+//! A reply may start a request that fails immediately, and that one the next. To avoid recursion,
+//! each such step becomes an event, and events are handled in order.
 
 use std::collections::{HashMap, VecDeque};
 use std::rc::Rc;
@@ -24,22 +25,22 @@ pub enum Event {
     Turn(QueueId),
     /// A step was answered.
     Answered {
-        /// Whose step.
+        /// The job that sent the step.
         job: Rc<Job>,
-        /// Which one.
+        /// The step that was answered.
         step: Step,
         /// The answer of a server, or the error of this proxy.
         reply: Bytes,
-        /// Which of the two.
+        /// Whether the server or the proxy produced the reply.
         outcome: Outcome,
     },
     /// A pause is over.
     Resume(Rc<Job>),
-    /// A step was not answered and may be sent again; it was sent so often.
+    /// An unanswered step may be retried; it has been sent this many times.
     Again(Rc<Job>, u8),
 }
 
-/// What a request of a queue takes in memory, with the step that repeats its words.
+/// Returns the memory of a queued request, including the step that repeats its arguments.
 fn cost(request: &Request) -> usize {
     weight(2 * request.raw.len())
 }
@@ -72,7 +73,7 @@ impl Queues {
         self.len == 0
     }
 
-    /// What they weigh in memory.
+    /// Returns the memory of all queued requests.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -105,7 +106,7 @@ impl Router {
         self.queue_event(Event::Turn(id));
     }
 
-    /// Handles an event, behind those that came before it.
+    /// Handles an event after all earlier ones.
     pub fn queue_event(self: &Rc<Self>, event: Event) {
         {
             let mut queues = self.queues.borrow_mut();
@@ -150,7 +151,7 @@ impl Router {
         self.begin(id, request);
     }
 
-    /// Starts a request that has its turn, as its slot's route says now.
+    /// Starts the request at the head of a queue, by its slot's current route.
     fn begin(self: &Rc<Self>, id: QueueId, request: Request) {
         let route = {
             let table = self.backends.table.borrow();
@@ -183,7 +184,7 @@ impl Router {
         self.queue_event(Event::Turn(id));
     }
 
-    /// Returns true if the route is still the one that a job goes by.
+    /// Returns true if the job's route is still the current one.
     fn is_current(&self, job: &Job) -> bool {
         let table = self.backends.table.borrow();
         let route = table.route(job.queue.1);
@@ -277,7 +278,7 @@ impl Router {
         Some(request)
     }
 
-    /// Begins again from the start, by the route of now, before all that wait behind.
+    /// Restarts a request by the current route, ahead of the rest of its queue.
     fn restart(self: &Rc<Self>, job: &Rc<Job>, attempts: u8) {
         if let Some(mut request) = self.detach(job) {
             request.attempts = request.attempts.max(attempts);
@@ -317,7 +318,7 @@ impl Router {
         }
     }
 
-    /// Takes out what has nothing in progress, to be routed by another table.
+    /// Removes the requests without a step in progress, so that a new table can route them.
     pub(in crate::data) fn take_queues(&self) -> Vec<Request> {
         let mut queues = self.queues.borrow_mut();
         let queues = &mut *queues;
@@ -335,7 +336,7 @@ impl Router {
         out
     }
 
-    /// Ends what has waited for too long, and the queues of clients that are gone.
+    /// Fails the requests that have waited too long, and drops the queues of closed sessions.
     pub(in crate::data) fn sweep_queues(self: &Rc<Self>) {
         if self.queues.borrow().is_empty() {
             return;

@@ -1,4 +1,4 @@
-//! The words of a request that waits for its key: its arguments, and which of them are keys.
+//! The arguments of a request for a migrating slot, and which of them are keys.
 
 use std::ops::Range;
 
@@ -8,20 +8,20 @@ use codis_core::resp::{Limits, RequestScanner, write_array, write_bulk};
 
 use super::machine::Step;
 
-/// Milliseconds that the source may take to reach the new one, as Codis 3.2 has it.
+/// The timeout in milliseconds for the source to reach the target, as in Codis 3.2.
 const MOVE_MILLIS: &str = "3000";
 
-/// A request, taken apart.
+/// A parsed request.
 #[derive(Debug)]
 pub struct Words {
     raw: Bytes,
     args: Vec<Range<usize>>,
-    /// Places of the different keys.
+    /// The positions of its distinct keys.
     keys: Vec<Range<usize>>,
 }
 
 impl Words {
-    /// Takes a multi-bulk request apart. One that cannot be has no keys.
+    /// Parses a multi-bulk request. One that cannot be parsed has no keys.
     pub fn new(raw: &Bytes) -> Self {
         let mut scanner = RequestScanner::new(Limits::default());
         let args = match scanner.scan(raw) {
@@ -46,7 +46,7 @@ impl Words {
         place.map_or(&[], |place| &self.raw[place])
     }
 
-    /// What a step sends, the target being at `target`.
+    /// Encodes the command of a step, for the target at `target`.
     pub fn encode(&self, step: Step, target: &str) -> Bytes {
         let (host, port) = target.rsplit_once(':').unwrap_or((target, ""));
         let host = host.trim_start_matches('[').trim_end_matches(']');
@@ -86,8 +86,8 @@ fn encode(words: &[&[u8]]) -> Bytes {
     Bytes::from(out)
 }
 
-/// Where the keys are. An empty key is a key like any other; a missing one is none. A request that
-/// is malformed has none.
+/// Returns the positions of the keys. An empty key counts, but a missing one does not. A malformed
+/// request has none.
 fn key_places(args: &[Range<usize>], raw: &[u8]) -> Vec<Range<usize>> {
     let words: Vec<&[u8]> = args.iter().map(|arg| &raw[arg.clone()]).collect();
     let command = words.first().and_then(|name| command::lookup(name).ok());

@@ -182,7 +182,7 @@ fn a_request_with_many_keys_moves_a_few_at_a_time() {
     assert_eq!(moved.len(), keys as usize);
 }
 
-/// Two owners as sets of keys, and a mover that takes keys over in between.
+/// A source and a target as sets of keys, and a mover that migrates keys between steps.
 #[derive(Debug)]
 struct World {
     here: BTreeSet<u32>,
