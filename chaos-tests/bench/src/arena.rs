@@ -16,9 +16,9 @@ use rustls::{ClientConfig, RootCertStore};
 use super::contender::{CERTIFICATE_FILE, Contender, Programs, tls_addr};
 use super::load::{self, Command, Endpoint, Script, Stop, Work};
 
-/// How long a program may take until it answers.
+/// The timeout for a program to start answering.
 const START_MAX: Duration = Duration::from_secs(30);
-/// How often it is asked.
+/// The interval between attempts to reach it.
 const START_POLL: Duration = Duration::from_millis(20);
 /// Ports of the servers; contenders are above.
 const SERVER_PORTS: [u16; 2] = [6379, 6380];
@@ -26,7 +26,7 @@ const CONTENDER_PORT: u16 = 19000;
 /// Requests in one write while keys are loaded.
 const PRELOAD_BATCH: u32 = 500;
 
-/// The servers.
+/// The running servers of a benchmark.
 #[derive(Debug)]
 pub struct Arena {
     programs: Programs,
@@ -39,12 +39,11 @@ pub struct Arena {
     stop: Stop,
 }
 
-/// A contender that answers.
+/// A running contender.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Debug)]
 pub struct Entrant {
-    /// Who.
     pub contender: Contender,
-    /// Where.
     pub endpoint: Endpoint,
     process: Option<Process>,
 }
@@ -118,7 +117,7 @@ impl Arena {
     /// Starts a contender in front of the servers; ready when it answers a GET of `work`.
     ///
     /// # Errors
-    /// It does not come up.
+    /// The contender does not start.
     pub async fn enter(&self, contender: Contender, work: &Work) -> anyhow::Result<Entrant> {
         let place = Contender::ALL.iter().position(|one| *one == contender);
         let port = CONTENDER_PORT + 10 * place.unwrap_or(Contender::ALL.len()) as u16;
@@ -170,7 +169,7 @@ fn own_host() -> String {
     format!("127.78.{}.{}", pid / 250 % 250, 1 + pid % 250)
 }
 
-/// Waits until the process answers `words` with something else than an error or null.
+/// Waits until the process answers `words` with something other than an error or null.
 async fn answers(process: &mut Process, addr: &Addr, words: &[&str]) -> anyhow::Result<()> {
     let deadline = Instant::now() + START_MAX;
     loop {

@@ -17,9 +17,9 @@ pub(crate) const CERTIFICATE_FILE: &str = "tls.pem";
 /// A program that serves the load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Contender {
-    /// Our proxy, with so many worker threads.
+    /// Our proxy, with this many worker threads.
     Ours(u16),
-    /// Another build of our proxy, with so many worker threads.
+    /// Another build of our proxy, with this many worker threads.
     Baseline(u16),
     /// twemproxy; its program is called nutcracker.
     Twemproxy,
@@ -33,7 +33,7 @@ pub enum Contender {
     HaproxyTls,
 }
 
-/// The programs.
+/// The paths of the programs.
 #[derive(Clone, Debug)]
 pub struct Programs {
     /// Our proxy.
@@ -49,10 +49,10 @@ pub struct Programs {
 }
 
 impl Programs {
-    /// These builds of ours, and the rest from the path.
+    /// Uses the given builds of our proxy, and finds the other programs in `PATH`.
     ///
     /// # Errors
-    /// One is missing.
+    /// A program is missing.
     pub fn find(proxy: PathBuf, baseline: Option<PathBuf>) -> anyhow::Result<Self> {
         for file in [Some(&proxy), baseline.as_ref()].into_iter().flatten() {
             if !file.is_file() {
@@ -124,8 +124,8 @@ impl Contender {
         matches!(self, Self::OursTls | Self::HaproxyTls)
     }
 
-    /// How to start it: at `addr`, in front of `servers`, with its files below `dir`. A direct
-    /// server is there already.
+    /// Returns the plan to start it at `addr`, in front of `servers`, with its files below `dir`. A
+    /// direct server needs none.
     ///
     /// # Errors
     /// `dir` cannot be written.

@@ -1,16 +1,16 @@
-//! Medians of rounds, how sure they are, and ratios.
+//! Medians of rounds, their confidence intervals, and ratios.
 
 use std::fmt;
 
 use serde::Serialize;
 
-/// The part of the cases in which the true median may lie outside of an interval.
+/// The probability that the true median lies outside an interval.
 const OUTSIDE: f64 = 0.05;
 
-/// The median of some rounds, and the interval in which the true one lies in 95 of 100 cases.
+/// The median of several rounds, with its 95 % confidence interval.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Figure {
-    /// The median.
     pub median: f64,
     /// The lower end of the interval.
     pub low: f64,
@@ -19,10 +19,10 @@ pub struct Figure {
 }
 
 impl Figure {
-    /// The figure of `values`, which may come in any order; none when there are none.
+    /// Returns the figure of `values`, in any order; `None` if there are none.
     ///
-    /// The interval is made of order statistics, so it supposes nothing about the noise. Less than
-    /// six values are too few for it: then it goes from the least to the greatest.
+    /// The interval uses order statistics, so it assumes nothing about the noise. With fewer than
+    /// six values it spans the whole range.
     pub fn of(values: impl IntoIterator<Item = f64>) -> Option<Self> {
         let mut values: Vec<_> = values.into_iter().collect();
         values.sort_by(f64::total_cmp);
@@ -39,7 +39,7 @@ impl Figure {
         })
     }
 
-    /// The figure of the ratios of pairs of rounds. What slows a whole round down falls out.
+    /// Returns the figure of the per-round ratios, which cancels out a slowdown of a whole round.
     pub fn of_ratios(upper: &[f64], lower: &[f64]) -> Option<Self> {
         Self::of(upper.iter().zip(lower).map(|(upper, lower)| upper / lower))
     }
@@ -57,7 +57,7 @@ impl fmt::Display for Figure {
 fn outer(count: usize) -> usize {
     let mut chance = 0.5f64.powi(count as i32);
     let (mut sum, mut outer) = (0.0, 0);
-    // With each step, the chance that so many of `count` tosses show heads.
+    // Each step adds the probability of one more head in `count` coin tosses.
     while sum + chance <= OUTSIDE / 2.0 {
         sum += chance;
         chance *= (count - outer) as f64 / (outer + 1) as f64;

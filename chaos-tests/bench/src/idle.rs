@@ -1,4 +1,4 @@
-//! What connections cost that have been used and are idle: memory, and no processor time.
+//! Measures the memory and CPU cost of idle connections that have been used before.
 
 mod waiters;
 
@@ -19,16 +19,16 @@ use super::shape::{Shape, Waiting};
 const REQUESTS: u32 = 8;
 /// Connections that are opened and closed before memory is first measured.
 const WARM_UP: usize = 50;
-/// Files that are left for other things than connections.
+/// File descriptors reserved for other uses than connections.
 const FILES_SPARE: u64 = 200;
 /// The timeout of a reply.
 const REPLY_MAX: Duration = Duration::from_secs(20);
 /// How long a contender may take to release memory.
 const SETTLE: Duration = Duration::from_secs(2);
-/// KiB of a connection of ours, at most.
+/// The memory limit per connection of our proxy, in KiB.
 const MEMORY_MAX: f64 = 2.5;
-/// CPU milliseconds a second of all idle connections of ours, at most: a thousandth of a processor,
-/// which is where the noise ends.
+/// The CPU limit for all idle connections of our proxy, in milliseconds per second: a thousandth of
+/// a processor, which is the noise floor.
 const CPU_MAX: f64 = 1.0;
 /// Connections that are in use at the same time before they are idle.
 const CROWD: usize = 100;
@@ -40,9 +40,9 @@ pub struct Idle {
     pub shape: &'static str,
     #[serde(skip)]
     waiting: Waiting,
-    /// Its name.
+    /// The name of the contender.
     pub contender: String,
-    /// How many there were.
+    /// The number of connections.
     pub connections: usize,
     /// Memory of each, in KiB: the growth of the process.
     pub memory_each: f64,
@@ -54,10 +54,10 @@ pub struct Idle {
     pub cpu_with: f64,
 }
 
-/// What idle connections of ours are held to.
+/// A target for the idle connections of our proxy, and its result.
 #[derive(Clone, Debug, Serialize)]
 pub struct Verdict {
-    /// In words.
+    /// The target, as text.
     pub target: String,
     /// What was found, in the unit of the target.
     pub found: f64,
@@ -66,7 +66,7 @@ pub struct Verdict {
 }
 
 impl Idle {
-    /// Whether the targets are met; they are those of ours.
+    /// Checks the targets, which apply only to our proxy.
     pub fn verdicts(&self) -> Vec<Verdict> {
         if self.contender != Contender::Ours(1).name() {
             return Vec::new();
@@ -97,7 +97,8 @@ impl Idle {
     }
 }
 
-/// Who has an answer: a process with one worker thread that keeps clients and servers apart.
+/// Returns true if the contender takes part: a single-threaded process that multiplexes its clients
+/// onto server connections.
 pub fn is_asked(contender: Contender, waiting: Waiting) -> bool {
     match contender {
         Contender::Ours(1) => true,
@@ -149,7 +150,7 @@ pub async fn measure(
     })
 }
 
-/// Milliseconds of processor time in a second, as it is over `watch`.
+/// Returns the CPU milliseconds per second that the process uses during `watch`.
 async fn cpu_each_second(pid: u32, watch: Duration) -> anyhow::Result<f64> {
     let before = usage::cpu_nanos(pid)?;
     tokio::time::sleep(watch).await;

@@ -1,9 +1,9 @@
-//! The proxy beside twemproxy, haproxy and a direct server, in one run: what a request costs.
+//! Compares the cost per request of the proxy, twemproxy, haproxy and a direct server, in one run.
 //!
-//! The figure that counts is the processor time that a proxy spends on a request: unlike requests
-//! a second it does not depend on how many processors the load and the servers leave over. Each
-//! figure is the median of rounds, in which all contenders take turns, and each ratio is the median
-//! of the ratios of single rounds, so that a temporary slowdown of the machine has no effect.
+//! The main figure is the CPU time that a proxy spends per request. Unlike throughput, it does not
+//! depend on how many processors the load and the servers leave free. Each figure is the median of
+//! rounds in which all contenders take turns, and each ratio is the median of the per-round ratios,
+//! so that a temporary slowdown of the machine has no effect.
 
 mod arena;
 mod contender;
@@ -37,17 +37,15 @@ pub use shape::{SHAPES, Shape};
 const REQUESTS_SMALLEST: u64 = 300;
 
 /// What is measured.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The programs.
     pub programs: Programs,
     /// Where configs and logs are kept; emptied at the start, removed at the end.
     pub state: PathBuf,
-    /// The shapes.
     pub shapes: Vec<Shape>,
-    /// Who takes part; with more than one worker thread only in the shapes that say so.
+    /// The contenders. Those with several worker threads run only in shapes that ask for them.
     pub contenders: Vec<Contender>,
-    /// How much of it.
     pub size: Size,
 }
 
@@ -58,7 +56,7 @@ pub enum Size {
     Quick,
     /// Enough to see that everything works; the figures mean nothing.
     Smallest,
-    /// As each shape needs, or so many.
+    /// The given numbers; each defaults to what the shape needs.
     Fixed {
         /// Measurements of each contender.
         rounds: Option<usize>,
@@ -73,7 +71,7 @@ impl Plan {
         all.filter(|one| match shape.pace {
             Pace::Idle(waiting) => idle::is_asked(*one, waiting),
             _ if one.has_tls() => shape.has_tls(),
-            // It dials a server for each client, and the kernel has no ports for so many.
+            // haproxy opens a server connection for each client, which would exhaust the ports.
             Pace::Churn if *one == Contender::Haproxy => false,
             _ => shape.two_workers || !one.has_many_workers(),
         })
@@ -117,7 +115,7 @@ impl Plan {
 /// Measures everything that `plan` says.
 ///
 /// # Errors
-/// A program is missing or does not come up, a connection breaks, or a reply is wrong.
+/// A program is missing or does not start, a connection breaks, or a reply is wrong.
 pub async fn run(plan: &Plan, progress: &Progress) -> anyhow::Result<Results> {
     state::clear(&plan.state)?;
     let _lock = state::lock(&plan.state).map_err(anyhow::Error::msg)?;

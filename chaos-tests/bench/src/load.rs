@@ -1,9 +1,9 @@
 //! The load generator: one thread, many connections, every reply checked.
 //!
 //! A closed load keeps a fixed number of requests in flight on each connection: a batch is sent
-//! when the one before it is answered. An open load sends at a fixed rate whatever comes back, and
-//! counts from the time at which a request was due, so that a stall is seen by all the requests
-//! that it kept waiting.
+//! when the one before it is answered. An open load sends at a fixed rate regardless of replies,
+//! and measures latency from the time at which a request was due, so that a stall counts for every
+//! request that it delayed.
 
 mod churn;
 mod connection;
@@ -27,7 +27,7 @@ use poll::Poll;
 pub use stream::{Endpoint, Stream};
 pub use work::{Command, Reply, Script, Work};
 
-/// Bytes that one read may bring; no reply is longer.
+/// The size of the read buffer; no reply is longer.
 const READ_BYTES: usize = 64 * 1024;
 /// How long a load waits for any reply.
 const STALL_MAX: Duration = Duration::from_secs(20);
@@ -38,7 +38,7 @@ const BACKLOG_MAX: u64 = 200_000;
 /// Nanoseconds: the range and the digits of latencies.
 const LATENCY: (u64, u64, u8) = (100, 60_000_000_000, 3);
 
-/// Asks running loads to stop; clones share the wish.
+/// Asks running loads to stop. Clones share the flag.
 #[derive(Clone, Debug, Default)]
 pub struct Stop(Arc<AtomicBool>);
 
@@ -48,16 +48,16 @@ impl Stop {
         self.0.store(true, Ordering::Relaxed);
     }
 
-    /// Whether they should.
+    /// Returns true if a stop was requested.
     pub fn is_requested(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 }
 
-/// What a load saw.
+/// The measurements of one load.
 #[derive(Clone, Debug)]
 pub struct Seen {
-    /// Requests that were answered rightly, which are all.
+    /// The number of requests, all of which got the correct reply.
     pub requests: u64,
     /// From the first request to the last reply.
     pub span: Duration,
@@ -67,7 +67,7 @@ pub struct Seen {
     pub busy: f64,
 }
 
-/// Connections to one server, and what is asked over them.
+/// Connections to one server, and the requests to send over them.
 pub struct Load {
     server: Endpoint,
     connections: Vec<Connection>,
@@ -122,7 +122,7 @@ impl Load {
     /// A load on `server` that has no connections yet.
     ///
     /// # Errors
-    /// The operating system refuses.
+    /// A system call failed.
     pub fn new(server: impl Into<Endpoint>, work: Work, stop: &Stop) -> io::Result<Self> {
         Ok(Self {
             server: server.into(),
@@ -254,7 +254,7 @@ impl Load {
     }
 }
 
-/// Counts what comes back, and notices when nothing does.
+/// Counts replies, and detects a stall.
 struct Watch {
     stop: Stop,
     start: u64,

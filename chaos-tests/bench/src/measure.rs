@@ -13,7 +13,7 @@ use super::shape::{Pace, Shape};
 
 /// The part of the requests that is sent beforehand and not counted.
 const WARM_UP_PART: u64 = 20;
-/// How long everything rests before processor times are read: threads that sleep have exact ones.
+/// The pause before CPU times are read, because they are exact only for sleeping threads.
 const REST: Duration = Duration::from_millis(3);
 
 /// The figures of one measurement.
@@ -25,11 +25,11 @@ pub struct Sample {
     pub cpu_servers: f64,
     /// Requests a second.
     pub rate: f64,
-    /// Half of the requests took at most so many microseconds.
+    /// The median latency, in microseconds.
     pub p50: f64,
-    /// 99 of 100.
+    /// The 99th percentile.
     pub p99: f64,
-    /// 999 of 1000.
+    /// The 99.9th percentile.
     pub p999: f64,
     /// Memory of the proxy at the end, in MiB.
     pub memory: Option<f64>,

@@ -31,7 +31,7 @@ pub struct Results {
 /// A target and what was found.
 #[derive(Clone, Debug, Serialize)]
 pub struct Verdict {
-    /// The target in words.
+    /// The target, as text.
     pub target: String,
     /// The limit of the ratio.
     pub limit: f64,
@@ -46,7 +46,7 @@ pub struct Verdict {
 pub struct ShapeResults {
     /// The shape's name.
     pub name: &'static str,
-    /// What it is.
+    /// The shape's description.
     pub about: &'static str,
     /// Connections.
     pub connections: usize,
@@ -56,7 +56,7 @@ pub struct ShapeResults {
     pub requests: u64,
     /// Measurements of each contender.
     pub rounds: usize,
-    /// What it is held to.
+    /// The shape's targets and their results.
     pub verdicts: Vec<Verdict>,
     /// One for each contender.
     pub lines: Vec<ContenderResults>,
@@ -65,7 +65,7 @@ pub struct ShapeResults {
 /// One contender in one shape.
 #[derive(Clone, Debug, Serialize)]
 pub struct ContenderResults {
-    /// Its name.
+    /// The name of the contender.
     pub contender: String,
     /// CPU seconds of the proxy for a million requests.
     pub cpu: Option<Figure>,
@@ -73,11 +73,11 @@ pub struct ContenderResults {
     pub cpu_servers: Option<Figure>,
     /// Requests a second.
     pub rate: Option<Figure>,
-    /// Latency in microseconds.
+    /// The median latency, in microseconds.
     pub p50: Option<Figure>,
-    /// Latency in microseconds.
+    /// The 99th percentile.
     pub p99: Option<Figure>,
-    /// Latency in microseconds.
+    /// The 99.9th percentile.
     pub p999: Option<Figure>,
     /// MiB of the proxy.
     pub memory: Option<Figure>,
@@ -94,18 +94,18 @@ pub struct Ratios {
     pub cpu: Option<Figure>,
     /// Of the requests a second.
     pub rate: Option<Figure>,
-    /// Of the latency that half of the requests stay below.
+    /// Of the median latency.
     pub p50: Option<Figure>,
-    /// Of the latency that 99 of 100 stay below.
+    /// Of the 99th percentile.
     pub p99: Option<Figure>,
-    /// Of the latency that 999 of 1000 stay below.
+    /// Of the 99.9th percentile.
     pub p999: Option<Figure>,
     /// Of the memory of the proxy.
     pub memory: Option<Figure>,
 }
 
 impl Results {
-    /// Nothing measured yet.
+    /// Creates empty results.
     ///
     /// # Errors
     /// A program does not report its version.
@@ -155,7 +155,7 @@ impl ShapeResults {
     }
 }
 
-/// What can be said of each target; one whose contenders did not take part is left out.
+/// Checks each target, except those whose contenders did not take part.
 fn verdicts(targets: &[Target], lines: &[ContenderResults]) -> Vec<Verdict> {
     let verdict = |target: &Target| {
         let name = target.contender.name();

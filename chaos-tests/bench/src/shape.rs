@@ -18,17 +18,17 @@ const CONNECTIONS: usize = 50;
 /// How requests follow each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pace {
-    /// As many in flight on each connection; the next ones when these are answered.
+    /// A fixed number in flight on each connection; the next batch is sent when all are answered.
     Closed {
         /// Requests in flight.
         pipeline: usize,
     },
-    /// As many a second, whatever comes back.
+    /// A fixed rate, regardless of replies.
     Open {
         /// Requests a second, over all connections.
         rate: u32,
     },
-    /// Each request on a connection of its own, so many at a time.
+    /// A new connection for each request, with a fixed number open at a time.
     Churn,
     /// None: connections are used once and then idle, as many as there are requests.
     Idle(Waiting),
@@ -50,9 +50,9 @@ pub enum Waiting {
 pub struct Shape {
     /// Its name on the command line and in results.
     pub name: &'static str,
-    /// What it is, in a few words.
+    /// A short description.
     pub about: &'static str,
-    /// What is asked.
+    /// The requests to send.
     pub work: Work,
     /// Open connections at a time.
     pub connections: usize,
@@ -66,7 +66,7 @@ pub struct Shape {
     pub two_workers: bool,
     /// Whether a thread for each processor computes all the time, as the child of a `BGSAVE` does.
     pub busy_host: bool,
-    /// What it is held to.
+    /// The limits that its results must meet.
     pub targets: &'static [Target],
 }
 

@@ -1,4 +1,4 @@
-//! What the figures are held to.
+//! The limits that results must meet.
 
 use std::fmt;
 
@@ -11,25 +11,25 @@ pub enum Metric {
     Cpu,
     /// Requests a second.
     Rate,
-    /// The latency that 99 of 100 requests stay below.
+    /// The 99th percentile of the latency.
     P99,
 }
 
-/// How a contender must do beside another.
+/// A limit on the ratio between two contenders.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Target {
-    /// Who.
+    /// The contender that is judged.
     pub contender: Contender,
-    /// In what.
+    /// The figure that is compared.
     pub metric: Metric,
-    /// Beside whom, in the same round.
+    /// The reference, measured in the same round.
     pub beside: Contender,
-    /// The ratio: of a rate at least, of everything else at most.
+    /// The minimum ratio for a rate, and the maximum for any other metric.
     pub limit: f64,
 }
 
 impl Target {
-    /// Ours may cost that part of what `beside` costs.
+    /// Limits the CPU cost of our proxy to `limit` times that of `beside`.
     pub const fn cpu(beside: Contender, limit: f64) -> Self {
         Self {
             contender: Contender::Ours(1),
@@ -39,13 +39,13 @@ impl Target {
         }
     }
 
-    /// Two worker threads may cost so much more than one.
+    /// The limit on the extra cost of a second worker thread.
     pub const TWO_WORKERS: Self = Self {
         contender: Contender::Ours(2),
         ..Self::cpu(Contender::Ours(1), 1.10)
     };
 
-    /// Whether a ratio is as it should be.
+    /// Returns true if a ratio meets the limit.
     pub fn is_met(&self, ratio: f64) -> bool {
         match self.metric {
             Metric::Rate => ratio >= self.limit,

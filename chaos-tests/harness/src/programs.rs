@@ -24,7 +24,7 @@ impl Programs {
     /// directory further down.
     ///
     /// # Errors
-    /// The operating system does not say where this program is.
+    /// The path of this program cannot be determined.
     pub fn beside_this() -> std::io::Result<Self> {
         let exe = std::env::current_exe()?;
         let mut dir = exe.parent().unwrap_or(Path::new(".")).to_owned();

@@ -1,12 +1,12 @@
-//! Progress messages of long work: on standard error, as one moving line on a
-//! terminal and as one plain line a step elsewhere. Standard output stays for results.
+//! Progress messages on standard error: one updating line on a terminal, and one line per step
+//! elsewhere. Standard output is reserved for results.
 
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-/// Prints what is being done. Clones share the moving line.
+/// Prints the current step. Clones share the updating line.
 #[derive(Clone, Debug)]
 pub struct Progress {
     bar: Option<ProgressBar>,
@@ -30,7 +30,7 @@ impl Progress {
         }
     }
 
-    /// What is being done now.
+    /// Reports the current step.
     pub fn step(&self, text: impl AsRef<str>) {
         match &self.bar {
             Some(bar) => {
@@ -41,7 +41,7 @@ impl Progress {
         }
     }
 
-    /// A line that stays.
+    /// Prints a permanent line.
     pub fn line(&self, text: impl AsRef<str>) {
         match &self.bar {
             Some(bar) => bar.suspend(|| eprintln!("{}", text.as_ref())),
@@ -64,7 +64,7 @@ impl Progress {
         bar
     }
 
-    /// What is being done now, beside a bar.
+    /// Reports the current step next to a bar.
     pub fn note(&self, bar: &ProgressBar, text: &str) {
         match &self.bar {
             Some(_) => bar.set_message(text.to_owned()),
@@ -72,7 +72,7 @@ impl Progress {
         }
     }
 
-    /// Takes the moving line away.
+    /// Clears the updating line.
     pub fn rest(&self) {
         if let Some(bar) = &self.bar {
             bar.disable_steady_tick();

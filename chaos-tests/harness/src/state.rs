@@ -5,11 +5,11 @@ use std::path::Path;
 
 use anyhow::Context as _;
 
-/// A hold on a state directory, free again when this is dropped or the process ends.
+/// A lock on a state directory, released when this is dropped or the process exits.
 #[derive(Debug)]
 pub struct Lock(#[allow(dead_code, reason = "the lock lives as long as the file is open")] File);
 
-/// Takes the state directory, which is made where it is missing.
+/// Locks the state directory, creating it if necessary.
 ///
 /// # Errors
 /// It is in use or cannot be written.

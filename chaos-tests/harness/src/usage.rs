@@ -1,4 +1,4 @@
-//! What the operating system says that a process costs.
+//! The CPU and memory use of a process, from `/proc`.
 
 use anyhow::Context as _;
 

@@ -1,4 +1,5 @@
-//! Whose sentinel: ours, Debian's, and those of other versions that `scripts/peers` fetches.
+//! The sentinel implementations: ours, Debian's, and the other versions that `scripts/peers`
+//! fetches.
 
 use std::fmt;
 use std::path::{Path, PathBuf};

@@ -32,7 +32,7 @@ pub struct Spec {
     pub sentinels: Vec<Breed>,
     /// Replicas of the master.
     pub replicas: usize,
-    /// Sentinels that make O_DOWN.
+    /// The number of sentinels that must agree on O_DOWN.
     pub quorum: usize,
     /// `down-after-milliseconds` of each sentinel of a breed.
     pub down_after: Duration,
@@ -152,7 +152,7 @@ impl Lab {
     /// Waits until each sentinel has found all the others, and all replicas are in sync.
     ///
     /// # Errors
-    /// It is not so within a minute.
+    /// That does not happen within a minute.
     pub async fn wait_until_complete(&self) -> anyhow::Result<()> {
         let (peers, replicas) = (self.sentinels.len() - 1, self.servers.len() - 1);
         for server in &self.servers {
@@ -245,7 +245,6 @@ fn with_env(daemon: Daemon, env: &[(String, String)]) -> Daemon {
 mod tempdir {
     use std::path::{Path, PathBuf};
 
-    /// The directory.
     #[derive(Debug)]
     pub struct Dir {
         path: PathBuf,
@@ -253,7 +252,7 @@ mod tempdir {
     }
 
     impl Dir {
-        /// Makes it, empty.
+        /// Creates an empty directory.
         pub fn below(parent: &Path, name: &str) -> std::io::Result<Self> {
             let parent = std::path::absolute(parent)?;
             let path = parent.join(name);
@@ -264,12 +263,11 @@ mod tempdir {
             Ok(Self { path, kept: false })
         }
 
-        /// Where it is.
         pub fn path(&self) -> &Path {
             &self.path
         }
 
-        /// Lets it stay.
+        /// Keeps the directory when this is dropped.
         pub fn keep(&mut self) -> PathBuf {
             self.kept = true;
             self.path.clone()
@@ -279,7 +277,7 @@ mod tempdir {
     impl Drop for Dir {
         fn drop(&mut self) {
             if !self.kept {
-                // What cannot be removed is only left over.
+                // A failure only leaves files behind.
                 let _ = std::fs::remove_dir_all(&self.path);
             }
         }

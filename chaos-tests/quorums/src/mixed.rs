@@ -1,7 +1,7 @@
 //! Quorums in which our sentinels sit beside those of another breed, and either side leads.
 //!
-//! One side is made to lead by a longer down-after of the other and, where it is alone, a quorum of
-//! one: it stands on its own word, and needs the votes of the others.
+//! To make one side lead, the other gets a longer down-after. A single leading sentinel also gets a
+//! quorum of one: it starts the election on its own, and still needs the votes of the others.
 
 use std::fmt;
 use std::path::Path;
@@ -19,8 +19,8 @@ use super::breed::{Breed, Breeds};
 use super::lab::{Lab, Member, NAME, Spec, until};
 use super::watch::Watch;
 
-/// Stock sentinels, at a second or less, can take the new master for dead after a switch: they do
-/// not reconnect before a second has passed.
+/// With a down-after of a second or less, stock sentinels can declare the new master dead after a
+/// switch, because they wait a second before reconnecting.
 const DOWN_AFTER: Duration = Duration::from_secs(3);
 /// Down-after of the side that is not to lead.
 const SLOW_DOWN_AFTER: Duration = Duration::from_secs(30);
@@ -43,7 +43,7 @@ pub struct Mix {
     pub other: Breed,
     /// Sentinels of ours, of three.
     pub ours: usize,
-    /// Who is to lead.
+    /// The side that is to lead.
     pub leader: Leader,
 }
 
@@ -85,23 +85,23 @@ impl fmt::Display for Mix {
     }
 }
 
-/// One mix, many times.
+/// The results of all trials of one mix.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, Serialize)]
 pub struct MixResults {
-    /// The mix.
     pub mix: Mix,
-    /// Times in which all was well at the end.
+    /// The number of trials that passed.
     pub passed: usize,
-    /// Times.
+    /// The number of trials.
     pub times: usize,
-    /// Milliseconds from the kill to the first `+switch-master`: least, middle, most.
+    /// Milliseconds from the kill to the first `+switch-master`: minimum, median, maximum.
     pub switch_ms: Option<(u64, u64, u64)>,
 }
 
-/// The table.
+/// The results of all mixes.
 #[derive(Clone, Debug, Serialize)]
 pub struct Results {
-    /// The lines.
+    /// One for each mix.
     pub lines: Vec<MixResults>,
     /// What went wrong.
     pub failures: Vec<String>,
@@ -159,7 +159,7 @@ pub async fn run(
     })
 }
 
-/// Kills the master of one mixed quorum and checks what comes of it. How long the switch took.
+/// Kills the master of one mixed quorum and checks the outcome. Returns the duration of the switch.
 async fn fail_over(breeds: &Breeds, mix: Mix, net: &str, state: &Path) -> anyhow::Result<Duration> {
     let mut kinds = vec![Breed::Ours; mix.ours];
     kinds.resize(3, mix.other);

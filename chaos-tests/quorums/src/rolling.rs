@@ -1,5 +1,5 @@
-//! A quorum of another breed becomes one of ours, sentinel by sentinel on the same config files,
-//! and goes back: with a failover after each replacement.
+//! Replaces stock sentinels with ours one at a time, on the same config files, and then back, with
+//! a failover after each replacement.
 
 use std::fmt;
 use std::path::Path;
@@ -16,8 +16,8 @@ use super::breed::{Breed, Breeds};
 use super::lab::{Lab, NAME, Spec, until};
 use super::mixed::{agree, follows};
 
-/// Stock sentinels, at a second or less, can take the new master for dead after a switch: they do
-/// not reconnect before a second has passed.
+/// With a down-after of a second or less, stock sentinels can declare the new master dead after a
+/// switch, because they wait a second before reconnecting.
 const DOWN_AFTER: Duration = Duration::from_secs(3);
 /// A stock sentinel that lost an election tries again after twice this.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -35,20 +35,20 @@ pub struct Step {
     pub epoch: u64,
 }
 
-/// The whole way there and back.
+/// The results of the replacement in both directions.
 #[derive(Clone, Debug, Serialize)]
 pub struct Results {
     /// The breed that was replaced.
     pub other: Breed,
-    /// The steps.
+    /// One for each replacement, in order.
     pub steps: Vec<Step>,
 }
 
-/// Goes there and back.
+/// Replaces all sentinels, and then restores them.
 ///
 /// # Errors
-/// A sentinel does not take over the file of the one before it, forgets who it is, or a failover
-/// does not come to its end.
+/// A sentinel does not accept its predecessor's file or loses its identity, or a failover does not
+/// finish.
 pub async fn run(
     breeds: &Breeds,
     other: Breed,
@@ -133,7 +133,7 @@ async fn step(lab: &mut Lab, breeds: &Breeds, index: usize, to: Breed) -> anyhow
     })
 }
 
-/// Asks again what a machine that is busy left unanswered.
+/// Retries a query that timed out on a busy machine.
 async fn answered<T>(ask: impl AsyncFn() -> anyhow::Result<T>) -> anyhow::Result<T> {
     let begin = Instant::now();
     loop {
@@ -146,7 +146,7 @@ async fn answered<T>(ask: impl AsyncFn() -> anyhow::Result<T>) -> anyhow::Result
     }
 }
 
-/// What a sentinel must not forget: its id as peers know it, and the config epoch.
+/// Returns the state that a sentinel must preserve: its id as peers know it, and the config epoch.
 async fn words_of(lab: &Lab, index: usize) -> anyhow::Result<(Vec<String>, String)> {
     let other = &lab.sentinels[(index + 1) % lab.sentinels.len()].addr;
     let answer = query::ask(other, &["SENTINEL", "SENTINELS", NAME]).await?;

@@ -1,6 +1,6 @@
-//! A storm on the command ports of a quorum while its master dies: thousands of connections, bytes
-//! that mean nothing, subscribers that do not read. Sentinels must stay up, keep their memory
-//! bounded, cut off who does not read, and fail over on time.
+//! Overloads the command ports of a quorum while its master dies: thousands of connections, garbage
+//! input, and subscribers that do not read. Sentinels must stay up, keep their memory bounded,
+//! disconnect those subscribers, and fail over on time.
 
 use std::fmt;
 use std::path::Path;
@@ -25,21 +25,21 @@ mod flood;
 mod noise;
 
 const DOWN_AFTER: Duration = Duration::from_secs(1);
-/// The storm blows this long before the master dies, and after it was replaced.
+/// How long the load runs before the master dies, and after it was replaced.
 const BEFORE: Duration = Duration::from_secs(3);
 const AFTER: Duration = Duration::from_secs(1);
 const SWITCH_MAX: Duration = Duration::from_secs(60);
 /// Descriptors of this process for other things than the crowd.
 const DESCRIPTORS_SPARE: u64 = 1000;
 
-/// How hard it blows.
+/// The intensity of the load.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// Open connections to the first sentinel.
     pub connections: usize,
     /// Connections to each sentinel that send noise.
     pub noisy: usize,
-    /// Subscribers of the second sentinel that do not read, while it has much to say.
+    /// Subscribers of the second sentinel that do not read, while it publishes many events.
     pub deaf: usize,
     /// The first three bytes of addresses.
     pub net: String,
@@ -48,7 +48,7 @@ pub struct Plan {
 /// Less than the default, so that a subscriber that does not read is cut off soon.
 const UNREAD_MAX: &str = "client-output-buffer-limit pubsub 4mb 2mb 60\n";
 
-/// What is shared by everything that blows.
+/// The state that all load tasks share.
 #[derive(Debug, Default)]
 struct Blowing {
     stop: AtomicBool,
@@ -62,7 +62,7 @@ impl Blowing {
     }
 }
 
-/// What became of it.
+/// The results of a run.
 #[derive(Clone, Debug, Serialize)]
 pub struct Results {
     /// Connections that the first sentinel took, and those that it refused with the reason.
@@ -85,7 +85,7 @@ pub struct Results {
     pub write_ms: u64,
 }
 
-/// Lets it blow.
+/// Runs the load and the failover.
 ///
 /// # Errors
 /// The quorum does not come up, a sentinel ends or panics, or no failover comes.
@@ -160,7 +160,7 @@ async fn blow(lab: &mut Lab, plan: &Plan, progress: &Progress) -> anyhow::Result
     })
 }
 
-/// Takes what the sentinels say for a while: a watcher that does not read would be cut off too.
+/// Drains the sentinels' messages for a while, so that the watcher is not disconnected too.
 async fn listen(watch: &mut Watch, span: Duration) -> anyhow::Result<()> {
     let until = tokio::time::Instant::now() + span;
     while tokio::time::timeout_at(until, watch.next(SWITCH_MAX))
@@ -170,7 +170,7 @@ async fn listen(watch: &mut Watch, span: Duration) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// When each sentinel said that the master has another address, and when that one took a write.
+/// Returns when each sentinel announced the new master, and when that master accepted a write.
 async fn failover(watch: &mut Watch, begin: Instant) -> anyhow::Result<(Vec<Duration>, Duration)> {
     let mut switches = vec![None; 3];
     let mut write = None;

@@ -67,14 +67,12 @@ struct Trial {
     write: f64,
 }
 
-/// Smallest, middle and greatest, in milliseconds after the fault.
+/// Minimum, median and maximum, in milliseconds after the fault.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct Spread {
-    /// The smallest.
     pub min: f64,
-    /// The middle one.
     pub median: f64,
-    /// The greatest.
     pub max: f64,
 }
 
@@ -99,7 +97,7 @@ pub struct CaseResults {
     pub first_write: Option<Spread>,
 }
 
-/// The table.
+/// The results of all cases.
 #[derive(Clone, Debug, Serialize)]
 pub struct Results {
     /// The lines, ours and stock of one case beside each other.
@@ -238,7 +236,7 @@ fn line(case: Case, trials: &[Trial], failed: usize) -> CaseResults {
     }
 }
 
-/// The middle of an even number of values is the mean of the two in the middle.
+/// The median of an even number of values is the mean of the two middle ones.
 fn spread(mut values: Vec<f64>) -> Option<Spread> {
     values.retain(|value| value.is_finite());
     values.sort_by(f64::total_cmp);

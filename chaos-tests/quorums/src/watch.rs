@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 
 use super::lab::Member;
 
-/// Messages that wait to be looked at.
+/// The capacity of the message queue.
 const KEPT_MAX: usize = 100_000;
 
 /// One message.
@@ -18,7 +18,7 @@ const KEPT_MAX: usize = 100_000;
 pub struct Said {
     /// When it arrived.
     pub at: Instant,
-    /// Which sentinel, by its place in the lab.
+    /// The sender's index in the lab.
     pub from: usize,
     /// The channel, such as `+odown`.
     pub name: String,

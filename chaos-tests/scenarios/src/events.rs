@@ -48,7 +48,7 @@ impl Event {
         (record.name == monitor).then_some(record)
     }
 
-    /// The epoch and master that the record tells, when it is about `monitor`.
+    /// Returns the epoch and master of the record, if it is about `monitor`.
     pub fn pair(&self, monitor: &str) -> Option<(Epoch, Addr)> {
         self.topology(monitor)
             .map(|record| (record.epoch, record.master))

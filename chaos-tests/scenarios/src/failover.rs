@@ -26,7 +26,7 @@ const WARM_WRITES: u64 = 100;
 const WARM_MAX: Duration = Duration::from_secs(30);
 /// How long the run waits for writes to resume; far beyond the limit, to report the real time.
 const RESUME_MAX: Duration = Duration::from_secs(60);
-/// Traffic goes on this long after each step, so that late errors are seen.
+/// How long traffic continues after each step, so that late errors are seen.
 pub const SETTLE: Duration = Duration::from_secs(1);
 /// How long all parts may take to agree before the report is made without that.
 pub const AGREE_MAX: Duration = Duration::from_secs(60);
@@ -34,11 +34,11 @@ pub const LEASES_MAX: Duration = Duration::from_secs(10);
 const READ_BACK_MAX: Duration = Duration::from_secs(30);
 pub const POLL: Duration = Duration::from_millis(10);
 
-/// When things were done to the master.
+/// The times of the fault.
 struct Fault {
-    /// Just before it.
+    /// Just before the fault.
     at: Instant,
-    /// When its sockets were surely closed; unset for a master that hangs.
+    /// When the master's sockets were certainly closed; `None` for a frozen master.
     gone: Option<Instant>,
 }
 
@@ -118,7 +118,7 @@ async fn strike(scenario: Scenario, cluster: &mut Cluster, master: &Addr) -> any
 
 /// Waits until every writer of the group has written again; false when that does not happen.
 async fn wait_resumed(workload: &Workload) -> bool {
-    // What is acknowledged now may have been on its way; two more writes cannot have been.
+    // The next acknowledged write may have been in flight at the fault; two more cannot have been.
     let at_fault = workload.acked(GROUP);
     let deadline = Instant::now() + RESUME_MAX;
     while Instant::now() < deadline {
@@ -191,7 +191,7 @@ pub fn read_back(
     Ok(lists)
 }
 
-/// Everything that a run left to judge.
+/// The observations of a run, for the verdict.
 struct Aftermath {
     scenario: Scenario,
     old: Addr,
@@ -256,8 +256,8 @@ impl Aftermath {
         agreed.unwrap_or_else(|| (other.unwrap_or(&self.old).clone(), Epoch::ZERO))
     }
 
-    /// A request can have been on its way to a killed master until its sockets were closed, and to
-    /// one that hangs until the proxy had another.
+    /// A request can have been in flight to a killed master until its sockets were closed, and to a
+    /// frozen one until the proxy switched masters.
     fn exposure(&self, cluster: &Cluster, story: &Story<'_>) -> Exposure {
         let proxies = cluster.layout().proxies().map(|proxy| &proxy.addr);
         let until = proxies.filter_map(|proxy| {
@@ -275,7 +275,7 @@ impl Aftermath {
         }
     }
 
-    /// How long the slower proxy took; nothing when one never wrote again.
+    /// Returns how long the slower proxy took to resume writes; `None` if one never did.
     fn resume_time(&self, cluster: &Cluster, story: &Story<'_>) -> Option<Duration> {
         let mut slowest = Duration::ZERO;
         for proxy in cluster.layout().proxies() {

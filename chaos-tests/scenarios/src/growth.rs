@@ -18,17 +18,17 @@ use crate::workload;
 
 /// How long all slots may take to arrive, with a failover meanwhile.
 const ARRIVE_MAX: Duration = Duration::from_secs(90);
-/// Whoever dies does so up to so long after the first slot has arrived.
+/// The maximum delay from the first slot's arrival to the victim's death.
 const STRIKE_MAX: u64 = 400;
-/// Clients may lose what was on its way to a process that died until everybody knows.
+/// Requests to a dead process may fail until all components know of its death.
 const KNOWN_MAX: Duration = Duration::from_secs(4);
 
-/// Who dies, one after the other in a series.
+/// The process that dies; a series uses each in turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Victim {
-    /// The master of a group that gives slots.
+    /// The master of a source group.
     Source,
-    /// The master of the group that takes them.
+    /// The master of the target group.
     Target,
     Dashboard,
     Proxy,
@@ -55,7 +55,7 @@ impl Victim {
     }
 }
 
-/// Which way slots go.
+/// The direction of the migration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Course {
     ToNew,
@@ -105,7 +105,7 @@ pub async fn run(
     progress.step(format!("kill -9 of the {}: {addr}", victim.name()));
     let struck = Instant::now();
     cluster.process(&addr)?.kill();
-    // Supervised processes are back at once; a master is replaced before.
+    // Supervised processes restart immediately; a master is replaced first.
     let is_server = matches!(victim, Victim::Source | Victim::Target);
     if is_server {
         tokio::time::sleep(KNOWN_MAX).await;
@@ -137,7 +137,7 @@ fn of_new(stats: &Stats) -> usize {
     slots.filter(|slot| slot.group_id == SPARE).count()
 }
 
-/// Whether all slots are where they are to be, and nothing is under way.
+/// Returns true if all slots are at their targets and no migration is in progress.
 fn has_arrived(stats: &Stats, course: Course) -> bool {
     let at_rest = |slot: &codis_core::model::SlotMapping| slot.action.state == ActionState::Nothing;
     let new = of_new(stats);
@@ -159,7 +159,7 @@ async fn begin(cluster: &Cluster, course: Course, stats: &Stats) -> anyhow::Resu
     }
 }
 
-/// Waits until the first slots have moved, and a moment that differs from run to run.
+/// Waits until the first slots have moved, plus a delay that differs from run to run.
 async fn wait_for_some(cluster: &Cluster, before: usize, run: usize) -> anyhow::Result<usize> {
     let deadline = Instant::now() + ARRIVE_MAX;
     loop {
@@ -254,7 +254,7 @@ impl Seen {
         }
     }
 
-    /// Errors by text; those are excused that the death explains.
+    /// Groups the errors by text, and excuses those that the death explains.
     fn errors(&self, history: &History) -> Vec<ErrorLine> {
         judge::errors_by(history, |lane, op| self.excuses(lane, op))
     }

@@ -1,4 +1,4 @@
-//! The limits that a run is held to.
+//! The limits that a run must meet.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,7 +15,7 @@ pub const RESUME_MARGIN: Duration = Duration::from_secs(1);
 pub const REJOIN_MAX: Duration = Duration::from_secs(15);
 /// The name of the promise about errors.
 pub const ERRORS: &str = "client errors on requests not in flight";
-/// The name of what makes a fault in the middle of a move one.
+/// The name of the check that the fault occurred during a migration.
 pub const UNDER_WAY: &str = "slots on their way at the fault";
 /// In a series of runs, the part of them that may lose acknowledged writes: one in ten.
 const LOSSY_RUNS_ONE_IN: usize = 10;
@@ -68,9 +68,9 @@ pub const fn zero_loss_runs_min(runs: usize) -> usize {
 /// Client errors of one text.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ErrorLine {
-    /// As the client got it.
+    /// The message that the client received.
     pub text: String,
-    /// How often.
+    /// The number of occurrences.
     pub count: usize,
     /// How many of them answered requests that were in flight to the lost master.
     pub in_flight: usize,
@@ -83,7 +83,7 @@ pub struct Exposure {
     pub groups: Vec<u32>,
     /// Just before the fault.
     pub from: Option<Instant>,
-    /// The moment from which no request can have been on its way to the lost master, by proxy.
+    /// By proxy, the time from which no request can have been in flight to the lost master.
     pub until: BTreeMap<Addr, Instant>,
     /// The lanes of slots that a lost dashboard may have locked: a request waits until the next one
     /// leads, and is refused when that takes longer than proxies let it wait.
@@ -91,9 +91,10 @@ pub struct Exposure {
 }
 
 impl Exposure {
-    /// Whether `op` failed because the fault caught it on its way: sent before the end of the
-    /// exposure and not yet answered at the fault. A write must say that its outcome is unknown.
-    /// Also one that was refused, and not sent, for a slot that stayed locked.
+    /// Returns true if `op` failed because it was in flight: sent before the end of the exposure
+    /// and not yet answered at the fault. The error of a write must say that its outcome is
+    /// unknown. A request that was refused, without being sent, because its slot stayed locked is
+    /// excused too.
     pub fn excuses(&self, lane: &Lane, op: &Op) -> bool {
         let until = self.until.get(&lane.proxy);
         let caught = until.is_some_and(|until| op.sent <= *until)
@@ -126,7 +127,7 @@ pub fn errors(history: &History, exposure: &Exposure) -> Vec<ErrorLine> {
     errors_by(history, |lane, op| exposure.excuses(lane, op))
 }
 
-/// The same with another excuse.
+/// Like [`errors`], with another rule for excuses.
 pub fn errors_by(history: &History, excuses: impl Fn(&Lane, &Op) -> bool) -> Vec<ErrorLine> {
     let mut lines: BTreeMap<&str, ErrorLine> = BTreeMap::new();
     for (lane, op) in history.ops() {

@@ -1,7 +1,8 @@
 //! The dashboard that leads is lost while slots move, another takes over, the old one returns.
 //!
-//! A killed one takes the master of the slots' source with it. A stopped one is thawed when the
-//! other has led for a while and nothing is left to do, so that every change from then on is its.
+//! If the dashboard is killed, so is the master of the source group. A frozen dashboard is thawed
+//! once its successor has led for a while and is idle, so that any later change must be the old
+//! leader's.
 
 mod aftermath;
 mod moves;
@@ -24,10 +25,11 @@ use crate::workload;
 use aftermath::Aftermath;
 use moves::{Course, MOVING};
 
-/// How long the run waits for what has a limit of its own, to report the real time.
+/// How long the run waits for events that have their own limit, so that it can report the real
+/// time.
 const WAIT_MAX: Duration = Duration::from_secs(90);
 
-/// Who is lost, and who is there to take over.
+/// The processes that are lost, and their successors.
 struct Cast {
     before: Masters,
     leader: Leader,
@@ -35,14 +37,15 @@ struct Cast {
     course: Course,
 }
 
-/// When things were done to whom.
+/// The times of the faults.
 #[derive(Clone, Debug)]
 struct Blow {
     /// Just before the dashboard was lost.
     at: Instant,
     /// How many slots had not arrived by then.
     left: usize,
-    /// The master that was killed too, just before and when its sockets were surely closed.
+    /// The master that was killed too, with the times just before the kill and after its sockets
+    /// closed.
     master: Option<(Addr, Instant, Instant)>,
 }
 
@@ -56,12 +59,12 @@ struct Recovery {
     arrived: Result<Instant, String>,
 }
 
-/// How those that were lost returned.
+/// How the lost processes returned.
 struct Return {
     at: Instant,
     /// When the dashboard stood by and knew the leader.
     stands_by: Result<Instant, String>,
-    /// What it changed meanwhile; known of one that was thawed.
+    /// The records that it changed meanwhile; known only for a thawed dashboard.
     changed: Option<Vec<String>>,
     /// When the master followed the new one.
     follows: Option<Result<Instant, String>>,
@@ -155,7 +158,7 @@ async fn recover(
     workload: &Workload,
     progress: &Progress,
 ) -> Recovery {
-    // What is acknowledged now may have been on its way; two more writes cannot have been.
+    // The next acknowledged write may have been in flight at the fault; two more cannot have been.
     let groups = cluster.layout().groups.iter().map(|group| group.id);
     let groups: Vec<_> = groups.chain([MOVING]).collect();
     let acked = |workload: &Workload| -> Vec<u64> {
@@ -244,7 +247,7 @@ async fn bring_back(
     })
 }
 
-/// Looks again and again until there is something to be seen.
+/// Polls until `look` returns a value.
 async fn wait<T>(otherwise: &str, mut look: impl AsyncFnMut() -> Option<T>) -> Result<T, String> {
     let deadline = Instant::now() + WAIT_MAX;
     loop {

@@ -101,7 +101,7 @@ impl Scenario {
         }
     }
 
-    /// Whether what is lost hangs, and is thawed later, and does not die.
+    /// Returns true if the victim is frozen and later thawed, instead of killed.
     pub const fn is_freeze(self) -> bool {
         matches!(self, Self::FreezeMaster | Self::FreezeDashboard)
     }
@@ -134,7 +134,7 @@ impl Scenario {
 pub struct Drill {
     /// What is broken.
     pub scenario: Scenario,
-    /// How often, in a row.
+    /// The number of consecutive runs.
     pub times: usize,
     /// Pause of each client after an operation.
     pub pause: Duration,
@@ -154,8 +154,8 @@ impl Drill {
 /// Brings up a cluster with an empty state directory, breaks it, and stops it.
 ///
 /// # Errors
-/// The cluster does not come up, or a run cannot be carried to its end. A run that ends with bad
-/// results is a report and no error.
+/// The cluster does not come up, or a run cannot be completed. A run with bad results returns a
+/// report, not an error.
 pub async fn run(drill: &Drill, options: &Options, progress: &Progress) -> anyhow::Result<Summary> {
     let (scenario, times) = (drill.scenario, drill.times);
     state::clear(&options.state)?;

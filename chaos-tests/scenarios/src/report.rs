@@ -10,10 +10,10 @@ use serde::Serialize;
 use super::judge::{ErrorLine, Limit, zero_loss_runs_min};
 use super::{Moment, Scenario};
 
-/// A group that got another master.
+/// A change of a group's master.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, Serialize)]
 pub struct Failover {
-    /// Which.
     pub group: u32,
     /// The master that was lost.
     pub old_master: String,
@@ -23,7 +23,7 @@ pub struct Failover {
     pub epochs: (u64, u64),
 }
 
-/// Another dashboard that leads.
+/// A change of the leading dashboard.
 #[derive(Clone, Debug, Serialize)]
 pub struct Succession {
     /// The one that was lost.
@@ -45,7 +45,7 @@ pub struct Report {
     /// The dashboard that was lost, in scenarios that lose one.
     #[serde(flatten)]
     pub succession: Option<Succession>,
-    /// The story in milliseconds.
+    /// The events of the run, with their times.
     pub timeline: Vec<Moment>,
     /// Operations of all clients.
     pub operations: usize,
@@ -53,7 +53,7 @@ pub struct Report {
     pub errors: Vec<ErrorLine>,
     /// What became of the data.
     pub findings: Findings,
-    /// Said of the old master, when there is something to say.
+    /// Notes on the old master, if any.
     pub remarks: Vec<String>,
     /// The promises.
     pub limits: Vec<Limit>,

@@ -96,7 +96,7 @@ fn moment(what: &str, after: Duration, who: &Addr) -> Moment {
     }
 }
 
-/// How long the slowest write to the group took after the order.
+/// How long the slowest write to the group took after the switchover was requested.
 fn longest_write(history: &History, ordered: Instant) -> Duration {
     let writes = history.ops().filter(|(lane, op)| {
         let is_write = matches!(lane.kind, LaneKind::Writer { .. });

@@ -1,4 +1,4 @@
-//! The story of a failover in moments, each measured from the fault.
+//! The timeline of a failover, with times measured from the fault.
 
 use std::time::Instant;
 
@@ -12,15 +12,15 @@ use crate::events::Event;
 /// Something that happened, in milliseconds from the fault.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Moment {
-    /// What. Programs find it by this text in the JSON output.
+    /// The event. Programs find it by this text in the JSON output.
     pub what: String,
     /// When; negative before the fault.
     pub ms: f64,
-    /// Who showed it.
+    /// The process that reported it.
     pub who: String,
 }
 
-/// What a failover is told from.
+/// The observations from which a timeline is built.
 #[derive(Clone, Copy, Debug)]
 pub struct Story<'a> {
     /// The group that lost its master.
@@ -29,9 +29,9 @@ pub struct Story<'a> {
     pub monitor: &'a str,
     /// Just before the fault.
     pub fault: Instant,
-    /// Who was master.
+    /// The old master.
     pub old: &'a Addr,
-    /// Who is master now.
+    /// The new master.
     pub new: &'a Addr,
     /// What clients saw.
     pub history: &'a History,
@@ -55,8 +55,8 @@ impl Story<'_> {
         Some(self.moment("last write before", op.done, &lane.proxy))
     }
 
-    /// The first write to the group through `proxy` that was sent to live on: acknowledged after
-    /// the new master was one.
+    /// Returns the first write to the group through `proxy` that was acknowledged after the
+    /// promotion.
     pub fn first_write_after(&self, proxy: &Addr) -> Option<&Op> {
         let promoted = self.promoted_at()?;
         let writes = self.history.writes(self.group);
@@ -64,7 +64,7 @@ impl Story<'_> {
         after.map(|(_, op)| op).min_by_key(|op| op.done)
     }
 
-    /// When the first sentinel told the world of the new master.
+    /// Returns when a sentinel first published the new master.
     pub fn pushed_at(&self) -> Option<Instant> {
         self.first(|event| self.tells_new_master(event))
             .map(|event| event.at)
@@ -91,7 +91,7 @@ impl Story<'_> {
         moments
     }
 
-    /// A moment of this story.
+    /// Creates an entry of the timeline.
     pub fn moment(&self, what: &str, at: Instant, who: impl ToString) -> Moment {
         Moment {
             what: what.to_owned(),

@@ -47,7 +47,7 @@ impl Load {
         watch.end(self.now())
     }
 
-    /// A connection of its own for one request, which is on its way.
+    /// Opens a connection for one request, and sends the request.
     fn visit(&mut self, index: usize, client: u64) -> io::Result<Connection> {
         let due = self.now();
         let stream = self.server.connect(source(client))?;

@@ -11,26 +11,26 @@ use super::work::{Reply, Script};
 const SHOWN_BYTES: usize = 80;
 
 /// Why a load cannot continue.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
-    /// The socket.
+    /// An I/O error.
     #[error("connection {0}")]
     Io(#[from] io::Error),
     /// The other side closed.
     #[error("connection closed with {0} requests in flight")]
     Closed(usize),
-    /// A reply that is not the one that was due.
+    /// An unexpected reply.
     #[error("wrong reply to {request}: {reply}")]
     Wrong {
         /// The command and its first key.
         request: String,
-        /// The start of what came.
+        /// The start of the reply.
         reply: String,
     },
-    /// Nothing comes any more.
+    /// No reply has arrived for too long.
     #[error("no reply for {seconds} s with {in_flight} requests in flight")]
     Stalled {
-        /// How long was waited.
         seconds: u64,
         /// Requests without a reply.
         in_flight: u64,
@@ -56,7 +56,7 @@ pub struct Connection {
     /// Bytes of `out` that are sent.
     out_sent: usize,
     input: Vec<u8>,
-    /// Bytes of `input` that hold something.
+    /// The number of valid bytes in `input`.
     filled: usize,
     in_flight: VecDeque<Sent>,
 }
@@ -84,13 +84,13 @@ impl Connection {
         self.in_flight.len()
     }
 
-    /// Puts request `number` in line; [`flush`](Self::flush) sends it.
+    /// Queues request `number`; [`flush`](Self::flush) sends it.
     pub fn push(&mut self, script: &Script, number: u32, due: u64) {
         script.write(number, &mut self.out);
         self.in_flight.push_back(Sent { number, due });
     }
 
-    /// Sends what the socket takes.
+    /// Writes as much as the socket accepts.
     ///
     /// # Errors
     /// The connection is broken.
@@ -112,7 +112,8 @@ impl Connection {
         }
     }
 
-    /// Takes what has come. `answered` gets the time at which each answered request was due.
+    /// Reads and checks the replies that have arrived. `answered` gets the time at which each
+    /// answered request was due.
     ///
     /// # Errors
     /// The connection is broken or a reply is wrong.

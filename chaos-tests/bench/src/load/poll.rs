@@ -13,7 +13,7 @@ use rustix::time::{
 
 /// Sockets that one wait reports at most.
 const EVENTS_MAX: usize = 256;
-/// Stands for the timer among the indices of sockets.
+/// The event data of the timer, distinct from any socket index.
 const TIMER: u64 = u64::MAX;
 
 /// Edge-triggered readiness.
@@ -24,10 +24,10 @@ pub struct Poll {
 }
 
 impl Poll {
-    /// Nothing to wait for yet.
+    /// Creates an empty set.
     ///
     /// # Errors
-    /// The operating system refuses.
+    /// A system call failed.
     pub fn new() -> io::Result<Self> {
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
         let flags = TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK;
@@ -45,7 +45,7 @@ impl Poll {
     /// Watches a socket, known by `index`.
     ///
     /// # Errors
-    /// The operating system refuses.
+    /// A system call failed.
     pub fn add(&self, socket: &impl AsFd, index: usize) -> io::Result<()> {
         use epoll::EventFlags as Flags;
         let data = epoll::EventData::new_u64(index as u64);
@@ -56,7 +56,7 @@ impl Poll {
     /// Ends the next wait after `span` at the latest.
     ///
     /// # Errors
-    /// The operating system refuses.
+    /// A system call failed.
     pub fn wake_after(&self, span: Duration) -> io::Result<()> {
         let none = Timespec {
             tv_sec: 0,
@@ -70,10 +70,10 @@ impl Poll {
         Ok(())
     }
 
-    /// Sockets at which something happened; none when `span` or the timer ran out.
+    /// Returns the sockets that are ready; none if `span` or the timer expired.
     ///
     /// # Errors
-    /// The operating system refuses.
+    /// A system call failed.
     pub fn wait(&mut self, span: Duration) -> io::Result<Vec<usize>> {
         let span = timespec(span);
         self.events.clear();

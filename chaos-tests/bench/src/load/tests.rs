@@ -1,4 +1,4 @@
-//! The load against a server that says what a test wants.
+//! Tests of the load against a scripted server.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener};
@@ -16,7 +16,7 @@ const WORK: Work = Work {
 /// Bytes of one request of `WORK`.
 const REQUEST: usize = 36;
 
-/// A server that answers each request with what `reply` makes of it and its place in line.
+/// Starts a server that answers each request with `reply(position, request)`.
 fn server(reply: impl Fn(usize, &[u8]) -> Vec<u8> + Clone + Send + 'static) -> SocketAddr {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let addr = listener.local_addr().unwrap();

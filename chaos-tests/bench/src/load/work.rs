@@ -1,8 +1,8 @@
-//! What one request says and what its reply must be, byte for byte.
+//! The exact bytes of each request and of its expected reply.
 //!
-//! A request is known by one number: it names the keys, and each value begins with the number of
-//! its key. So a reply that belongs to another request, an error, or a value of the wrong length
-//! is found by comparing bytes, and nothing has to be stored for it but the number.
+//! One number identifies a request: it determines the keys, and each value begins with the number
+//! of its key. So comparing bytes detects a reply to another request, an error, or a value of the
+//! wrong length, and only the number has to be stored.
 
 /// Decimal digits in a key and at the start of a value.
 const DIGITS: usize = 12;
@@ -11,7 +11,7 @@ const DIGITS_USED: usize = 6;
 /// From one key of a request to the next; prime, so that they differ.
 const KEY_STEP: u32 = 7919;
 
-/// What is asked.
+/// The command of a workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Command {
     /// One key.
@@ -53,7 +53,7 @@ pub struct Script {
     reply: Template,
 }
 
-/// What the bytes received so far are.
+/// The result of checking the bytes received so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reply {
     /// The start of the right reply.
@@ -167,7 +167,7 @@ impl Script {
         }
     }
 
-    /// Compares what came with the reply to request `number`.
+    /// Compares the received bytes with the reply to request `number`.
     pub fn check(&self, number: u32, came: &[u8]) -> Reply {
         let wanted = &self.reply.bytes;
         let len = came.len().min(wanted.len());
@@ -191,7 +191,7 @@ impl Script {
                 false => Reply::Wrong,
             };
         }
-        // The digits of a gap that is not whole yet are compared when it is.
+        // The digits of an incomplete gap are compared once it is complete.
         let gap = self.reply.gaps.iter().find(|(gap, _)| *gap >= at);
         let sure = gap.map_or(len, |(gap, _)| len.min(*gap));
         match at >= sure || came[at..sure] == wanted[at..sure] {

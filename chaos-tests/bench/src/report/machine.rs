@@ -16,7 +16,7 @@ pub struct Machine {
     pub date: String,
     /// Processors that this process may use.
     pub processors: usize,
-    /// What the processors call themselves.
+    /// The processor model.
     pub model: String,
     /// The kernel's release.
     pub kernel: String,
@@ -25,7 +25,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// This one, today.
+    /// Describes this machine and today's date.
     ///
     /// # Errors
     /// A program does not report its version.
@@ -50,7 +50,7 @@ impl Machine {
     }
 }
 
-/// The first line that says something.
+/// Returns the first non-empty line of a program's version output.
 fn version(program: &Path, flag: &str) -> anyhow::Result<String> {
     let output = Command::new(program).arg(flag).output();
     let output = output.with_context(|| format!("run {}", program.display()))?;

@@ -11,11 +11,11 @@ use tokio::net::TcpStream;
 const AT_ONCE: usize = 200;
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Who came in.
+/// The outcome of opening the connections.
 pub(super) struct Crowd {
     /// Those that got an answer to PING.
     pub taken: Vec<TcpStream>,
-    /// Those that were refused in words.
+    /// The number that were refused with an error reply.
     pub refused: usize,
 }
 
@@ -41,7 +41,7 @@ async fn open(addr: &Addr) -> Option<(TcpStream, Vec<u8>)> {
     let talk = async {
         let mut stream = TcpStream::connect((addr.host(), addr.port())).await?;
         let mut answer = vec![0; 64];
-        // A refusal may come, and the connection end, before the question is out.
+        // The server may refuse and close the connection before the request is sent.
         let _ = stream.write_all(b"PING\r\n").await;
         let length = stream.read(&mut answer).await?;
         answer.truncate(length);

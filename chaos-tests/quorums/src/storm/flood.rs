@@ -62,7 +62,7 @@ pub(super) async fn write(addr: Addr, number: usize, blowing: Arc<Blowing>) {
     }
 }
 
-/// How many of them have been cut off: what is left to read ends.
+/// Counts the subscribers that have been disconnected, by reading to the end of their streams.
 pub(super) async fn cut_off(deaf: Vec<TcpStream>) -> usize {
     let mut count = 0;
     for mut stream in deaf {

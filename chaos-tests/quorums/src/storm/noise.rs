@@ -1,7 +1,7 @@
 //! Requests that are almost right: cut, doubled, with flipped bytes and impossible lengths.
 //!
-//! Nothing in here can be taken for an order, a vote or a hello: what a stranger may do to a
-//! sentinel without a password is not what is tested.
+//! None of them is a valid administrative command, vote or hello: this tests robustness, not what
+//! an unauthenticated client may do.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

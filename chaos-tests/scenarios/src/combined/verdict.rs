@@ -1,8 +1,8 @@
 //! Judges a run by the promises of its mode. Pure: facts, history and final lists in.
 //!
 //! Every lost write needs an excuse. In all modes the faults may have destroyed each copy, or the
-//! operator may have accepted the loss. With `proxy_write_ack = 0` a lost master also takes its
-//! last moments with it; a longer loss must be reported, and the old master's files must be kept.
+//! operator may have accepted the loss. With `proxy_write_ack = 0` the last writes of a lost master
+//! may be lost too; a longer loss must be reported, and the old master's files must be kept.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -17,7 +17,8 @@ use serde::{Deserialize, Serialize};
 use super::Script;
 use super::stage::MOVING;
 
-/// The last moments: `appendfsync everysec` may be 2 s behind, and sentinels poll each second.
+/// The tail of writes that may be lost: `appendfsync everysec` may be 2 s behind, and sentinels
+/// poll each second.
 const TAIL: Duration = Duration::from_secs(3);
 /// How long writes may fail before status and `/ready` must show it.
 const STATUS_DELAY: Duration = Duration::from_secs(8);
@@ -28,7 +29,7 @@ const STATUS_DELAY: Duration = Duration::from_secs(8);
 pub enum Outcome {
     /// Every acknowledged write is there.
     NoLoss,
-    /// A lost master took its last moments with it, as `proxy_write_ack = 0` allows.
+    /// The last writes of a lost master are gone, as `proxy_write_ack = 0` allows.
     TailLost,
     /// The faults themselves destroyed every copy of some writes.
     AllCopiesDestroyed,
@@ -297,7 +298,7 @@ impl Facts {
     }
 }
 
-/// Whether `gap` is short enough to be the last moments of a master.
+/// Returns true if `gap` is short enough to be the last writes of a master.
 pub fn is_tail(gap: &Gap) -> bool {
     gap.last_sent.saturating_duration_since(gap.first) <= TAIL
 }

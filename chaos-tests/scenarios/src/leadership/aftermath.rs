@@ -1,4 +1,4 @@
-//! What a run left to judge.
+//! The verdict on a run in which a dashboard was lost.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -15,11 +15,11 @@ use crate::judge::{self, Exposure, Limit, millis};
 use crate::timeline::{Moment, Story};
 use crate::{Failover, Report, Scenario, Succession};
 
-/// How much later than the lease a standby may lead: it looks twice a second, and then reads the
+/// How long after the lease a standby may take over: it polls twice a second, and then reads the
 /// records.
 const TAKEOVER_MARGIN: Duration = Duration::from_secs(1);
-/// In a directory a lease lasts 5 % longer, from when the standby saw its last renewal, which may
-/// take it half a second.
+/// In the filesystem store a lease lasts 5 % longer, counted from when the standby saw its last
+/// renewal, which may take half a second.
 const LEASE_GRACE: f64 = 1.05;
 const SIGHT_MAX: Duration = Duration::from_millis(500);
 /// How long all slots may take to arrive after the standby leads.
@@ -27,7 +27,7 @@ const ARRIVE_MAX: Duration = Duration::from_secs(60);
 /// How long a dashboard that returned may take to know that it stands by.
 const STAND_BY_MAX: Duration = Duration::from_secs(5);
 
-/// Everything that a run left to judge.
+/// The observations of a run, for the verdict.
 pub struct Aftermath {
     pub scenario: Scenario,
     pub cast: Cast,
@@ -116,7 +116,7 @@ impl Aftermath {
         }
     }
 
-    /// Of the source, before and after.
+    /// Returns the source group's epoch before and after the fault.
     fn epochs(&self) -> (Epoch, Epoch) {
         let of = |masters: &codis_cluster::Masters| {
             let held = masters.get(&self.cast.course.from);
@@ -127,7 +127,7 @@ impl Aftermath {
         (of(&self.cast.before), after)
     }
 
-    /// Requests to the source and for moving slots can have been on their way to the killed master
+    /// Requests to the source and for moving slots can have been in flight to the killed master
     /// until its sockets were closed.
     fn exposure(&self, cluster: &Cluster) -> Exposure {
         let mut exposure = Exposure {

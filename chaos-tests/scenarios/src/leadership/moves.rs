@@ -12,20 +12,21 @@ use codis_core::model::{ActionState, SlotMapping};
 use crate::failover::POLL;
 use crate::workload::{self, SlotRange};
 
-/// They begin as the last ones of group 1 and go to and fro between it and group 2, once a run.
+/// They start as the last slots of group 1, and each run migrates them to the other of groups 1 and
+/// 2.
 pub const SLOTS: (u16, u16) = (242, 341);
 /// The name of the lanes of clients that write to them.
 pub const MOVING: u32 = 0;
-/// So many have arrived when the dashboard is lost.
+/// This many slots have arrived when the dashboard is lost.
 const ARRIVED: usize = 10;
 const BEGIN_MAX: Duration = Duration::from_secs(60);
 
-/// Which way the slots go.
+/// The direction of the migration.
 #[derive(Clone, Copy, Debug)]
 pub struct Course {
-    /// The group that has them.
+    /// The source group.
     pub from: u32,
-    /// The group that they go to.
+    /// The target group.
     pub to: u32,
 }
 
@@ -38,7 +39,7 @@ impl fmt::Display for Course {
 }
 
 impl Course {
-    /// Away from where they are.
+    /// Chooses the direction away from the current owner.
     pub fn choose(stats: &Stats) -> anyhow::Result<Self> {
         let first = slots(stats).next().context("no slot is known")?;
         match first.group_id {
@@ -78,7 +79,7 @@ fn slots(stats: &Stats) -> impl Iterator<Item = &SlotMapping> {
     stats.slots.iter().filter(ours)
 }
 
-/// Orders the slots to move and waits until some have; gives how many have not.
+/// Starts the migration and waits until some slots have arrived. Returns how many have not.
 pub async fn begin(control: &Control, course: Course) -> anyhow::Result<usize> {
     let ordered = control.move_slots(SLOTS, course.to).await;
     ordered.with_context(|| format!("migrate slots {course}"))?;
@@ -105,7 +106,7 @@ mod tests {
     use super::*;
     use codis_cluster::layout::Net;
 
-    /// Who loses a master is told by the name of the range that a request was for.
+    /// The range of a request identifies the group that lost its master.
     #[test]
     fn each_slot_belongs_to_one_range() {
         let ranges = ranges(&Layout::six_hosts(Net::loopback(1, 2)));

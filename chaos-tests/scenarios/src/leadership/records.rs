@@ -10,8 +10,8 @@ use anyhow::Context as _;
 /// Every record, by its path.
 pub type Records = BTreeMap<String, Vec<u8>>;
 
-/// Reads all records of the cluster whose state directory this is. What goes while it is read is
-/// not there.
+/// Reads all records of the cluster with this state directory. Records that are deleted meanwhile
+/// are omitted.
 pub fn read(state: &Path) -> anyhow::Result<Records> {
     let root = state.join("coordinator").join("data");
     let mut records = Records::new();
@@ -47,7 +47,7 @@ pub fn have_outdated_keys(state: &Path) -> bool {
     read(state).is_ok_and(is_listed)
 }
 
-/// The paths of records that came, went or are others.
+/// Returns the paths of the records that were created, deleted or changed.
 pub fn changed(before: &Records, after: &Records) -> Vec<String> {
     let paths = before.keys().chain(after.keys());
     let mut changed: Vec<_> = paths

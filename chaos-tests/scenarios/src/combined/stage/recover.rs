@@ -41,7 +41,7 @@ impl Stage<'_> {
             let other = proxies.find(|addr| **addr != lane.proxy);
             let other = other.unwrap_or(&lane.proxy);
             let list = loop {
-                // A removed proxy may get its order to stop only now.
+                // A removed proxy may receive its shutdown request only now.
                 self.cluster.supervise(RESTART_AFTER)?;
                 let list = read_list_in(other, lane.kind.db(), key, Instant::now() + POLL);
                 if list.is_ok() || Instant::now() >= deadline {
