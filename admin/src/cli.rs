@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn the_environment_gives_way_to_the_option() {
+    fn the_option_overrides_the_environment() {
         let parse = |line: &str| {
             let words = line.split_whitespace().map(str::to_owned);
             parse(words, Some("e:1,e:2".to_owned())).unwrap()

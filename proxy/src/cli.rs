@@ -188,7 +188,7 @@ async fn serve(
     });
     proxy.offer_handover()?;
     flags.common.base.started();
-    tell_supervisor(&[NotifyState::Ready]);
+    notify_supervisor(&[NotifyState::Ready]);
     if let Some(cached) = cached.filter(|_| slots.is_none()) {
         tokio::spawn(async move {
             if let Err(error) = cache::serve(control, cached).await {
@@ -208,7 +208,7 @@ async fn serve(
     } else {
         shutdown.request("not online");
     }
-    tell_supervisor(&[NotifyState::Stopping]);
+    notify_supervisor(&[NotifyState::Stopping]);
     proxy.stop().await;
     if let Some(keeping) = keeping {
         // Exiting during the write would leave a partial file behind.
@@ -265,7 +265,7 @@ fn read_cache(settings: &Settings) -> Option<Snapshot> {
 }
 
 /// Notifies systemd, if it started this process.
-fn tell_supervisor(state: &[NotifyState<'_>]) {
+fn notify_supervisor(state: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(state) {
         tracing::warn!(%error, "cannot notify systemd");
     }

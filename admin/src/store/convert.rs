@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_without_a_master_is_told_of() {
+    fn a_group_without_a_master_is_reported() {
         let mut tree = tree();
         tree["servers"]["group_2"]["10.0.0.2:6379"]["type"] = json!("slave");
         let (_, notes) = convert(&tree).unwrap();

@@ -65,7 +65,7 @@ pub async fn run(
     }
     let force = options.force;
     if !force {
-        nobody_serves(client, records, product).await?;
+        check_no_dashboard(client, records, product).await?;
     }
     let mark = Restore::begin(records, product, &dump, force).await?;
     mark.write(&dump).await?;
@@ -133,7 +133,7 @@ fn notes(dump: &Dump, product: &str) -> Vec<String> {
 }
 
 /// Refuses to write while a dashboard serves the product, because it caches the records.
-async fn nobody_serves(
+async fn check_no_dashboard(
     client: &VerboseClient,
     records: &Records,
     product: &str,

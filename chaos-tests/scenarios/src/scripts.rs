@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn calls_are_told_from_those_of_other_groups() {
+    fn calls_of_other_groups_are_ignored() {
         let log = "T notify event=+switch-master message=\"p-1 h 1 h 2\"\n\
                    T client-reconfig name=p-1 role=observer state=start from=h:1 to=h:2\n";
         let (old, new) = (Addr::new("h", 1), Addr::new("h", 2));

@@ -66,7 +66,7 @@ impl Story<'_> {
 
     /// Returns when a sentinel first published the new master.
     pub fn pushed_at(&self) -> Option<Instant> {
-        self.first(|event| self.tells_new_master(event))
+        self.first(|event| self.announces_new_master(event))
             .map(|event| event.at)
     }
 
@@ -81,7 +81,7 @@ impl Story<'_> {
         let elected = |e: &Event| e.name == "+elected-leader" && e.is_about_master(self.monitor);
         moments.extend(self.event_moment("elected", elected));
         moments.extend(self.event_moment("promoted", |e| self.is_promotion(e)));
-        moments.extend(self.event_moment("topology pushed", |e| self.tells_new_master(e)));
+        moments.extend(self.event_moment("topology pushed", |e| self.announces_new_master(e)));
         for proxy in layout.proxies() {
             if let Some(op) = self.first_write_after(&proxy.addr) {
                 moments.push(self.moment("first write after", op.done, proxy.name()));
@@ -112,7 +112,7 @@ impl Story<'_> {
         event.name == "+promoted-slave" && event.is_beside_master(self.monitor)
     }
 
-    fn tells_new_master(&self, event: &Event) -> bool {
+    fn announces_new_master(&self, event: &Event) -> bool {
         event
             .pair(self.monitor)
             .is_some_and(|(_, master)| master == *self.new)

@@ -215,7 +215,7 @@ fn a_dead_master_is_replaced_after_some_polls_and_no_earlier() {
 }
 
 #[test]
-fn one_poll_counts_once_and_a_good_one_starts_anew() {
+fn one_poll_counts_once_and_a_good_one_resets_the_count() {
     let mut bed = Bed::new();
     bed.kill_master();
     bed.look();
@@ -245,7 +245,7 @@ fn a_dashboard_that_was_away_or_has_not_polled_yet_proves_nothing() {
 }
 
 #[test]
-fn a_master_that_somebody_reaches_is_not_replaced() {
+fn a_reachable_master_is_not_replaced() {
     against(
         |bed| {
             bed.silent.remove("m");

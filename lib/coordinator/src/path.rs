@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flat_names_tell_paths_apart() {
+    fn flat_names_are_unique() {
         assert_eq!(flat_name("/codis3/demo/topom"), "codis3+demo+topom");
         assert_ne!(flat_name("/a/b"), flat_name("/a+b"));
         assert_ne!(flat_name("/a+b"), flat_name("/a%2Bb"));

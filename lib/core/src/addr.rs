@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_are_told_from_hosts() {
+    fn paths_are_distinguished_from_hosts() {
         assert_eq!(unix_path("unix:/run/r.sock"), Some("/run/r.sock"));
         assert_eq!(unix_path("/run/r.sock"), Some("/run/r.sock"));
         for text in ["unix:6379", "127.0.0.1:6379", "run/r.sock", ""] {

@@ -2,10 +2,10 @@
 
 mod connection;
 mod diagnose;
+mod first_login;
 mod history;
 mod info;
 mod lease;
-mod meet;
 mod rights;
 
 use std::collections::BTreeMap;
@@ -26,8 +26,10 @@ use crate::tls;
 
 pub use connection::Connection;
 pub use diagnose::diagnose;
+pub use first_login::first_login;
+#[doc(hidden)]
+pub use first_login::first_login as meet;
 pub use info::{Info, master_of};
-pub use meet::meet;
 pub use rights::{explain_denial, is_denial};
 
 /// How long a connection may take to open.

@@ -165,7 +165,7 @@ impl Listener {
                     let message = message.ok_or_else(|| self.ended())?;
                     if message.get_channel_name() == CHANNEL {
                         let text: String = message.get_payload().unwrap_or_default();
-                        self.tell_records(parse_topology(&text)).await
+                        self.send_records(parse_topology(&text)).await
                     } else {
                         self.list(&mut peer).await?
                     }
@@ -198,7 +198,7 @@ impl Listener {
                 let of_record = |record| Mastership::of_record(&self.product, record);
                 let groups = records.iter().filter_map(of_record).map(Listed::from);
                 let groups = groups.collect();
-                if !self.tell_records(records).await {
+                if !self.send_records(records).await {
                     return Ok(false);
                 }
                 groups
@@ -218,7 +218,7 @@ impl Listener {
     }
 
     /// Forwards records to the channel. Returns false if the receiver was dropped.
-    async fn tell_records(&self, records: impl IntoIterator<Item = Topology>) -> bool {
+    async fn send_records(&self, records: impl IntoIterator<Item = Topology>) -> bool {
         for record in records {
             if self
                 .said

@@ -29,8 +29,8 @@ use crate::data::shared::scripts::Scripts;
 use crate::data::shared::tls_port::TlsPort;
 use crate::data::shared::users::Users;
 use crate::data::stats::counters::Counters;
+use crate::data::stats::log_limit::LogLimit;
 use crate::data::stats::metrics::{Info, LinkMetrics, Refusals};
-use crate::data::stats::seldom::Seldom;
 use crate::data::stats::slow::SlowLog;
 use crate::route::Table;
 use crate::settings::{HoldNow, Settings};
@@ -97,11 +97,11 @@ pub struct Shared {
     /// The users of `proxy_acl_file`, and the counters of logins.
     pub(crate) users: Users,
     /// Limits the log lines about requests from browsers.
-    pub(super) browsers: Seldom,
+    pub(super) browsers: LogLimit,
     /// Limits the log lines about keys in several slots.
-    pub(super) crossing: Seldom,
+    pub(super) crossing: LogLimit,
     /// Limits the log lines about clients in cluster mode.
-    pub(super) cluster_clients: Seldom,
+    pub(super) cluster_clients: LogLimit,
 }
 
 /// The state that one worker shares with the control plane.
@@ -186,9 +186,9 @@ impl Shared {
             scripts: Scripts::default(),
             pubsub: PubSub::default(),
             users: Users::new(),
-            browsers: Seldom::default(),
-            crossing: Seldom::default(),
-            cluster_clients: Seldom::default(),
+            browsers: LogLimit::default(),
+            crossing: LogLimit::default(),
+            cluster_clients: LogLimit::default(),
         }
     }
 

@@ -2,7 +2,10 @@
 
 pub mod counters;
 pub mod latency;
+pub mod log_limit;
 pub mod metrics;
-pub mod seldom;
 pub mod slow;
 pub mod tls;
+
+#[doc(hidden)]
+pub use log_limit as seldom;

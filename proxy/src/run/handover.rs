@@ -71,7 +71,7 @@ pub async fn take(settings: &Settings) -> anyhow::Result<Option<(Inherited, Pred
 
 fn take_from(path: &Path, settings: &Settings) -> anyhow::Result<Option<(Inherited, Predecessor)>> {
     let stream = match UnixStream::connect(path) {
-        Err(error) if is_nobody(&error) => return Ok(None),
+        Err(error) if has_no_listener(&error) => return Ok(None),
         connected => connected,
     };
     let context = || format!("take over from the proxy at {}", path.display());
@@ -81,7 +81,7 @@ fn take_from(path: &Path, settings: &Settings) -> anyhow::Result<Option<(Inherit
     taken.map(Some).with_context(context)
 }
 
-fn is_nobody(error: &io::Error) -> bool {
+fn has_no_listener(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionRefused, NotFound};
     matches!(error.kind(), NotFound | ConnectionRefused)
 }

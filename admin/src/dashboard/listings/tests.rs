@@ -17,7 +17,7 @@ fn polled(pairs: &[(&str, &str)]) -> ServerStats {
 }
 
 #[test]
-fn marks_tell_who_does_not_follow() {
+fn marks_show_servers_that_do_not_replicate() {
     let server = |addr: &str| GroupServer {
         addr: addr.to_owned(),
         ..GroupServer::default()
@@ -150,7 +150,7 @@ fn what_keeps_a_master_from_being_replaced_stands_below_the_table() {
 }
 
 #[test]
-fn who_does_not_answer_is_told_with_its_age() {
+fn a_silent_process_is_listed_with_its_age() {
     let hung = ServerStats {
         timeout: true,
         age_ms: Some(12_345),

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use codis_coordinator::{Error, FileSystem, LockError, Memory, Shared, Takeover, VALUE_BYTES_MAX};
 
 use self::changes::{
-    a_watch_tells_of_records_and_of_children, a_write_is_refused_when_a_record_changed,
+    a_watch_reports_records_and_children, a_write_is_refused_when_a_record_changed,
 };
 use self::commits::{
     a_commit_has_limits, a_commit_is_made_as_a_whole_or_not_at_all, a_directory_is_read_at_once,
@@ -45,7 +45,7 @@ pub async fn contract<F: Future<Output = Fresh>>(fresh: impl Fn() -> F) {
     a_stale_record_is_taken_over_on_demand(&fresh().await).await;
     a_foreign_record_survives_the_release(&fresh().await).await;
     a_write_is_refused_when_a_record_changed(&fresh().await).await;
-    a_watch_tells_of_records_and_of_children(&fresh().await).await;
+    a_watch_reports_records_and_children(&fresh().await).await;
     a_commit_is_made_as_a_whole_or_not_at_all(&fresh().await).await;
     a_commit_has_limits(&fresh().await).await;
     a_directory_is_read_at_once(&fresh().await).await;

@@ -41,7 +41,7 @@ async fn switch_users_on(server: &Store) {
 
 /// A `jwt` token includes the revision of all users, so a change of any user invalidates it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_of_any_user_stops_nobody() {
+async fn a_change_of_any_user_interrupts_no_client() {
     let dir = tempfile::tempdir().unwrap();
     let key = dir.path().join("key");
     std::fs::write(&key, "a key of the test, long enough for what it signs").unwrap();
@@ -90,7 +90,7 @@ async fn users_are_switched_on_and_off_without_an_outage() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_tells_its_state_to_root_alone_is_used() {
+async fn a_server_that_shows_its_status_only_to_root_is_used() {
     let server = Store::start(Kind::Etcd);
     switch_users_on(&server).await;
     let newer = Front::before(server.addr()).await;

@@ -266,7 +266,7 @@ async fn wakes_up_too_late(shared: SharedStore) {
 
 /// A holder that resumes before another process takes over keeps its lock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_holder_in_a_directory_that_nobody_replaced_goes_on() {
+async fn a_holder_in_a_directory_continues_unless_replaced() {
     let shared = SharedStore::directory();
     let store = shared.open().await;
     let mut child = shared.process("leads", "child", 0);
@@ -299,7 +299,7 @@ const POINTS: [&str; 5] = [
 /// Wherever the holder is stopped, other processes wait briefly, see all or none of its commit, and
 /// can write. When it resumes, it gets an error and changes nothing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 6)]
-async fn who_is_stopped_inside_a_directory_holds_nobody_up() {
+async fn a_stopped_holder_of_a_directory_blocks_no_process() {
     let runs = POINTS.map(|point| tokio::spawn(stopped_inside(point)));
     for run in runs {
         run.await.unwrap();
@@ -343,7 +343,7 @@ async fn stopped_inside(point: &str) {
 
 /// A process that is stopped at the head of the queue loses its place.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_is_stopped_in_the_queue_holds_nobody_up() {
+async fn a_process_stopped_in_the_queue_blocks_no_other() {
     let shared = SharedStore::directory();
     let store = shared.open().await;
     store.update("/a", b"1").await.unwrap();

@@ -67,7 +67,7 @@ async fn etcd_keeps_the_contract() {
 
 /// A refused connection is reported immediately, with the address.
 #[tokio::test]
-async fn a_server_that_is_not_there_is_told() {
+async fn an_unreachable_server_is_reported() {
     for name in ["etcd", "zookeeper"] {
         let addr = format!("{}:9,{}:10", Store::host(), Store::host());
         let store = codis_coordinator::open(name, &addr, "").await.unwrap();

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_digest_tells_any_difference_and_nothing_else() {
+    fn a_digest_differs_exactly_if_the_slots_do() {
         let slot = |id, addr: &str| Slot {
             id,
             backend_addr: addr.to_owned(),

@@ -64,7 +64,7 @@ fn one_sentinel_without_leases_makes_them_needless() {
 }
 
 #[test]
-fn after_a_vote_leases_are_given_back_and_asked_for_anew() {
+fn after_a_vote_leases_are_released_and_requested_again() {
     let mut leases = leases();
     for sentinel in ["a", "b", "c"] {
         renew(&mut leases, sentinel, 10, 5);

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_number_is_told_apart_from_what_is_not_complete() {
+    fn invalid_numbers_are_distinguished_from_incomplete_ones() {
         for part in ["", "-", "+", "1", "12\r"] {
             assert_eq!(read(part.as_bytes(), 0), Ok(None), "{part}");
         }

@@ -93,7 +93,7 @@ async fn other_answers_show_status_and_place_without_the_secret() {
 }
 
 #[tokio::test]
-async fn a_refused_connection_is_told_from_a_slow_answer() {
+async fn a_refused_connection_is_distinguished_from_a_timeout() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap().to_string();
     let impatient = client().with_total_timeout(Duration::from_millis(200));

@@ -157,7 +157,7 @@ async fn a_client_that_leaves_ends_the_call() {
 }
 
 #[tokio::test]
-async fn a_refused_dial_is_told_from_a_broken_call() {
+async fn a_refused_dial_is_distinguished_from_a_broken_call() {
     let forwarder = Forwarder::new(WAIT_MAX);
     let raw = Raw::new().await;
     let to = raw.addr.to_string();

@@ -180,7 +180,7 @@ async fn a_panic_costs_one_request() {
 }
 
 #[tokio::test]
-async fn the_standard_routes_tell_the_state() {
+async fn the_standard_routes_report_the_state() {
     let ready = Arc::new(AtomicBool::new(false));
     let asked = ready.clone();
     let standard =

@@ -11,7 +11,7 @@ mod http_connection;
 mod http_forward;
 mod http_guard;
 mod http_server;
-mod peer_meet;
+mod peer_first_login;
 mod processes;
 mod support;
 mod tls;

@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_answers_and_stays_is_alive() {
+    fn a_server_that_answers_and_keeps_the_connection_is_alive() {
         for reply in [
             "+PONG",
             "-LOADING Redis is loading the dataset in memory",

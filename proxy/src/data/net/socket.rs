@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_is_taken_only_when_nobody_listens() {
+    fn a_path_is_taken_only_without_a_listener() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("s").display().to_string();
         for proto in ["unix", "unixpacket"] {

@@ -25,7 +25,7 @@ use crate::data::shared::Shared;
 use crate::data::shared::pubsub::message::{Frame, Message};
 use crate::data::shared::pubsub::names::{self, Topic};
 use crate::data::shared::pubsub::{Confirmation, Delivery, Order, Receipt};
-use crate::data::stats::seldom::Seldom;
+use crate::data::stats::log_limit::LogLimit;
 
 /// Reads of all links that may wait for the hub.
 const EVENTS_MAX: usize = 16;
@@ -56,7 +56,7 @@ pub(crate) struct Hub {
     peers: Rc<Peers>,
     /// The servers whose failure has been logged.
     failed: HashSet<Arc<str>>,
-    refusals: Seldom,
+    refusals: LogLimit,
     /// When idle links are probed next.
     probe_at: u64,
     /// When to unsubscribe again from the topics that a busy server has kept.
@@ -83,7 +83,7 @@ impl Hub {
             inboxes: Vec::new(),
             peers: Rc::new(Peers::new(router)),
             failed: HashSet::new(),
-            refusals: Seldom::default(),
+            refusals: LogLimit::default(),
             probe_at: 0,
             leftovers: None,
         };

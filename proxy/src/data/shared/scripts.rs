@@ -17,7 +17,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
-use crate::data::stats::seldom::Seldom;
+use crate::data::stats::log_limit::LogLimit;
 
 /// The total size of the cached scripts. Beyond it, the least recently loaded are evicted: servers
 /// that have them keep them, but other servers no longer receive them.
@@ -36,7 +36,7 @@ pub struct Scripts {
     kept: Mutex<Kept>,
     /// Increases when a script is first seen, or any is forgotten.
     generation: AtomicU64,
-    forgotten: Seldom,
+    forgotten: LogLimit,
 }
 
 #[derive(Debug, Default)]

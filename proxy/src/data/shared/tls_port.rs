@@ -8,7 +8,7 @@ use rustix::process::{Resource, getrlimit, nice};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Semaphore;
 
-use crate::data::stats::seldom::Seldom;
+use crate::data::stats::log_limit::LogLimit;
 use crate::data::stats::tls::Reason;
 
 /// The most handshakes in progress. They also get at most a quarter of the limit of open files.
@@ -27,7 +27,7 @@ pub struct TlsPort {
     /// One permit for each handshake in progress.
     pub(in crate::data) permits: Arc<Semaphore>,
     /// Limits the log lines of each [`Reason`].
-    pub(in crate::data) logged: [Seldom; Reason::ALL.len()],
+    pub(in crate::data) logged: [LogLimit; Reason::ALL.len()],
     permits_max: usize,
     runtime: Option<Runtime>,
 }

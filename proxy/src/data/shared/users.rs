@@ -21,7 +21,7 @@ use codis_core::command::{Args, Command};
 use codis_core::time::Time;
 
 use super::Shared;
-use crate::data::stats::seldom::Seldom;
+use crate::data::stats::log_limit::LogLimit;
 use crate::settings::Settings;
 
 /// The current rules, and the counters of logins and denials.
@@ -40,7 +40,7 @@ pub(crate) struct Users {
     /// Connections that were closed for not logging in, or for failing too often.
     pub closed_anonymous: AtomicU64,
     /// Limits the log lines about failed logins.
-    pub warnings: Seldom,
+    pub warnings: LogLimit,
 }
 
 /// The users of one version of the file.
@@ -93,7 +93,7 @@ impl Users {
             failed_logins: AtomicU64::new(0),
             denials: AtomicU64::new(0),
             closed_anonymous: AtomicU64::new(0),
-            warnings: Seldom::default(),
+            warnings: LogLimit::default(),
         }
     }
 

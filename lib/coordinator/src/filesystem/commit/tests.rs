@@ -185,7 +185,7 @@ fn deletions_alone_are_a_commit_too() {
 
 /// A stalled process loses the store after a short wait. Its later changes fail with an error.
 #[test]
-fn who_sleeps_inside_is_waited_for_and_changes_nothing_when_it_wakes() {
+fn a_stalled_holder_is_taken_over_and_changes_nothing_later() {
     let (root, stalled) = tree();
     run(&stalled, &[put("/d/a", b"old"), put("/d/b", b"old")]).unwrap();
     let several = commit(&stalled, &[put("/d/a", b"late"), put("/d/b", b"late")]);
@@ -217,7 +217,7 @@ fn who_sleeps_inside_is_waited_for_and_changes_nothing_when_it_wakes() {
 /// Another process completes the commit. The stalled process reports success, and does not touch
 /// that process's next journal.
 #[test]
-fn who_sleeps_in_a_commit_that_is_made_finds_it_done() {
+fn a_process_stalled_in_a_journaled_commit_finds_it_done() {
     for done in 0..=3 {
         let (root, stalled) = tree();
         run(&stalled, &[put("/d/gone", b"old")]).unwrap();
@@ -245,7 +245,7 @@ fn who_sleeps_in_a_commit_that_is_made_finds_it_done() {
 
 /// A busy process is not mistaken for a stalled one, however many others wait.
 #[test]
-fn who_moves_is_never_robbed() {
+fn a_busy_holder_is_never_taken_over() {
     let (root, busy) = tree();
     run(&busy, &[put("/d/a", b"0")]).unwrap();
     std::thread::scope(|scope| {
@@ -267,7 +267,7 @@ fn who_moves_is_never_robbed() {
 
 /// A dead process leaves its note, which must not make the next holder look stalled.
 #[test]
-fn a_note_of_the_dead_is_nobodys_sleep() {
+fn the_note_of_a_dead_process_is_not_a_stall() {
     let (root, tree) = tree();
     let old = note::LockOwner::new("nobody's", "1".to_owned());
     fs::write(&tree.lock_file, old.text()).unwrap();

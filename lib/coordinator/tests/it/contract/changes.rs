@@ -57,7 +57,7 @@ pub async fn a_write_is_refused_when_a_record_changed(fresh: &Fresh) {
     assert!(matches!(bad, Err(Error::Path { .. })), "{bad:?}");
 }
 
-pub async fn a_watch_tells_of_records_and_of_children(fresh: &Fresh) {
+pub async fn a_watch_reports_records_and_children(fresh: &Fresh) {
     let (one, other) = (&fresh.one, &fresh.other);
     let told = |watch| async {
         let mut watch: Watch = watch;

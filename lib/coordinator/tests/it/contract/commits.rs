@@ -72,7 +72,7 @@ pub async fn a_commit_is_made_as_a_whole_or_not_at_all(fresh: &Fresh) {
         matches!(&refused, Error::Exists { path } if path == group),
         "{refused}"
     );
-    what_is_in_the_way_is_told(one, &guards, (group, slot)).await;
+    conflicting_paths_are_reported(one, &guards, (group, slot)).await;
     holds(other, slot, Some(b"s1")).await;
     holds(other, group, Some(b"g1")).await;
     // A deletion and an update in one commit.
@@ -100,7 +100,7 @@ pub async fn a_commit_is_made_as_a_whole_or_not_at_all(fresh: &Fresh) {
 }
 
 /// If a path conflicts with a record or directory, nothing in the commit is written.
-async fn what_is_in_the_way_is_told(one: &Shared, guards: &[Guard<'_>], at: (&str, &str)) {
+async fn conflicting_paths_are_reported(one: &Shared, guards: &[Guard<'_>], at: (&str, &str)) {
     let (group, slot) = at;
     let writes = [
         put(slot, Expected::Value(b"s1"), b"s2"),

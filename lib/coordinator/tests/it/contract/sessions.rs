@@ -11,8 +11,8 @@ use codis_bed::wait::{WAIT_MAX, eventually};
 /// Runs the tests that apply to every store with sessions.
 pub async fn contract_of_sessions<F: Future<Output = Fresh>>(fresh: impl Fn() -> F) {
     an_ephemeral_record_goes_with_its_handle(&fresh().await).await;
-    an_ephemeral_record_replaces_only_what_it_is_told_to(&fresh().await).await;
-    the_loss_of_an_ephemeral_record_is_told(&fresh().await).await;
+    an_ephemeral_record_replaces_only_the_expected_value(&fresh().await).await;
+    the_loss_of_an_ephemeral_record_is_reported(&fresh().await).await;
 }
 
 async fn an_ephemeral_record_goes_with_its_handle(fresh: &Fresh) {
@@ -38,7 +38,7 @@ async fn an_ephemeral_record_goes_with_its_handle(fresh: &Fresh) {
     }
 }
 
-async fn an_ephemeral_record_replaces_only_what_it_is_told_to(fresh: &Fresh) {
+async fn an_ephemeral_record_replaces_only_the_expected_value(fresh: &Fresh) {
     let (one, other) = (&fresh.one, &fresh.other);
     let path = "/jodis/p/proxy-1";
     let none = one.create_ephemeral(path, b"new", Some(b"old")).await;
@@ -66,7 +66,7 @@ async fn an_ephemeral_record_replaces_only_what_it_is_told_to(fresh: &Fresh) {
     assert_eq!(other.read(path).await.unwrap(), None);
 }
 
-async fn the_loss_of_an_ephemeral_record_is_told(fresh: &Fresh) {
+async fn the_loss_of_an_ephemeral_record_is_reported(fresh: &Fresh) {
     let (one, other) = (&fresh.one, &fresh.other);
     let path = "/jodis/p/proxy-1";
     let lost = |record: Ephemeral| async move {

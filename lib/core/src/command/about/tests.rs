@@ -29,7 +29,7 @@ fn what_is_refused_is_not_listed() {
 }
 
 #[test]
-fn an_entry_tells_arity_flags_and_keys() {
+fn an_entry_has_arity_flags_and_keys() {
     let Value::Array(Some(entries)) = ask("COMMAND INFO get monitor nothing client|id zunionstore")
     else {
         panic!("not a list");

@@ -62,7 +62,7 @@ impl Names {
     /// Returns true if a browser may use this name or address.
     pub fn may_call(&self, host: &str) -> bool {
         let host = plain(host);
-        is_nobodys(&host) || self.is_own(&host)
+        cannot_be_registered(&host) || self.is_own(&host)
     }
 
     /// Returns true if the name belongs to the operator. IP addresses and `localhost` do not count,
@@ -100,7 +100,7 @@ fn plain(name: &str) -> String {
 }
 
 /// Returns true if no third party can control the name, on any host.
-fn is_nobodys(host: &str) -> bool {
+fn cannot_be_registered(host: &str) -> bool {
     host.parse::<IpAddr>().is_ok()
         || !host.contains('.')
         || PRIVATE.iter().any(|domain| host.ends_with(domain))
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_names_are_told_from_others() {
+    fn third_party_names_are_distinguished_from_others() {
         let names = names();
         for good in [
             "127.0.0.1",

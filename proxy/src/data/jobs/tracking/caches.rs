@@ -11,7 +11,7 @@ use tokio::task::AbortHandle;
 use super::Cache;
 use super::feed::Feed;
 use crate::data::backend::pool::Backends;
-use crate::data::stats::seldom::Seldom;
+use crate::data::stats::log_limit::LogLimit;
 use crate::route::{Route, Table};
 
 thread_local! {
@@ -27,7 +27,7 @@ pub(super) struct Caches {
     pub feeds: RefCell<BTreeMap<Rc<[Bytes]>, Weak<Feed>>>,
     /// The estimated memory of all tracked keys.
     pub bytes: Cell<usize>,
-    warnings: Seldom,
+    warnings: LogLimit,
     _watcher: Background,
 }
 
@@ -50,7 +50,7 @@ impl Caches {
             members: Members::default(),
             feeds: RefCell::default(),
             bytes: Cell::new(0),
-            warnings: Seldom::default(),
+            warnings: LogLimit::default(),
             _watcher: Background::spawn(watch(caches.clone(), backends.clone(), table)),
         });
         CACHES.set(Rc::downgrade(&caches));

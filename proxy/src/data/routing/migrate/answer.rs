@@ -165,7 +165,7 @@ mod tests {
 
     /// Each reply to a move has the result and the error text of Codis 3.2.
     #[test]
-    fn a_move_is_told_as_the_original_tells_it() {
+    fn replies_to_a_move_are_read_as_in_codis() {
         assert_eq!(moved(b":1\r\n"), StepResult::Gone);
         assert_eq!(moved(b":0\r\n"), StepResult::Gone);
         assert_eq!(moved(b":-1\r\n"), StepResult::Gone);
@@ -194,7 +194,7 @@ mod tests {
 
     /// Each reply to a wrapped command has the result and the error text of Codis 3.2.
     #[test]
-    fn a_wrapped_command_is_told_as_the_original_tells_it() {
+    fn replies_to_a_wrapped_command_are_read_as_in_codis() {
         assert_eq!(wrapped(b"*2\r\n:0\r\n-ERR absent\r\n"), StepResult::Gone);
         assert_eq!(wrapped(b"*2\r\n:1\r\n-ERR moving\r\n"), StepResult::Busy);
         let ran = b"*2\r\n:2\r\n$1\r\nv\r\n";

@@ -7,9 +7,12 @@ const PAUSE: Duration = Duration::from_secs(60);
 
 /// The rate limit of one kind of log line.
 #[derive(Debug, Default)]
-pub struct Seldom(Mutex<Option<Instant>>);
+pub struct LogLimit(Mutex<Option<Instant>>);
 
-impl Seldom {
+#[doc(hidden)]
+pub type Seldom = LogLimit;
+
+impl LogLimit {
     /// Returns true if a line may be logged, at most once per minute.
     pub fn is_due(&self) -> bool {
         let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -13,7 +13,11 @@ use super::{Error, Fields, Login, Peer};
 /// # Errors
 /// See [`Error`]. [`Error::WrongPassword`] is also returned if `login` has a password and the peer
 /// requires none, or if the peer accepts a wrong one.
-pub async fn meet(addr: &str, login: &Login, limit: Duration) -> Result<(Peer, Fields), Error> {
+pub async fn first_login(
+    addr: &str,
+    login: &Login,
+    limit: Duration,
+) -> Result<(Peer, Fields), Error> {
     let unfit = |reason: &str| Error::WrongPassword {
         addr: addr.to_owned(),
         reason: reason.to_owned(),

@@ -2,14 +2,14 @@
 
 use codis_bed::fake::Trap;
 use codis_bed::process::{Spec, free_port, local};
-use codis_runtime::peer::{Error, Login, meet};
+use codis_runtime::peer::{Error, Login, first_login};
 
 use codis_bed::wait::WAIT_MAX;
 
 const PASSWORD: &str = "the-password-of-the-product";
 
 #[tokio::test]
-async fn who_is_no_server_with_a_password_is_not_told_it() {
+async fn only_a_server_with_a_password_receives_it() {
     let login = Login::with_password(PASSWORD);
     for answer in [
         "+OK\r\n",
@@ -19,7 +19,7 @@ async fn who_is_no_server_with_a_password_is_not_told_it() {
         "HTTP/1.1 400 Bad Request\r\n\r\n",
     ] {
         let trap = Trap::answering(answer);
-        let met = meet(&trap.server.addr, &login, WAIT_MAX).await;
+        let met = first_login(&trap.server.addr, &login, WAIT_MAX).await;
         assert!(met.is_err(), "{answer}");
         let received = trap.received();
         assert!(
@@ -35,10 +35,10 @@ async fn a_server_is_given_its_password() {
     let server = Spec::server("redis-server", dir.path(), &local(port)).in_memory();
     let _server = server.set("requirepass", PASSWORD).up().await;
     let (addr, login) = (format!("127.0.0.1:{port}"), Login::with_password(PASSWORD));
-    let (_, info) = meet(&addr, &login, WAIT_MAX).await.unwrap();
+    let (_, info) = first_login(&addr, &login, WAIT_MAX).await.unwrap();
     assert_eq!(info["role"], "master");
     for wrong in ["", "other"] {
-        let met = meet(&addr, &Login::with_password(wrong), WAIT_MAX).await;
+        let met = first_login(&addr, &Login::with_password(wrong), WAIT_MAX).await;
         assert!(matches!(met, Err(Error::WrongPassword { .. })), "{wrong}");
     }
 }
