@@ -21,7 +21,7 @@ groups:
         annotations:
           summary: 'The proxy on {{ $labels.node }} fails {{ $value | humanizePercentage }} of the requests to {{ $labels.product }}.'
           description: >-
-            Clients get errors. `codis-admin --group-status` shows servers that are down or full,
+            Clients get errors. `codis-admin status` shows servers that are down or full,
             `curl {{ $labels.node }}:11080/ready` what the proxy is missing, and its log names the errors.
 
       - alert: CodisMasterDown
@@ -35,9 +35,9 @@ groups:
         annotations:
           summary: 'Master {{ $labels.server }} of group {{ $labels.group }} of {{ $labels.product }} does not answer, and no replica has replaced it.'
           description: >-
-            Requests for the slots of this group fail. `codis-admin --group-status` says why there is no
+            Requests for the slots of this group fail. `codis-admin status` says why there is no
             failover. Start the server, or promote a replica with
-            `codis-admin --promote-server --gid={{ $labels.group }} --addr=REPLICA --force`.
+            `codis-admin group promote {{ $labels.group }} REPLICA --force`.
 
       - alert: CodisSecondFault
         # Only with proxy_write_ack = "sync". systemd restarts a master that has crashed within 30 s.
@@ -50,7 +50,7 @@ groups:
           description: >-
             No member of the in-sync set is left, so the sentinels promote no replica. Start the master and
             the members, or accept the loss with
-            `codis-admin --promote-server --gid={{ $labels.group }} --addr=REPLICA --force`.
+            `codis-admin group promote {{ $labels.group }} REPLICA --force`.
 
       - alert: CodisNoProxy
         # Restarting one proxy after the other takes seconds each.
@@ -73,7 +73,7 @@ groups:
           description: >-
             It reaches no majority of the sentinels, or they are electing a new master. On the hosts of
             the sentinels: `systemctl status codis-sentinel`. Remove those that cannot be started with
-            `codis-admin --sentinel-del --addr=SENTINEL --force`: then the others are enough.
+            `codis-admin sentinel remove SENTINEL --force`: then the others are enough.
 
       - alert: CodisWritesFail
         # The other reasons have alerts of their own.
@@ -84,8 +84,7 @@ groups:
         annotations:
           summary: 'Writes to group {{ $labels.group }} of {{ $labels.product }} fail: {{ $labels.reason }}.'
           description: >-
-            `codis-admin --group-status` prints the cause and the next step below its table, and
-            `codis-admin --proxy-status` marks the affected proxies.
+            `codis-admin status` shows the cause, the affected proxies and the next step.
 
       - alert: CodisProxyNotReady
         # Needs no dashboard. A proxy that starts or stops is not ready for seconds.
@@ -107,7 +106,7 @@ groups:
           summary: 'Group {{ $labels.group }} of {{ $labels.product }} lost acknowledged writes{{ if $value }}, at least {{ $value | humanize1024 }}B{{ end }}.'
           description: >-
             A new master was behind the old one, or a master restarted with less data.
-            `codis-admin --group-status` has the size, and `codis-admin --failovers` the time of a failover.
+            `codis-admin status` has the size, and `codis-admin failovers` the time of a failover.
 
       - alert: CodisWritesNotReplicated
         # Only where proxy_write_ack is set.
@@ -117,7 +116,7 @@ groups:
         annotations:
           summary: 'Writes of {{ $labels.product }} fail: too few replicas confirm them.'
           description: >-
-            Clients get NOREPLICAS. `codis-admin --group-status` shows which group has fewer replicas
+            Clients get NOREPLICAS. `codis-admin status` shows which group has fewer replicas
             than `proxy_write_ack`, or one that lags. Start or add replicas.
 
       - alert: CodisSlotsOffline
@@ -128,8 +127,8 @@ groups:
         annotations:
           summary: '{{ $value }} slots of {{ $labels.product }} have no server.'
           description: >-
-            Requests for their keys fail. `codis-admin --group-status` lists the groups; assign the slots
-            to one with `codis-admin --slots-assign --beg=FIRST --end=LAST --gid=GROUP --confirm`.
+            Requests for their keys fail. `codis-admin group list` lists the groups; assign the slots
+            to one with `codis-admin slots assign FIRST-LAST --to GROUP --confirm`.
 
   - name: codis-redundancy
     rules:
@@ -156,10 +155,10 @@ groups:
         annotations:
           summary: 'Group {{ $labels.group }} of {{ $labels.product }} has no replica that could replace its master.'
           description: >-
-            If the master dies, its slots are down and its data may be lost. `codis-admin --group-status`
+            If the master dies, its slots are down and its data may be lost. `codis-admin status`
             names the replica that is down or behind: start its server, or add another one with
-            `codis-admin --group-add --gid={{ $labels.group }} --addr=SERVER` and
-            `codis-admin --sync-action --create --addr=SERVER`.
+            `codis-admin group add-server {{ $labels.group }} SERVER` and
+            `codis-admin group replicate SERVER`.
 
       - alert: CodisCannotFailOver
         # These reasons do not go away by themselves. 5 m are enough to set up a group.
@@ -170,8 +169,7 @@ groups:
         annotations:
           summary: 'Group {{ $labels.group }} of {{ $labels.product }} cannot fail over: {{ $labels.reason }}.'
           description: >-
-            If the master dies, its slots stay down. `codis-admin --group-status` prints the problem and
-            the next step below its table.
+            If the master dies, its slots stay down. `codis-admin status` shows the cause and the next step.
 
       - alert: CodisProxyBehind
         # The dashboard sends slots again after a second. A proxy that does not answer is CodisProcessDown.
@@ -184,9 +182,9 @@ groups:
         annotations:
           summary: 'Proxy {{ $labels.proxy }} of {{ $labels.product }} has not confirmed the newest slots.'
           description: >-
-            Its clients may get errors, and migrations may wait for it. `codis-admin --proxy-status` shows
+            Its clients may get errors, and migrations may wait for it. `codis-admin status` shows
             the error. Fix the cause; the dashboard retries, and
-            `codis-admin --reinit-proxy --addr={{ $labels.proxy }}` sends all slots at once.
+            `codis-admin proxy resync {{ $labels.proxy }}` sends all slots at once.
 
       - alert: CodisProxyOldMaster
         # Sentinels and dashboard both send a new master within a second. A proxy that has missed the
@@ -212,7 +210,7 @@ groups:
           description: >-
             Clients are served by the new master. `redis-cli -p 26379 SENTINEL HISTORY {{ $labels.master_name }}`
             on the host of a sentinel has the reason and the times. The old master should return as a
-            replica: `codis-admin --group-status`.
+            replica: `codis-admin group list`.
 
       - alert: CodisProcessDown
         # systemd starts a process again after 1 s; a host boots within 2 m.
@@ -283,7 +281,7 @@ groups:
         annotations:
           summary: 'One more fault would lose data of group {{ $labels.group }} of {{ $labels.product }}: {{ $labels.reason }}{{ if gt $value 1.0 }} for {{ $value | humanizeDuration }}{{ end }}.'
           description: >-
-            `codis-admin --group-status` prints the cause below its table.
+            `codis-admin status` shows the cause.
 
       - alert: CodisSyncNotInForce
         # A change of the mode takes seconds.
@@ -294,7 +292,7 @@ groups:
         annotations:
           summary: 'proxy_write_ack of {{ $labels.product }} is "sync", but not fully in force.'
           description: >-
-            `codis-admin --group-status` names the sentinels and proxies that prevent it.
+            `codis-admin status` names the sentinels and proxies that prevent it.
 
       - alert: CodisProxyNotFenced
         # A rolling upgrade takes less than an hour.
@@ -305,7 +303,7 @@ groups:
         annotations:
           summary: 'The slot fence does not cover {{ $value }} proxies of {{ $labels.product }}.'
           description: >-
-            A migration waits while one of them is unreachable. `codis-admin --proxy-status` names them.
+            A migration waits while one of them is unreachable. `codis-admin status` names them.
             Upgrade them; a proxy of this version is listed if it cannot write its `ha_cache`.
 
       - alert: CodisReplicaNotLinked
@@ -318,7 +316,7 @@ groups:
           summary: 'Replica {{ $labels.server }} of group {{ $labels.group }} of {{ $labels.product }} has no link to its master.'
           description: >-
             Its data gets older, and it may not be promoted. `redis-cli -u redis://{{ $labels.server }} INFO replication`
-            shows the link; `codis-admin --sync-action --create --addr={{ $labels.server }}` connects it again.
+            shows the link; `codis-admin group replicate {{ $labels.server }}` connects it again.
 
       - alert: CodisReplicaBehind
         # 64 MiB is the repl-backlog-size of the shipped redis.conf: what a master can send again after
@@ -345,7 +343,7 @@ groups:
           description: >-
             When it is full, writes fail with OOM, or keys are deleted, as maxmemory-policy says. Raise the
             limit with `redis-cli -u redis://{{ $labels.server }} CONFIG SET maxmemory BYTES`, or add a group and
-            migrate slots to it with `codis-admin --rebalance --confirm`.
+            migrate slots to it with `codis-admin slots rebalance --confirm`.
 
       - alert: CodisEvictsKeys
         expr: sum by (product, group, server) (rate(codis_dashboard_server_evicted_keys_total[5m])) > 0
@@ -357,7 +355,7 @@ groups:
           description: >-
             Clients miss data that they wrote. That is normal for a cache only. Otherwise raise the limit with
             `redis-cli -u redis://{{ $labels.server }} CONFIG SET maxmemory BYTES`, or add a group and
-            migrate slots to it with `codis-admin --rebalance --confirm`.
+            migrate slots to it with `codis-admin slots rebalance --confirm`.
 
       - alert: CodisScriptFails
         # A script that requests a retry is queued for hours before the sentinel drops it.
@@ -395,8 +393,8 @@ groups:
           summary: '{{ $value }} slots of {{ $labels.product }} are migrating or queued, and none has finished for 15 minutes.'
           description: >-
             Clients are served. `codis-admin stats` has the error of each slot in slot_action;
-            `codis-admin --slot-action --disabled=0` resumes migrations that were suspended, and
-            `codis-admin --slot-action --cancel --sid=SLOT` cancels one.
+            `codis-admin slots resume` resumes migrations that were paused, and
+            `codis-admin slots cancel SLOT` cancels one.
 
       - alert: CodisBackupOld
         # Only with the backup timer of the playbooks. The time is 0 until the first backup is complete.

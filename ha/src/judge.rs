@@ -280,7 +280,7 @@ impl Judge {
         if !self.history.was_in(group.id, addr) {
             return Some(format!(
                 "it has data from outside this group, which a sync would delete: run codis-admin \
-                 --sync-action --create --addr={addr} if that is intended"
+                 group replicate {addr} if that is intended"
             ));
         }
         None

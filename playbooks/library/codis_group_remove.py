@@ -78,15 +78,15 @@ class Removal:
             raise CodisError("it is the last group with servers, so its keys have no other place. Add a group first")
         for server in self.servers():
             if server.rpartition(":")[0] not in self.hosts:
-                raise CodisError(f"{server} is on no host of `servers`. Add its host, or use codis-admin --group-del")
+                raise CodisError(f"{server} is on no host of `servers`. Add its host, or use codis-admin group remove-server")
             for other, servers in [*self.groups.items(), *self.inventory.items()]:
                 if other != self.group and server in servers:
                     raise CodisError(f"{server} also belongs to group {other}. Correct codis_groups")
         if any(slot["action"].get("state") and slot["group_id"] != self.group for slot in self.slots):
-            raise CodisError("other slots are migrating. Wait for them, or use codis-admin --slot-action --cancel-range")
+            raise CodisError("other slots are migrating. Wait for them, or use codis-admin slots cancel 0-1023")
         if self.stats["slot_action"]["disabled"]:
             raise CodisError(
-                "slot migrations are suspended. Wait for the backup, or use codis-admin --slot-action --disabled=0"
+                "slot migrations are suspended. Wait for the backup, or use codis-admin slots resume"
             )
         findings = self.admin.findings() if self.moves() else []
         elsewhere = [it for it in findings if it["code"] in REPLICA_FAULTS and it["groups"] != [self.group]]

@@ -24,7 +24,7 @@ options:
 
 def rebalance(admin: Admin) -> None:
     if admin("stats")["slot_action"]["disabled"]:
-        raise CodisError("slot migrations are suspended. Wait for the backup, or use codis-admin --slot-action --disabled=0")
+        raise CodisError("slot migrations are suspended. Wait for the backup, or use codis-admin slots resume")
     wait_for_moves(admin)
     admin("--rebalance", "--confirm")
     wait_for_moves(admin)

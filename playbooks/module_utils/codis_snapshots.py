@@ -161,7 +161,7 @@ def resume(admin: Admin) -> None:
         try:
             admin("--slot-action", "--disabled=0")
         except CodisError as error:
-            advice = "they stay suspended until the next backup, or `codis-admin --slot-action --disabled=0`"
+            advice = "they stay suspended until the next backup, or `codis-admin slots resume`"
             raise CodisError(f"slot migrations were not resumed; {advice}: {error}") from error
         SUSPENDED.rmdir()
 

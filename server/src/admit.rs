@@ -123,7 +123,7 @@ pub fn replica_at_risk<'a>(
         None => Some(format!("{addr} is not ready, and may have the data")),
         Some(Probed { keys: 0, .. }) => None,
         Some(Probed { keys, .. }) => Some(format!(
-            "{addr} has {keys} keys and is not promoted yet (see codis-admin --group-status)"
+            "{addr} has {keys} keys and is not promoted yet (see codis-admin status)"
         )),
     })
 }

@@ -109,7 +109,7 @@ pub async fn settle(question: &Question, server: &Starting<'_>) -> Settled {
         let left = question.wait.saturating_sub(begun.elapsed());
         let (last, seconds) = (&before.role, left.as_secs_f64().ceil());
         let status = if awaits_member(&facts).is_some() {
-            format!("{missing}; waiting indefinitely (see codis-admin --group-status)")
+            format!("{missing}; waiting indefinitely (see codis-admin status)")
         } else if facts.has_data {
             format!("{missing}; retrying for {seconds} s, then starting as {last}")
         } else {

@@ -108,7 +108,7 @@ async fn promote(
         }
         return outcome.context(
             "the server was promoted, but a proxy has not confirmed the new master \
-             (codis-admin --proxy-status)",
+             (codis-admin status)",
         );
     }
     outcome

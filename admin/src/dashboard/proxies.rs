@@ -87,7 +87,8 @@ async fn chosen(
     };
     if proxies.is_empty() && !force {
         bail!(
-            "can't find specific proxy with {shown}; run --list-proxy to see the registered proxies"
+            "can't find specific proxy with {shown}; run codis-admin proxy list to see the \
+             registered proxies"
         );
     }
     Ok(proxies)

@@ -63,8 +63,8 @@ pub async fn until_moved(dashboard: &Dashboard, wanted: &BTreeMap<u16, u32>) -> 
                 }
                 if stats.slot_action.disabled && !paused {
                     bar.note(
-                        "migration is paused: no slot migrates until you run --slot-action \
-                         --disabled=0",
+                        "migration is paused: no slot migrates until you run codis-admin slots \
+                         resume",
                     );
                 }
                 paused = stats.slot_action.disabled;

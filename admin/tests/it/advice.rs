@@ -58,7 +58,11 @@ async fn advice_about_servers_and_slots_works() {
     let range = [("FIRST", "1000"), ("LAST", "1009"), ("GROUP", "1")];
     follow_alert(&board, "CodisSlotsOffline", &range);
     let notes = notes_with(&board, "14 of 1024 slots have no group").await;
-    run(&board, commands(&notes, "codis-admin --rebalance")[0], &[]);
+    run(
+        &board,
+        commands(&notes, "codis-admin slots rebalance")[0],
+        &[],
+    );
     until_gone(&board, "Writes are failing").await;
 
     notes_with(&board, "One more fault would lose data").await;
@@ -69,7 +73,11 @@ async fn advice_about_servers_and_slots_works() {
     until_gone(&board, "One more fault").await;
     spare.call(&["REPLICAOF", "NO", "ONE"]).await.unwrap();
     let notes = notes_with(&board, "is a master: make it a replica").await;
-    run(&board, commands(&notes, "codis-admin --sync")[0], &[]);
+    run(
+        &board,
+        commands(&notes, "codis-admin group replicate")[0],
+        &[],
+    );
     until_gone(&board, "is a master").await;
     until_gone(&board, "One more fault").await;
     spare.call(&["REPLICAOF", "127.0.0.1", "0"]).await.unwrap();

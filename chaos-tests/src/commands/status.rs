@@ -111,7 +111,7 @@ fn served(slots: Result<Vec<SlotMapping>, ClientError>) -> Served {
         0 => format!("all {SLOTS} belong to groups"),
         _ => format!(
             "{offline} of {SLOTS} are OFFLINE, and their keys are refused: wait until \
-             `codis-drill up` has assigned them, or run `codis-admin --rebalance --confirm`"
+             `codis-drill up` has assigned them, or run `codis-admin slots rebalance --confirm`"
         ),
     };
     Served { offline, says }

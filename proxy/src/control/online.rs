@@ -112,7 +112,7 @@ pub async fn refresh_when_stale(control: &Control, dashboard: Option<&Dashboard>
             why,
             "the slot table is outdated, so requests for these groups fail, and the proxy cannot \
              fetch a new one; make sure that the dashboard reaches {addr}, and if the proxy was \
-             removed, run codis-admin --create-proxy --addr={addr}"
+             removed, run codis-admin proxy add {addr}"
         );
         tokio::time::sleep(PAUSE).await;
     }

@@ -28,7 +28,7 @@ pub async fn confirm(stats: &Stats, login: &Login) -> anyhow::Result<String> {
                 .confirm(None, &master.addr, &set.members)
                 .await
                 .is_ok(),
-            "the in-sync set of group-[{}] has not confirmed the keys (codis-admin --group-status)",
+            "the in-sync set of group-[{}] has not confirmed the keys (codis-admin status)",
             group.id
         );
     }

@@ -103,7 +103,7 @@ async fn a_promotion_raises_no_alarm_and_shows_in_all_lists() {
         let status = board.status().await;
         let mut all = status.findings.iter().flat_map(|it| it.with_consequences());
         assert!(
-            !all.any(|it| it.command.contains("--sentinel-resync")),
+            !all.any(|it| it.command.contains("sentinel resync")),
             "{status:#?}"
         );
         status.ok

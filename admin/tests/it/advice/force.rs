@@ -75,7 +75,7 @@ async fn force_promotes_a_replica_that_lacks_an_acknowledged_write() {
     notes_with(&board, "has 0 replicas in sync").await;
     board.finding("too-few-replicas").await;
     let status = follow_alert(&board, "CodisWritesNotReplicated", &[]);
-    assert!(status.starts_with("[!] group-1"), "{status}");
+    assert!(status.contains("\nCRITICAL "), "{status}");
     assert!(status.contains("too few to confirm writes"), "{status}");
 
     servers[0].process.kill();
@@ -83,8 +83,7 @@ async fn force_promotes_a_replica_that_lacks_an_acknowledged_write() {
     let reason = format!("server-[{}] is not promoted", servers[1].addr);
     notes_with(&board, &reason).await;
     let mut alert = Alert::new("CodisMasterDown");
-    let status = alert.run(&board, "--group-status", &[]);
-    assert!(status.contains(&reason), "{status}");
+    alert.until_shows(&board, "status", &reason).await;
     let values = [("{{ $labels.group }}", "1"), ("REPLICA", &servers[1].addr)];
     alert.run(&board, "--force", &values);
     assert_promoted(&board, 1, &servers[0], &servers[1]).await;
@@ -136,14 +135,17 @@ async fn force_promotes_an_empty_replica_and_ends_the_wait_for_a_master() {
     until_writes(&data, "second").await;
 
     let command = &advised(&board, "is promoted after sentinel_master_wait").await[0];
-    let flags = command.strip_prefix("codis-admin ").unwrap();
-    let advised_too = board.finding_with("master-down", flags).await.last_resort;
+    let arguments = command.strip_prefix("codis-admin ").unwrap();
+    let advised_too = board
+        .finding_with("master-down", arguments)
+        .await
+        .last_resort;
     let cut_off = cut_off_proxy(&mut bed, &board).await;
     let warning = refusal(&attempt(&board, &advised_too, &[]));
     assert!(warning.contains("the server was promoted"), "{warning}");
     assert_promoted(&board, 1, &behind[0], &behind[1]).await;
     until_writes(&data, "first").await;
-    old_master(&board, &cut_off, commands(&warning, "codis-admin --")[0]).await;
+    old_master(&board, &cut_off, commands(&warning, "codis-admin ")[0]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -176,7 +178,7 @@ async fn a_promotion_succeeds_if_a_proxy_confirms_it_late() {
 
 /// The proxy has missed a promotion in group 1, whose error advised `command`.
 async fn old_master(board: &Dashboard, cut_off: &RelayedProxy, command: &str) {
-    let named = format!("Not accepting slots:\n  proxy {}", cut_off.relay.addr);
+    let named = format!("Proxy {} has different routes", cut_off.relay.addr);
     until(&named, async || shown(board, command, &[]).contains(&named)).await;
     let old = figure(&cut_off.admin, "codis_proxy_group_epoch{group=\"1\"}").await;
     let new = figure(&board.addr, "codis_dashboard_group_epoch{group=\"1\"}").await;

@@ -60,7 +60,7 @@ async fn advice_about_replacing_lost_sentinels_works() {
     let spare = bed.sentinel(&binary).await;
     let add = format!("codis-admin --sentinel-add --addr={}", spare.addr);
     let message = refused(&board, &add, "may still grant leases");
-    run(&board, commands(&message, "codis-admin --")[0], &[]);
+    run(&board, commands(&message, "codis-admin ")[0], &[]);
     run(&board, &add, &[]);
     until_figure(&admin, "codis_proxy_sentinels_followed", 2.0).await;
     until_writes(&data, "k").await;

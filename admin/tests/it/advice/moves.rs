@@ -27,7 +27,7 @@ async fn unreachable_keys(board: &Dashboard, target: &Redis, data: &str) {
     let start = format!("codis-admin --slot-action --create --sid={slot} --gid=2 --wait");
     let error = refused(board, &start, "that no client can reach");
     board.finding("migration-fails").await;
-    for command in commands(&error, "codis-admin --") {
+    for command in commands(&error, "codis-admin ") {
         run(board, command, &[]);
     }
     until_served_by(board, slot, 2).await;
@@ -46,7 +46,7 @@ async fn full_target(board: &Dashboard, target: &Redis, data: &str) {
     let slot = SlotId::of_key(b"large").get();
     let start = format!("codis-admin --slot-action --create --sid={slot} --gid=2 --wait");
     let message = refused(board, &start, "too little room");
-    run(board, commands(&message, "codis-admin --")[0], &[]);
+    run(board, commands(&message, "codis-admin ")[0], &[]);
     until_served_by(board, slot, 1).await;
 
     limit("1gb").await.unwrap();

@@ -101,7 +101,7 @@ pub async fn notes_with(board: &Dashboard, text: &str) -> String {
 pub async fn advised(board: &Dashboard, text: &str) -> Vec<String> {
     let notes = notes_with(board, text).await;
     let line = notes.lines().find(|line| line.contains(text)).unwrap();
-    let found = commands(line, "codis-admin --").into_iter();
+    let found = commands(line, "codis-admin ").into_iter();
     found.map(str::to_owned).collect()
 }
 
@@ -140,8 +140,22 @@ pub fn run(board: &Dashboard, command: &str, values: Values<'_>) -> Output {
     output
 }
 
-/// Like [`run`], but returns stdout and stderr as one text.
+/// Runs `codis-admin status`, which exits with 1 if there is a problem, and returns its report.
+fn status(board: &Dashboard) -> String {
+    let output = admin_with(&board.addr, &["status"]);
+    let report = String::from_utf8_lossy(&output.stdout).into_owned();
+    // The table of groups is missing if the dashboard could not be read.
+    assert!(report.contains("\nGROUP "), "{output:?}");
+    let code = i32::from(!report.contains(": all is well\n"));
+    assert_eq!(output.status.code(), Some(code), "{output:?}");
+    report
+}
+
+/// Like [`run`], but returns stdout and stderr as one text, and lets `status` report problems.
 pub fn shown(board: &Dashboard, command: &str, values: Values<'_>) -> String {
+    if command == "codis-admin status" {
+        return status(board);
+    }
     let output = run(board, command, values);
     stdout(&output) + &stderr(&output)
 }

@@ -31,7 +31,8 @@ async fn advice_about_proxies_works() {
     until_figure(&board.addr, &series, 1.0).await;
     board.finding("proxy-not-fenced").await;
     let status = follow_alert(&board, "CodisProxyNotFenced", &[]);
-    assert!(status.contains(&format!("proxy {addr}: ")), "{status}");
+    let summary = format!("does not cover proxy {addr}");
+    assert!(status.contains(&summary), "{status}");
     assert!(status.contains("ha_cache"), "{status}");
     std::fs::create_dir(cache.parent().unwrap()).unwrap();
     until("the fence covers the proxy", async || {
@@ -59,10 +60,13 @@ async fn behind(board: &Dashboard, proxy: &RelayedProxy) {
     until_figure(&board.addr, &series("up"), 1.0).await;
     board.finding("proxy-behind").await;
     let mut alert = Alert::new("CodisProxyBehind");
+    let summary = format!("Proxy {addr} has different routes");
+    alert.until_shows(board, "status", &summary).await;
+    let listing = shown(board, "codis-admin --proxy-status", &[]);
     let note = format!("Not accepting slots:\n  proxy {addr}: ");
-    alert.until_shows(board, "--proxy-status", &note).await;
+    assert!(listing.contains(&note), "{listing}");
     proxy.relay.reject(&[]);
-    alert.run(board, "--reinit-proxy", &[("{{ $labels.proxy }}", addr)]);
+    alert.run(board, "proxy resync", &[("{{ $labels.proxy }}", addr)]);
     until_figure(&board.addr, &series("behind"), 0.0).await;
     until_writes(&proxy.data, "k").await;
     let status = shown(board, "codis-admin --proxy-status", &[]);
@@ -82,7 +86,7 @@ async fn removed(board: &Dashboard, proxy: &RelayedProxy) {
     let remove = "codis-admin --remove-proxy --addr=PROXY --force";
     run(board, remove, &[("PROXY", &proxy.relay.addr)]);
     move_slot(board, "other");
-    let is_advice = |line: &&str| line.contains("--create-proxy");
+    let is_advice = |line: &&str| line.contains("codis-admin proxy add");
     let advice = || {
         Some(
             proxy.process.log()[logged..]
@@ -97,7 +101,7 @@ async fn removed(board: &Dashboard, proxy: &RelayedProxy) {
     proxy.relay.reject(&[]);
     // The fields of the log line follow its message.
     let line = advice().unwrap();
-    let words = commands(&line, "codis-admin")[0].split(' ').take(3);
+    let words = commands(&line, "codis-admin")[0].split(' ').take(4);
     run(board, &words.collect::<Vec<_>>().join(" "), &[]);
     until_writes(&proxy.data, "other").await;
 }

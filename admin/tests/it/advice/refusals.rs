@@ -36,21 +36,20 @@ async fn advice_about_refused_additions_works() {
 
     let wrong = format!("codis-admin --sentinel-add --addr={}", master.addr);
     let message = refused(&board, &wrong, "it is a server");
-    let command = commands(&message, "codis-admin --")[0];
-    run(&board, &format!("{command} -g 1 -x {}", master.addr), &[]);
+    let command = commands(&message, "codis-admin ")[0];
+    run(&board, &format!("{command} 1 {}", master.addr), &[]);
     assert_master(&board, 1, &master).await;
     board.give(0..=1023, 1).await;
 
     let advice = &advised(&board, "is the only server of its group").await[0];
     let (join, sync) = advice.split_once(", then ").unwrap();
-    let join = format!("{join} --gid=1 --addr={}", others[1].addr);
+    let join = join.replace("SERVER", &others[1].addr);
     let message = refused(&board, &join, "which is not in group-[1]");
     let (_, words) = message.split_once("or run ").unwrap();
     let words: Vec<&str> = words.split(' ').take(3).collect();
     others[1].call(&words).await.unwrap();
     run(&board, &join, &[]);
-    let sync = format!("codis-admin {sync} --addr={}", others[1].addr);
-    run(&board, &sync, &[]);
+    run(&board, sync, &[("SERVER", &others[1].addr)]);
     until_gone(&board, "One more fault").await;
 
     let (host, port) = others[0].addr.split_once(':').unwrap();
@@ -66,8 +65,8 @@ async fn advice_about_refused_additions_works() {
 
     let sentinel = bed.sentinel(&neighbour("codis-sentinel")).await;
     let message = refused(&board, &add(1, &sentinel), "it is a sentinel");
-    let command = commands(&message, "codis-admin --")[0];
-    run(&board, &format!("{command} --addr={}", sentinel.addr), &[]);
+    let command = commands(&message, "codis-admin ")[0];
+    run(&board, &format!("{command} {}", sentinel.addr), &[]);
     let sentinels = board.stats().await.sentinels.model.servers;
     assert_eq!(sentinels, [sentinel.addr.as_str()]);
 }
@@ -111,7 +110,7 @@ async fn lose_proxy(bed: &Bed, board: &Dashboard) -> (String, Relay) {
 async fn remove_proxy(board: &Dashboard, message: &str) {
     let (_, named) = message.split_once("proxy-[").unwrap();
     let (token, _) = named.split_once(']').unwrap();
-    let command = commands(message, "codis-admin --")[0];
+    let command = commands(message, "codis-admin ")[0];
     run(board, command, &[("TOKEN", token)]);
     assert!(board.stats().await.proxy.models.is_empty());
 }
@@ -172,8 +171,8 @@ async fn the_status_shows_why_a_promotion_by_the_sentinels_timed_out() {
     servers[1].process.signal(Signal::STOP);
     let command = promote(1, &servers[1]);
     let message = refused(&board, &command, "did not become master");
-    let status = shown(&board, commands(&message, "codis-admin --")[0], &[]);
-    let cause = format!("server-[{}] does not answer", servers[1].addr);
+    let status = shown(&board, commands(&message, "codis-admin ")[0], &[]);
+    let cause = format!("Replica {} of group 1 does not answer", servers[1].addr);
     assert!(status.contains(&cause), "{status}");
     servers[1].process.signal(Signal::CONT);
     until("the replica is promoted", async || {

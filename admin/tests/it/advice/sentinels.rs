@@ -73,7 +73,7 @@ async fn advice_about_sentinels_works() {
     let force = "codis-admin --promote-server --gid=1 --addr=REPLICA --force";
     refusal(&attempt(&board, force, &[("REPLICA", &servers[0].addr)]));
     let down = board.finding_with("master-down", "Too few sentinels").await;
-    assert!(!format!("{down:?}").contains("--promote"), "{down:?}");
+    assert!(!format!("{down:?}").contains("group promote"), "{down:?}");
     let remove = &advised(&board, "but only 1 answer").await[0];
     for relay in &relays[1..] {
         run(&board, remove, &[("SENTINEL", &relay.addr)]);

@@ -71,7 +71,7 @@ async fn advice_of_findings_works() {
     .await;
 
     master.process.kill();
-    let promote = board.finding_with("master-down", "--promote-server").await;
+    let promote = board.finding_with("master-down", "group promote").await;
     run(&board, &promote.command, &[]);
     until_writes(&data, "k").await;
     assert_eq!(board.order(1).await[0], replica.addr);
@@ -120,27 +120,35 @@ async fn advice_about_stuck_moves_works() {
     run(&board, suspend, &[]);
     start(first).await;
     let mut alert = Alert::new("CodisMoveStuck");
-    alert.run(&board, "--disabled=0", &[]);
+    alert.run(&board, "slots resume", &[]);
     alert
         .until_shows(&board, "stats", "waiting for the replicas")
         .await;
-    alert.run(&board, "--cancel", &[("SLOT", &first.to_string())]);
+    alert.run(&board, "slots cancel", &[("SLOT", &first.to_string())]);
     until_served_by(&board, first, 1).await;
     assert_has(&source[0], "a").await;
 
     run(&board, suspend, &[]);
     start(first).await;
-    let resume = board.finding_with("slots-move", "--disabled=0").await;
+    let resume = board.finding_with("slots-move", "slots resume").await;
     run(&board, &resume.command, &[]);
     let error = slot_error(&board, first, "waiting for the replicas").await;
-    run(&board, commands(&error, "codis-admin --sync")[0], &[]);
+    run(
+        &board,
+        commands(&error, "codis-admin group replicate")[0],
+        &[],
+    );
     until_served_by(&board, first, 2).await;
     assert_has(&target[1], "a").await;
 
     target[1].process.kill();
     start(second).await;
     let error = slot_error(&board, second, "waiting for the replicas").await;
-    run(&board, commands(&error, "codis-admin --group-del")[0], &[]);
+    run(
+        &board,
+        commands(&error, "codis-admin group remove-server")[0],
+        &[],
+    );
     until_served_by(&board, second, 2).await;
     assert_has(&target[0], "b").await;
 }

@@ -150,7 +150,7 @@ async fn a_stock_sentinel_and_the_mode_exclude_each_other() {
     let message = refused(&product.board, &add, &cause);
     run(
         &product.board,
-        commands(&message, "codis-admin --write-ack")[0],
+        commands(&message, "codis-admin write-ack")[0],
         &[],
     );
     run(&product.board, &add, &[]);

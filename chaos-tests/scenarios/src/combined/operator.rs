@@ -86,7 +86,9 @@ impl Printed {
     /// The arguments of the complete command with which a status offers to accept a loss.
     pub fn advised_promotion(&self) -> Option<&str> {
         self.notes.lines().find_map(|line| {
-            let command = &line[line.find("--promote-server --gid")?..];
+            // Released dashboards advise the flag form.
+            let forms = ["group promote ", "--promote-server --gid"];
+            let command = &line[forms.iter().find_map(|form| line.find(form))?..];
             Some(&command[..command.find("--force")? + "--force".len()])
         })
     }

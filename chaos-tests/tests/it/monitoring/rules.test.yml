@@ -300,7 +300,7 @@ tests:
           - exp_labels: {severity: warn, product: p, group: "1", reason: single-copy}
             exp_annotations:
               summary: 'One more fault would lose data of group 1 of p: single-copy for 6m 0s.'
-              description: '`codis-admin --group-status` prints the cause below its table.'
+              description: '`codis-admin status` shows the cause.'
 
   - name: a backup that is too old or was never taken, but not a recent one or a first one that takes minutes
     interval: 15s

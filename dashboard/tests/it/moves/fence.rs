@@ -163,7 +163,7 @@ async fn no_sentinel_is_added_while_a_silent_majority_is_on_record() {
     let new = stage.bed.sentinel(&neighbour("codis-sentinel")).await;
     let add = format!("sentinels/add/X/{}", new.addr);
     let refusal = stage.board.refused(&add).await;
-    assert!(refusal.contains("--sentinel-del --addr="), "{refusal}");
+    assert!(refusal.contains("sentinel remove "), "{refusal}");
     for sentinel in &stage.sentinels[1..] {
         let remove = format!("sentinels/del/X/{}/1", sentinel.addr);
         stage.board.put(&remove).await;

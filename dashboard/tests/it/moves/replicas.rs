@@ -94,7 +94,7 @@ async fn a_stranger_does_not_stand_in_for_a_detached_replica() {
     assert!(stage.slots().await.iter().all(|slot| slot.group_id == 1));
     let forms = stage.dashboard.get("/topom/slots").await;
     assert!(SLOTS.map(usize::from).all(|id| forms[id]["locked"] != true));
-    stage.run_advice(&error, "--sync-action");
+    stage.run_advice(&error, "group replicate");
     stage.moved_to(2).await;
     assert_eq!(size(&replica), KEYS);
     stage.until_swept().await;
@@ -106,7 +106,7 @@ async fn a_move_continues_when_its_dead_replica_is_removed() {
     replica.signal(Signal::KILL);
     stage.dashboard.put(&format!("{MOVE}/2")).await;
     let error = stage.until_error(&[&replica.addr(), "not answer"]).await;
-    stage.run_advice(&error, "--group-del");
+    stage.run_advice(&error, "group remove-server");
     stage.moved_to(2).await;
     stage.until_swept().await;
 }
@@ -141,8 +141,8 @@ async fn old_keys_are_served_again_after_the_target_restarts_empty() {
     stage.dashboard = stage.bed.dashboard_offline("127.0.0.1", port, &[]);
     stage.dashboard.online().await;
     stage.dashboard.put(&format!("{MOVE}/1")).await;
-    let error = stage.until_error(&["restarted", "--beg=0 --end=11"]).await;
-    stage.run_advice(&error, "--gid=1");
+    let error = stage.until_error(&["restarted", "slots assign 0-11"]).await;
+    stage.run_advice(&error, "--to 1");
     stage.moved_to(1).await;
     let mut client = codis_bed::plain::Client::connect(&stage.proxies[0].2);
     for key in keys_of(SLOTS, 2) {
@@ -155,10 +155,10 @@ async fn old_keys_are_deleted_when_the_operator_accepts_the_new_owner() {
     let (mut stage, _replica) = stage().await;
     stage.flip().await;
     let _empty = stage.restart_target_empty();
-    let error = stage.until_error(&["restarted", "--beg=0 --end=11"]).await;
+    let error = stage.until_error(&["restarted", "slots assign 0-11"]).await;
     stage.allow_sweep();
     assert_eq!(size(&stage.sites[0].data), KEYS);
-    stage.run_advice(&error, "--gid=2");
+    stage.run_advice(&error, "--to 2");
     stage.until_swept().await;
 }
 
@@ -187,7 +187,7 @@ async fn a_flip_waits_for_the_disk_and_a_lost_copy_is_a_problem() {
     let error = stage
         .until_error(&["restarted", "wait for the failover"])
         .await;
-    stage.run_advice(&error, "--gid=1");
+    stage.run_advice(&error, "--to 1");
     until("the finding has ended", async || {
         let problems = stage.dashboard.stats().await.problems;
         problems.iter().all(|it| it.reason != "copy-in-doubt")

@@ -20,8 +20,8 @@ pub(super) fn judge(seen: &ObservedProduct<'_>, group: &Group) -> Vec<Blocked> {
     if replicas.is_empty() {
         let text = format!(
             "server-[{}] is the only server of its group, so its data has no copy: add a replica \
-             (codis-admin --group-add, then --sync-action --create)",
-            master.addr
+             (codis-admin group add-server {} SERVER, then codis-admin group replicate SERVER)",
+            master.addr, group.id
         );
         return vec![blocked("no-replica", "", text)];
     }
@@ -84,10 +84,7 @@ fn explain<'a>(
     let mut told = seen.told.get(&group.id).into_iter().flatten();
     let told = told.find(|it| it.reason == word && seen.on_record(&it.server) == addr);
     let why = |general: &str| told.map_or(general, |it| it.text.as_str()).to_owned();
-    let force = format!(
-        "codis-admin --promote-server --gid={} --addr={addr} --force",
-        group.id
-    );
+    let force = format!("codis-admin group promote {} {addr} --force", group.id);
     let text = match (word, own) {
         ("needs-force", _) => format!(
             "the master is down and server-[{addr}] is not promoted: {}. Start the missing \
@@ -124,7 +121,7 @@ fn unfit(seen: &ObservedProduct<'_>, addr: &str, master: &str) -> Option<(&'stat
         return behind(format!("server-[{addr}] does not answer: start it again"));
     }
     let field = |name: &str| polled.stats.get(name).map_or("", String::as_str);
-    let follow = format!("codis-admin --sync-action --create --addr={addr}");
+    let follow = format!("codis-admin group replicate {addr}");
     match polled.stats.get("master_addr") {
         None => {
             return behind(format!(

@@ -22,9 +22,8 @@ pub(super) fn judge(seen: &ObservedProduct<'_>, group: &Group) -> Vec<Blocked> {
             "",
             "the product has no sentinels, and no codis-ha with promotion enabled polls this \
              dashboard (codis-ha of Codis 3.2 is not recognised): if a master fails, its group is \
-             down until you promote a replica (codis-admin --promote-server --gid=GROUP \
-             --addr=REPLICA); add three sentinels (codis-admin --sentinel-add --addr=SENTINEL), or \
-             run codis-ha",
+             down until you promote a replica (codis-admin group promote GROUP REPLICA); add \
+             three sentinels (codis-admin sentinel add SENTINEL), or run codis-ha",
         )];
     }
     // One that was not asked yet may be all that is missing.
@@ -55,7 +54,7 @@ pub(super) fn judge(seen: &ObservedProduct<'_>, group: &Group) -> Vec<Blocked> {
         let text = |addr: &str| {
             format!(
                 "sentinel-[{addr}] does not monitor the group, and {needed} sentinels must: run \
-                 codis-admin --sentinel-resync"
+                 codis-admin sentinel resync"
             )
         };
         return idle
@@ -72,13 +71,13 @@ fn answers(stats: &SentinelStats) -> bool {
 fn too_few(needed: usize, alive: &[&String], dead: &[&String]) -> Blocked {
     let names: Vec<&str> = dead.iter().map(|addr| addr.as_str()).collect();
     let next = if dead.is_empty() {
-        "add sentinels (codis-admin --sentinel-add --addr=SENTINEL), or lower sentinel_quorum in \
+        "add sentinels (codis-admin sentinel add SENTINEL), or lower sentinel_quorum in \
          dashboard.toml"
             .to_owned()
     } else {
         format!(
             "start those that do not answer ({}), or remove those that are gone (codis-admin \
-             --sentinel-del --addr=SENTINEL --force)",
+             sentinel remove SENTINEL --force)",
             names.join(", ")
         )
     };
@@ -112,7 +111,7 @@ fn mismatch(
     }
     let named = shown.iter().filter(|(_, addr)| !is_number(addr)).count();
     let common = counts.iter().max_by_key(|(_, count)| **count);
-    let next = "codis-admin --sentinel-resync";
+    let next = "codis-admin sentinel resync";
     match common {
         Some((common, count)) if count + named < needed => {
             let others = shown

@@ -38,7 +38,7 @@ fn data_that_is_not_known_to_be_of_the_group_is_kept() {
     bed.poll("b", LEADS);
     let judgement = bed.looks(5);
     assert_eq!(judgement.act, None);
-    assert!(judgement.why_not[0].contains("--sync-action --create --addr=b"));
+    assert!(judgement.why_not[0].contains("group replicate b"));
     bed.poll("b", &[("role", "master")]);
     assert_eq!(bed.look().act, reattach("b"), "an empty one loses nothing");
     // A master that has lost its data must not overwrite a replica.

@@ -26,7 +26,7 @@ pub(super) fn check(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) 
                 .summary(format!("Group {gid} has no replica."))
                 .effect(ONE_COPY)
                 .advice("Add a server, then make it a replica.")
-                .admin(format!("--group-add --gid={gid} --addr=HOST:PORT")),
+                .admin(format!("group add-server {gid} HOST:PORT")),
         );
     }
     let lacking = |severity, code| {

@@ -45,7 +45,7 @@ fn record(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) {
                 .summary(format!("Group {gid} has slots but no server."))
                 .effect(format!("Requests for {slots} of 1024 slots wait or fail."))
                 .advice("Add a server.")
-                .admin(format!("--group-add --gid={gid} --addr=HOST:PORT"))
+                .admin(format!("group add-server {gid} HOST:PORT"))
                 .problem(Problem::WRITES_FAIL, "no-server"),
         );
     }
@@ -57,10 +57,7 @@ fn record(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) {
                 .summary(format!("A promotion in group {gid} has not finished."))
                 .effect(format!("Requests for {slots} of 1024 slots wait or fail."))
                 .advice("Repeat the promotion.")
-                .admin(format!(
-                    "--promote-server --gid={gid} --addr={}",
-                    quoted(&server.addr)
-                )),
+                .admin(format!("group promote {gid} {}", quoted(&server.addr))),
         );
     } else if group.out_of_sync {
         let symptom = unfinished()
@@ -69,7 +66,7 @@ fn record(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) {
             ))
             .effect("A proxy may use the previous servers.")
             .advice("Send the slots to the proxies again.")
-            .admin(format!("--resync-group --gid={gid}"));
+            .admin(format!("group resync {gid}"));
         let proxies = seen.stats.proxy.models.iter();
         out.push(proxies.fold(symptom, |symptom, proxy| {
             symptom.caused_by(Code::ProxyDown, &proxy.admin_addr)
@@ -88,7 +85,7 @@ fn record(seen: &Observed<'_>, group: &Group, out: &mut Vec<Symptom>) {
                 ))
                 .effect("Writes fail, because the dashboard does not adopt that master.")
                 .advice("Add the server to the group.")
-                .admin(format!("--group-add --gid={gid} --addr={}", quoted(addr)))
+                .admin(format!("group add-server {gid} {}", quoted(addr)))
                 .needs_new_poll(),
         );
     }
@@ -144,7 +141,7 @@ fn losses(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
                     "In group {gid}, the failover from {from} lost {size}."
                 ))
                 .advice("Read the timeline. The old master may still have the writes in its files.")
-                .admin(format!("--failovers --gid={gid}"))
+                .admin(format!("failovers {gid}"))
                 .problem(Problem::DATA_LOST, "failover"),
         );
     }

@@ -89,7 +89,7 @@ fn answers_sentinels(seen: &Observed<'_>, gid: u32) -> bool {
 }
 
 fn promotion(gid: u32, addr: &str) -> String {
-    format!("--promote-server --gid={gid} --addr={}", quoted(addr))
+    format!("group promote {gid} {}", quoted(addr))
 }
 
 /// Returns a replica that answers and does not have the data of another master.
@@ -126,7 +126,7 @@ fn second_fault(
                  waits for them. Remove that server only if it is permanently lost."
             ))
             .redis_cli(member, "PING")
-            .last_resort(format!("--group-del --gid={gid} --addr={}", quoted(member))),
+            .last_resort(format!("group remove-server {gid} {}", quoted(member))),
         (None, Some(replica)) => symptom
             .advice(
                 "Start the master: no replica is in its in-sync set, so only it has the latest \
@@ -193,7 +193,7 @@ fn refusals(gid: u32, addr: &str, info: Info<'_>, out: &mut Vec<Symptom>) {
                 ))
                 .effect("It refuses writes (READONLY).")
                 .advice("Make it a master again, or promote the server that it replicates.")
-                .admin(format!("--sync-action --create --addr={}", quoted(addr)))
+                .admin(format!("group replicate {}", quoted(addr)))
                 .problem(Problem::WRITES_FAIL, "master-is-replica")
                 .needs_new_poll(),
         );
@@ -249,9 +249,7 @@ fn memory(gid: u32, addr: &str, info: Info<'_>) -> Option<Symptom> {
                 ))
                 .effect("The kernel may kill it.")
                 .advice("Migrate slots to other groups.")
-                .admin(format!(
-                    "--slot-action --create-some --gid-from={gid} --gid-to=GROUP --num-slots=COUNT"
-                )),
+                .admin(format!("slots move --from {gid} --count COUNT --to GROUP")),
         ),
         _ => None,
     }

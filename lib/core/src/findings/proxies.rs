@@ -15,7 +15,7 @@ pub(super) fn check(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
     let add = |symptom: Symptom| {
         symptom
             .advice("Start a proxy and register it.")
-            .admin("--create-proxy --addr=HOST:11080")
+            .admin("proxy add HOST:11080")
     };
     let may_serve = |proxy: &&Proxy| match stats.proxy_poll(proxy) {
         Poll::Pending => true,
@@ -89,7 +89,7 @@ fn shared(symptom: Symptom, first: &str) -> Symptom {
 fn reinit(symptom: Symptom, proxy: &Proxy) -> Symptom {
     symptom
         .advice("Send it the slots again.")
-        .admin(format!("--reinit-proxy --token={}", quoted(&proxy.token)))
+        .admin(format!("proxy resync {}", quoted(&proxy.token)))
 }
 
 /// Returns the problems that a proxy reports. An older one reports only its leases.
@@ -133,7 +133,7 @@ fn fails(seen: &Observed<'_>, quorum: &Quorum<'_>, proxy: &Proxy, problem: Probl
         let (answering, all) = (quorum.answering, quorum.all);
         problem.text = format!(
             "no lease: {answering} of {all} sentinels answer. Start the others, or remove those \
-             that are permanently gone (codis-admin --sentinel-del --addr={} --force)",
+             that are permanently gone (codis-admin sentinel remove {} --force)",
             quoted(silent)
         );
         symptom = symptom.caused_by(Code::NoQuorum, "");

@@ -43,7 +43,7 @@ fn link(replica: &GroupServer, info: Info<'_>, master: (&str, Info<'_>)) -> Opti
     let addr = replica.addr.as_str();
     let (master, master_info) = master;
     let warning = |code| Symptom::new(Severity::Warning, code, addr).effect(UNPROTECTED);
-    let sync = format!("--sync-action --create --addr={}", quoted(addr));
+    let sync = format!("group replicate {}", quoted(addr));
     let lag = info.lag(master_info);
     let is_linked = info.text("master_link_status") == "up";
     let mebibytes = lag.unwrap_or(0) >> 20;

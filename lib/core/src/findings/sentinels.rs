@@ -106,7 +106,7 @@ fn number(seen: &Observed<'_>, quorum: &Quorum<'_>) -> Option<Symptom> {
     let add = |symptom: Symptom| {
         symptom
             .advice("Add sentinels: at least three, each on its own host.")
-            .admin("--sentinel-add --addr=HOST:26379")
+            .admin("sentinel add HOST:26379")
     };
     if all == 0 {
         // The reason is missing while a codis-ha supervises the product, and in Codis 3.2, which
@@ -146,7 +146,7 @@ fn number(seen: &Observed<'_>, quorum: &Quorum<'_>) -> Option<Symptom> {
         Some(addr) => symptom
             .advice("Start the others. Remove one only if it is permanently gone.")
             .redis_cli(addr, "PING")
-            .last_resort(format!("--sentinel-del --addr={} --force", quoted(addr))),
+            .last_resort(format!("sentinel remove {} --force", quoted(addr))),
         None => add(symptom).needs_new_poll(),
     })
 }
@@ -155,7 +155,7 @@ fn differs() -> Symptom {
     Symptom::new(Warning, Code::SentinelDiffers, "")
         .effect("A failover may not happen, or may promote the wrong server.")
         .advice("Send the groups to the sentinels again.")
-        .admin("--sentinel-resync")
+        .admin("sentinel resync")
         .needs_new_poll()
 }
 

@@ -19,7 +19,7 @@ fn owners(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
                 .summary("There is no group yet.")
                 .effect("No key can be stored.")
                 .advice("Create a group, add servers to it, and assign the slots.")
-                .admin("--create-group --gid=1"),
+                .admin("group create 1"),
         );
     }
     let count = seen.slots_of(0);
@@ -28,7 +28,7 @@ fn owners(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
             .summary(format!("{count} of 1024 slots have no group."))
             .effect("Requests for their keys fail.")
             .advice("Assign them to groups.")
-            .admin("--rebalance --confirm");
+            .admin("slots rebalance --confirm");
         // A product without any owner is being set up, and has no clients yet.
         out.push(match seen.owners().next() {
             Some(_) => symptom.problem(Problem::WRITES_FAIL, "slots-offline"),
@@ -44,7 +44,7 @@ fn owners(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
             ))
             .effect("Requests for their keys fail.")
             .advice("Create the group again, and add its servers.")
-            .admin(format!("--create-group --gid={gid}"))
+            .admin(format!("group create {gid}"))
     }));
 }
 
@@ -64,7 +64,7 @@ fn migrations(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
             moving(Warning)
                 .summary(format!("The migration of {count} of 1024 slots is paused."))
                 .advice("Resume it, or cancel it.")
-                .admin("--slot-action --disabled=0"),
+                .admin("slots resume"),
         );
     } else if count > 0 {
         out.push(
@@ -85,7 +85,7 @@ fn migrations(seen: &Observed<'_>, out: &mut Vec<Symptom>) {
             )
             .advice("Remove the cause that the detail names, or cancel the migration.")
             .admin("slots list")
-            .last_resort("--slot-action --cancel-range --beg=0 --end=1023")
+            .last_resort("slots cancel 0-1023")
             .detail(error)
     }));
     let count = seen.facts.doubted_slots;

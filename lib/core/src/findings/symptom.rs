@@ -66,7 +66,7 @@ impl Symptom {
         self
     }
 
-    /// Sets a command of `codis-admin`. Flags are preferred, because every version has them.
+    /// Sets a sub-command of `codis-admin`, with its arguments.
     pub fn admin(mut self, arguments: impl AsRef<str>) -> Self {
         self.finding.command = format!("codis-admin {}", arguments.as_ref());
         self

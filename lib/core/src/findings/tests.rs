@@ -392,7 +392,7 @@ fn a_group_with_an_in_sync_set_is_judged_by_it() {
     assert_eq!(product.reasons(), "noreplicas single-copy");
     product.kill(MASTER);
     assert_eq!(product.reasons(), "no-member master-down");
-    let command = "codis-admin --promote-server --gid=1 --addr=b:6379 --force";
+    let command = "codis-admin group promote 1 b:6379 --force";
     assert_eq!(product.verdict().findings[0].last_resort, command);
 }
 
