@@ -130,6 +130,22 @@ groups:
             Requests for their keys fail. `codis-admin group list` lists the groups; assign the slots
             to one with `codis-admin slots assign FIRST-LAST --to GROUP --confirm`.
 
+      - alert: CodisCriticalFinding
+        # Covers what no other alert does, such as an invalid certificate. The alerts named here report
+        # most critical findings sooner and in more detail, so this one waits while one of them fires.
+        # An acknowledged finding still counts.
+        expr: |
+          max by (product, code, object) (codis_dashboard_finding{severity="critical"})
+          unless on (product) ALERTS{alertstate="firing", alertname=~"Codis(RequestsFail|MasterDown|SecondFault|NoProxy|WritesStopped|WritesFail|ProxyNotReady|DataLost|WritesNotReplicated|SlotsOffline|NoQuorum)"}
+        for: 3m
+        keep_firing_for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: '{{ $labels.product }} has the critical finding {{ $labels.code }}{{ if $labels.object }}:{{ $labels.object }}{{ end }}.'
+          description: >-
+            Clients get errors, data was lost, or no master can be replaced. `codis-admin status` shows the
+            effect and the next step.
+
   - name: codis-redundancy
     rules:
       - alert: CodisNoQuorum
@@ -292,7 +308,7 @@ groups:
         annotations:
           summary: 'proxy_write_ack of {{ $labels.product }} is "sync", but not fully in force.'
           description: >-
-            `codis-admin status` names the sentinels and proxies that prevent it.
+            `codis-admin status` names a sentinel or proxy that prevents it.
 
       - alert: CodisProxyNotFenced
         # A rolling upgrade takes less than an hour.
@@ -395,6 +411,19 @@ groups:
             Clients are served. `codis-admin stats` has the error of each slot in slot_action;
             `codis-admin slots resume` resumes migrations that were paused, and
             `codis-admin slots cancel SLOT` cancels one.
+
+      - alert: CodisCertificateExpiring
+        # Proxies, sentinels, dashboards, codis-fe and codis-ha export this time if they use TLS. The
+        # limit is 21 days; lower it if certificates are renewed later than that.
+        expr: min by (product, job, node) ({__name__=~"codis_(proxy|sentinel|dashboard|fe|ha)_tls_expiry_timestamp_seconds"}) - time() < 21 * 86400
+        for: 15m
+        labels: {severity: warn}
+        annotations:
+          summary: 'A TLS certificate of {{ $labels.job }} on {{ $labels.node }} {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}.'
+          description: >-
+            With an expired certificate, new connections within {{ $labels.product }} or from its clients fail.
+            Replace the certificate or CA file on {{ $labels.node }}; the process loads it without a restart.
+            If the alert continues, the log of the process says why it rejects the new file.
 
       - alert: CodisBackupOld
         # Only with the backup timer of the playbooks. The time is 0 until the first backup is complete.

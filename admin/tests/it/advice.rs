@@ -94,6 +94,9 @@ async fn advice_about_servers_and_slots_works() {
     let series = format!("codis_dashboard_problem{labels}");
     assert_eq!(figure(&board.addr, &series).await, Some(1.0));
     follow_alert(&board, "CodisWritesFail", &[]);
+    board.finding("memory-full").await;
+    let status = follow_alert(&board, "CodisCriticalFinding", &[]);
+    assert!(status.contains("is at maxmemory"), "{status}");
     run(
         &board,
         commands(&notes, "redis-cli")[0],

@@ -17,7 +17,7 @@ use super::{RULES, shipped};
 const ANSWER_MAX: Duration = Duration::from_secs(20);
 
 /// What expressions consist of besides metrics and labels.
-const WORDS: [&str; 20] = [
+const WORDS: [&str; 21] = [
     "and",
     "by",
     "count",
@@ -37,6 +37,7 @@ const WORDS: [&str; 20] = [
     "unless",
     // The alerts of Prometheus itself, and their labels.
     "ALERTS",
+    "alertname",
     "alertstate",
     "product",
 ];
@@ -167,6 +168,8 @@ impl Prometheus {
         let mut exprs: Vec<_> = rules.iter().map(|rule| text(&rule["query"])).collect();
         // The backup timer runs only on hosts. `playbooks/test lifecycle` checks its metrics.
         exprs.retain(|expr| !expr.contains("codis_backup_"));
+        // Only a process with a certificate exports its expiry, and this cluster has no TLS.
+        exprs.retain(|expr| !expr.contains("_tls_expiry_timestamp_seconds"));
         let charts: Value = serde_json::from_str(&shipped("grafana/codis.json")).unwrap();
         let (mut shown, mut variables) = (Vec::new(), Vec::new());
         collect(&charts, "expr", &mut shown);

@@ -320,3 +320,66 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="CodisBackupOld", alertstate="firing", severity="warn", product="old", node="n6"}', value: 1}
           - {labels: 'ALERTS{alertname="CodisBackupOld", alertstate="firing", severity="warn", product="never", node="n6"}', value: 1}
+
+  - name: a critical finding fires once across an acknowledgement and a new leader, but not a warning or a short one
+    interval: 15s
+    input_series:
+      - {series: 'codis_dashboard_finding{product="p", node="n5", code="master-elsewhere", severity="critical", object="group-1", acknowledged="false"}', values: '1x7 stale'}
+      - {series: 'codis_dashboard_finding{product="p", node="n5", code="master-elsewhere", severity="critical", object="group-1", acknowledged="true"}', values: '_x8 1x11 stale'}
+      - {series: 'codis_dashboard_finding{product="p", node="n6", code="master-elsewhere", severity="critical", object="group-1", acknowledged="true"}', values: '_x22 1x17 stale'}
+      - {series: 'codis_dashboard_finding{product="p", node="n5", code="one-proxy", severity="warning", acknowledged="false"}', values: '1x60'}
+      - {series: 'codis_dashboard_finding{product="p", node="n5", code="requests-fail", severity="critical", acknowledged="false"}', values: '1x8 stale'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 2m45s, exp_samples: []}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 3m, exp_samples: &critical [{labels: 'ALERTS{alertname="CodisCriticalFinding", alertstate="firing", severity="page", product="p", code="master-elsewhere", object="group-1"}', value: 1}]}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 5m15s, exp_samples: *critical}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 7m, exp_samples: *critical}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 12m, exp_samples: []}
+
+  - name: a critical finding is no second page beside a specific one of the same product
+    interval: 15s
+    input_series:
+      - {series: 'codis_dashboard_finding{product="p", code="master-down", severity="critical", object="s1"}', values: '1x40'}
+      - {series: 'codis_dashboard_server_up{product="p", group="1", server="s1"}', values: '0x40'}
+      - {series: 'codis_dashboard_server_master{product="p", group="1", server="s1"}', values: '1x40'}
+      - {series: 'codis_dashboard_finding{product="q", code="certificate-invalid", severity="critical"}', values: '1x40'}
+    alert_rule_test:
+      - alertname: CodisCriticalFinding
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: page, product: q, code: certificate-invalid}
+            exp_annotations:
+              summary: 'q has the critical finding certificate-invalid.'
+              description: 'Clients get errors, data was lost, or no master can be replaced. `codis-admin status` shows the effect and the next step.'
+
+  - name: a certificate of any program that expires within 21 days or has expired, until it is renewed
+    interval: 15s
+    input_series:
+      - {series: 'codis_proxy_tls_expiry_timestamp_seconds{product="p", job="codis-proxy", node="n4"}', values: '1728000x79 7776000x40'}
+      - {series: 'codis_proxy_tls_expiry_timestamp_seconds{product="p", job="codis-proxy", node="n5"}', values: '1900800x120'}
+      - {series: 'codis_sentinel_tls_expiry_timestamp_seconds{product="p", job="codis-sentinel", node="n4"}', values: '1728000x79 7776000x40'}
+      - {series: 'codis_dashboard_tls_expiry_timestamp_seconds{product="p", job="codis-dashboard", node="n5"}', values: '1728000x79 7776000x40'}
+      - {series: 'codis_fe_tls_expiry_timestamp_seconds{product="p", job="codis-fe", node="n6"}', values: '60x120'}
+      - {series: 'codis_ha_tls_expiry_timestamp_seconds{product="p", job="codis-ha", node="n6"}', values: '174300x120'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 14m, exp_samples: []}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 16m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="CodisCertificateExpiring", alertstate="firing", severity="warn", product="p", job="codis-proxy", node="n4"}', value: 1}
+          - {labels: 'ALERTS{alertname="CodisCertificateExpiring", alertstate="firing", severity="warn", product="p", job="codis-sentinel", node="n4"}', value: 1}
+          - {labels: 'ALERTS{alertname="CodisCertificateExpiring", alertstate="firing", severity="warn", product="p", job="codis-dashboard", node="n5"}', value: 1}
+          - {labels: 'ALERTS{alertname="CodisCertificateExpiring", alertstate="firing", severity="warn", product="p", job="codis-fe", node="n6"}', value: 1}
+          - {labels: 'ALERTS{alertname="CodisCertificateExpiring", alertstate="firing", severity="warn", product="p", job="codis-ha", node="n6"}', value: 1}
+    alert_rule_test:
+      - alertname: CodisCertificateExpiring
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {severity: warn, product: p, job: codis-fe, node: n6}
+            exp_annotations:
+              summary: 'A TLS certificate of codis-fe on n6 has expired.'
+              description: &renew 'With an expired certificate, new connections within p or from its clients fail. Replace the certificate or CA file on n6; the process loads it without a restart. If the alert continues, the log of the process says why it rejects the new file.'
+          - exp_labels: {severity: warn, product: p, job: codis-ha, node: n6}
+            exp_annotations:
+              summary: 'A TLS certificate of codis-ha on n6 expires in 2d 0h 0m 0s.'
+              description: *renew
