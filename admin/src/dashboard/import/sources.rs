@@ -225,7 +225,7 @@ pub async fn open(from: &str, auth: &str) -> anyhow::Result<Vec<Source>> {
     let is_piece = |it: &str| it.contains('@') && !it.contains("://") && !Path::new(it).exists();
     ensure!(
         !from.split(',').map(str::trim).any(is_piece),
-        "a password in --from must be in a redis:// URL, with a comma written as %2C; or set \
+        "a password in the source must be in a redis:// URL, with a comma written as %2C; or set \
          CODIS_FROM_AUTH instead"
     );
     let mut sources: Vec<Source> = Vec::new();
@@ -263,7 +263,10 @@ pub async fn open(from: &str, auth: &str) -> anyhow::Result<Vec<Source>> {
             }
         }
     }
-    ensure!(!sources.is_empty(), "--from names no server and no file");
+    ensure!(
+        !sources.is_empty(),
+        "the source names no server and no file"
+    );
     Ok(sources)
 }
 

@@ -95,7 +95,7 @@ fn parts(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
         let has_data = |part: &PathBuf| part.metadata().is_ok_and(|it| it.len() > 0);
         ensure!(
             !parts.iter().any(is_named) || !parts.iter().any(|it| !is_named(it) && has_data(it)),
-            "it is only one part of an append-only file: use --from={}",
+            "it is only one part of an append-only file: import {} instead",
             manifest.display()
         );
     }
@@ -212,7 +212,7 @@ fn check_signature(head: &[u8]) -> anyhow::Result<()> {
     for (at, signature, program) in PACKED {
         ensure!(
             !head.get(at..).is_some_and(|it| it.starts_with(signature)),
-            "it is packed with {program}: unpack it first, or into a pipe with --from=/dev/stdin"
+            "it is packed with {program}: unpack it first, or into a pipe and import /dev/stdin"
         );
     }
     bail!("it is neither an RDB file nor an append-only file: check the path")
