@@ -1,16 +1,21 @@
-//! The record of every change: when, from where, what, before, after, epoch, how long, outcome.
+//! The audit log: the time, origin, content, duration and outcome of every change.
 //!
-//! Three kinds of entries tell the whole story. A *change* is written where records are stored, the
-//! moment that the store has taken them or has not, so that a crash hides none. A *call* is written
-//! when somebody's request ends, with what it was answered; it also tells of requests that changed
-//! nothing, because a rule or the secret stood against them. An *order* is written when a server,
-//! a sentinel or a proxy has answered what it was told to do, or has not (`order`). All carry the
-//! same origin and words, by which a call, its changes and its orders are found together.
+//! There are three kinds of entries:
 //!
-//! The newest entries are kept in memory for the API (`recent`), and those that people caused in
-//! the store for the next leader (`keep`). All go to a file, if there is one, through a thread of
-//! its own ([`file`]): a disk that hangs holds up no change. Memory is bounded by count and by
-//! bytes, the queue of the file by count; what does not fit is counted and told.
+//! - A *change* is written as soon as the store has accepted or rejected records, so that a crash
+//!   hides no change.
+//! - A *call* is written when a request ends, with its response. It also covers requests that
+//!   changed nothing because they broke a rule or lacked the secret.
+//! - An *order* is written when a server, sentinel or proxy has answered a command, or has failed
+//!   to (`order`).
+//!
+//! A call, its changes and its orders have the same origin and description, which links them.
+//!
+//! The newest entries are kept in memory for the API (`recent`), and the newest acts ([`Of`]) also
+//! in the store, for the next leader (`keep`). If a file is configured, a separate thread writes
+//! all entries to it ([`file`]), so a hung disk delays no change. Memory is bounded by count and by
+//! bytes, and the file's queue by count; entries that do not fit into the queue are counted and
+//! reported.
 
 mod entry;
 mod file;
@@ -40,10 +45,10 @@ pub use keep::Persister;
 pub use order::Fault;
 pub use recent::{Of, RECENT_MAX};
 
-/// Records of one entry that go to the log of the daemon one by one.
+/// The most records of one entry that the daemon's log lists individually.
 const LOGGED_MAX: usize = 8;
 
-/// The audit log. Clones are the same.
+/// The audit log. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct AuditLog {
     inner: Arc<Inner>,
@@ -52,12 +57,12 @@ pub struct AuditLog {
 #[derive(Debug, Default)]
 struct Inner {
     recent: Mutex<recent::Recent>,
-    /// Acts that are to be stored; `wake` says that there is one more.
+    /// Acts that are not stored yet. `wake` signals a new one.
     waiting: Mutex<keep::Waiting>,
     wake: Notify,
     /// Whether the acts of earlier leaders have been read.
     read: watch::Sender<bool>,
-    /// Requests under way, with the changes that were recorded for each.
+    /// Requests in progress, with the number of changes recorded for each.
     calls: Mutex<BTreeMap<(Origin, String), usize>>,
     repeats: Mutex<order::Repeats>,
     file: Option<file::Writer>,
@@ -66,10 +71,10 @@ struct Inner {
 }
 
 impl AuditLog {
-    /// An audit log that also writes to the file at `path`, unless that is empty.
+    /// Opens an audit log that also writes to the file at `path`, unless `path` is empty.
     ///
     /// # Errors
-    /// The file cannot be made.
+    /// The file cannot be created.
     pub fn open(path: &str, bytes_max: u64) -> std::io::Result<Self> {
         let lost = Counter::default();
         let file = match path {
@@ -90,7 +95,7 @@ impl AuditLog {
         })
     }
 
-    /// Shows the counters of this log in `metrics`.
+    /// Registers the log's counters with `metrics`.
     pub fn register(&self, metrics: &Metrics) {
         let (entries, lost) = (self.inner.entries.clone(), self.inner.lost.clone());
         metrics.register(|registry| {
@@ -116,18 +121,18 @@ impl AuditLog {
         held(&self.inner.recent).push(len, entry);
     }
 
-    /// The newest `n` entries, the oldest of them first. However many steps there are, half of the
-    /// places are for acts.
+    /// Returns the newest `n` entries, oldest first. Half of them are reserved for acts, however
+    /// many steps there are.
     pub fn recent(&self, n: usize) -> Vec<Arc<Entry>> {
         held(&self.inner.recent).newest(n)
     }
 
-    /// The newest `n` acts or steps, the oldest of them first.
+    /// Returns the newest `n` acts or steps, oldest first.
     pub fn recent_of(&self, of: Of, n: usize) -> Vec<Arc<Entry>> {
         held(&self.inner.recent).newest_of(of, n)
     }
 
-    /// Writes that `records` were changed, or were not for `failure`.
+    /// Records a change of `records`, or the `failure` that prevented it.
     pub fn changed(
         &self,
         audit: &Audit,
@@ -150,7 +155,7 @@ impl AuditLog {
         });
     }
 
-    /// Writes what became of a commit, an entry for each who asked for a part of it.
+    /// Records the outcome of a commit, with one entry for each edit in it.
     pub fn recorded(&self, recorded: &Recorded, counters: &Counters) {
         let took = recorded.took;
         let mut cluster = recorded.before.clone();
@@ -175,7 +180,7 @@ impl AuditLog {
         }
     }
 
-    /// Follows a request from here to [`Call::end`].
+    /// Tracks a request until [`Call::end`].
     pub fn begin(&self, audit: Audit) -> Call {
         let key = (audit.who.clone(), audit.what.clone());
         held(&self.inner.calls).insert(key, 0);
@@ -187,7 +192,7 @@ impl AuditLog {
         }
     }
 
-    /// Waits, for a bounded time, until the file has everything.
+    /// Waits, for a bounded time, until all entries are written to the file.
     pub fn flush(&self) {
         if let Some(file) = &self.inner.file {
             file.flush();
@@ -195,8 +200,8 @@ impl AuditLog {
     }
 }
 
-/// A request under way. One that is dropped without an end was given up by its caller: what it
-/// began may still go on, and is recorded when it does.
+/// A request in progress. Dropping it before its end means that the client disconnected; work that
+/// the request started may continue, and is recorded separately.
 #[derive(Debug)]
 pub struct Call {
     log: AuditLog,
@@ -206,8 +211,8 @@ pub struct Call {
 }
 
 impl Call {
-    /// Writes how the request ended: well, or for `cause` not. One that was answered an error
-    /// before anything was stored was refused; after that, it failed.
+    /// Records the end of the request; `cause` is its error, if any. An error counts as a refusal
+    /// if no change was recorded before it, and as a failure otherwise.
     pub fn end(mut self, cause: Option<String>) {
         let changes = self.taken();
         self.write(match cause {
@@ -217,7 +222,7 @@ impl Call {
         });
     }
 
-    /// Forgets the request: there was nothing to be called.
+    /// Discards the request without an entry, because it matched no route.
     pub fn forget(mut self) {
         self.ended = true;
         self.taken();
@@ -229,7 +234,7 @@ impl Call {
         self.log.record(entry);
     }
 
-    /// How many changes were recorded for it; from here on none are counted.
+    /// Stops counting the request's changes, and returns their number.
     fn taken(&self) -> usize {
         let key = (self.audit.who.clone(), self.audit.what.clone());
         held(&self.log.inner.calls).remove(&key).unwrap_or_default()
@@ -246,7 +251,7 @@ impl Drop for Call {
     }
 }
 
-/// An entry without records.
+/// Creates the entry of a call that has just ended.
 fn ended(audit: &Audit, took: Duration, outcome: Outcome) -> Entry {
     Entry {
         at: host::now_rfc3339(),
@@ -261,7 +266,7 @@ fn ended(audit: &Audit, took: Duration, outcome: Outcome) -> Entry {
     }
 }
 
-/// The entry in the log of the daemon.
+/// Writes an entry to the daemon's log.
 fn log(entry: &Entry) {
     let (peer, origin) = (
         entry.from.peer.as_str(),

@@ -1,4 +1,4 @@
-//! Groups in which a task of this process changes the master. One at a time does.
+//! Ensures that only one task of this process at a time changes the master of a group.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,7 +9,7 @@ use codis_topom::Refusal;
 #[derive(Clone, Debug, Default)]
 pub struct Claims(Arc<Mutex<BTreeSet<u32>>>);
 
-/// The claim of one group, until it is dropped.
+/// The claim on one group. Dropping it releases the group.
 #[derive(Debug)]
 pub struct Claim {
     claims: Claims,
@@ -17,10 +17,10 @@ pub struct Claim {
 }
 
 impl Claims {
-    /// Makes the caller the only one that promotes in `group`.
+    /// Grants the caller the exclusive right to promote in `group`.
     ///
     /// # Errors
-    /// Another task does.
+    /// Another task has claimed the group.
     pub fn claim(&self, group: u32) -> Result<Claim, Refusal> {
         let mut claimed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if claimed.insert(group) {

@@ -26,13 +26,13 @@ pub struct Options {
     /// Worker threads, at most 1024 (default, or 0: one per CPU)
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub ncpu: Option<i64>,
-    /// What every daemon has
+    /// The flags that all daemons share
     #[command(flatten)]
     pub common: Common,
     /// Address that other components connect to, if it differs from the listen address
     #[arg(long, value_name = "ADDR")]
     pub host_admin: Option<String>,
-    /// Where the records are
+    /// The flags that select the coordinator
     #[command(flatten)]
     pub store: codis_coordinator::AddrFlags,
     /// Name of the cluster

@@ -1,19 +1,19 @@
-//! Why a call did not succeed.
+//! The error of an API call.
 
 use codis_topom::Refusal;
 
-/// The reason, in the words that the caller gets.
+/// An error whose text is returned to the caller.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Failure(String);
 
 impl Failure {
-    /// A failure that says `cause`.
+    /// Creates a failure with the text `cause`.
     pub fn new(cause: impl Into<String>) -> Self {
         Self(cause.into())
     }
 
-    /// The caller lacks the secret of the product.
+    /// Returns the failure for a caller that lacks the product's secret.
     pub fn wrong_xauth() -> Self {
         Self::new("invalid xauth, please check product name & auth")
     }

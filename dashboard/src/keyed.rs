@@ -1,10 +1,10 @@
-//! One task a key: a server, a proxy, a sentinel.
+//! Runs one task per key, such as per server, proxy or sentinel.
 
 use std::collections::BTreeMap;
 
 use tokio::task::{AbortHandle, JoinHandle};
 
-/// Tasks by key. A key that goes away takes its task with it, and so does the end of this value.
+/// Tasks by key. A task is aborted when its key is removed or this value is dropped.
 #[derive(Debug)]
 pub struct Keyed<K: Ord> {
     tasks: BTreeMap<K, AbortHandle>,
@@ -19,7 +19,7 @@ impl<K: Ord> Default for Keyed<K> {
 }
 
 impl<K: Ord + Clone> Keyed<K> {
-    /// Starts a task for each new key and ends those whose key is gone.
+    /// Starts a task for each wanted key that has no running one, and aborts those of other keys.
     pub fn update(
         &mut self,
         wanted: impl IntoIterator<Item = K>,

@@ -1,4 +1,4 @@
-//! The databases of a server.
+//! Reads which databases and slots of a server have keys.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use codis_core::slot::SlotId;
 use codis_runtime::peer::{self, Peer};
 use codis_transfer::Slots;
 
-/// Keys that a server looks at in one go: a millisecond's work.
+/// Keys per `SCAN` call: about a millisecond of work for the server.
 const SCAN_COUNT: u32 = 2000;
 
-/// The databases that have keys, with how many.
+/// Returns the number of keys in each non-empty database.
 ///
 /// # Errors
 /// See [`peer::Error`].
@@ -45,7 +45,7 @@ pub async fn has_slot(peer: &mut Peer, pins: &Pins, slot: u16) -> Result<bool, p
     Ok(false)
 }
 
-/// `db0:keys=1,expires=0,avg_ttl=0` a line.
+/// Parses lines such as `db0:keys=1,expires=0,avg_ttl=0`.
 fn parse(text: &str) -> BTreeMap<u32, u64> {
     let line = |line: &str| {
         let (name, figures) = line.trim_end().strip_prefix("db")?.split_once(':')?;

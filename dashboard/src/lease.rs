@@ -1,7 +1,7 @@
-//! The right to act under a term, and all that goes on under it.
+//! The leader's right to act during its term, and the tasks of that term.
 //!
-//! Whoever sends an order asks [`Lease::order`] right before. Whoever starts a task that acts
-//! starts it with [`Lease::spawn`], so that nothing of a term outlives it.
+//! Call [`Lease::order`] right before sending a command to a peer. Start every task that acts on
+//! the product with [`Lease::spawn`], so that no task outlives its term.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,7 +16,7 @@ use tokio_util::task::TaskTracker;
 use crate::counters::{Refusals, RefusedBy};
 use crate::failure::Failure;
 
-/// One dashboard's time as the leader. Clones are the same.
+/// One term of leadership. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Lease {
     inner: Arc<Inner>,
@@ -26,28 +26,28 @@ pub struct Lease {
 struct Inner {
     term: Term,
     origin: Instant,
-    /// Milliseconds from the origin to the end, unless it is renewed.
+    /// When the lease expires unless it is renewed, in milliseconds since `origin`.
     until: AtomicU64,
     over: CancellationToken,
-    /// Somebody said that another dashboard leads: no renewal of the lock makes up for that.
+    /// Set when the store or a proxy reports another leader. Renewing the lock does not clear it.
     denied: AtomicBool,
     tasks: TaskTracker,
     refused: watch::Sender<Option<Refused>>,
     refusals: Refusals,
 }
 
-/// Somebody says that another dashboard leads.
+/// A report that another dashboard is the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refused {
-    /// Who, and what it said.
+    /// The source and text of the report.
     pub why: String,
-    /// The higher term that it was told of, if it said so.
+    /// The higher term, if the report names one.
     pub seen: Option<Term>,
 }
 
 impl Lease {
-    /// A lease that ends at `until`, unless it is renewed. What is refused because of it is counted
-    /// in `refusals`.
+    /// Creates a lease that expires at `until` unless it is renewed. Operations that are refused
+    /// because it has ended are counted in `refusals`.
     pub fn new(term: Term, until: Instant, refusals: Refusals) -> Self {
         let lease = Self {
             inner: Arc::new(Inner {
@@ -65,28 +65,29 @@ impl Lease {
         lease
     }
 
-    /// The term.
+    /// Returns the number of this term.
     pub fn term(&self) -> Term {
         self.inner.term
     }
 
-    /// Moves the end.
+    /// Sets the time at which the lease expires.
     pub fn renew(&self, until: Instant) {
         let span = until.saturating_duration_since(self.inner.origin);
         let millis = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         self.inner.until.store(millis, Ordering::Release);
     }
 
-    /// How long it lasts, unless it is renewed.
+    /// Returns the time until the lease expires unless it is renewed.
     pub fn left(&self) -> Duration {
         let until = Duration::from_millis(self.inner.until.load(Ordering::Acquire));
         until.saturating_sub(self.inner.origin.elapsed())
     }
 
-    /// The term, if an order may be given under it now.
+    /// Returns the term if this dashboard may send a command now.
     ///
     /// # Errors
-    /// The time is over, though the process may not have been told so yet.
+    /// The lease has expired, was ended or was refused, even if the dashboard has not stepped down
+    /// yet.
     pub fn order(&self) -> Result<Term, Failure> {
         if self.is_denied() || self.left().is_zero() || self.inner.over.is_cancelled() {
             self.inner.refusals.count(RefusedBy::Lease);
@@ -98,8 +99,7 @@ impl Lease {
         Ok(self.inner.term)
     }
 
-    /// Starts a task that ends with the lease: then it is dropped where it waits, and gives
-    /// nothing.
+    /// Spawns a task that is cancelled when the lease ends; its result is then `None`.
     pub fn spawn<T: Send + 'static>(
         &self,
         task: impl Future<Output = T> + Send + 'static,
@@ -116,12 +116,12 @@ impl Lease {
         self.inner.tasks.wait().await;
     }
 
-    /// Whether it has been ended.
+    /// Returns true if [`Lease::end`] was called.
     pub fn is_over(&self) -> bool {
         self.inner.over.is_cancelled()
     }
 
-    /// Waits for the end.
+    /// Waits until [`Lease::end`] is called.
     pub async fn over(&self) {
         self.inner.over.cancelled().await;
     }
@@ -130,7 +130,8 @@ impl Lease {
         self.inner.denied.load(Ordering::Acquire)
     }
 
-    /// Says that somebody took no order because another dashboard leads. From now on none is given.
+    /// Records that an operation was refused because another dashboard leads. From now on
+    /// [`Lease::order`] fails.
     pub fn refuse(&self, by: RefusedBy, why: impl Into<String>, seen: Option<Term>) {
         self.inner.denied.store(true, Ordering::Release);
         self.inner.refusals.count(by);

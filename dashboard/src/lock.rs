@@ -1,9 +1,10 @@
-//! The lock of a product: who may try to lead.
+//! The product's lock, which a dashboard must hold to become the leader.
 //!
-//! The original's lock is a record that outlives a crash, and a restart waits for an operator. Ours
-//! ends with the process; the record stays for those who look up the address in it. So a record
-//! that nobody locks belongs to a dashboard that is gone, which is replaced at once, or to an
-//! original dashboard, which is asked: it lives if its address answers with the record's identity.
+//! In Codis 3.2 the lock is a record that survives a crash, so a restart needs an operator. This
+//! lock ends with the process, but the record remains for clients that look up the address in it.
+//! An unlocked record therefore belongs either to a dashboard that has stopped, which is replaced
+//! at once, or to a Codis 3.2 dashboard. That one counts as running if its address responds with
+//! the identity in the record.
 
 use std::time::Duration;
 
@@ -20,26 +21,26 @@ use crate::standby::{LEADER_PATH, Who};
 /// How long the dashboard in the record may take to answer.
 const ASK_MAX: Duration = Duration::from_secs(1);
 
-/// What became of a try.
+/// The result of an attempt to take the lock.
 #[derive(Debug)]
 pub enum Attempt {
-    /// The lock is held.
+    /// This dashboard now holds the lock.
     Taken {
-        /// The lock.
+        /// Must be kept for as long as the dashboard leads.
         lock: Lock,
         /// The record of the last leader, byte for byte.
         last: Option<Vec<u8>>,
     },
-    /// Another dashboard has it.
+    /// Another dashboard holds the lock.
     Held {
-        /// Its address, if its record says so.
+        /// The holder's address, if its record has one.
         by: Option<String>,
-        /// The whole story.
+        /// A message for the log.
         why: String,
     },
-    /// The store did not do it.
+    /// The store failed.
     Failed {
-        /// Why not.
+        /// The store's error.
         why: String,
     },
 }
@@ -79,11 +80,12 @@ pub async fn attempt(coordinator: &Shared, model: &Topom, password: &str) -> Att
     }
 }
 
-/// Raises the term to that of `to`, if the record of the last leader still is `last`. Gives the
-/// bytes that are the guard of each commit from now on.
+/// Starts a new term by replacing the leader record `last` with `to`. Returns the bytes that guard
+/// every commit of that term.
 ///
 /// # Errors
-/// Somebody else was faster, or the store failed; then the record may have been written.
+/// Another dashboard changed the record first, or the store failed. In the second case the record
+/// may have been written.
 pub async fn fence(
     coordinator: &Shared,
     product: &str,
@@ -100,12 +102,14 @@ pub async fn fence(
     Ok(own)
 }
 
-/// Deletes the record, for an operator who knows that its dashboard is gone. The term stays: it
-/// only ever grows. So does the lock of one of ours that leads: it needs no removal when that one
-/// dies, and a flag that was once put into a unit file must not depose it at each start.
+/// Deletes the lock record, for an operator who knows that its dashboard has stopped.
+///
+/// The leader record is kept, because terms must only increase. The lock of a running leader is
+/// kept too: it ends when that leader dies, and a `--remove-lock` left in a unit file must not
+/// depose the leader at each start.
 ///
 /// # Errors
-/// The store refused.
+/// The store failed.
 pub async fn remove(coordinator: &Shared, model: &Topom, password: &str) -> anyhow::Result<()> {
     let path = paths::topom(&model.product_name);
     let record = coordinator.read(&path).await;
@@ -122,7 +126,7 @@ pub async fn remove(coordinator: &Shared, model: &Topom, password: &str) -> anyh
                 );
                 return Ok(());
             }
-            // Only one of ours has a password.
+            // Codis 3.2 has no password, so this dashboard's lock ends by itself.
             Err(ClientError::Status { code: 401, .. }) => {
                 tracing::warn!(
                     path,
@@ -147,7 +151,7 @@ fn failed(error: impl ToString) -> Attempt {
     Attempt::Failed { why }
 }
 
-/// Where the dashboard that wrote the record serves.
+/// Returns the admin address in a lock record.
 fn addr(record: &[u8]) -> Option<String> {
     let wrote: Topom = json::decode(record).ok()?;
     Some(wrote.admin_addr).filter(|addr| !addr.is_empty())
@@ -172,10 +176,12 @@ async fn take_over(
     Ok(lock)
 }
 
-/// The address of the original dashboard that wrote the record, if it lives. The same host and port
-/// give the same token after a restart, so the start time and process id must agree too. One of
-/// ours that lives and does not hold the lock left the record behind when it stepped down. Of the
-/// one that led last it is known without asking, which would take its time where that one hangs.
+/// Returns the address of the Codis 3.2 dashboard that wrote the record, if it is running.
+///
+/// A restart on the same host and port yields the same token, so the start time and process id must
+/// match too. A running Codis HA dashboard without the lock has only left the record behind when it
+/// stepped down. The last leader is recognized from the leader record without a request, which
+/// would be slow if that dashboard hangs.
 async fn living(
     coordinator: &Shared,
     record: &[u8],
@@ -198,7 +204,7 @@ async fn living(
     (is_same(&wrote, &answers) && ours.is_err()).then_some(wrote.admin_addr)
 }
 
-/// Whether the lock is that of the run that raised the term.
+/// Returns true if the process that wrote the lock record also wrote the leader record.
 fn is_of(lock: &Topom, leader: &LeaderRecord) -> bool {
     let known = !leader.token.is_empty() && !leader.start_time.is_empty();
     known
@@ -232,7 +238,7 @@ mod tests {
             ..LeaderRecord::default()
         };
         assert!(is_of(&lock, &leader));
-        // An original in the container of ours has the token and the number of its process.
+        // Codis 3.2 started in the same container has the same token and process id.
         let original = Topom {
             start_time: "later".to_owned(),
             ..lock.clone()

@@ -1,9 +1,8 @@
-//! The records of one product in the coordinator, typed.
+//! Typed access to one product's records in the coordinator.
 //!
-//! A leader writes behind a fence: each commit requires that the record of the leader is still its
-//! own. Edits of any size happen whole or not at all: one that is larger than a commit is stored as
-//! a record of its own first, and carried out by whoever reads the records next, if its author does
-//! not get that far (`batch`).
+//! A leader's writes are fenced: each commit requires that the leader record is still its own.
+//! Edits of any size are atomic. One that exceeds a commit is first stored as a single record, and
+//! if its author stops before applying it, the next leader finishes it (`batch`).
 
 mod batch;
 mod products;
@@ -26,35 +25,35 @@ pub struct Store {
     fence: Option<Fence>,
 }
 
-/// What must hold for a write to count.
+/// The condition of a leader's writes.
 #[derive(Clone, Debug)]
 pub struct Fence {
-    /// The record of the leader.
+    /// The path of the leader record.
     pub path: String,
-    /// What it holds as long as this dashboard leads.
+    /// The record's value while this dashboard leads.
     pub value: Vec<u8>,
 }
 
-/// Why a record was not read or written. The text is the one that clients of Codis know; the cause
-/// is for the log.
+/// A failure to read or write a record. The text is that of Codis 3.2, which clients know; the
+/// cause is for the log.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{text}")]
 pub struct Error {
     text: String,
-    /// What the store or the decoder said.
+    /// The error of the store or of the decoder.
     pub cause: String,
     fenced: bool,
 }
 
 impl Error {
-    /// Whether the write was refused because another dashboard leads.
+    /// Returns true if the write was refused because another dashboard leads.
     pub const fn is_fenced(&self) -> bool {
         self.fenced
     }
 }
 
 impl Store {
-    /// The records of `product`, to be read, and written behind a fence by a leader.
+    /// Opens the records of `product`. A leader passes the `fence` that guards its writes.
     pub fn new(
         coordinator: codis_coordinator::Shared,
         product: &str,
@@ -67,10 +66,10 @@ impl Store {
         }
     }
 
-    /// Reads everything. A leader first finishes what another one left half done.
+    /// Reads all records. A leader first finishes an edit that its predecessor left incomplete.
     ///
     /// # Errors
-    /// A record cannot be read or decoded, or a leader is none any more.
+    /// A record cannot be read or decoded, a restore is incomplete, or another dashboard leads.
     pub async fn load(&self) -> Result<Records, Error> {
         if self.fence.is_some() {
             self.refuse_what_is_half_restored().await?;
@@ -125,10 +124,11 @@ impl Store {
         })
     }
 
-    /// Stores changes: all of them, or none. [`Change::Lock`] and [`Change::Hold`] are not records.
+    /// Stores changes atomically. Skips those that are not records, such as [`Change::Lock`] and
+    /// [`Change::Hold`].
     ///
     /// # Errors
-    /// The store refused. Then a large edit may still happen, with the next [`Store::load`].
+    /// The store failed. A large edit may still be completed by the next [`Store::load`].
     pub async fn commit(&self, changes: &[Change]) -> Result<(), Error> {
         let writes = changes.iter().filter_map(|it| Some((self.path(it)?, it)));
         let batch = Batch::of(writes, value);
@@ -148,7 +148,7 @@ impl Store {
         outcome.map_err(|cause| self.failure(text, &cause))
     }
 
-    /// Reads which moves are stopped.
+    /// Reads the record of stopped migrations.
     ///
     /// # Errors
     /// The record cannot be read or decoded.
@@ -160,10 +160,10 @@ impl Store {
             .unwrap_or_default())
     }
 
-    /// Stores which moves are stopped, or deletes the record.
+    /// Stores the record of stopped migrations, or deletes it.
     ///
     /// # Errors
-    /// The store refused.
+    /// The store failed.
     pub async fn put_stopped_moves<T: Serialize>(&self, record: Option<&T>) -> Result<(), Error> {
         let (path, value) = (self.stopped_moves_path(), record.map(json::encode));
         let write = Write {
@@ -180,7 +180,7 @@ impl Store {
         format!("{}/stopped-moves", paths::ha_groups(&self.product))
     }
 
-    /// Nobody leads on half of a dump: slots may name groups that are still to come.
+    /// Refuses to lead on a partly restored dump, whose slots may name groups that are missing.
     async fn refuse_what_is_half_restored(&self) -> Result<(), Error> {
         let path = paths::ha_restore(&self.product);
         match self.read_bytes(&path, "restore").await? {
@@ -195,8 +195,8 @@ impl Store {
         }
     }
 
-    /// Nobody begins to lead under a term that another record has replaced: a restore writes one of
-    /// its own. Nothing would tell until the first write is refused.
+    /// Refuses to lead if the leader record has been replaced, for example by a restore. Without
+    /// this check, only the first write would reveal that.
     async fn check_fence(&self) -> Result<(), Error> {
         let Some(Fence { path, value }) = &self.fence else {
             return Ok(());
@@ -212,7 +212,7 @@ impl Store {
         })
     }
 
-    /// Carries out an edit that was stored and not finished.
+    /// Applies a large edit that was stored but not finished.
     async fn finish_edit(&self) -> Result<(), Error> {
         let path = paths::ha_edit(&self.product);
         let Some(text) = self.read_bytes(&path, "edit").await? else {
@@ -301,7 +301,7 @@ fn decode<T: DeserializeOwned>(path: &str, kind: &str, text: &[u8]) -> Result<T,
     json::decode(text).map_err(|cause| load_failed(kind, format!("{path}: {cause}")))
 }
 
-/// A reading of records that failed.
+/// Returns the error for a failed read of records of this `kind`.
 pub fn load_failed(kind: &str, cause: impl ToString) -> Error {
     Error {
         text: format!("store: load {kind} failed"),
@@ -310,7 +310,7 @@ pub fn load_failed(kind: &str, cause: impl ToString) -> Error {
     }
 }
 
-/// The record of a change in its stored form.
+/// Encodes the record that a change writes. Returns `None` if it writes none or deletes one.
 pub fn value(change: &Change) -> Option<Vec<u8>> {
     match change {
         Change::PutSlot(slot) => Some(json::encode(slot)),
@@ -343,7 +343,7 @@ mod tests {
 
     use super::*;
 
-    /// A standby may read what is there; a leader waits until the restore is finished.
+    /// A standby may read the partial records; a leader must wait until the restore has finished.
     #[tokio::test]
     async fn nobody_leads_on_half_of_a_dump() {
         let memory = Arc::new(Memory::default());
@@ -369,7 +369,7 @@ mod tests {
             .unwrap();
         memory.delete(&mark).await.unwrap();
         leader.load().await.unwrap();
-        // The restore has put a term of its own.
+        // The restore has written its own leader record.
         memory
             .update(&paths::ha_leader("demo"), b"other")
             .await

@@ -1,39 +1,40 @@
-//! What an entry of the audit log says. Its JSON form is an interface: see `docs/audit.md`.
+//! The entries of the audit log. Their JSON form is a public interface.
 
 use codis_core::audit::Origin;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// One entry.
+/// A call, change or order, with its outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// When it ended, in UTC.
+    /// When the operation ended, in UTC.
     pub at: String,
     /// A request, a change of records, or an order to a peer.
     pub kind: Kind,
-    /// Who asked.
+    /// Who requested the operation.
     #[serde(flatten)]
     pub from: Origin,
-    /// The route and its parameters without the secret, or what a part of the dashboard does.
+    /// The route and its parameters without the secret, or the dashboard's own activity.
     pub what: String,
-    /// Of an order: its words, and who got it.
+    /// For an order: the command and its recipient.
     #[serde(flatten)]
     pub ordered: Option<Ordered>,
     /// The records that were changed, or would have been.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub records: Vec<Changed>,
-    /// How many records were too long to be stored with it, once it comes from an earlier leader.
+    /// How many records were omitted because the entry was too long to store. Set only in entries
+    /// from an earlier leader.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub records_left_out: usize,
-    /// How long it took.
+    /// The duration of the operation, in milliseconds.
     pub took_ms: u64,
-    /// How it ended.
+    /// Whether the operation succeeded, and if not, why.
     #[serde(flatten)]
     pub outcome: Outcome,
 }
 
 impl Entry {
-    /// The same with the number of its records in their place.
+    /// Returns a copy that has the number of records instead of the records.
     #[must_use]
     pub fn without_records(&self) -> Self {
         Self {
@@ -43,7 +44,7 @@ impl Entry {
         }
     }
 
-    /// Whether both are of the same event, with or without records.
+    /// Returns true if both entries describe the same event, ignoring their records.
     pub fn is_same(&self, other: &Self) -> bool {
         let event = |entry: &Self| (entry.kind, entry.took_ms);
         self.at == other.at
@@ -62,7 +63,7 @@ const fn is_zero(count: &usize) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
-    /// A request that came over HTTP.
+    /// An HTTP request.
     Call,
     /// A change of records.
     Change,
@@ -75,38 +76,39 @@ pub enum Kind {
 pub struct Ordered {
     /// The peer's address.
     pub to: String,
-    /// The command without its secrets, or the call of a proxy's API.
+    /// The command without its secrets, or the call to a proxy's API.
     pub order: String,
 }
 
-/// One record before and after. Neighbouring slots that changed alike are one, without their ids.
+/// A record before and after a change. Adjacent slots with the same change are merged into one
+/// value, without their ids.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Changed {
     /// `slot-[7]`, `slot-[0-511]`, `group-[1]`, `proxy-[TOKEN]`, `sentinel`, `ha group-[1]`.
     pub record: String,
-    /// The epoch of the group that it belongs to, after the change; 0 where there is none.
+    /// The epoch of the record's group after the change; 0 if there is none.
     pub epoch: u64,
-    /// Null when it did not exist.
+    /// The old value; null if the record did not exist.
     pub before: Value,
-    /// Null when it does not exist any more.
+    /// The new value; null if the record was deleted.
     pub after: Value,
 }
 
-/// How it ended.
+/// How an operation ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "outcome", content = "cause", rename_all = "lowercase")]
 pub enum Outcome {
-    /// It was done.
+    /// The operation succeeded.
     Done,
-    /// A rule stood against it, and nothing was changed; or the peer answered that it takes no such
-    /// order.
+    /// The operation broke a rule and changed nothing, or the peer rejected the order.
     Refused(String),
-    /// It was begun and not finished; or the peer gave no answer, and may have taken the order.
+    /// The operation started but did not finish, or the peer did not answer and may have executed
+    /// the order.
     Failed(String),
 }
 
 impl Outcome {
-    /// Its name in the JSON form.
+    /// Returns the name that the JSON form uses.
     pub const fn name(&self) -> &'static str {
         match self {
             Self::Done => "done",

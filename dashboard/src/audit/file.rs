@@ -1,7 +1,7 @@
-//! The file of the audit log: a line of JSON for each entry, rotated by size.
+//! The audit log's file: one line of JSON per entry, rotated by size.
 //!
-//! One thread writes. Its queue has a limit; when a disk hangs for so long that the queue is full,
-//! further lines are lost, counted, and the gap is told by the next line that gets through.
+//! One thread writes, from a bounded queue. If the disk hangs until the queue is full, further
+//! lines are dropped and counted, and a `gap` line precedes the next line that is written.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
@@ -14,16 +14,16 @@ use std::time::Duration;
 use codis_runtime::host;
 use prometheus_client::metrics::counter::Counter;
 
-/// Lines that wait for the disk.
+/// The most lines that may wait for the disk.
 const QUEUE_MAX: usize = 1024;
-/// Old files that are kept: `FILE.1` is the newest of them.
+/// How many rotated files are kept. `FILE.1` is the newest.
 const OLD_MAX: u32 = 4;
 /// How long a flush may take.
 const FLUSH_MAX: Duration = Duration::from_secs(2);
-/// The owner writes and its group reads; entries tell addresses.
+/// Only the owner and its group may read, because entries contain addresses.
 const MODE: u32 = 0o640;
 
-/// The way to the thread that writes.
+/// A handle to the writing thread.
 #[derive(Debug)]
 pub struct Writer {
     queue: SyncSender<Message>,
@@ -36,10 +36,10 @@ enum Message {
 }
 
 impl Writer {
-    /// Opens the file, makes its folder, and starts the thread.
+    /// Creates the directory, opens the file, and starts the thread.
     ///
     /// # Errors
-    /// The text names the file and what to do.
+    /// The file cannot be opened or the thread cannot be started.
     pub fn open(path: &Path, bytes_max: u64, lost: Counter) -> io::Result<Self> {
         let log = Log::open(path, bytes_max).map_err(|error| {
             let text = format!(
@@ -66,24 +66,24 @@ impl Writer {
         }
     }
 
-    /// Waits until what was queued is written, for a bounded time.
+    /// Waits, for a bounded time, until the queued lines are written.
     pub fn flush(&self) {
         let (done, written) = mpsc::sync_channel(1);
         if self.queue.try_send(Message::Flush(done)).is_ok() {
-            // A disk that hangs must not hold up the end of the process.
+            // A hung disk must not delay the exit of the process.
             let _ = written.recv_timeout(FLUSH_MAX);
         }
     }
 }
 
-/// Writes what comes until nobody can send any more.
+/// Writes queued lines until all senders are dropped.
 fn run(mut log: Log, lines: &Receiver<Message>, lost: &Counter) {
     let (mut told, mut well) = (lost.get(), true);
     while let Ok(message) = lines.recv() {
         let line = match message {
             Message::Line(line) => line,
             Message::Flush(done) => {
-                // Whoever waited may have gone.
+                // The caller may have timed out.
                 let _ = done.send(());
                 continue;
             }
@@ -153,7 +153,7 @@ impl Log {
         Ok(())
     }
 
-    /// Opens the file anew when somebody has moved or removed it.
+    /// Reopens the file if another program has moved or removed it.
     fn follow(&mut self) -> io::Result<()> {
         let held = self.file.metadata()?;
         let there = fs::metadata(&self.path);
@@ -179,7 +179,8 @@ impl Log {
     }
 }
 
-/// Opens for appending. A line that a crash cut short is ended, so that the next one stands alone.
+/// Opens the file for appending. Terminates a line that a crash left incomplete, so that the next
+/// entry starts on its own line.
 fn open(path: &Path) -> io::Result<(File, u64)> {
     let mut file = File::options()
         .create(true)

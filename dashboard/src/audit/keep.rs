@@ -1,12 +1,12 @@
-//! Acts outlive their dashboard: the newest are stored, and the next leader reads them.
+//! Stores the newest acts in the coordinator, so that the next leader can read them.
 //!
-//! A task of its own writes them after they were recorded, so that a store that hangs or refuses
-//! delays no change and fails none. They lie below `ha/audit/` in *sheets*: records of a few
-//! entries each. The last sheet is written anew with each further entry until it is full, which
-//! keeps writes small; a store such as etcd holds on to every version of a record for a while.
+//! A separate task writes them after they were recorded, so a store that hangs or fails neither
+//! delays nor fails a change. They are stored below `ha/audit/` in *sheets*: records of a few
+//! entries each. The last sheet is rewritten with each new entry until it is full. This keeps
+//! writes small, which matters because etcd retains every version of a record for a while.
 //!
-//! As all that a dashboard stores, they are written behind the record of the leader: one that was
-//! stopped while another took over stores nothing more. Each process writes sheets of its own.
+//! Like all writes of a dashboard, these are guarded by the leader record: a dashboard that was
+//! paused while another took over stores nothing more. Each process writes its own sheets.
 
 use std::collections::VecDeque;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -24,23 +24,23 @@ use tokio_util::sync::CancellationToken;
 
 use super::{AuditLog, Entry};
 
-/// A sheet that has as many bytes is full.
+/// The size at which a sheet is full.
 const SHEET_BYTES: usize = 4 * 1024;
-/// Sheets that are kept.
+/// How many sheets are kept.
 const SHEETS_MAX: usize = 64;
-/// Entries that are longer are stored without their records.
+/// Longer entries are stored without their records.
 const ENTRY_BYTES_MAX: usize = 8 * 1024;
-/// Entries that wait for a store that does not answer; then the oldest go.
+/// The most entries that wait for an unresponsive store; beyond it the oldest are dropped.
 const WAITING_MAX: usize = 500;
-/// The least time between two writes.
+/// The minimum time between two writes.
 const WRITE_EVERY: Duration = Duration::from_millis(250);
-/// Pauses after a store that failed.
+/// The first delay after a store error.
 const RETRY_MIN: Duration = Duration::from_secs(1);
-/// The longest of them.
+/// The longest delay after repeated store errors.
 const RETRY_MAX: Duration = Duration::from_secs(60);
-/// How long the last write may take.
+/// How long the final write at shutdown may take.
 const END_MAX: Duration = Duration::from_secs(2);
-/// How long somebody who reads the log waits for a new leader to have read what is stored.
+/// How long a reader of the log waits for a new leader to load the stored entries.
 const READER_WAITS_MAX: Duration = Duration::from_secs(2);
 
 /// Entries that are not stored yet, as JSON.
@@ -50,7 +50,7 @@ pub(super) struct Waiting {
 }
 
 impl Waiting {
-    /// Takes an entry, whose JSON is `line`.
+    /// Queues an entry whose JSON form is `line`.
     pub(super) fn push(&mut self, entry: &Entry, line: &str) {
         if self.lines.len() == WAITING_MAX {
             self.lines.pop_front();
@@ -70,8 +70,8 @@ pub struct Persister {
 }
 
 impl Persister {
-    /// Stores the acts of `log` from now on. Whenever `led` says that this dashboard leads, what
-    /// the leaders before it have stored joins the log.
+    /// Starts storing the acts of `log`. Each time `led` becomes true, the acts that earlier
+    /// leaders stored are added to the log.
     pub fn start(
         log: &AuditLog,
         coordinator: &Shared,
@@ -93,7 +93,7 @@ impl Persister {
         }
     }
 
-    /// Ends the task; what is not stored yet is, if the store answers soon.
+    /// Stops the task after one last attempt, bounded in time, to store the remaining acts.
     pub async fn end(self) {
         self.end.cancel();
         if tokio::time::timeout(END_MAX, self.task).await.is_err() {
@@ -103,7 +103,7 @@ impl Persister {
 }
 
 impl AuditLog {
-    /// Waits, for a bounded time, until what earlier leaders have stored is in the log.
+    /// Waits, for a bounded time, until the acts of earlier leaders are in the log.
     pub async fn has_read(&self) {
         let mut read = self.inner.read.subscribe();
         let _ = tokio::time::timeout(READER_WAITS_MAX, read.wait_for(|read| *read)).await;
@@ -114,7 +114,7 @@ struct Task {
     log: AuditLog,
     shelf: Shelf,
     led: watch::Receiver<bool>,
-    /// When what is stored is to be read.
+    /// When to read the stored acts.
     read_at: Option<Instant>,
     write_at: Instant,
     retry: Backoff,
@@ -148,7 +148,7 @@ impl Task {
         let leads = *self.led.borrow_and_update();
         self.log.inner.read.send_replace(false);
         self.read_at = leads.then(Instant::now);
-        // Another one may lead any moment: what is not stored by then stays here.
+        // Write at once: after another dashboard has taken over, nothing more can be stored.
         self.write_at = Instant::now();
     }
 
@@ -163,7 +163,7 @@ impl Task {
                 Some(Instant::now() + self.retry.next_delay())
             }
         };
-        // Whoever waits has waited for a try: a store that is dead must not hold up each reader.
+        // Release readers after a failed attempt too, so that a dead store does not delay each one.
         self.log.inner.read.send_replace(true);
     }
 
@@ -201,22 +201,22 @@ async fn at(time: Option<Instant>) {
 struct Shelf {
     coordinator: Shared,
     dir: String,
-    /// Who writes.
+    /// The token of this dashboard.
     token: String,
     leader_path: String,
-    /// The record of the leader, when it was this one that led last.
+    /// The leader record, if this dashboard was the last leader.
     leader: Option<Vec<u8>>,
     sheet: Sheet,
 }
 
-/// Entries of one record, as JSON.
+/// The entries of one record, as JSON.
 #[derive(Debug, Default)]
 struct Sheet {
     path: String,
     lines: Vec<String>,
     bytes: usize,
     is_unwritten: bool,
-    /// A sheet of an earlier leader that this one goes on with.
+    /// The path of an earlier leader's sheet that this one continues and replaces.
     replaces: Option<String>,
 }
 
@@ -232,8 +232,8 @@ impl Shelf {
         }
     }
 
-    /// Writes what `next` gives, until it gives nothing. What was taken and could not be written is
-    /// written by the next call.
+    /// Writes the lines from `next` until it returns `None`. After an error, the next call writes
+    /// the lines that were already taken.
     async fn write(&mut self, mut next: impl FnMut() -> Option<String>) -> Result<(), Error> {
         loop {
             let is_full = self.sheet.bytes >= SHEET_BYTES;
@@ -293,8 +293,8 @@ impl Shelf {
         Ok(())
     }
 
-    /// All stored entries with their lengths. The last sheet is gone on with if it has room, so
-    /// that many short leaderships do not fill the shelf with nearly empty ones.
+    /// Returns all stored entries with their lengths. Continues the last sheet if it has room, so
+    /// that many short terms do not fill the shelf with nearly empty sheets.
     async fn read(&mut self) -> Result<Vec<(usize, Entry)>, Error> {
         let leader = self.coordinator.read(&self.leader_path).await?;
         let is_own = |text: &Vec<u8>| {
@@ -305,7 +305,7 @@ impl Shelf {
         let mut entries = Vec::new();
         for (path, text) in &sheets {
             let lines: Vec<Value> = serde_json::from_slice(text).unwrap_or_default();
-            // An entry of a later release may be of a kind that is unknown here.
+            // Skip entries of unknown kinds, which a later release may have written.
             let known = lines.iter().filter_map(|line| {
                 let entry = serde_json::from_value(line.clone());
                 Some((line.to_string().len(), entry.ok()?))

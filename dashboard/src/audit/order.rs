@@ -1,6 +1,5 @@
-//! Orders to peers: each is written when it ends, with what the peer answered. What is to be done
-//! again until the peer takes it fails in the same way again and again; of those failures one in
-//! ten minutes is written.
+//! Records each order to a peer when it ends, with the peer's answer. The dashboard retries some
+//! orders until they succeed, so a repeated identical failure is recorded only every ten minutes.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,14 +11,14 @@ use codis_runtime::peer;
 use super::{AuditLog, Entry, Kind, Ordered, Outcome, ended, held};
 use crate::state::Audit;
 
-/// How often a failure that does not change is written.
+/// How often an unchanged failure is recorded.
 const REPEAT_EVERY: Duration = Duration::from_secs(600);
-/// Failures that are remembered; beyond them, all are forgotten, and written once more.
+/// The most failures that are remembered. At this limit all are forgotten, and so recorded again.
 const REPEATS_MAX: usize = 4096;
 
 /// Why an order was not carried out.
 pub trait Fault: fmt::Display {
-    /// Whether it surely was not, because the peer or this side said no.
+    /// Returns true if the order certainly had no effect, because the peer or this side refused it.
     fn is_no(&self) -> bool;
 }
 
@@ -39,12 +38,12 @@ impl Fault for ClientError {
 }
 
 impl AuditLog {
-    /// Gives `order` to the peer at `to` by doing `work`, and writes how that ended. The words are
-    /// read by people: no secret may be in them. `work` that is dropped was given up, and the order
-    /// may have been taken.
+    /// Runs `work`, which sends `order` to the peer at `to`, and records the outcome. Operators
+    /// read `order`, so it must contain no secret. If the future is dropped, the order is recorded
+    /// as failed, although the peer may have executed it.
     ///
     /// # Errors
-    /// Those of `work`.
+    /// Returns the error of `work`.
     pub async fn ordered<T, E: Fault>(
         &self,
         audit: &Audit,
@@ -71,7 +70,7 @@ impl AuditLog {
     }
 }
 
-/// An order on its way.
+/// An order in flight.
 struct Order<'a> {
     log: &'a AuditLog,
     audit: &'a Audit,
@@ -109,14 +108,14 @@ impl Drop for Order<'_> {
     }
 }
 
-/// The orders that failed last, and how.
+/// The orders whose last attempt failed, with the failure and the time it was recorded.
 #[derive(Debug, Default)]
 pub(super) struct Repeats {
     failing: BTreeMap<(String, Ordered), (Outcome, Instant)>,
 }
 
 impl Repeats {
-    /// Whether an end is to be written.
+    /// Returns true if this outcome should be recorded.
     fn is_news(&mut self, now: Instant, key: (String, Ordered), outcome: &Outcome) -> bool {
         if *outcome == Outcome::Done {
             self.failing.remove(&key);

@@ -1,20 +1,20 @@
 //! The newest entries, in memory.
 //!
-//! A migration writes a handful of entries for each slot, and one call about sentinels hundreds of
-//! orders. What people asked for and what sentinels decided (*acts*) is kept apart from what the
-//! dashboard does about it and by itself (*steps*), so that neither pushes out the other.
+//! A migration writes several entries per slot, and one call about sentinels can cause hundreds of
+//! orders. So operators' requests and sentinels' decisions (*acts*) are kept apart from the
+//! dashboard's own work (*steps*), and neither displaces the other.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::{Entry, Kind, Outcome};
 
-/// Entries of each of the two that are kept.
+/// The most acts, and the most steps, that are kept.
 pub const RECENT_MAX: usize = 1000;
-/// Bytes of entries of each of the two that are kept, by their length in the file.
+/// The most bytes of acts, and of steps, measured by their length in the file.
 pub(super) const BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Which entries.
+/// The two classes of entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Of {
     /// Calls that were not refused, with their changes, and failovers.
@@ -25,7 +25,7 @@ pub enum Of {
 
 impl Of {
     pub(super) fn entry(entry: &Entry) -> Self {
-        // Nothing came of a refused call, and whoever calls in vain may do so again and again.
+        // A refused call changed nothing, and a client may repeat it often enough to displace acts.
         let is_refused = matches!(entry.outcome, Outcome::Refused(_));
         match entry.kind {
             Kind::Call if is_refused => Self::Steps,
@@ -39,11 +39,11 @@ impl Of {
 pub(super) struct Recent {
     acts: Ring,
     steps: Ring,
-    /// Entries so far.
+    /// The number of entries pushed so far.
     count: u64,
 }
 
-/// Entries in their order, the oldest first.
+/// Entries, oldest first.
 #[derive(Debug, Default)]
 struct Ring {
     entries: VecDeque<Kept>,
@@ -54,12 +54,12 @@ struct Ring {
 struct Kept {
     entry: Arc<Entry>,
     len: usize,
-    /// Which it was; 0 for one that an earlier leader has written.
+    /// The sequence number; 0 for an entry of an earlier leader.
     number: u64,
 }
 
 impl Kept {
-    /// Clocks tell milliseconds.
+    /// Returns the sort key. The number orders entries of the same millisecond.
     fn order(&self) -> (&str, u64) {
         (&self.entry.at, self.number)
     }
@@ -79,8 +79,8 @@ impl Recent {
         });
     }
 
-    /// Takes in acts that an earlier leader has stored. Those that are here already are left out:
-    /// it may have been this one.
+    /// Adds the acts that earlier leaders stored. Skips those that are already present, because
+    /// this dashboard may have been one of those leaders.
     pub(super) fn remember(&mut self, past: Vec<(usize, Entry)>) {
         let mut all = Vec::from(std::mem::take(&mut self.acts.entries));
         for (len, entry) in past {
@@ -100,8 +100,8 @@ impl Recent {
         }
     }
 
-    /// The newest `n` entries, the oldest of them first. Steps leave half of the places to acts, if
-    /// there are so many.
+    /// Returns the newest `n` entries, oldest first. At least half of them are acts, if there are
+    /// that many.
     pub(super) fn newest(&self, n: usize) -> Vec<Arc<Entry>> {
         let both = |acts, steps| {
             let mut both: Vec<&Kept> = self.acts.newest(acts).collect();
@@ -116,7 +116,7 @@ impl Recent {
         chosen.map(|kept| kept.entry.clone()).collect()
     }
 
-    /// The newest `n` entries of one of the two, the oldest of them first.
+    /// Returns the newest `n` entries of one class, oldest first.
     pub(super) fn newest_of(&self, of: Of, n: usize) -> Vec<Arc<Entry>> {
         let ring = match of {
             Of::Acts => &self.acts,

@@ -1,4 +1,4 @@
-//! The records of a change, before and after.
+//! Describes a change as the records before and after it.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use super::Changed;
 
 impl Changed {
-    /// What `changes` do to the records in `before`. An assignment of a thousand slots is a few
-    /// entries: neighbours that change alike are told together.
+    /// Describes how `changes` alter the records in `before`. Adjacent slots with the same change
+    /// are merged, so an assignment of a thousand slots yields only a few values.
     pub fn all(before: &Cluster, changes: &[Change]) -> Vec<Self> {
         let mut records = Vec::new();
         let mut run: Option<Run> = None;
@@ -44,7 +44,7 @@ impl Changed {
     }
 }
 
-/// What somebody decided: which keys are outdated follows from it.
+/// Returns the record without its bookkeeping of copies, which only follows from other changes.
 fn decided(actions: &SlotActions) -> SlotActions {
     SlotActions {
         copies: BTreeMap::new(),
@@ -54,7 +54,7 @@ fn decided(actions: &SlotActions) -> SlotActions {
     }
 }
 
-/// Slots in a row that change alike; the id of both forms is that of the first slot.
+/// Adjacent slots with the same change. `before` and `after` have the id of the first slot.
 struct Run {
     first: u16,
     last: u16,
@@ -176,7 +176,7 @@ fn one(cluster: &Cluster, change: &Change) -> Changed {
     }
 }
 
-/// A record that always exists and belongs to no group.
+/// Describes the change of a record that always exists and belongs to no group.
 fn replaced<T: Serialize>(record: &str, before: &T, after: &T) -> Changed {
     Changed {
         record: record.to_owned(),

@@ -88,7 +88,7 @@ fn slots_that_change_alike_are_told_together() {
             ..SlotMapping::default()
         })
     };
-    // 5-9 come from nobody and 10-14 from group 1; 15 goes elsewhere; 17 is no neighbour of it.
+    // Slots 5-9 had no group and 10-14 had group 1; 15 has another target; 17 is not adjacent.
     let mut changes: Vec<Change> = (5..15).map(|id| put(id, 2)).collect();
     changes.extend([put(15, 0), put(17, 0)]);
     let records = Changed::all(&cluster(), &changes);
@@ -155,7 +155,7 @@ fn memory_is_bounded_by_count_and_by_bytes() {
     assert_eq!(log.recent(usize::MAX).len(), 2);
 }
 
-/// A migration writes thousands of entries, and is read with the same call as who began it.
+/// A migration writes thousands of steps, which must not hide the call that started it.
 #[test]
 fn acts_outlive_steps_and_keep_half_of_the_places() {
     let log = AuditLog::default();
@@ -234,7 +234,7 @@ fn a_gap_is_counted_and_told() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("audit.jsonl");
     let log = AuditLog::open(path.to_str().unwrap(), 1 << 20).unwrap();
-    // A folder in the place of the file: it cannot be opened anew.
+    // A directory in place of the file makes reopening fail.
     fs::remove_file(&path).unwrap();
     fs::create_dir(&path).unwrap();
     for what in ["a", "b"] {

@@ -1,5 +1,5 @@
-//! What is counted of leadership: calls that a standby passes on, and what was refused to a
-//! dashboard that does not lead any more.
+//! Counters about leadership: calls that a standby forwards, and operations refused to a dashboard
+//! that is no longer the leader.
 
 use std::time::Duration;
 
@@ -9,16 +9,16 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
-/// What became of a call that a standby passed on to the leader.
+/// The outcome of a call that a standby forwarded to the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Forwarded {
-    /// The leader answered, whatever it said.
+    /// The leader responded, with success or an error.
     Answered,
-    /// It did not, or not in time, and the standby answered from its own records.
+    /// The leader did not respond in time, and the standby answered from its own records.
     OwnRecords,
-    /// It was not reached, and nothing was done.
+    /// The leader was unreachable, so the call had no effect.
     NotSent,
-    /// It did not answer: a change may or may not have been carried out.
+    /// The leader did not respond: a change may or may not have been made.
     Unknown,
 }
 
@@ -45,17 +45,17 @@ struct ByOutcome {
     outcome: &'static str,
 }
 
-/// Calls passed on, by outcome and duration. Clones share them.
+/// The durations of forwarded calls, by outcome. Clones share them.
 #[derive(Clone, Debug)]
 pub struct Forwards(Family<ByOutcome, Histogram, fn() -> Histogram>);
 
 impl Default for Forwards {
     fn default() -> Self {
-        // 1 ms to 131 s: a promotion may take its time.
+        // 1 ms to 131 s, because a promotion can take long.
         let buckets = || Histogram::new(exponential_buckets(0.001, 2.0, 18));
         let family = Family::new_with_constructor(buckets as fn() -> Histogram);
         for outcome in Forwarded::ALL {
-            // A family shows what was asked for once: zero is a figure too.
+            // A family exports only series that exist, so create them to export zeros.
             let outcome = outcome.name();
             drop(family.get_or_create(&ByOutcome { outcome }));
         }
@@ -69,7 +69,7 @@ impl Forwards {
         registry.register("forwarded_duration_seconds", help, self.0.clone());
     }
 
-    /// Counts one.
+    /// Records a forwarded call.
     pub fn count(&self, outcome: Forwarded, took: Duration) {
         let outcome = outcome.name();
         let family = self.0.get_or_create(&ByOutcome { outcome });
@@ -77,14 +77,14 @@ impl Forwards {
     }
 }
 
-/// Who stood against an order or a change of a dashboard that does not lead any more.
+/// What refused an order or a change of a dashboard that is no longer the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RefusedBy {
-    /// This process itself: its lease was over.
+    /// This process, because its lease had ended.
     Lease,
-    /// The store: another dashboard has written that it leads.
+    /// The store, because the leader record names another dashboard.
     Store,
-    /// A proxy that was told of a higher term.
+    /// A proxy that has seen a higher term.
     Proxy,
 }
 
@@ -105,7 +105,7 @@ struct By {
     by: &'static str,
 }
 
-/// Refusals to a leader that is none any more. Clones share them.
+/// Counts the operations refused to a former leader. Clones share the counts.
 #[derive(Clone, Debug)]
 pub struct Refusals(Family<By, Counter>);
 
@@ -126,13 +126,13 @@ impl Refusals {
         registry.register("stale_leader_refusals", help, self.0.clone());
     }
 
-    /// Counts one.
+    /// Counts one refusal.
     pub fn count(&self, by: RefusedBy) {
         let by = by.name();
         self.0.get_or_create(&By { by }).inc();
     }
 
-    /// How many were counted.
+    /// Returns the number of refusals by `by`.
     pub fn get(&self, by: RefusedBy) -> u64 {
         let by = by.name();
         self.0.get_or_create(&By { by }).get()

@@ -1,8 +1,8 @@
-//! Whether the leader leads: it is asked, again and again.
+//! A standby's periodic check that the leader is still leading.
 //!
-//! The store says who leads, but a standby that does not reach the store any more hears nothing
-//! new, and one whose leader hangs hears too late. A balancer that sends calls here wants to know
-//! whether they would be carried out now, and only the leader can tell.
+//! The store names the leader, but a standby that has lost the store receives no updates, and the
+//! store notices a hung leader too late. A load balancer needs to know whether calls to this
+//! standby would be executed now, which only the leader can confirm.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -13,10 +13,10 @@ use super::{DIAL_MAX, LEADER_PATH, READ_MAX, Who};
 
 /// How often the leader is asked.
 pub(super) const ASK_EVERY: Duration = Duration::from_secs(1);
-/// How long its word is good: one answer may be lost.
+/// How long a confirmation is valid; this tolerates one lost response.
 const GOOD_MAX: Duration = Duration::from_millis(2500);
 
-/// What the leader last said of itself.
+/// The leader's last confirmation.
 #[derive(Debug)]
 pub(super) struct Proof {
     client: Client,
@@ -25,14 +25,14 @@ pub(super) struct Proof {
 
 #[derive(Debug, Default)]
 struct LastSeen {
-    /// Who said that it leads, and when it was asked.
+    /// The address that confirmed its leadership, and when the request was sent.
     leads: Option<(String, Instant)>,
-    /// What came of asking last, if it was anything else.
+    /// The error of the last request that brought no confirmation.
     why: String,
 }
 
 impl Proof {
-    /// Nothing was said yet; `password` is that of the dashboards.
+    /// Creates a proof without a confirmation. `password` is the dashboards' `admin_auth`.
     pub fn new(password: &str) -> Self {
         Self {
             client: Client::new(DIAL_MAX, READ_MAX).with_password(password),
@@ -40,13 +40,13 @@ impl Proof {
         }
     }
 
-    /// Asks the one at `addr`.
+    /// Asks the dashboard at `addr` whether it leads, and records the result.
     pub async fn ask(&self, addr: &str) {
         let asked = Instant::now();
         let why = match self.client.get::<Who>(addr, LEADER_PATH).await {
             Ok(who) if who.leading => None,
             Ok(_) => Some("it reports that it is not the leader".to_owned()),
-            // An original does not know the question, but it answers.
+            // Codis 3.2 does not have this route, but an error response shows that it runs.
             Err(ClientError::Status { .. } | ClientError::Remote(_)) => None,
             Err(error) => Some(error.to_string()),
         };
@@ -57,10 +57,10 @@ impl Proof {
         }
     }
 
-    /// Whether the one at `addr` leads.
+    /// Checks that the dashboard at `addr` leads.
     ///
     /// # Errors
-    /// It has not said so lately.
+    /// It has not confirmed that recently.
     pub fn check(&self, addr: &str) -> Result<(), String> {
         let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let said = last.leads.as_ref().filter(|(who, _)| who == addr);

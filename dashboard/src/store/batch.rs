@@ -1,9 +1,9 @@
-//! Writes that belong together, however many they are.
+//! Atomic writes of any number of records.
 //!
-//! A coordinator changes a few dozen records in one step. A larger batch is first stored whole, as
-//! one record; from then on it counts as done. It is then carried out commit by commit, each behind
-//! the fence, and the last one deletes that record. Carrying it out twice does no harm, because it
-//! says what each record holds afterwards.
+//! A coordinator changes only a few dozen records in one commit. A larger batch is first stored as
+//! a single record, and counts as committed from then on. It is then applied in several fenced
+//! commits, the last of which deletes that record. Applying it twice is harmless, because it lists
+//! the final value of each record.
 
 use std::collections::HashSet;
 
@@ -11,13 +11,13 @@ use codis_coordinator::{COMMIT_WRITES_MAX, Expected, Guard, VALUE_BYTES_MAX, Wri
 use codis_core::json;
 use serde::{Deserialize, Serialize};
 
-/// Writes in order, each of its own record.
+/// An ordered list of writes, at most one per record.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Batch {
     writes: Vec<Planned>,
 }
 
-/// What a record is to hold; nothing when it is to go.
+/// The new value of a record; `None` deletes it.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Planned {
     path: String,
@@ -25,7 +25,7 @@ struct Planned {
 }
 
 impl Batch {
-    /// The last change of each path. The others are not encoded.
+    /// Builds a batch from the last change of each path. Earlier changes are not encoded.
     pub fn of<T>(
         changes: impl DoubleEndedIterator<Item = (String, T)>,
         encode: impl Fn(T) -> Option<Vec<u8>>,
@@ -34,7 +34,7 @@ impl Batch {
         let last = changes.rev().filter(|(path, _)| seen.insert(path.clone()));
         let planned = last.map(|(path, change)| Planned {
             path,
-            // Records are JSON, which is text.
+            // Records are JSON, so the conversion loses nothing.
             value: encode(change).map(|value| String::from_utf8_lossy(&value).into_owned()),
         });
         let mut writes: Vec<Planned> = planned.collect();
@@ -42,22 +42,22 @@ impl Batch {
         Self { writes }
     }
 
-    /// Whether there is nothing to write.
+    /// Returns true if there is nothing to write.
     pub const fn is_empty(&self) -> bool {
         self.writes.is_empty()
     }
 
-    /// How many records it writes.
+    /// Returns the number of records that the batch writes.
     pub const fn len(&self) -> usize {
         self.writes.len()
     }
 
-    /// Reads a batch that was stored at `edit`.
+    /// Decodes a stored batch.
     pub fn decode(text: &[u8]) -> Result<Self, serde_json::Error> {
         serde_json::from_slice(text)
     }
 
-    /// Makes all writes or none; `edit` is the place for a batch that is larger than a commit.
+    /// Makes all writes or none. A batch that exceeds one commit is first stored at `edit`.
     pub async fn store(
         &self,
         coordinator: &codis_coordinator::Shared,
@@ -78,7 +78,7 @@ impl Batch {
         self.carry_out(coordinator, edit, guards).await
     }
 
-    /// Makes the writes of a batch that is stored at `edit`, and deletes that record.
+    /// Applies a batch that is stored at `edit`, and deletes that record.
     pub async fn carry_out(
         &self,
         coordinator: &codis_coordinator::Shared,
@@ -109,7 +109,7 @@ impl Planned {
     }
 }
 
-/// The writes in as few commits as every coordinator takes.
+/// Splits the writes into as few commits as the limits of all coordinators allow.
 fn commits<'a, 'b>(writes: &'a [Write<'b>]) -> Vec<&'a [Write<'b>]> {
     let (mut commits, mut start, mut bytes) = (Vec::new(), 0, 0);
     for (at, write) in writes.iter().enumerate() {
@@ -179,8 +179,8 @@ mod tests {
         assert_eq!(store.read(EDIT).await.unwrap(), None);
     }
 
-    /// Cut off after the batch was stored: what is found is the same batch, and doing it again
-    /// over a part of it gives the whole.
+    /// The writer stopped after storing the batch and applying a part of it. Applying the stored
+    /// batch again completes it.
     #[tokio::test]
     async fn a_large_batch_that_was_cut_is_finished_from_its_record() {
         let store: codis_coordinator::Shared = Arc::new(Memory::new());

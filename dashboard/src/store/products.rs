@@ -1,4 +1,4 @@
-//! The other products of the same store, to read.
+//! Reads the other products in the same store.
 
 use codis_core::model::Group;
 use codis_core::paths;
@@ -6,8 +6,8 @@ use codis_core::paths;
 use super::{Error, Store};
 
 impl Store {
-    /// The groups of all other products, each with its product. A record that is no group is passed
-    /// over: it is not ours to judge.
+    /// Returns the groups of all other products, each with its product name. Skips records that
+    /// cannot be decoded, because they are not this dashboard's concern.
     ///
     /// # Errors
     /// The store does not answer.

@@ -1,15 +1,15 @@
-//! Adoption of what the sentinels say about a group.
+//! Decides whether to adopt the master that the sentinels report for a group.
 //!
-//! [`Mastership::outranks`] is the rule. What remains is to judge what does not outrank the master
-//! that is held: a repetition, old news, or a conflict.
+//! A *claim* is a reported master with its epoch. The *held* master and epoch are those in the
+//! group's stored topology. A claim is adopted if it outranks them ([`Mastership::outranks`]); any
+//! other claim is a repetition, outdated, or a conflict.
 //!
-//! One case remains, [`overrule`]: sentinels whose epochs began anew elected a master at an epoch
-//! that is held already. The server itself shows that it leads, and then it does, at the next
-//! epoch.
+//! The exception is [`overrule`]: sentinels whose epochs have restarted can elect a master at an
+//! epoch that is already held. If that server confirms that it is the master, it is adopted at the
+//! next epoch.
 //!
-//! The held pair is the stored topology of the group. Where the group's own record disagrees with
-//! it (a crash between the two writes, or an original dashboard that ran in between), a pair that
-//! repeats the held one puts the record right.
+//! The group's record can disagree with its topology, after a crash between the two writes or after
+//! a Codis 3.2 dashboard has run. A claim that repeats the held master then corrects the record.
 
 use codis_core::api::ProxySentinels;
 use codis_core::epoch::Epoch;
@@ -21,21 +21,21 @@ use crate::cluster::place_of;
 use crate::edit::Edit;
 use crate::{Change, Cluster, Refusal};
 
-/// What becomes of a claim.
+/// How a claim compares with the held master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It is newer than what is held, or repeats it where the group's record disagrees.
+    /// It is newer, or it repeats the held master while the group's record names another one.
     Adopt,
-    /// It repeats what is held.
+    /// It repeats the held master and epoch.
     Refresh,
-    /// Its epoch is lower and its master the same: nothing to do.
+    /// It names the held master at a lower epoch, and is ignored.
     Stale,
-    /// Its epoch is not higher and its master is another: never followed, but reported when it
-    /// persists, for with stock sentinels alone it can mean that their epochs started over.
+    /// It names another master without a higher epoch. It is not adopted, but reported if it
+    /// persists: with only stock sentinels it can mean that their epochs have restarted.
     Conflict,
 }
 
-/// Judges a claim against what is held.
+/// Compares a claim with the held master.
 pub fn judge(cluster: &Cluster, claim: &Mastership) -> Verdict {
     let current = cluster.master(claim.group);
     let held = cluster.topology(claim.group);
@@ -53,8 +53,8 @@ pub fn judge(cluster: &Cluster, claim: &Mastership) -> Verdict {
     }
 }
 
-/// Finds the server that an address stands for: by its text, else by an equal run id, which
-/// `run_id_of` knows of an address. It is asked only when the text is of no help.
+/// Returns the index of the server at `addr`, matching by address and then by run id. `run_id_of`
+/// returns the run id at an address, and is called only if no address matches.
 pub fn locate(
     group: &Group,
     addr: &str,
@@ -71,8 +71,8 @@ pub fn locate(
     place_of(group, addr).or_else(by_run_id)
 }
 
-/// Adopts a claim: first the pair, then the order of the group. A claim that is no longer news
-/// changes nothing, so a doubled one is harmless.
+/// Adopts a claim: stores the topology, then moves the master to the front of the group. A claim
+/// that is not new changes nothing, so a duplicate is harmless.
 pub fn adopt(cluster: &Cluster, claim: &Mastership, at: &str) -> Edit {
     let group = cluster.group(claim.group)?;
     let place = crate::edit::place(group, &claim.master)?;
@@ -90,7 +90,7 @@ pub fn adopt(cluster: &Cluster, claim: &Mastership, at: &str) -> Edit {
     };
     let mut reordered = with_master(group, place);
     reordered.out_of_sync = true;
-    // The sentinels decided, so a promotion that the dashboard had under way by itself is over.
+    // The sentinels' decision ends any promotion that the dashboard had in progress.
     if group.promoting.state != ActionState::Nothing {
         reordered.promoting = Promoting::default();
     }
@@ -104,20 +104,19 @@ pub fn adopt(cluster: &Cluster, claim: &Mastership, at: &str) -> Edit {
     Ok(changes)
 }
 
-/// What a server said when it was asked who it is.
+/// The role that a server reported when it was probed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Seen {
-    /// A master.
+    /// It is a master.
     Leads,
-    /// A replica.
+    /// It is a replica.
     Follows,
-    /// Nothing.
+    /// It did not answer.
     Silent,
 }
 
-/// Follows a conflicting claim all the same, at the epoch after the held one: an election made it,
-/// the server that it names leads, and the held master does not. Without all of that nothing is
-/// changed.
+/// Adopts a conflicting claim at the epoch after the held one. Changes nothing unless the claim
+/// comes from an election, the claimed server is a master, and the held master is not.
 pub fn overrule(
     cluster: &Cluster,
     claim: &Mastership,
@@ -137,7 +136,8 @@ pub fn overrule(
     adopt(cluster, &next, at)
 }
 
-/// `group` with the server at `place` first, the old master last and the others in order.
+/// Returns `group` with the server at `place` first, the old master last, and the others in their
+/// order.
 pub(crate) fn with_master(group: &Group, place: usize) -> Group {
     let mut group = group.clone();
     if place > 0 {
@@ -149,11 +149,11 @@ pub(crate) fn with_master(group: &Group, place: usize) -> Group {
     group
 }
 
-/// Settles, at start and without sentinels to ask, groups whose record names another master than
-/// the held topology.
+/// Resolves a group whose record names another master than its topology. Runs at startup, if no
+/// sentinel has confirmed or replaced that topology.
 ///
-/// With sentinels configured the held topology stands: an election made it. Without, whoever moved
-/// the master was an operator with an original dashboard, so the record stands, at the next epoch.
+/// If sentinels are configured, the topology wins, because an election produced it. Otherwise an
+/// operator changed the master with a Codis 3.2 dashboard, so the record wins, at the next epoch.
 pub fn settle_drift(cluster: &Cluster, group: u32, at: &str) -> Edit {
     let record = cluster.group(group)?;
     let Some(held) = cluster.topology(group).filter(|_| cluster.drifted(group)) else {
@@ -179,10 +179,10 @@ pub fn settle_drift(cluster: &Cluster, group: u32, at: &str) -> Edit {
     }
 }
 
-/// What sentinels say, with the master as the group's record writes it.
+/// Returns the sentinels' claim with the master's address as the group's record has it.
 ///
 /// # Errors
-/// There is no such group, or it has no such server.
+/// The group does not exist, or the server is not in it.
 pub fn claim_for(
     cluster: &Cluster,
     said: &Mastership,

@@ -1,44 +1,44 @@
-//! The other addresses of servers on record.
+//! Maps the other addresses of a server to its address on record.
 //!
-//! A server has one process and many addresses: a host name, one in each network, the one that its
-//! master sees. Sentinels and masters list it by another one than the record has, and whoever
-//! compares text takes it for a stranger. What tells a process from all others is its run id, so an
-//! address at which a run id was seen that a server on record has is another address of that
-//! server.
+//! One server can have a host name, an address in each network, and the address that its master
+//! sees. Sentinels and masters may list it under any of them, so comparing text would take it for
+//! an unknown server. The run id identifies the process: an address at which a known server's run
+//! id was seen is an alias of that server.
 //!
-//! It stays one while the server is dead or has just been started, when its run id is of no help,
-//! and goes when another process has been there for longer than a sentinel's figures get old.
+//! An alias remains while the server is dead or has just restarted, when run ids do not match. It
+//! is removed when an unknown process has been at that address for longer than a sentinel's data
+//! can be outdated.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use codis_core::time::Time;
 
-/// How long a sentinel may show the run id of a process that has ended: it asks every ten seconds.
+/// How long a sentinel may show the run id of a process that has ended. It polls every ten seconds.
 const DOUBT_MAX: Duration = Duration::from_secs(25);
 
-/// An address at which somebody lists a server, and the run id of the process there.
+/// An address under which a peer lists a server, with the run id of the process there.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
     /// `host:port`.
     pub addr: String,
-    /// Its run id, empty while unknown.
+    /// The run id; empty while it is unknown.
     pub run_id: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Alias {
     server: String,
-    /// Since when an unknown process is there.
+    /// Since when an unknown process has been at this address.
     doubted: Option<Time>,
 }
 
-/// By other address: the server on record.
+/// The server on record for each alias.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Aliases(BTreeMap<String, Alias>);
 
 impl Aliases {
-    /// Takes what somebody lists. `servers` has the address on record of each run id.
+    /// Updates the aliases from a listed server. `servers` maps run ids to addresses on record.
     pub fn handle_listed(&mut self, now: Time, one: Listed, servers: &BTreeMap<String, String>) {
         if one.run_id.is_empty() {
             return;
@@ -57,7 +57,7 @@ impl Aliases {
         }
     }
 
-    /// An address is known to be another one of a server.
+    /// Records that `addr` is an alias of `server`.
     pub fn insert(&mut self, addr: &str, server: &str) {
         let alias = Alias {
             server: server.to_owned(),
@@ -71,12 +71,12 @@ impl Aliases {
         self.0.retain(|_, alias| is_on_record(&alias.server));
     }
 
-    /// The server on record that has this other address.
+    /// Returns the server on record that has the alias `addr`.
     pub fn server_at(&self, addr: &str) -> Option<&str> {
         self.0.get(addr).map(|alias| alias.server.as_str())
     }
 
-    /// The other addresses of a server on record.
+    /// Returns the aliases of a server on record.
     pub fn of(&self, server: &str) -> BTreeSet<String> {
         let all = self.0.iter().filter(|(_, alias)| alias.server == server);
         all.map(|(addr, _)| addr.clone()).collect()
@@ -112,7 +112,7 @@ mod tests {
         assert_eq!(aliases, Aliases::default());
     }
 
-    /// A sentinel shows the old run id of a server that was started again for ten seconds.
+    /// A sentinel shows the old run id of a restarted server for up to ten seconds.
     #[test]
     fn an_address_is_doubted_before_it_goes_to_a_stranger() {
         let mut servers = BTreeMap::from([("r2".to_owned(), "codis02:1".to_owned())]);

@@ -1,7 +1,7 @@
-//! Maintains what the cursor of SCAN refers to: when each slot reached its owner, and a small index
-//! of each group.
+//! Maintains the data that a SCAN cursor refers to: when each slot reached its owner, and a small
+//! index for each group.
 //!
-//! No edit changes the record itself. It is derived from each commit, and is part of that commit.
+//! No edit changes this record directly. It is derived from each commit, and stored as part of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +23,7 @@ pub fn follow(before: &Cluster, after: &Cluster) -> Option<Change> {
     if old_ids == new_ids && !pairs().any(has_moved) {
         return None;
     }
-    // A slot that is not on record counts as 1.
+    // A slot without a recorded arrival counts as 1.
     let last = old.slots.values().copied().max().unwrap_or(0).max(1);
     let (mut slots, mut run) = (BTreeMap::new(), 0);
     for pair in pairs() {
@@ -38,7 +38,7 @@ pub fn follow(before: &Cluster, after: &Cluster) -> Option<Change> {
     let kept = old_ids.iter().filter(|id| new_ids.contains(id));
     let kept = kept.map(|id| (*id, before.group_index(*id))).collect();
     let groups = indexes(kept, &new_ids);
-    // Indexes that were only derived at the start must be stored before they would differ.
+    // Indexes that were derived at startup must be stored before a new derivation would differ.
     let is_needed = slots != old.slots || !(groups.is_empty() && old.groups.is_empty());
     is_needed.then_some(Change::PutArrivals(Arrivals { slots, groups }))
 }
@@ -56,7 +56,7 @@ pub fn indexes(mut known: BTreeMap<u32, u16>, ids: &[u32]) -> BTreeMap<u32, u16>
             known.insert(id, own);
         }
     }
-    // From the top, where the ids of later groups are least likely.
+    // Assign from the top, where the ids of later groups are least likely.
     let all = (1..=INDEX_MAX).rev().chain(INDEX_MAX + 1..=u16::MAX);
     let mut free = all.filter(|index| !taken.contains(index));
     for &id in ids {

@@ -1,4 +1,4 @@
-//! What an edit does to the records, one record at a time.
+//! The changes of single records that an edit consists of.
 
 use codis_core::model::{Group, Proxy, Sentinel, SlotMapping};
 use codis_core::pins::Pins;
@@ -6,7 +6,8 @@ use codis_core::records::{
     Arrivals, Fence, GroupTopology, LeavingProxies, LeavingSentinels, Maintenance, SlotActions,
 };
 
-/// One record written or removed. A list of changes is stored in order, then applied in order.
+/// The write or removal of one record. A list of changes is stored in order, then applied in order.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// Writes a slot.
@@ -21,7 +22,7 @@ pub enum Change {
     DeleteProxy(String),
     /// Writes the list of sentinels.
     PutSentinel(Sentinel),
-    /// Writes which sentinels are still to forget the product.
+    /// Writes the removed sentinels that must still stop monitoring the product.
     PutLeaving(LeavingSentinels),
     /// Writes which proxies are being removed.
     PutLeavingProxies(LeavingProxies),
@@ -29,10 +30,10 @@ pub enum Change {
     PutMaintenance(Maintenance),
     /// Writes the slot fence.
     PutFence(Fence),
-    /// Writes the adopted topology of a group. There is no removal: the epoch of a removed group is
-    /// the floor for the next group of that id.
+    /// Writes the adopted topology of a group. It is never removed, because a later group with the
+    /// same id must continue from its epoch.
     PutTopology(GroupTopology),
-    /// Writes how slot actions are carried out.
+    /// Writes the settings and bookkeeping of migrations.
     PutSlotActions(SlotActions),
     /// Writes the pinned databases, or removes the record if there are none.
     PutPins(Pins),
@@ -40,26 +41,24 @@ pub enum Change {
     PutArrivals(Arrivals),
     /// Holds or releases all slots at the proxies for a change of pins. Not stored.
     HoldAll(bool),
-    /// Holds or releases a slot at the proxies while its action moves on. Not stored, and it ends
-    /// with the next write of the slot.
+    /// Holds or releases a slot at the proxies between two states of its migration. Not stored; the
+    /// next write of the slot releases it.
     Hold {
-        /// The slot.
         slot: u16,
-        /// Whether requests wait.
+        /// True to make requests wait, false to release them.
         held: bool,
     },
-    /// Holds or releases the slots of a group at the proxies. Not stored: a promotion locks before
-    /// it records that it did, and a dashboard that starts anew finds the group unlocked.
+    /// Holds or releases a group's slots at the proxies. Not stored: a promotion locks the group
+    /// before it records that step, and a restarted dashboard finds the group unlocked.
     Lock {
-        /// The group.
         group: u32,
-        /// Whether requests wait.
+        /// True to make requests wait, false to release them.
         locked: bool,
     },
 }
 
 impl Change {
-    /// Whether a record is written or removed. A lock or a hold is not stored.
+    /// Returns true if the change writes or removes a record. Locks and holds are not stored.
     pub const fn is_stored(&self) -> bool {
         !matches!(
             self,
@@ -67,8 +66,8 @@ impl Change {
         )
     }
 
-    /// What clients of Codis are answered when the store did not take it. A record that is not
-    /// `known` was to be created.
+    /// Returns the Codis 3.2 error text for a failure to store this change. `known` is false if the
+    /// record was to be created.
     pub fn failure(&self, known: bool) -> String {
         let put = if known { "update" } else { "create" };
         match self {

@@ -13,35 +13,31 @@ use codis_core::slot::{SLOTS, SlotId};
 use crate::{Change, Refusal, arrivals};
 
 /// Records as they were read from a store.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, Default)]
 pub struct Records {
-    /// Those slots that were ever touched.
+    /// Only the slots that have a record.
     pub slots: Vec<SlotMapping>,
-    /// All groups.
     pub groups: Vec<Group>,
-    /// All proxies.
     pub proxies: Vec<Proxy>,
-    /// The sentinels.
     pub sentinel: Sentinel,
-    /// Those that are still to forget the product.
+    /// Removed sentinels that must still stop monitoring the product.
     pub leaving: LeavingSentinels,
-    /// Those that are being removed.
     pub leaving_proxies: LeavingProxies,
     /// The slot fence.
     pub fence: Fence,
     /// Pauses and acknowledged findings.
     pub maintenance: Maintenance,
-    /// The adopted topologies.
+    /// The adopted master and epoch of each group.
     pub topologies: Vec<GroupTopology>,
-    /// How slot actions are carried out.
+    /// The settings and bookkeeping of migrations.
     pub slot_actions: SlotActions,
-    /// The pinned databases.
     pub pins: Pins,
     /// When slots reached their owners.
     pub arrivals: Arrivals,
 }
 
-/// All records of a product, and the locks of promotions and slot actions under way.
+/// All records of a product, and the locks of the promotions and migrations in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cluster {
     slots: Vec<SlotMapping>,
@@ -68,7 +64,7 @@ impl Default for Cluster {
 }
 
 impl Cluster {
-    /// The cluster that `records` describe. A slot without a record is offline; one with an id
+    /// Builds the cluster from `records`. A slot without a record is offline; a record with an id
     /// beyond the last slot is dropped.
     pub fn load(records: Records) -> Self {
         let mut slots: Vec<SlotMapping> = (0..SLOTS)
@@ -112,10 +108,10 @@ impl Cluster {
         }
     }
 
-    /// Applies a change that is stored.
+    /// Applies a change after it was stored.
     ///
     /// # Panics
-    /// When the epoch of a group would fall: a wrong master is worse than a restart.
+    /// If a group's epoch would decrease: a wrong master is worse than a restart.
     pub fn apply(&mut self, change: &Change) {
         match change {
             Change::PutSlot(slot) => {
@@ -174,11 +170,11 @@ impl Cluster {
         }
     }
 
-    /// Takes over, after the records were read anew, what the old value knows beyond them: the
-    /// locks, and epochs that somebody set back in the store.
+    /// After a reload of the records, copies from `old` what the store does not have: the locks,
+    /// and epochs that are higher than the stored ones.
     pub fn keep_what_is_not_stored(&mut self, old: &Self) {
-        // A promotion whose record says that it is over, or that it never began, holds nothing up;
-        // the edit that was to say so may have been stored without an answer.
+        // Keep only the locks of promotions that the records show in progress. The edit that ended
+        // one may have been stored although its response was lost.
         let under_way = |group: &&u32| {
             let group = self.groups.get(*group);
             group.is_some_and(|group| {
@@ -189,7 +185,7 @@ impl Cluster {
             })
         };
         self.locked = old.locked.iter().filter(under_way).copied().collect();
-        // A record that the store shows otherwise was written, which ends the hold.
+        // If a slot's record differs, it was written, which ends the hold.
         let unmoved = |slot: &&u16| old.slot(**slot).ok() == self.slot(**slot).ok();
         self.held = old.held.iter().filter(unmoved).copied().collect();
         self.is_all_held = old.is_all_held;
@@ -200,24 +196,24 @@ impl Cluster {
         }
     }
 
-    /// All 1024 slots by id.
+    /// Returns all 1024 slots, ordered by id.
     pub fn slots(&self) -> &[SlotMapping] {
         &self.slots
     }
 
-    /// One slot.
+    /// Returns a slot, or a refusal if `id` is out of range.
     pub fn slot(&self, id: u16) -> Result<&SlotMapping, Refusal> {
         self.slots
             .get(usize::from(id))
             .ok_or_else(|| Refusal::SlotMissing(i64::from(id)))
     }
 
-    /// How slot actions are carried out.
+    /// Returns the settings and bookkeeping of migrations.
     pub const fn slot_actions(&self) -> &SlotActions {
         &self.slot_actions
     }
 
-    /// Whether requests for a slot must wait, beyond what its record says.
+    /// Returns true if the slot is held: its requests must wait, whatever its record says.
     pub fn is_held(&self, slot: u16) -> bool {
         self.held.contains(&slot)
     }
@@ -254,7 +250,7 @@ impl Cluster {
         stored.unwrap_or(u16::try_from(group).unwrap_or(0))
     }
 
-    /// Whether the action of a slot is to be turned round.
+    /// Returns true if the slot's migration has started and must be reversed.
     pub fn is_cancelled(&self, slot: &SlotMapping) -> bool {
         let started = !matches!(
             slot.action.state,
@@ -264,59 +260,59 @@ impl Cluster {
         started && wish == Some(&slot.action.target_id)
     }
 
-    /// Whether a slot that has set out is copied whole: then its target may have keys of it.
+    /// Returns true if the slot migrates by copying, so that its target may have keys of it.
     pub fn is_copied(&self, slot: &SlotMapping) -> bool {
         let copies = self.slot_actions.copies.get(&slot.action.target_id);
         copies.is_some_and(|slots| slots.contains(&slot.id))
     }
 
-    /// Whether a promotion owns the group.
+    /// Returns true if a promotion is in progress in the group.
     pub fn is_promoting(&self, group: u32) -> bool {
         self.groups
             .get(&group)
             .is_some_and(|group| group.promoting.state != ActionState::Nothing)
     }
 
-    /// All groups by id.
+    /// Returns all groups, ordered by id.
     pub fn groups(&self) -> impl Iterator<Item = &Group> {
         self.groups.values()
     }
 
-    /// One group.
+    /// Returns a group, or a refusal if it does not exist.
     pub fn group(&self, id: u32) -> Result<&Group, Refusal> {
         self.groups
             .get(&id)
             .ok_or(Refusal::GroupMissing(i64::from(id)))
     }
 
-    /// All proxies by token.
+    /// Returns all proxies, ordered by token.
     pub fn proxies(&self) -> impl Iterator<Item = &Proxy> {
         self.proxies.values()
     }
 
-    /// One proxy.
+    /// Returns a proxy, or a refusal if it is not registered.
     pub fn proxy(&self, token: &str) -> Result<&Proxy, Refusal> {
         self.proxies
             .get(token)
             .ok_or_else(|| Refusal::ProxyMissing(token.to_owned()))
     }
 
-    /// The sentinels.
+    /// Returns the record that lists the sentinels.
     pub const fn sentinel(&self) -> &Sentinel {
         &self.sentinel
     }
 
-    /// The sentinels that are still to forget the product.
+    /// Returns the removed sentinels that must still stop monitoring the product.
     pub const fn leaving(&self) -> &LeavingSentinels {
         &self.leaving
     }
 
-    /// The proxies that are being removed.
+    /// Returns the proxies that are being removed.
     pub const fn leaving_proxies(&self) -> &LeavingProxies {
         &self.leaving_proxies
     }
 
-    /// The slot fence.
+    /// Returns the record of the slot fence.
     pub const fn fence(&self) -> &Fence {
         &self.fence
     }
@@ -326,22 +322,22 @@ impl Cluster {
         &self.maintenance
     }
 
-    /// Whether sentinels decide who is master.
+    /// Returns true if the product has sentinels, which then decide each group's master.
     pub fn has_sentinels(&self) -> bool {
         !self.sentinel.servers.is_empty()
     }
 
-    /// The adopted topology of a group, when there is one.
+    /// Returns the adopted topology of a group, if it has one.
     pub fn topology(&self, group: u32) -> Option<&GroupTopology> {
         self.topologies.get(&group)
     }
 
-    /// The highest epoch ever held for a group.
+    /// Returns the highest epoch that a group has had.
     pub fn epoch(&self, group: u32) -> Epoch {
         self.topologies.get(&group).map_or(Epoch::ZERO, |t| t.epoch)
     }
 
-    /// The address of a group's master; empty when the group is missing or empty.
+    /// Returns the address of a group's master; empty if the group is missing or empty.
     pub fn master(&self, group: u32) -> &str {
         self.groups
             .get(&group)
@@ -349,8 +345,8 @@ impl Cluster {
             .map_or("", |server| server.addr.as_str())
     }
 
-    /// Whether the record of a group names another master than its adopted topology: an original
-    /// dashboard moved it, or a crash came between two writes.
+    /// Returns true if a group's record names another master than its adopted topology. Either a
+    /// Codis 3.2 dashboard changed the master, or a crash occurred between the two writes.
     pub fn drifted(&self, group: u32) -> bool {
         let master = self.master(group);
         !master.is_empty()
@@ -359,23 +355,23 @@ impl Cluster {
                 .is_some_and(|held| held.master != master)
     }
 
-    /// Whether requests for the group's slots must wait.
+    /// Returns true if requests for the group's slots must wait.
     pub fn is_locked(&self, group: u32) -> bool {
         let prepared = |g: &Group| g.promoting.state == ActionState::Prepared;
         self.locked.contains(&group) || self.groups.get(&group).is_some_and(prepared)
     }
 
-    /// The groups whose slots a promotion holds without a record.
+    /// Returns the groups that a promotion has locked in memory.
     pub(crate) fn locked_groups(&self) -> impl Iterator<Item = u32> {
         self.locked.iter().copied()
     }
 
-    /// Whether any slot belongs to the group or is on its way into it.
+    /// Returns true if any slot belongs to the group or is migrating to it.
     pub fn is_in_use(&self, group: u32) -> bool {
         self.slots_of(group).next().is_some()
     }
 
-    /// The slots that belong to the group or are on their way into it.
+    /// Returns the slots that belong to the group or are migrating to it.
     pub fn slots_of(&self, group: u32) -> impl Iterator<Item = &SlotMapping> {
         self.slots.iter().filter(move |slot| {
             slot.group_id == group
@@ -383,12 +379,12 @@ impl Cluster {
         })
     }
 
-    /// The ids of the same slots.
+    /// Returns the ids of [`Cluster::slots_of`].
     pub fn slot_ids(&self, group: u32) -> Vec<u16> {
         self.slots_of(group).map(|slot| slot.id).collect()
     }
 
-    /// The group and the place of a server.
+    /// Returns a server's group, and its index in that group.
     pub fn find_server(&self, addr: &str) -> Option<(&Group, usize)> {
         self.groups
             .values()
@@ -396,7 +392,7 @@ impl Cluster {
     }
 }
 
-/// The place of a server in a group.
+/// Returns the index of a server in a group.
 pub(crate) fn place_of(group: &Group, addr: &str) -> Option<usize> {
     group.servers.iter().position(|server| server.addr == addr)
 }

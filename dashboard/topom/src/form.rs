@@ -1,8 +1,8 @@
-//! The form of a slot that a proxy is sent.
+//! Computes the *form* of a slot: the value that the dashboard sends to a proxy.
 //!
-//! A form is computed from the cluster each time and never stored, so there is nothing to keep in
-//! step. It carries the epoch of each address that the adopted topology vouches for; an address
-//! that no topology vouches for goes without one, as from an original dashboard.
+//! A form is computed from the cluster each time and never stored, so it cannot become outdated. A
+//! master's address carries an epoch if the adopted topology names that master. Otherwise it has
+//! none, as with a Codis 3.2 dashboard.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -15,19 +15,20 @@ use codis_core::table::Route;
 
 use crate::Cluster;
 
-/// From where a proxy sees the replicas.
+/// A proxy's location, which determines the order of the replicas that it reads from.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Viewer {
-    /// The data centre in the proxy's record.
+    /// The data center in the proxy's record.
     pub datacenter: String,
-    /// The IP address of the proxy's admin address, when it resolved.
+    /// The IP address of the proxy's admin address, if it could be resolved.
     pub ip: Option<IpAddr>,
-    /// IP addresses of host names among the servers.
+    /// The IP addresses of the servers' host names.
     pub resolved: BTreeMap<String, IpAddr>,
 }
 
 impl Viewer {
-    /// From where a proxy sees the servers; `read` has what [`resolved`] gives.
+    /// Returns the location of a proxy. `read` is the result of [`resolved`], and `names` maps host
+    /// names to IP addresses.
     pub fn of(
         proxy: &Proxy,
         read: Option<&BTreeMap<String, IpAddr>>,
@@ -46,8 +47,8 @@ impl Viewer {
     }
 }
 
-/// The addresses of the host names of servers that proxies may read from. None where no replica is
-/// read: then all proxies see alike.
+/// Returns the IP addresses of the host names of servers that proxies may read from. Returns `None`
+/// if there is no such server; then all proxies receive the same forms.
 pub fn resolved(
     cluster: &Cluster,
     names: &BTreeMap<String, IpAddr>,
@@ -58,7 +59,7 @@ pub fn resolved(
     Some(known.collect())
 }
 
-/// The host names that have to be resolved for the forms of all slots.
+/// Returns the host names that must be resolved to compute the forms.
 pub fn names(cluster: &Cluster) -> BTreeSet<String> {
     let mut read = read_hosts(cluster).peekable();
     if read.peek().is_none() {
@@ -72,14 +73,14 @@ pub fn names(cluster: &Cluster) -> BTreeSet<String> {
     read.chain(admins).filter(is_name).collect()
 }
 
-/// The hosts of servers that proxies may read from.
+/// Returns the hosts of servers that proxies may read from.
 fn read_hosts(cluster: &Cluster) -> impl Iterator<Item = String> {
     let servers = cluster.groups().flat_map(|group| &group.servers);
     let read = servers.filter(|server| server.replica_group);
     read.filter_map(|server| Some(server.addr.parse::<Addr>().ok()?.host().to_owned()))
 }
 
-/// All 1024 slots as `viewer` is sent them; for nobody in particular without one.
+/// Returns the forms of all 1024 slots for `viewer`. Without one, all replicas have equal priority.
 pub fn all(cluster: &Cluster, forward_method: u8, viewer: Option<&Viewer>) -> Vec<Slot> {
     cluster
         .slots()
@@ -88,7 +89,7 @@ pub fn all(cluster: &Cluster, forward_method: u8, viewer: Option<&Viewer>) -> Ve
         .collect()
 }
 
-/// One slot as `viewer` is sent it.
+/// Returns the form of one slot for `viewer`.
 pub fn one(cluster: &Cluster, slot: &SlotMapping, method: u8, viewer: Option<&Viewer>) -> Slot {
     let mut form = routed(cluster, slot, viewer);
     let group = form.backend_addr_group_id;
@@ -120,8 +121,8 @@ fn routed(cluster: &Cluster, slot: &SlotMapping, viewer: Option<&Viewer>) -> Slo
             locked: true,
             ..moving(cluster, owner, target, base)
         },
-        // The last three never stand in a slot's record. Serving from the owner is what was true
-        // before whoever wrote them.
+        // The last three states do not apply to slots. If a record has one, the owner keeps
+        // serving.
         ActionState::Preparing
         | ActionState::Syncing
         | ActionState::Synced
@@ -146,8 +147,8 @@ fn routed(cluster: &Cluster, slot: &SlotMapping, viewer: Option<&Viewer>) -> Slo
     }
 }
 
-/// Returns the groups that may receive the requests of a slot, as [`one`] has them. The lock of a
-/// promotion is left out, because it changes no owner.
+/// Returns the groups that may receive the requests of a slot, consistent with [`one`]. The lock of
+/// a promotion is ignored, because it changes no owner.
 pub fn route(cluster: &Cluster, slot: &SlotMapping) -> Route {
     if cluster.is_all_held() {
         return Route::CLOSED;
@@ -172,7 +173,7 @@ pub fn route(cluster: &Cluster, slot: &SlotMapping) -> Route {
     Route { group, source }
 }
 
-/// `base` at the master of `group`.
+/// Returns `base`, routed to the master of `group`.
 fn at(cluster: &Cluster, group: u32, base: Slot) -> Slot {
     Slot {
         backend_addr: cluster.master(group).to_owned(),
@@ -182,7 +183,7 @@ fn at(cluster: &Cluster, group: u32, base: Slot) -> Slot {
     }
 }
 
-/// `base` on its way from `owner` to `target`.
+/// Returns `base`, migrating from `owner` to `target`.
 fn moving(cluster: &Cluster, owner: u32, target: u32, base: Slot) -> Slot {
     Slot {
         migrate_from: cluster.master(owner).to_owned(),
@@ -192,7 +193,7 @@ fn moving(cluster: &Cluster, owner: u32, target: u32, base: Slot) -> Slot {
     }
 }
 
-/// The epoch at which the current master of `group` was adopted.
+/// Returns the epoch at which the current master of `group` was adopted, or zero if it was not.
 pub(crate) fn vouched_epoch(cluster: &Cluster, group: u32) -> Epoch {
     if cluster.master(group).is_empty() || cluster.drifted(group) {
         Epoch::ZERO
@@ -201,7 +202,8 @@ pub(crate) fn vouched_epoch(cluster: &Cluster, group: u32) -> Epoch {
     }
 }
 
-/// Read candidates of a group by priority: same data centre and host, same data centre, the rest.
+/// Returns the servers of a group that may be read, by priority: same data center and host, same
+/// data center, all others.
 fn replica_groups(cluster: &Cluster, group: u32, viewer: Option<&Viewer>) -> Vec<Vec<String>> {
     let Ok(group) = cluster.group(group) else {
         return Vec::new();

@@ -1,9 +1,9 @@
-//! The forms of all slots, shared by all proxies that see the servers alike.
+//! Caches the forms of all slots, and shares them between proxies with the same [`Viewer`].
 //!
-//! A migration of a thousand slots makes thousands of revisions, each of which changes one slot,
-//! and a hundred proxies want each of them. So a form is computed once for all viewers that are
-//! equal, and only for the slots that changed; the others keep their place in memory, which makes
-//! comparing two revisions a comparison of pointers.
+//! A migration of a thousand slots produces thousands of revisions, each of which changes one slot,
+//! and a hundred proxies may need each revision. So forms are computed once per viewer, and only
+//! for the slots that changed. The others keep their allocation, so comparing two revisions is
+//! mostly a comparison of pointers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use codis_core::slot::SLOTS;
 use crate::Cluster;
 use crate::form::{self, Viewer};
 
-/// The forms of all slots by id.
+/// The forms of all slots, indexed by slot id.
 pub type Wanted = Arc<[Arc<Slot>]>;
 
 /// Forms of one revision.
@@ -27,7 +27,7 @@ struct Entry {
     digest: Option<String>,
 }
 
-/// The newest forms by viewer.
+/// The newest forms for each viewer.
 #[derive(Debug)]
 pub struct Forms {
     method: u8,
@@ -36,12 +36,12 @@ pub struct Forms {
 }
 
 impl Forms {
-    /// No forms yet; slots migrate by `method`.
+    /// Creates an empty cache. `method` is the forward method of the forms.
     pub const fn new(method: u8) -> Self {
         Self::of_first(SLOTS, method)
     }
 
-    /// The same for the first `slots` of them alone, which is enough for a simulation.
+    /// Creates a cache of only the first `slots` slots, which is enough for a simulation.
     pub const fn of_first(slots: usize, method: u8) -> Self {
         Self {
             method,
@@ -50,7 +50,7 @@ impl Forms {
         }
     }
 
-    /// What `viewer` is sent at `revision`, at which the records are `cluster`.
+    /// Returns the forms for `viewer`. `cluster` must be the records at `revision`.
     pub fn of(&mut self, revision: u64, cluster: &Arc<Cluster>, viewer: &Viewer) -> Wanted {
         let method = self.method;
         let mut digest = None;
@@ -103,14 +103,14 @@ impl Forms {
         slots
     }
 
-    /// The digest that was kept for these forms.
+    /// Returns the cached digest of these forms.
     pub fn digest_of(&self, wanted: &Wanted) -> Option<String> {
         let mut entries = self.entries.values();
         let entry = entries.find(|entry| Arc::ptr_eq(&entry.slots, wanted))?;
         entry.digest.clone()
     }
 
-    /// Keeps the digest of these forms for the other proxies that want them.
+    /// Caches the digest of these forms for the other proxies that share them.
     pub fn keep_digest(&mut self, wanted: &Wanted, digest: &str) {
         for entry in self.entries.values_mut() {
             if Arc::ptr_eq(&entry.slots, wanted) {
@@ -119,20 +119,20 @@ impl Forms {
         }
     }
 
-    /// Forgets viewers that nobody was in the last revisions: proxies that are gone, addresses that
-    /// resolve otherwise now.
+    /// Drops viewers that were not used in the last revisions, because their proxies are gone or
+    /// their addresses resolve differently now.
     fn forget_before(&mut self, revision: u64) {
-        /// Revisions that a slow row may lag behind without its forms being computed anew.
+        /// How many revisions a slow row may lag behind before its forms are recomputed in full.
         const LAG_MAX: u64 = 64;
         self.entries
             .retain(|_, entry| entry.revision + LAG_MAX >= revision);
     }
 }
 
-/// The groups of which something differs that a form is made of.
+/// Returns the groups with a change that can affect a form.
 fn changed_groups(old: &Cluster, new: &Cluster) -> BTreeSet<u32> {
     let ids = |cluster: &Cluster| -> Vec<u32> { cluster.groups().map(|group| group.id).collect() };
-    // A lock may stand without its group, or be released after it.
+    // A lock can exist without its group, or be released after the group was removed.
     let locks = old.locked_groups().chain(new.locked_groups());
     let all: BTreeSet<u32> = ids(old).into_iter().chain(ids(new)).chain(locks).collect();
     let differs = |id: &u32| {

@@ -51,37 +51,26 @@ pub struct Limits {
 }
 
 /// An action for the shell, which reports the result to [`Mover::handle_done`].
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Store a step.
     Store(Step),
     /// Wait, for a bounded time, until all proxies that can serve have the slot's newest state.
-    Push {
-        /// The slot.
-        slot: u16,
-    },
+    Push { slot: u16 },
     /// Migrate a batch of keys.
     Migrate(Command),
     /// Delete all keys of a slot on a server that does not serve it.
-    Sweep {
-        /// The slot.
-        slot: u16,
-        /// The server.
-        server: String,
-    },
+    Sweep { slot: u16, server: String },
     /// Copy a slot, and follow the writes to it. Done when the copy has nearly caught up, on the
     /// replicas on record too. For a slot that is already followed, it only waits for the replicas.
     Copy(SlotCopy),
     /// Writes to the slot have stopped: complete its copy, on the target's replicas too.
     Complete(SlotCopy),
     /// Cancel the slot's effect in flight. This has no result.
-    Abandon {
-        /// The slot.
-        slot: u16,
-    },
+    Abandon { slot: u16 },
     /// Ensure that no earlier migrate command is still running on the source.
     Quiesce {
-        /// The slot.
         slot: u16,
         /// The source group's master.
         source: String,
@@ -104,9 +93,9 @@ impl Effect {
 }
 
 /// The copy of a slot from one master to another.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlotCopy {
-    /// The slot.
     pub slot: u16,
     /// The source group's master.
     pub source: String,
@@ -116,11 +105,10 @@ pub struct SlotCopy {
 
 /// One migrate command. A group that sends keys has only one command in flight and receives no keys
 /// meanwhile; otherwise instances of codis-server 3.2 refuse or block each other.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
-    /// The slot.
     pub slot: u16,
-    /// The database.
     pub db: u32,
     /// The master that sends.
     pub source: String,
@@ -129,6 +117,7 @@ pub struct Command {
 }
 
 /// The result of an effect.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// The effect succeeded.
@@ -142,11 +131,8 @@ pub enum Outcome {
         /// If none are left, the next database that has any keys.
         next_db: Option<u32>,
     },
-    /// The source has no migrate commands, and all keys of the slot are in this group.
-    Stranded {
-        /// The group.
-        group: u32,
-    },
+    /// The source has no migrate commands, and all keys of the slot are in `group`.
+    Stranded { group: u32 },
     /// The effect failed, for this reason.
     Failed(String),
     /// The effect failed, and the slot's partial copy is no longer usable.

@@ -15,13 +15,13 @@ pub const PINS_MAX: usize = 1024;
 /// A change of pins that an operator requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PinChange {
-    /// The databases.
+    /// The numbers of the databases.
     pub databases: BTreeSet<u16>,
-    /// Where they go.
+    /// Where to pin them.
     pub place: Place,
 }
 
-/// Where a database goes.
+/// Where to pin a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
     /// To the group with the fewest pins, unless it is pinned already.
@@ -30,7 +30,7 @@ pub enum Place {
     Group(i64),
     /// To this slot.
     Slot(i64),
-    /// To all slots: it is not pinned.
+    /// Nowhere: the database is spread over all slots.
     Sharded,
 }
 
@@ -79,7 +79,7 @@ impl PinChange {
 }
 
 impl Place {
-    /// Returns the slot of a database that is pinned to `old` now, given the `others`.
+    /// Returns the new slot of a database that is now pinned to `old`, given the `others`.
     fn choose(
         self,
         cluster: &Cluster,
@@ -113,8 +113,8 @@ impl Place {
         if old.is_some_and(|slot| owner(&slot) == group) {
             return Ok(old);
         }
-        // A database that is alone in its slot can migrate alone. The owner of slot 0 is the home
-        // of requests without keys, which should not follow a database.
+        // Prefer a free slot, so that the database can migrate alone. Avoid slot 0: its owner
+        // receives the requests without keys, which should not move with a database.
         let taken: BTreeSet<&SlotId> = others.values().collect();
         let slots = SlotId::all().filter(|slot| owner(slot) == group);
         let slot = slots.min_by_key(|slot| (taken.contains(slot), slot.get() == 0));

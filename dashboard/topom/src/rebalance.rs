@@ -1,4 +1,5 @@
-//! The plan that gives each group its share of slots, slot for slot that of the original.
+//! Plans migrations that assign each group an equal share of slots. The plan is identical to that
+//! of Codis 3.2.
 //!
 //! No plan migrates a slot with a pinned database, which may be as large as its group.
 
@@ -13,17 +14,17 @@ use crate::{Cluster, Refusal};
 
 pub use weighted::{by_keys, by_memory};
 
-/// Slots that should move, each with its new group.
+/// The slots to migrate, each with its target group.
 pub type Plan = BTreeMap<u16, u32>;
 
-/// The slots of one group as the plan sees them.
+/// The slots of one group during planning.
 #[derive(Default)]
 struct Share {
-    /// Slots that stay, or that an action brings.
+    /// The number of slots that stay, or that are already migrating to the group.
     fixed: usize,
     /// Slots that may leave, ascending.
     movable: Vec<u16>,
-    /// How many leave; below zero, how many come.
+    /// How many slots leave; if negative, how many arrive.
     out: isize,
 }
 
@@ -33,7 +34,7 @@ impl Share {
     }
 }
 
-/// The plan that levels the numbers of slots.
+/// Returns the plan that equalizes the numbers of slots.
 pub fn plan(cluster: &Cluster) -> Result<Plan, Refusal> {
     let mut shares: BTreeMap<u32, Share> = cluster
         .groups()
@@ -93,7 +94,7 @@ fn count(cluster: &Cluster, shares: &mut BTreeMap<u32, Share>, lower: isize) {
     }
 }
 
-/// Gives each slot without a group to the smallest group.
+/// Assigns each offline slot to the smallest group, and returns these slots.
 fn take_offline(cluster: &Cluster, shares: &mut BTreeMap<u32, Share>) -> Vec<u16> {
     let offline: Vec<u16> = cluster
         .slots()
@@ -110,7 +111,7 @@ fn take_offline(cluster: &Cluster, shares: &mut BTreeMap<u32, Share>) -> Vec<u16
     offline
 }
 
-/// Moves slots from the largest to the smallest until the sizes are level.
+/// Moves slots from the largest group to the smallest until their sizes are balanced.
 fn level(shares: &mut BTreeMap<u32, Share>, lower: isize, upper: isize) {
     let mut order = ordered(shares);
     while order.len() >= 2 {

@@ -1,29 +1,33 @@
-//! One proxy's row: the slots that it should hold beside those that it was seen to hold.
+//! Keeps one proxy's slot table up to date. A *row* compares the slots that the proxy should hold
+//! with those that it is known to hold.
 //!
-//! The shell tells a row what is wanted, the row says what to send. What a proxy holds is unknown
-//! until it was looked at or sent. Whatever is lacking goes out with the newest form of each slot;
-//! forms that were overtaken while a body was on its way are never sent.
+//! The shell passes in the wanted forms, and the row returns two kinds of requests: a *look* reads
+//! the proxy's slots, and a *fill* sends a *body* of slots. The proxy's table is unknown until one
+//! of them succeeds. A fill always carries the newest form of each slot, so forms that were
+//! replaced while an earlier fill was in flight are never sent.
 //!
-//! Several bodies may be on their way, never two with the same slot. A proxy answers a body only
-//! when nothing of its slots is in flight by the old route, which takes seconds with a server that
-//! hangs; so slots that leave different groups travel in different bodies, and those of a healthy
-//! group wait for nobody. A body that fails is tried again after a pause, alone: no row waits for
-//! another, so a proxy that hangs delays nobody else. What is acknowledged is known slot by slot,
-//! hence a waiter for one slot is done while others still change.
+//! Several fills may be in flight, but never two with the same slot. A proxy answers a fill only
+//! when no request for its slots is in flight on the old route, which takes seconds if a server
+//! hangs. So slots that leave different groups are sent in different bodies, and those of a healthy
+//! group are not delayed. A failed fill is retried after a pause. Rows are independent, so a hung
+//! proxy delays no other proxy. Acknowledgements are tracked per slot, so a wait for one slot ends
+//! while others still change.
 //!
-//! The proxy is looked at again now and then, so a table that changed behind the dashboard's back
-//! is found and put right. A look that overlaps with a body says nothing of the body's slots.
+//! Periodic looks detect and correct a table that was changed without the dashboard. A look that
+//! overlaps with a fill is ignored for the slots of that fill. If a look shows another form than
+//! the wanted one:
 //!
-//! A slot that the proxy holds at a higher epoch counts as held: it heard a sentinel before we did.
-//! A slot that the proxy took and still shows with other masters after two tries is left alone
-//! until something else is wanted, or each look would fill it again for ever. One that it shows in
-//! another group, or locked otherwise, is never held, and filled after each look; so is one that a
-//! proxy which keeps epochs (it says so, or has shown one, or their digest) shows at a lower epoch.
+//! - With a higher epoch the slot counts as held: the proxy has learned of a failover first.
+//! - With another group or lock it is never held, and is filled after each look. The same applies
+//!   to a lower epoch at a proxy that keeps epochs, which is known once it has said so, or has
+//!   shown an epoch or a digest.
+//! - With only other masters it is left alone after two attempts, until another form is wanted.
+//!   Otherwise each look would fill it again.
 //!
-//! A form that was sent may be taken at any time until its body landed, and even later when it was
-//! given up. So a slot is not held while another form of it is on its way, whatever was seen
-//! before; and after a body that was given up only the next one that lands shows what the proxy
-//! holds, for a proxy takes no body after a later one.
+//! A proxy may apply a form at any time until its fill is answered, and even later if the fill
+//! timed out. So a slot does not count as held while another form of it is in flight. After a
+//! timeout only the next successful fill establishes what the proxy holds, because a proxy applies
+//! no body after a newer one.
 
 mod bodies;
 mod slot;
@@ -44,46 +48,46 @@ use slot::{Poll, SlotState};
 const RETRY_MIN: Duration = Duration::from_millis(100);
 /// The longest pause after a failure.
 const RETRY_MAX: Duration = Duration::from_secs(2);
-/// How often a proxy is looked at.
+/// The interval between looks.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
-/// Bodies on their way at once.
+/// The most fills in flight.
 pub const FLIGHTS_MAX: usize = 8;
-/// Bodies on their way at once to a proxy that did not take the last one: enough to find out about
-/// new slots, few enough not to pile up at a process that is stopped.
+/// The most fills in flight to a proxy whose last call failed: enough to try new slots, and few
+/// enough not to pile up at a stopped process.
 pub const FLIGHTS_FAILING_MAX: usize = 2;
 
-/// What the shell must do.
+/// An action for the shell.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Read the slots of the proxy, then call [`Row::handle_seen`] or [`Row::handle_failure`]. If
-    /// all of them should be as in [`Row::expected`], [`Row::handle_unchanged`] does as well.
+    /// Read the proxy's slots, then call [`Row::handle_seen`] or [`Row::handle_failure`]. If a
+    /// digest shows that they equal [`Row::expected`], call [`Row::handle_unchanged`] instead.
     Look {
-        /// To be handed back.
+        /// Identifies the call; pass it to the handler.
         id: u64,
     },
-    /// Send these, then call [`Row::handle_filled`] or [`Row::handle_failure`].
+    /// Send these slots, then call [`Row::handle_filled`] or [`Row::handle_failure`].
     Fill {
-        /// To be handed back.
+        /// Identifies the call; pass it to the handler.
         id: u64,
-        /// The newest form of slots that the proxy lacks.
+        /// The newest forms of slots that the proxy lacks.
         slots: Vec<Arc<Slot>>,
     },
 }
 
-/// How far a proxy is.
+/// How up to date a proxy is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
     /// The newest revision of the cluster that the proxy is known to have held in full.
     pub acked: u64,
-    /// Grows whenever the proxy is known to hold more than before.
+    /// Increases whenever the proxy may hold more than before.
     pub progress: u64,
-    /// Attempts that failed, ever.
+    /// The total number of failed calls.
     pub failures: u64,
-    /// Why the last attempt failed, when it did.
+    /// The error of the last call, if it failed.
     pub failing: Option<String>,
 }
 
-/// The row of one proxy.
+/// The state machine that updates one proxy.
 #[derive(Debug)]
 pub struct Row {
     wanted: Wanted,
@@ -94,9 +98,9 @@ pub struct Row {
     flights: BTreeMap<u64, Vec<u16>>,
     looking: Option<u64>,
     look_at: Time,
-    /// Whether anything is known of what the proxy holds, or need not be known.
+    /// Whether fills may be sent: a look has succeeded, or a refill has made one unnecessary.
     known: bool,
-    /// The proxy keeps epochs: it is one of ours.
+    /// The proxy keeps epochs, unlike that of Codis 3.2.
     epochs: bool,
     open: bool,
     next_id: u64,
@@ -105,8 +109,8 @@ pub struct Row {
 }
 
 impl Row {
-    /// The row of a proxy of which nothing is known. A row that is not `open` sends nothing until
-    /// [`Row::handle_open`]: the caller does not yet know who is master.
+    /// Creates the row of a proxy whose table is unknown. Pass `open` as false while the masters
+    /// are uncertain: the row then sends nothing until [`Row::handle_open`].
     pub fn new(now: Time, open: bool, seed: u64) -> Self {
         Self {
             wanted: Arc::new([]),
@@ -125,7 +129,7 @@ impl Row {
         }
     }
 
-    /// The cluster is at `revision` and wants these slots here, each at the place of its id.
+    /// Sets the forms that the proxy should hold at `revision`, indexed by slot id.
     pub fn handle_wanted(&mut self, revision: u64, wanted: Wanted) {
         let before = std::mem::replace(&mut self.wanted, wanted);
         self.states
@@ -143,13 +147,13 @@ impl Row {
         self.settle();
     }
 
-    /// The caller knows who is master now.
+    /// Allows the row to send, now that the masters are known.
     pub const fn handle_open(&mut self) {
         self.open = true;
     }
 
-    /// The proxy says that it is one of ours, which keep epochs. What it showed before is looked at
-    /// again in that light: true if that is news.
+    /// Records that the proxy keeps epochs. If that was not known, schedules a look to judge its
+    /// slots again, and returns true.
     pub fn handle_ours(&mut self, now: Time) -> bool {
         let news = !std::mem::replace(&mut self.epochs, true);
         if news {
@@ -158,12 +162,12 @@ impl Row {
         news
     }
 
-    /// Whether the row may send.
+    /// Returns true if the row may send.
     pub const fn is_open(&self) -> bool {
         self.open
     }
 
-    /// Somebody waits for this row: it tries again at once.
+    /// Retries at once, because a caller is waiting for this row.
     pub fn handle_nudge(&mut self, now: Time) {
         for id in &self.lacking {
             self.states[usize::from(*id)].retry_at = None;
@@ -173,7 +177,7 @@ impl Row {
         }
     }
 
-    /// These slots, or all, are to be sent again whatever was seen; and at once.
+    /// Sends these slots, or all, again at once, whatever the proxy is believed to hold.
     pub fn handle_refill(&mut self, now: Time, slots: Option<&[u16]>) {
         let all: Vec<u16> = match slots {
             Some(slots) => slots.to_vec(),
@@ -193,7 +197,7 @@ impl Row {
         self.settle();
     }
 
-    /// The proxy was seen to hold these.
+    /// Handles the slots that a look has returned.
     pub fn handle_seen(&mut self, now: Time, id: u64, slots: Vec<Slot>) {
         if !self.land_look(id) {
             return;
@@ -220,8 +224,8 @@ impl Row {
         self.settle();
     }
 
-    /// The proxy was seen to hold what [`Row::expected`] said when it was asked: by a digest, which
-    /// a proxy of Codis does not know.
+    /// Handles a look whose digest matched [`Row::expected`] as of the request. Codis 3.2 has no
+    /// digest, so this proxy keeps epochs.
     pub fn handle_unchanged(&mut self, now: Time, id: u64) {
         self.epochs = true;
         if self.land_look(id) {
@@ -230,7 +234,7 @@ impl Row {
         }
     }
 
-    /// The proxy took what it was sent.
+    /// Handles a fill that the proxy has accepted.
     pub fn handle_filled(&mut self, now: Time, id: u64) {
         let Some(slots) = self.flights.remove(&id) else {
             return;
@@ -244,7 +248,7 @@ impl Row {
         self.settle();
     }
 
-    /// The proxy did not answer, or refused.
+    /// Handles a look or fill that the proxy refused or did not answer.
     pub fn handle_failure(&mut self, now: Time, id: u64, reason: String) {
         let looked = self.land_look(id);
         let filled = self.flights.remove(&id);
@@ -265,7 +269,7 @@ impl Row {
         self.settle();
     }
 
-    /// The next thing to do. Ask until there is none.
+    /// Returns the next effect. Call it until it returns `None`.
     pub fn poll_effect(&mut self, now: Time) -> Option<Effect> {
         if !self.open || self.wanted.is_empty() {
             return None;
@@ -294,7 +298,7 @@ impl Row {
         Some(Effect::Fill { id, slots: forms })
     }
 
-    /// When to ask [`Row::poll_effect`] again, if nothing happens before.
+    /// Returns when [`Row::poll_effect`] must be called next, unless an event comes first.
     pub fn poll_timeout(&self) -> Option<Time> {
         if !self.open || self.wanted.is_empty() {
             return None;
@@ -308,15 +312,15 @@ impl Row {
         look.into_iter().chain(fill).min()
     }
 
-    /// How far the proxy is.
+    /// Returns how up to date the proxy is.
     pub const fn status(&self) -> &Status {
         &self.status
     }
 
-    /// Whether the proxy is known to have held these slots as they were wanted at `revision`, or
-    /// newer forms of them.
+    /// Returns true if the proxy is known to have held these slots in their form at `revision`, or
+    /// in a newer one.
     pub fn holds(&self, slots: &[u16], revision: u64) -> bool {
-        // The usual case, in which a hundred rows are asked for a thousand slots each.
+        // Fast path for the usual case: a hundred rows may be checked for a thousand slots each.
         if self.lacking.is_empty() {
             let is_known = |id: &u16| usize::from(*id) < self.states.len();
             return slots.is_empty() || (self.revision >= revision && slots.iter().all(is_known));
@@ -326,14 +330,14 @@ impl Row {
             .all(|id| self.through(*id).is_some_and(|through| through >= revision))
     }
 
-    /// What all slots should look like at the proxy, when that is what is wanted.
+    /// Returns the wanted forms if the proxy is believed to hold exactly those.
     pub fn expected(&self) -> Option<&Wanted> {
         let as_wanted = |(state, wanted): (&SlotState, &Arc<Slot>)| state.is_exactly(wanted);
         let settled = self.lacking.is_empty() && self.flights.is_empty() && self.known;
         (settled && self.states.iter().zip(&*self.wanted).all(as_wanted)).then_some(&self.wanted)
     }
 
-    /// A look is worth while before anything is sent, and when the proxy takes what it is sent.
+    /// Returns true if no look is in flight and, while the table is unknown, no fill either.
     fn may_look(&self) -> bool {
         self.looking.is_none() && (self.known || self.flights.is_empty())
     }
@@ -347,7 +351,7 @@ impl Row {
         self.known && self.flights.len() < max
     }
 
-    /// The slots to be sent now.
+    /// Returns the slots to send now.
     fn due(&self, now: Time) -> Vec<u16> {
         let is_due = |id: &u16| {
             let state = &self.states[usize::from(*id)];
@@ -356,7 +360,7 @@ impl Row {
         self.lacking.iter().copied().filter(is_due).collect()
     }
 
-    /// Through which revision a slot is known to be held.
+    /// Returns the newest revision at which the slot is known to have been held.
     fn through(&self, id: u16) -> Option<u64> {
         let state = self.states.get(usize::from(id))?;
         let newest = !self.lacking.contains(&id);
@@ -387,7 +391,7 @@ impl Row {
         }
     }
 
-    /// Raises the acknowledged revision to what every slot is held through.
+    /// Raises the acknowledged revision to the newest one that all slots have reached.
     fn settle(&mut self) {
         if self.wanted.is_empty() {
             return;

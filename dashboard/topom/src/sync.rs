@@ -1,15 +1,14 @@
-//! The queue of sync orders: servers are told whom to follow, several at a time, one in a group.
+//! The queue of sync actions, which make servers replicate their group's master.
 //!
 //! ```text
 //! pending --stored--> syncing --accepted--> synced
 //!                        |------refused---> synced_failed
 //! ```
 //!
-//! `syncing` is stored before the order leaves. A dashboard that finds a server in `syncing` at
-//! start gives the order again: it is the same order, and giving it twice does no harm. A group
-//! that is promoting is passed over, and a server that hangs holds its own group alone, so neither
-//! holds up the others. One at a time in a group, for each full copy of the data is read from the
-//! same master.
+//! `syncing` is stored before the command is sent. A dashboard that finds a server in `syncing` at
+//! startup repeats the command, which is harmless. Several actions run at once, but only one per
+//! group, because each full sync reads from the same master. A group with a promotion in progress
+//! is skipped, and a hung server blocks only its own group.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -20,35 +19,35 @@ use codis_core::time::Time;
 use crate::edit::Edit;
 use crate::{Cluster, Refusal};
 
-/// Pause after a store that refused.
+/// The delay after a failed write.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// What the shell must do.
+/// An action for the shell.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Store this, then call [`SyncQueue::handle_stored`].
+    /// Store the step, then call [`SyncQueue::handle_stored`].
     Store(Step),
-    /// Tell `server` to follow `master`, or nobody, then call [`SyncQueue::handle_ordered`].
-    /// Several may be out at a time.
+    /// Make `server` replicate `master`, then call [`SyncQueue::handle_ordered`]. Several may be in
+    /// flight.
     Order {
-        /// The server.
+        /// The server's address.
         server: String,
-        /// Whom to follow; `None` for the master itself.
+        /// `None` if the server is itself the master, and must stop replicating.
         master: Option<String>,
     },
 }
 
-/// A move of one server's action.
+/// A state change of one server's sync action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// The server.
+    /// The server's address.
     pub server: String,
     /// The new state.
     pub state: ActionState,
 }
 
 impl Step {
-    /// The record changes of the move, unless someone else changed the action meanwhile.
+    /// Returns the changes of the records, or a refusal if the action has changed meanwhile.
     pub fn edit(&self, cluster: &Cluster) -> Edit {
         let (group, at) = crate::edit::server(cluster, &self.server)?;
         let held = group.servers[at].action.state;
@@ -73,16 +72,16 @@ impl Step {
     }
 }
 
-/// How far the order of one server is.
+/// The progress of one server's sync action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     /// `syncing` is being stored.
     Starting,
-    /// The order is out.
+    /// The command is in flight.
     Ordering,
     /// Its outcome is being stored.
     Ending,
-    /// The store refused; it is taken up again then.
+    /// The write failed; the action is retried at this time.
     Waiting { until: Time },
 }
 
@@ -92,7 +91,7 @@ struct Run {
     stage: Stage,
 }
 
-/// The queue. It holds no list of its own: the records are the list.
+/// Runs the sync actions. The queue itself is in the records.
 #[derive(Debug)]
 pub struct SyncQueue {
     parallel: usize,
@@ -101,7 +100,7 @@ pub struct SyncQueue {
 }
 
 impl SyncQueue {
-    /// A queue that gives up to `parallel` orders at a time, at least one.
+    /// Creates a queue that runs up to `parallel` actions at a time, and at least one.
     pub fn new(parallel: usize) -> Self {
         Self {
             parallel: parallel.max(1),
@@ -110,7 +109,7 @@ impl SyncQueue {
         }
     }
 
-    /// Starts as many orders as may be under way.
+    /// Starts as many actions as the limit allows.
     pub fn handle_cluster(&mut self, now: Time, cluster: &Cluster) {
         self.handle_timeout(now);
         while self.runs.len() < self.parallel {
@@ -129,7 +128,7 @@ impl SyncQueue {
         }
     }
 
-    /// The [`Effect::Store`] of a server is stored, or is not.
+    /// Handles the result of a server's [`Effect::Store`].
     pub fn handle_stored(&mut self, now: Time, cluster: &Cluster, server: &str, ok: bool) {
         let Some(run) = self.runs.get_mut(server) else {
             return;
@@ -156,7 +155,7 @@ impl SyncQueue {
         }
     }
 
-    /// The server took the order, or did not.
+    /// Handles the result of a server's [`Effect::Order`].
     pub fn handle_ordered(&mut self, server: &str, ok: bool) {
         let Some(run) = self.runs.get_mut(server) else {
             return;
@@ -176,13 +175,13 @@ impl SyncQueue {
         }));
     }
 
-    /// Ends pauses that are over.
+    /// Makes the actions whose retry delay has elapsed eligible again.
     pub fn handle_timeout(&mut self, now: Time) {
         self.runs
             .retain(|_, run| !matches!(run.stage, Stage::Waiting { until } if until <= now));
     }
 
-    /// When to call [`SyncQueue::handle_timeout`].
+    /// Returns when [`SyncQueue::handle_timeout`] must be called next.
     pub fn poll_timeout(&self) -> Option<Time> {
         let until = |run: &Run| match run.stage {
             Stage::Waiting { until } => Some(until),
@@ -191,13 +190,13 @@ impl SyncQueue {
         self.runs.values().filter_map(until).min()
     }
 
-    /// The next thing to do.
+    /// Returns the next effect.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
 
-    /// The order that is first in the queue: one that was given before a restart, else the lowest
-    /// index; of groups alone that are quiet.
+    /// Returns the next action to run: one that was interrupted by a restart, else the one with the
+    /// lowest index. Skips groups with a promotion or another action in progress.
     fn next<'a>(&self, cluster: &'a Cluster) -> Option<(u32, &'a str)> {
         let open = |server: &GroupServer| {
             matches!(

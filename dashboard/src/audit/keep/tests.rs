@@ -21,7 +21,7 @@ fn entry(at: u64, what: &str) -> Entry {
 
 const DIR: &str = "/codis3/demo/ha/audit";
 
-/// The shelf of a dashboard that leads from now on.
+/// Makes the dashboard with `token` the leader, and returns its shelf.
 async fn shelf(coordinator: &Shared, token: &str) -> Shelf {
     let leader = LeaderRecord {
         token: token.to_owned(),
@@ -91,7 +91,7 @@ async fn sheets_are_small_and_their_number_is_bounded() {
     let mut own = shelf(&store, "one").await;
     let long = "x".repeat(SHEET_BYTES / 2);
     for n in 0..SHEETS_MAX + 10 {
-        // Names tell milliseconds.
+        // Sheet names have a resolution of one millisecond.
         tokio::time::sleep(Duration::from_millis(2)).await;
         let pair = [entry(1, &format!("{n} {long}")), entry(2, &long)];
         put(&mut own, &pair).await;
@@ -134,13 +134,13 @@ async fn the_next_leader_goes_on_with_the_last_sheet() {
     assert_eq!(store.list(DIR).await.unwrap().len(), 1);
     assert_eq!(whats(&mut second).await, ["a", "b"]);
 
-    // The first one was only stopped: it stores nothing more, and keeps what it has.
+    // The first leader was only paused: its write is refused, and it keeps the entry.
     let mut late = vec![serde_json::to_string(&entry(3, "late")).unwrap()];
     let refused = first.write(|| late.pop()).await.unwrap_err();
     assert!(matches!(refused, Error::Changed { path } if path == first.leader_path));
     assert!(first.sheet.is_unwritten);
 
-    // Nothing is told twice, whoever led before.
+    // Reading the stored entries twice does not duplicate them.
     let log = AuditLog::default();
     for _ in 0..2 {
         let past = second.read().await.unwrap();
@@ -162,7 +162,7 @@ async fn what_is_no_sheet_or_of_a_later_kind_is_passed_over() {
     assert_eq!(whats(&mut shelf(&store, "one").await).await, ["a"]);
 }
 
-/// Nobody waits for a store that does not answer, and what is not stored is bounded.
+/// Recording does not wait for the store, and the queue of unstored entries is bounded.
 #[test]
 fn what_waits_for_the_store_is_bounded() {
     let log = AuditLog::default();

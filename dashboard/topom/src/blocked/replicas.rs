@@ -1,8 +1,8 @@
-//! Whether any replica could take over.
+//! Determines whether any replica could replace the master.
 //!
-//! Sentinels that measure lag decide that, with the function that chooses in a failover; this
-//! module then only adds what an operator can do. It judges by itself for redis-sentinel and
-//! codis-ha, which publish no verdict.
+//! Sentinels that measure lag publish their verdict, computed by the function that selects a
+//! replica in a failover; this module then only adds advice for the operator. For redis-sentinel
+//! and codis-ha, which publish no verdict, it judges the replicas itself.
 
 use codis_core::addr::Addr;
 use codis_core::api::{Blocked, MasterFields, ServerStats};
@@ -12,7 +12,8 @@ use codis_core::model::Group;
 use super::{ObservedProduct, blocked};
 use crate::watchlist::MASTER_WAIT;
 
-/// Nothing when one could, or when some were not looked at yet; else what is wrong with each.
+/// Returns what is wrong with each replica, or nothing if one could take over or was not polled
+/// yet.
 pub(super) fn judge(seen: &ObservedProduct<'_>, group: &Group) -> Vec<Blocked> {
     let Some((master, replicas)) = group.servers.split_first() else {
         return Vec::new();
@@ -41,12 +42,12 @@ pub(super) fn judge(seen: &ObservedProduct<'_>, group: &Group) -> Vec<Blocked> {
     reasons
 }
 
-/// What the sentinels say of a replica.
+/// The sentinels' verdict on a replica.
 enum Verdict<'a> {
     /// No majority of them measures its lag.
     Missing,
     Fit,
-    /// The first reason, as a word.
+    /// They would not promote it; contains the code of the first reason.
     Refused(&'a str),
 }
 
@@ -73,7 +74,8 @@ fn verdict<'a>(seen: &ObservedProduct<'a>, group: &Group, addr: &str) -> Verdict
     }
 }
 
-/// The reason and the text for a replica that the sentinels refuse. `own` is what its INFO shows.
+/// Returns the reason and the text for a replica that the sentinels refuse. `own` is the problem
+/// that its INFO shows, if any.
 fn explain<'a>(
     seen: &ObservedProduct<'_>,
     group: &Group,
@@ -113,7 +115,7 @@ fn explain<'a>(
     (word, text)
 }
 
-/// What keeps a replica from being promoted.
+/// Returns the reason and the text if the replica's INFO shows that it cannot be promoted.
 fn unfit(seen: &ObservedProduct<'_>, addr: &str, master: &str) -> Option<(&'static str, String)> {
     let polled = seen.servers.get(addr)?;
     let behind = |text: String| Some(("no-replica-in-step", text));
@@ -159,16 +161,18 @@ fn unfit(seen: &ObservedProduct<'_>, addr: &str, master: &str) -> Option<(&'stat
     lacks(seen, addr).map(|text| ("renamed-commands", text))
 }
 
-/// Whether the link is down because the master is dead, and was up before: that is what replicas
-/// are for.
+/// Returns true if the link was up and is down only because the master is dead. Such a replica can
+/// be promoted.
 fn lost_its_master(seen: &ObservedProduct<'_>, master: &str, polled: &ServerStats) -> bool {
     let is_silent = |stats: &ServerStats| stats.error.is_some() || stats.timeout;
     seen.servers.get(master).is_some_and(is_silent) && link::down_for(&polled.stats).is_some()
 }
 
-/// `SLAVEOF`, or `REPLICAOF`, is all that a promotion needs. Stock sentinels give the first
-/// together with others, and none is carried out when one is missing; ours say by themselves what
-/// they miss.
+/// Describes the commands that a promotion needs and the server lacks.
+///
+/// `SLAVEOF` or `REPLICAOF` is enough, except for stock sentinels: they send `SLAVEOF` in a
+/// transaction with other commands, which fails if one is missing. codis-sentinel reports missing
+/// commands itself.
 fn lacks(seen: &ObservedProduct<'_>, addr: &str) -> Option<String> {
     let lacks = seen.lacks.get(addr)?;
     let is_stock = seen.has_stock_sentinel();

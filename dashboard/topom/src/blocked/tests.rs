@@ -7,7 +7,7 @@ use codis_core::records::GroupTopology;
 use super::*;
 use crate::Records;
 
-/// What a dashboard sees, to be changed.
+/// The dashboard's observations, which each test modifies.
 struct Scene {
     cluster: Cluster,
     servers: BTreeMap<String, ServerStats>,
@@ -113,7 +113,7 @@ impl Scene {
         &mut stats.sentinel.get_mut("demo-1").unwrap().master
     }
 
-    /// Reasons with their servers.
+    /// Returns the reported reasons, each with its server.
     fn reasons(&self) -> Vec<(String, String)> {
         let seen = ObservedProduct {
             product: "demo",
@@ -178,12 +178,12 @@ fn a_replica_must_have_the_data_of_its_master() {
         scene.servers.get_mut(addr).unwrap().error = Some(RemoteError::new("gone"));
     }
     assert_eq!(scene.reasons(), of_both("no-replica-in-step"));
-    // Nobody is accused before it was asked.
+    // A replica that was not polled yet may be fit, so nothing is reported.
     scene.servers.remove(REPLICAS[0]);
     assert_eq!(scene.reasons(), []);
 }
 
-/// While the master is dead the links are down, and the replicas are what they were.
+/// While the master is dead all links are down, but the replicas still have their data.
 #[test]
 fn a_replica_that_lost_a_dead_master_could_take_over() {
     let mut scene = Scene::new();
@@ -257,7 +257,7 @@ fn enough_sentinels_must_answer_and_watch() {
     scene
         .watched("s:2")
         .insert("quorum".to_owned(), "2".to_owned());
-    // Five are counted, and two of them left or are dead.
+    // This sentinel counts five, of which two have left or are dead.
     let count = "num-other-sentinels".to_owned();
     scene.watched("s:3").insert(count, "4".to_owned());
     assert_eq!(scene.reasons(), few);
@@ -296,7 +296,7 @@ fn sentinels_must_agree_about_the_address() {
     let other = watch("s:3", "10.0.0.2");
     assert_eq!(other, pairs(&[("address-mismatch", "")]));
 
-    // They were polled before the master was changed.
+    // The sentinels were polled before the master changed.
     for stats in scene.sentinels.values_mut() {
         stats.unixtime = 101;
     }

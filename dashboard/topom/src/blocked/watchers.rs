@@ -1,4 +1,4 @@
-//! Whether enough sentinels would agree, or who else would act.
+//! Determines whether enough sentinels could agree on a failover, or a codis-ha would perform it.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -26,7 +26,7 @@ pub(super) fn judge(seen: &ObservedProduct<'_>, group: &Group) -> Vec<Blocked> {
              three sentinels (codis-admin sentinel add SENTINEL), or run codis-ha",
         )];
     }
-    // One that was not asked yet may be all that is missing.
+    // A sentinel that was not polled yet may complete the majority.
     if !sentinels
         .iter()
         .all(|addr| seen.sentinels.contains_key(addr))
@@ -88,7 +88,8 @@ fn too_few(needed: usize, alive: &[&String], dead: &[&String]) -> Blocked {
     blocked("too-few-sentinels", "", text)
 }
 
-/// Sentinels agree about an address. Names and numbers may be the same one.
+/// Reports sentinels that monitor different addresses, because they can only agree about the same
+/// one. A host name is assumed to match any IP address.
 fn mismatch(
     seen: &ObservedProduct<'_>,
     group: &Group,
@@ -127,7 +128,7 @@ fn mismatch(
                 .map(|(sentinel, addr)| blocked("address-mismatch", sentinel, text(sentinel, addr)))
                 .collect()
         }
-        // Another server of the group: the records are behind, or the sentinels are.
+        // They monitor another server of the group: either they or the records are outdated.
         Some((common, _))
             if is_another(seen, group, &common.to_string()) && are_newer(seen, group, watching) =>
         {
@@ -141,8 +142,8 @@ fn mismatch(
     }
 }
 
-/// Whether all sentinels were polled after the last change of the master. Before that they name the
-/// old one.
+/// Returns true if all sentinels were polled after the last change of the master. Earlier polls
+/// name the old master.
 fn are_newer(
     seen: &ObservedProduct<'_>,
     group: &Group,
@@ -160,7 +161,7 @@ fn are_newer(
         .all(|polled| polled > changed + 1)
 }
 
-/// Whether an address is that of a server of the group which is not its master.
+/// Returns true if `addr` is an address of one of the group's replicas.
 fn is_another(seen: &ObservedProduct<'_>, group: &Group, addr: &str) -> bool {
     let server = seen.on_record(addr);
     let mut replicas = group.servers.iter().skip(1);

@@ -8,7 +8,7 @@ use crate::{Change, Cluster, Refusal};
 /// The highest group id.
 const GROUP_ID_MAX: i64 = 9999;
 
-/// Validates an operator's id of a group that should exist.
+/// Converts an id that an operator entered, for a group that should exist.
 pub fn group_id(typed: i64) -> Result<u32, Refusal> {
     u32::try_from(typed).map_err(|_| Refusal::GroupMissing(typed))
 }

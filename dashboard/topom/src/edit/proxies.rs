@@ -1,4 +1,4 @@
-//! Proxies.
+//! Edits that register and remove proxies.
 
 use codis_core::model::Proxy;
 

@@ -1,4 +1,4 @@
-//! The list of sentinels.
+//! Edits of the list of sentinels.
 
 use codis_core::addr::Addr;
 use codis_core::model::Sentinel;

@@ -1,4 +1,4 @@
-//! Servers of a group.
+//! Edits of the servers in a group.
 
 use codis_core::addr::Addr;
 use codis_core::model::{ActionState, Group, GroupServer};

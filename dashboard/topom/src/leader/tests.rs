@@ -1,4 +1,4 @@
-//! Several dashboards, a store with leases, and what may go wrong, by seed.
+//! Runs several dashboards against a store with leases, with faults chosen by a seed.
 
 use codis_core::rng::SplitMix64;
 
@@ -15,7 +15,7 @@ const END: Time = Time::from_millis(660_000);
 struct Store {
     lock: Option<(usize, Time)>,
     term: Option<Term>,
-    /// The term of each write that it took.
+    /// The term of each accepted write.
     writes: Vec<Term>,
 }
 
@@ -40,9 +40,9 @@ struct Dashboard {
     leader: Leader,
     holds: bool,
     renewed: Time,
-    /// Stopped, as by SIGSTOP, until then.
+    /// The process is suspended, as by SIGSTOP, until this time.
     stopped: Time,
-    /// Effects take a while: the result is told when that is over.
+    /// The effect in progress, and when its result is delivered.
     busy: Option<(Time, Effect)>,
     led: Vec<Term>,
     online: bool,
@@ -67,7 +67,7 @@ struct World {
     now: Time,
     store: Store,
     dashboards: Vec<Dashboard>,
-    /// The operator removed the lock: two may believe to lead until one notices.
+    /// An operator removed the lock, so two dashboards may act as leader until one notices.
     removed: bool,
     removes: bool,
 }
@@ -124,7 +124,7 @@ impl World {
                     self.dashboards[at].led.push(term);
                     self.dashboards[at].online = true;
                 }
-                // The shell drops what it is doing when it must leave.
+                // A new effect replaces the one in progress, as when the shell must step down.
                 effect @ (Effect::TryLock
                 | Effect::Fence { .. }
                 | Effect::Load(_)
@@ -143,7 +143,7 @@ impl World {
         }
     }
 
-    /// Renews the lease as a client of the store would, and hears when it is gone.
+    /// Renews the lease like a client of the store, and reports a lost lock.
     fn keep_lock(&mut self, at: usize) {
         if !self.dashboards[at].holds {
             return;
@@ -186,7 +186,7 @@ impl World {
                     assert!(self.store.term.is_none_or(|held| held < to));
                     self.store.term = Some(to);
                 }
-                // The answer of a change that was made may be lost.
+                // The response to a successful write may be lost.
                 let told = changed && !self.faulty(10);
                 self.dashboards[at].leader.handle_fenced(told);
             }
@@ -305,7 +305,7 @@ fn a_stop_leaves_in_order_and_tries_no_more() {
     assert_eq!(leader.poll_timeout(), None);
 }
 
-/// The records were replaced by a copy that is older than what the proxies were told.
+/// The records were replaced by a copy with a lower term than the proxies have seen.
 #[test]
 fn the_next_term_is_above_any_that_was_told_of() {
     let now = Time::from_millis(1);

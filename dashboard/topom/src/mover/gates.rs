@@ -1,6 +1,6 @@
-//! Steps that copied slots take together, because many cost no more than one.
+//! Batches the steps of copied slots, because a step for many slots costs no more than for one.
 //!
-//! A slot whose last try failed delays no other one before it is held.
+//! A slot whose last attempt failed delays no other slot until it is held.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,10 +11,10 @@ use super::slot::{Move, State};
 use super::{Act, plan};
 use crate::Cluster;
 
-/// Slots that are held at the same time. Their clients wait for one commit of all their records.
+/// The most slots that are held at once. Their clients wait for one commit of all their records.
 const HOLDS_MAX: usize = 16;
 
-/// What slots wait for at one moment.
+/// The conditions that slots wait for, computed for one round of the mover.
 #[derive(Debug)]
 pub struct Gates {
     holds: usize,
@@ -63,19 +63,22 @@ impl Gates {
         gates
     }
 
-    /// A slot that comes late for a pass over its source costs a second pass.
+    /// Returns true if no other slot is about to join the copy. A slot that misses a scan of its
+    /// source would need a second scan.
     pub fn may_copy(&self, slot: &SlotMapping) -> bool {
         !self.starting.contains(&slot.group_id) && !self.unready.contains(&plan::pair(slot))
     }
 
-    /// Takes a place in the next hold. All that are held together are through before the next.
+    /// Takes a place in the next batch of holds, if one is free. A batch ends before the next
+    /// starts.
     pub fn take_hold(&mut self) -> bool {
         let has_room = self.holds > 0;
         self.holds -= usize::from(has_room);
         has_room
     }
 
-    /// Clients of a slot that comes late for a commit wait for two.
+    /// Returns true if no slot of the same source is still completing. The clients of a slot that
+    /// misses a commit would wait for two.
     pub fn may_flip(&self, slot: &SlotMapping) -> bool {
         !self.completing.contains(&slot.group_id)
     }

@@ -1,4 +1,4 @@
-//! Which slots set out, and which send keys next.
+//! Selects the slots that start to migrate, and those that send keys next.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,18 +8,18 @@ use codis_core::model::{ActionState, SlotMapping};
 use super::{Command, Limits, Move, State};
 use crate::Cluster;
 
-/// Whether nothing but the limits keeps a pending slot from setting out.
+/// Returns true if only the limits could prevent a pending slot from starting.
 pub fn may_start(cluster: &Cluster, slot: &SlotMapping) -> bool {
     !cluster.slot_actions().disabled
         && !cluster.is_promoting(slot.group_id)
         && !cluster.is_promoting(slot.action.target_id)
 }
 
-/// Pending slots that there is room for: the lowest index first, and of equal ones the highest
-/// slot, as in the original.
+/// Returns the pending slots that fit within the limits: the lowest queue index first, and among
+/// equal ones the highest slot, as in Codis 3.2.
 ///
-/// Slots that are copied whole cost the groups nothing more when there are many: all of them are
-/// found in one search. So no limit holds for the pairs in `whole`.
+/// The limits do not apply to the pairs in `whole`. Their slots are copied, and one scan finds the
+/// keys of all of them, so more slots add no load.
 pub fn startable(
     moves: &BTreeMap<u16, Move>,
     whole: &BTreeSet<(u32, u32)>,
@@ -71,19 +71,19 @@ pub const fn pair(slot: &SlotMapping) -> (u32, u32) {
     (slot.group_id, slot.action.target_id)
 }
 
-/// Migrate commands that may leave now.
+/// Returns the migrate commands that may be sent now.
 ///
-/// A group has one part at a time: it sends, with one command, or it receives. So there is no ring
-/// of servers that wait for each other. Slots that failed come last, then the order of creation
-/// decides. A slot that must wait for a part keeps it from those behind it, so none waits for ever.
+/// A group has one role at a time: it sends, with one command, or it receives. So servers cannot
+/// wait for each other in a cycle. Slots with fewer failures come first, then queue order decides.
+/// A waiting slot reserves its groups against later slots, so none starves.
 pub fn commands(moves: &BTreeMap<u16, Move>, cluster: &Cluster) -> Vec<Command> {
     let mut sending = BTreeSet::new();
     let mut receiving = BTreeSet::new();
     for one in moves.values() {
         if let State::Moving { source, target } = one.state {
             sending.insert(source);
-            // A command that is tried again after a failure may hang once more. Nobody waits for
-            // that but its own source; at worst a batch is refused.
+            // A retried command may hang again, so it blocks only its source. At worst its target
+            // refuses a batch.
             if one.failures == 0 {
                 receiving.insert(target);
             }

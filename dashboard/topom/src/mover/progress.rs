@@ -1,16 +1,16 @@
-//! How far a slot is, for people.
+//! The progress of a migration, for display.
 
-/// How far a slot is that is under way. Its state and its groups are in its record.
+/// The progress of a migrating slot. Its state and its groups are in its record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// The slot.
+    /// The id of the slot.
     pub slot: u16,
-    /// The database whose keys are moved.
+    /// The database whose keys are being migrated.
     pub db: u32,
-    /// Keys that were left there after the last command.
+    /// The keys left in that database after the last command.
     pub left: Option<u64>,
-    /// Tries in a row that failed.
+    /// The number of consecutive failed attempts.
     pub failures: u32,
-    /// Why the last of them did.
+    /// The error of the last failed attempt.
     pub error: String,
 }

@@ -16,14 +16,14 @@ pub const RETRY_MIN: Duration = Duration::from_millis(500);
 /// The longest pause.
 pub const RETRY_MAX: Duration = Duration::from_secs(10);
 
-/// How long the old owner keeps the keys of a slot that was copied. With `appendfsync everysec`
-/// the new owner has them on its disks by then.
+/// How long the old owner keeps the keys of a copied slot. With `appendfsync everysec` the new
+/// owner has written them to disk by then.
 const SWEEP_AFTER: Duration = Duration::from_secs(2);
 
 /// The effect that a slot waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum State {
-    /// None: the record decides the next step.
+    /// No effect is in flight; the record decides the next step.
     Open,
     Storing(Act),
     Pushing,
@@ -32,7 +32,7 @@ pub enum State {
         target: u32,
     },
     Quiescing,
-    /// Outdated keys are deleted.
+    /// Outdated keys are being deleted.
     Sweeping,
     Copying,
     Completing,
@@ -49,22 +49,22 @@ pub struct Move {
     pub confirmed: bool,
     /// The hold must end before the next step.
     pub releasing: bool,
-    /// The source whose databases are being emptied, and the current one.
+    /// The master whose keys are being migrated; `db` is its current database.
     pub source: String,
     pub db: u32,
     /// The source has no keys left.
     pub drained: bool,
-    /// No earlier migrate command can still run.
+    /// No earlier migrate command can still be running.
     pub quiet: bool,
-    /// The group that has all keys, if the source has no commands to move them.
+    /// The group that has all keys, if the source has no migrate commands.
     pub stranded: Option<u32>,
-    /// The state of the copy, if the slot moves as a whole copy.
+    /// The state of the copy, if the slot migrates by copying.
     pub copy: Copy,
     /// The mark of the complete copy, which the flip stores.
     pub mark: Option<Mark>,
-    /// The masters of owner and target that the copy belongs to.
+    /// The masters of the owner and of the target that the copy is valid for.
     pub masters: [String; 2],
-    /// The group whose outdated keys are being deleted, and the one where they are deleted.
+    /// The group whose outdated keys are being deleted; `swept` is the one where that has finished.
     pub sweeping: Option<u32>,
     pub swept: Option<u32>,
     /// The queue index of the action that `failures` and `error` belong to; 0 for none.
@@ -103,7 +103,7 @@ pub enum Next {
     Do(Effect),
     /// A migrate command, as soon as both groups are free for it.
     Command,
-    /// None, until another slot or the records have changed.
+    /// Nothing to do until another slot or the records change.
     Wait,
     End,
 }
@@ -116,7 +116,7 @@ impl Move {
             return self.store(record, Act::Release);
         }
         self.releasing = false;
-        // The old keys may be the last copy, so a slot moves again only after their sweep.
+        // The old keys may be the last copy, so a slot migrates again only after their sweep.
         let is_unswept = || cluster.slot_actions().mark(record.id).is_some();
         if record.action.state == ActionState::Pending && is_unswept() {
             self.copy = Copy::Stale;
@@ -125,7 +125,7 @@ impl Move {
         if record.action.state == ActionState::Nothing {
             self.copy = Copy::Stale;
         } else {
-            // The new action may leave keys again.
+            // The new migration may leave outdated keys again.
             self.swept = None;
         }
         let cancelled = cluster.is_cancelled(record);
@@ -161,8 +161,9 @@ impl Move {
         }
     }
 
-    /// Both groups may have keys, so all proxies are locked before the direction changes. If the
-    /// source cannot move keys, the slot goes to the group that has them.
+    /// Reverses a migration. Both groups may have keys, so all proxies are locked before the
+    /// direction changes. If the source cannot migrate keys, the slot is assigned to the group that
+    /// has them.
     fn turn_round(&mut self, cluster: &Cluster, record: &SlotMapping, held: bool) -> Next {
         if let Some(group) = self.stranded.take() {
             // If the store fails, the source is checked again.
@@ -189,8 +190,8 @@ impl Move {
         }
     }
 
-    /// Starts again at the first database if the source is a new master: after a failover it may
-    /// still have keys that the old one had moved.
+    /// Restarts at the first database if the source has a new master: after a failover it may still
+    /// have keys that the old master had migrated.
     fn check_source(&mut self, master: &str) {
         if master.is_empty() {
             self.drained = true;

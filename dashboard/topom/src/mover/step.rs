@@ -1,4 +1,4 @@
-//! What the mover stores, checked against the records each time.
+//! The steps that the mover stores, each validated against the current records.
 
 use codis_core::copy::Mark;
 use codis_core::model::{ActionState, SlotAction, SlotMapping};
@@ -7,67 +7,67 @@ use codis_core::records::SlotActions;
 use crate::edit::{Edit, without_cancel};
 use crate::{Change, Cluster, Refusal};
 
-/// One store of a slot's action. It is made from a record that was seen, and refused when the
-/// record is another one by then: somebody cancelled the action, or another dashboard moved it on.
+/// One write of a slot's migration. It is refused if the slot's record has changed since the step
+/// was created, because an operator cancelled the migration or another dashboard advanced it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
     /// The record that the step starts from.
     pub seen: SlotMapping,
-    /// What becomes of it.
+    /// The transition to store.
     pub act: Act,
     /// For a flip, the mark of the copy.
     pub mark: Option<Mark>,
 }
 
-/// What a step does.
+/// The transition that a step makes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Act {
     /// `pending` to `preparing`.
     Prepare,
-    /// The same for a slot that is copied whole: its target may have keys of it from now on.
+    /// Like `Prepare`, for a slot that is copied: from now on its target may have keys of it.
     Copy,
-    /// Holds the slot at the proxies; not on record.
+    /// Holds the slot at the proxies. Not stored.
     Hold,
-    /// Ends the hold; the slot serves as its record says.
+    /// Ends the hold; the slot is served according to its record.
     Release,
     /// `preparing` to `prepared`: all proxies that can serve are locked.
     Prepared,
     /// `preparing` to `finished`: all proxies that can serve are locked, and the copy is complete.
-    /// What the source has is outdated from now on.
+    /// From now on the source's keys are outdated.
     Flip,
-    /// A group has no outdated keys of the slot any more.
+    /// Records that a group no longer has outdated keys of the slot.
     Forget {
-        /// The group.
+        /// The group that was swept.
         group: u32,
     },
     /// `prepared` to `migrating`.
     Migrate,
-    /// Back to where it came from, as `prepared`: all proxies that can serve are locked, and no
-    /// migrate command is alive.
+    /// Swaps source and target, in state `prepared`: all proxies that can serve are locked, and no
+    /// migrate command is running.
     TurnRound,
-    /// The slot belongs to this group, one of its two, and has no action: its keys cannot move.
+    /// Ends a migration whose keys cannot be migrated, and assigns the slot to one of its groups.
     Settle {
-        /// The group that has them.
+        /// The group that has the keys.
         group: u32,
     },
-    /// `migrating` to `finished`: the source has no key left.
+    /// `migrating` to `finished`: the source has no keys left.
     Finish,
-    /// The slot belongs to its target and has no action.
+    /// Ends the migration, and assigns the slot to its target.
     Clear,
 }
 
 impl Step {
-    /// The slot.
+    /// Returns the id of the slot.
     pub const fn slot(&self) -> u16 {
         self.seen.id
     }
 
-    /// The record changes of the step.
+    /// Returns the changes of the records that make this step.
     pub fn edit(&self, cluster: &Cluster) -> Edit {
         let slot = self.seen.id;
         let held = cluster.is_held(slot);
         if *cluster.slot(slot)? != self.seen {
-            // With the record that was seen the hold has ended as well.
+            // The write that changed the record has already ended the hold.
             return if matches!(self.act, Act::Release) {
                 Ok(Vec::new())
             } else {
@@ -139,14 +139,14 @@ impl Step {
         }
     }
 
-    /// The target may have keys of the slot from now on.
+    /// Records that the target may have keys of the slot from now on.
     fn copied(&self, cluster: &Cluster) -> Vec<Change> {
         let (slot, target) = (self.seen.id, self.seen.action.target_id);
         let copies = self.copies(cluster, |it| it.note_copy(target, slot));
         vec![self.to(ActionState::Preparing), copies]
     }
 
-    /// What the target has is the slot, and what the source has is outdated.
+    /// Records that the target's keys are now the valid ones, and the source's are outdated.
     fn flipped(&self, cluster: &Cluster) -> Vec<Change> {
         let (slot, target) = (self.seen.id, self.seen.action.target_id);
         let copies = self.copies(cluster, |it| {
@@ -156,11 +156,11 @@ impl Step {
                 it.note_flip(slot, mark);
             }
         });
-        // The keys of the new owner must never count as outdated.
+        // This order ensures that the new owner's keys never count as outdated.
         vec![copies, self.to(ActionState::Finished)]
     }
 
-    /// Changes which groups have keys that nobody is served from.
+    /// Changes the record of which groups have keys that they do not serve.
     fn copies(&self, cluster: &Cluster, change: impl FnOnce(&mut SlotActions)) -> Change {
         let mut actions = cluster.slot_actions().clone();
         change(&mut actions);
@@ -173,7 +173,8 @@ impl Step {
         Change::PutSlot(slot)
     }
 
-    /// The two groups change places. The wish goes last, and means nothing for the new target.
+    /// Swaps the two groups. The cancellation is removed last; if it remains, it does not match the
+    /// new target.
     fn turned(&self, cluster: &Cluster) -> Vec<Change> {
         let seen = &self.seen;
         let back = Change::PutSlot(SlotMapping {
@@ -190,7 +191,8 @@ impl Step {
             .collect()
     }
 
-    /// A wish that a crash left goes first: it must not meet the slot's next action.
+    /// Ends the migration. A cancellation left by a crash is removed first, so that it cannot apply
+    /// to the slot's next migration.
     fn cleared(&self, cluster: &Cluster, group_id: u32) -> Vec<Change> {
         let cleared = Change::PutSlot(SlotMapping {
             id: self.seen.id,

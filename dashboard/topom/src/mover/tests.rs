@@ -1,4 +1,4 @@
-//! Moves against a world that is played by hand.
+//! Tests the mover against a simulated world that each test drives.
 
 mod chance;
 mod copies;
@@ -40,7 +40,7 @@ fn a_slot_goes_through_all_states_and_takes_its_keys_along() {
     assert!(world.keys_of(SLOT, 2) > 0);
 }
 
-/// Crashes after each effect in turn, and in the middle of it: its result is lost.
+/// Crashes after each effect in turn, and during it, so that its result is lost.
 #[test]
 fn a_crash_between_any_two_effects_changes_nothing_in_the_end() {
     for cancelled in [false, true] {
@@ -91,8 +91,8 @@ fn every_started_state_can_be_cancelled() {
     }
 }
 
-/// A command that was given up may run after all. After the turn it would send keys away that have
-/// come back, so the source must answer first.
+/// A command that timed out may still run. After the reversal it would send away keys that have
+/// returned, so the source must answer first.
 #[test]
 fn a_slot_is_not_turned_round_while_a_command_may_be_alive() {
     let mut world = World::new();
@@ -118,7 +118,7 @@ fn a_slot_is_not_turned_round_while_a_command_may_be_alive() {
     assert_eq!(world.store_next(&mut mover, again), Some(Act::Hold));
 }
 
-/// Servers without the commands have moved nothing, and can bring nothing back.
+/// Servers without migrate commands have migrated no keys, and cannot migrate any back.
 #[test]
 fn a_cancelled_slot_whose_keys_cannot_move_belongs_where_they_are() {
     for group in [1, 2] {
@@ -129,7 +129,7 @@ fn a_cancelled_slot_whose_keys_cannot_move_belongs_where_they_are() {
         mover.handle_cluster(now(0), &world.cluster);
         assert!(matches!(mover.poll_effect(), Some(Effect::Quiesce { .. })));
         mover.handle_done(now(0), &world.cluster, SLOT, Outcome::Stranded { group });
-        // What a store refused is not stored as something else.
+        // After a failed write the source is checked again, instead of storing another step.
         assert!(matches!(mover.poll_effect(), Some(Effect::Store(_))));
         let refused = Outcome::Failed("no answer in time".to_owned());
         mover.handle_done(now(0), &world.cluster, SLOT, refused);
@@ -146,7 +146,7 @@ fn a_cancelled_slot_whose_keys_cannot_move_belongs_where_they_are() {
     }
 }
 
-/// An original dashboard that goes on from the record takes the proxies to be told.
+/// A Codis 3.2 dashboard that continues from a cleared record assumes that the proxies are updated.
 #[test]
 fn a_finished_slot_is_cleared_when_the_proxies_know() {
     let mut world = World::new();
@@ -200,7 +200,7 @@ fn a_pause_grows_and_has_a_longest() {
     assert_eq!((pauses[0], pauses[39]), (RETRY_MIN, RETRY_MAX));
 }
 
-/// Commands of all that are under way: a group never sends twice, nor sends and receives.
+/// Among the commands in flight, a group never sends twice, and never both sends and receives.
 #[test]
 fn a_group_has_one_part_at_a_time() {
     let pairs = [(1, 2), (1, 3), (2, 3), (4, 3), (3, 1)];
@@ -214,7 +214,7 @@ fn a_group_has_one_part_at_a_time() {
     while let Some(Effect::Migrate(command)) = mover.poll_effect() {
         slots.push(command.slot);
     }
-    // 11 shares the source of 10; the groups of 12 and 14 receive what others send.
+    // Slot 11 shares the source of slot 10; the sources of 12 and 14 are targets of other slots.
     assert_eq!((slots, mover.commands()), (vec![10, 13], 2));
 }
 
@@ -230,7 +230,7 @@ fn a_source_that_hangs_again_stops_nobody_else() {
     let again = mover.poll_timeout().unwrap();
     mover.handle_cluster(again, &world.cluster);
     assert!(matches!(mover.poll_effect(), Some(Effect::Migrate(_))));
-    // It hangs once more; what it would send to may send as well.
+    // The retried command hangs again, but its target may send meanwhile.
     world.migrating(11, 2, 3);
     mover.handle_cluster(again, &world.cluster);
     let next = mover.poll_effect();

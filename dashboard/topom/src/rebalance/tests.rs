@@ -1,4 +1,4 @@
-//! Plans of known clusters.
+//! Tests of rebalancing plans.
 
 use codis_core::model::{Group, GroupServer, SlotAction, SlotMapping};
 
@@ -80,7 +80,7 @@ fn no_group_is_no_plan() {
 }
 
 proptest::proptest! {
-    /// After the plan no two groups differ by more than one slot, whatever the start.
+    /// After the plan no two groups differ by more than one slot, for any initial assignment.
     #[test]
     fn every_plan_levels(owners in proptest::collection::vec(0u32..6, SLOTS), groups in 1u32..6) {
         let ids: Vec<u32> = (1..=groups).collect();
@@ -147,8 +147,8 @@ fn keys_are_levelled_by_the_fewest_slots_that_help() {
     assert_eq!(by_keys(&cluster, &even).unwrap().len(), 512);
 }
 
-/// The seven steps of the original, written down as they read: no order is kept, everything is
-/// counted anew each time.
+/// A direct implementation of the seven steps of Codis 3.2. It keeps no sorted set, and recounts
+/// everything each time.
 fn naive(cluster: &Cluster) -> Plan {
     let groups: Vec<u32> = cluster.groups().map(|group| group.id).collect();
     let (lower, upper) = (SLOTS / groups.len(), SLOTS.div_ceil(groups.len()));
@@ -220,7 +220,7 @@ fn naive(cluster: &Cluster) -> Plan {
 proptest::proptest! {
     #![proptest_config(proptest::prelude::ProptestConfig::with_cases(64))]
 
-    /// Slot for slot the plan that the steps of the original give, with offline slots and actions.
+    /// The plan is identical to that of Codis 3.2, also with offline and migrating slots.
     #[test]
     fn plans_are_those_of_the_seven_steps(
         owners in proptest::collection::vec((0u32..10, 0u32..30), SLOTS),

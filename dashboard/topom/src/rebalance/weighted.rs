@@ -1,4 +1,4 @@
-//! Plans by what groups can hold and by what they do hold.
+//! Plans that balance groups by their memory limits or by their numbers of keys.
 
 use std::collections::BTreeMap;
 
@@ -8,12 +8,12 @@ use codis_core::slot::SLOTS;
 use super::Plan;
 use crate::{Cluster, Refusal};
 
-/// Gives each group a number of slots in proportion to the `maxmemory` of its master, as Codis 2
-/// did: a group above its quota gives its highest slots to groups below theirs. What the division
-/// leaves goes to the group with the most memory.
+/// Assigns each group a number of slots in proportion to its master's `maxmemory`, as Codis 2 does.
+/// A group above its quota hands its highest slots to groups below theirs. The remainder of the
+/// division goes to the group with the most memory.
 ///
 /// # Errors
-/// A slot is offline, or a master has no limit to its memory.
+/// A slot is offline, or a master has no memory limit or was not polled.
 pub fn by_memory(cluster: &Cluster, maxmemory: &BTreeMap<u32, u64>) -> Result<Plan, Refusal> {
     let mut held = slots_by_group(cluster)?;
     let mut memory: BTreeMap<u32, u64> = BTreeMap::new();
@@ -45,9 +45,9 @@ pub fn by_memory(cluster: &Cluster, maxmemory: &BTreeMap<u32, u64>) -> Result<Pl
     Ok(plan)
 }
 
-/// Levels the numbers of keys: the group with the most keys gives slots, the highest first, to the
-/// one with the fewest, as long as that makes the larger of the two smaller. `keys` has the keys of
-/// each slot.
+/// Balances the numbers of keys. The group with the most keys hands slots, the highest first, to
+/// the one with the fewest, as long as that reduces the larger of the two counts. `keys` has the
+/// number of keys in each slot.
 ///
 /// # Errors
 /// A slot is offline.
@@ -59,7 +59,7 @@ pub fn by_keys(cluster: &Cluster, keys: &BTreeMap<u16, u64>) -> Result<Plan, Ref
         .map(|(group, held)| (*group, held.slots().map(of).sum()))
         .collect();
     let mut plan = Plan::new();
-    // Each turn moves a slot that has not moved, so there are at most as many turns as slots.
+    // Each iteration moves a slot that has not moved yet, so the loop ends.
     while let Some((slot, from, to)) = next_move(&held, &loads, of) {
         if let Some(from) = held.get_mut(&from) {
             from.movable.retain(|movable| *movable != slot);
@@ -71,7 +71,8 @@ pub fn by_keys(cluster: &Cluster, keys: &BTreeMap<u16, u64>) -> Result<Plan, Ref
     Ok(plan)
 }
 
-/// The next slot that leaves the fullest group that has one whose leaving helps.
+/// Returns the next slot with its source and target. The source is the fullest group with a slot
+/// whose migration improves the balance.
 fn next_move(
     held: &BTreeMap<u32, GroupSlots>,
     loads: &BTreeMap<u32, u64>,
@@ -94,7 +95,7 @@ fn next_move(
 /// The slots that a group holds, ascending.
 #[derive(Default)]
 struct GroupSlots {
-    /// They stay: a migration brings them, or they have pinned databases.
+    /// Slots that stay, because they are migrating to the group or have pinned databases.
     fixed: Vec<u16>,
     movable: Vec<u16>,
 }
@@ -109,7 +110,7 @@ impl GroupSlots {
     }
 }
 
-/// All slots by the group that has them, or that their action brings them to.
+/// Returns all slots by their owner or, if they are migrating, by their target.
 fn slots_by_group(cluster: &Cluster) -> Result<BTreeMap<u32, GroupSlots>, Refusal> {
     let groups = cluster.groups().filter(|group| !group.servers.is_empty());
     let mut held: BTreeMap<u32, GroupSlots> = groups

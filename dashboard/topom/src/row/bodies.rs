@@ -1,4 +1,4 @@
-//! Which of the slots that a proxy lacks travel together.
+//! Decides which of the slots that a proxy lacks are sent in the same body.
 
 use std::sync::Arc;
 
@@ -6,17 +6,17 @@ use codis_core::api::Slot;
 
 use super::slot::SlotState;
 
-/// Whose requests in flight end before a proxy takes a slot.
+/// The servers whose requests in flight must end before a proxy applies a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Leaves<'a> {
-    /// Nobody's: the slot is offline there, stays where it is, or lost its master.
+    /// None: the slot is offline at the proxy, keeps its route, or follows a failover.
     Nothing,
-    /// Those to the master so far, and to the one that keys come from.
+    /// The current master, and the source of a migration.
     Masters(&'a str, &'a str),
 }
 
-/// The slots of the next body out of those that are due: all that need not be waited for, else all
-/// that leave the same masters as the first one.
+/// Selects the next body from the slots that are due: all that wait for no server or, if there are
+/// none, all that wait for the same masters as the first one.
 pub fn next(due: &[u16], states: &[SlotState], wanted: &[Arc<Slot>]) -> Vec<u16> {
     let leaves = |id: &u16| leaves(&states[usize::from(*id)], &wanted[usize::from(*id)]);
     let all_that_leave = |what: Leaves<'_>| -> Vec<u16> {
@@ -30,7 +30,7 @@ pub fn next(due: &[u16], states: &[SlotState], wanted: &[Arc<Slot>]) -> Vec<u16>
     }
 }
 
-/// By the rule by which proxies decide whom they wait for.
+/// Mirrors the rule by which a proxy decides which requests it waits for.
 fn leaves<'a>(state: &'a SlotState, wanted: &Slot) -> Leaves<'a> {
     let Some(last) = state.last() else {
         return Leaves::Nothing;

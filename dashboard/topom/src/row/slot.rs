@@ -1,54 +1,54 @@
-//! What is known of one slot at one proxy.
+//! What the dashboard knows about one slot at one proxy.
 
 use std::sync::Arc;
 
 use codis_core::api::Slot;
 use codis_core::time::Time;
 
-/// How often a slot is filled again though the proxy shows it otherwise.
+/// After this many looks that contradict an accepted fill, the slot is no longer filled.
 pub const DISPUTES_MAX: u8 = 2;
 
-/// A form on its way.
+/// A form in flight.
 #[derive(Debug)]
 struct Flying {
     form: Arc<Slot>,
     /// The last revision that wanted this form, once another one is wanted.
     through: Option<u64>,
-    /// The proxy must be sent the slot again, whatever comes of this.
+    /// The slot must be sent again, whatever the result of this fill.
     distrusted: bool,
 }
 
-/// What a look at a proxy is.
+/// The circumstances of a look.
 #[derive(Clone, Copy, Debug)]
 pub struct Poll {
-    /// The first one.
+    /// It is the first look at this proxy.
     pub first: bool,
-    /// Of a proxy that is known to keep epochs.
+    /// The proxy is known to keep epochs.
     pub epochs: bool,
 }
 
 /// One slot at one proxy.
 #[derive(Debug, Default)]
 pub struct SlotState {
-    /// The form that the proxy holds, when that is known.
+    /// The form that the proxy holds, if that is known.
     seen: Option<Arc<Slot>>,
     /// The form that it was last known to hold.
     last: Option<Arc<Slot>>,
     flying: Option<Flying>,
-    /// A body was given up, and may be taken yet: what the proxy shows until the next one landed
-    /// may not last.
+    /// A fill failed, but the proxy may still apply it. Until the next fill succeeds, what a look
+    /// shows may not last.
     loose: bool,
     disputes: u8,
-    /// When a body with the slot last left or landed, on the row's count of such events.
+    /// When a fill with this slot last started or ended, by the row's event counter.
     touched: u64,
-    /// The newest revision that the proxy is known to have held, before the one wanted now.
+    /// The newest revision whose form the proxy is known to have held, apart from the wanted one.
     pub through: u64,
     /// When to send it again after a failure.
     pub retry_at: Option<Time>,
 }
 
 impl SlotState {
-    /// Another form is wanted than before; `revision` was the last one that wanted `before`.
+    /// Handles a new wanted form. `revision` is the last one that wanted `before`.
     pub fn handle_wanted(&mut self, before: Option<&Arc<Slot>>, revision: u64) {
         if let Some(before) = before {
             if self.holds(before) {
@@ -64,7 +64,7 @@ impl SlotState {
         self.retry_at = None;
     }
 
-    /// The slot leaves in a body.
+    /// Records that the slot is sent in a fill.
     pub fn handle_sent(&mut self, id: u64, form: Arc<Slot>) {
         self.touched = id;
         self.retry_at = None;
@@ -75,7 +75,7 @@ impl SlotState {
         });
     }
 
-    /// The proxy took the body; `revision` is the newest one.
+    /// Records that the proxy accepted the fill. `revision` is the current one.
     pub fn handle_landed(&mut self, event: u64, revision: u64) {
         self.touched = event;
         let Some(flying) = self.flying.take() else {
@@ -91,7 +91,7 @@ impl SlotState {
         self.seen = Some(flying.form);
     }
 
-    /// Nobody knows whether the proxy took the body.
+    /// Records that the fill failed, so it is unknown whether the proxy applied it.
     pub fn handle_lost(&mut self, event: u64, retry_at: Time) {
         self.touched = event;
         self.flying = None;
@@ -100,7 +100,7 @@ impl SlotState {
         self.retry_at = Some(retry_at);
     }
 
-    /// The proxy shows `slot`.
+    /// Handles a look that returned `slot`.
     pub fn handle_seen(&mut self, wanted: &Arc<Slot>, mut slot: Slot, poll: Poll) {
         let Poll { first, epochs } = poll;
         // An older proxy drops the fields for SCAN, and another fill would not change that.
@@ -124,7 +124,7 @@ impl SlotState {
         self.seen = (!self.loose).then_some(seen);
     }
 
-    /// Nothing is known any more.
+    /// Forgets what the proxy holds, so that the slot is sent again.
     pub fn distrust(&mut self) {
         self.seen = None;
         self.disputes = 0;
@@ -134,8 +134,8 @@ impl SlotState {
         }
     }
 
-    /// Whether the proxy is known to hold what is wanted, or will not be moved to. While another
-    /// form is on its way it may hold that one by now.
+    /// Returns true if the proxy is known to hold the wanted form, or further fills are futile.
+    /// Returns false while another form is in flight, because the proxy may have applied that one.
     pub fn holds(&self, wanted: &Arc<Slot>) -> bool {
         let flying = self.flying.as_ref();
         let overtaken = flying.is_some_and(|flying| *flying.form != **wanted);
@@ -144,23 +144,23 @@ impl SlotState {
         !overtaken && (self.disputes >= DISPUTES_MAX || agreed)
     }
 
-    /// Whether the proxy holds the very form that is wanted.
+    /// Returns true if the proxy holds exactly the wanted form.
     pub fn is_exactly(&self, wanted: &Arc<Slot>) -> bool {
         let same = |seen: &Arc<Slot>| Arc::ptr_eq(seen, wanted) || **seen == **wanted;
         self.seen.as_ref().is_some_and(same)
     }
 
-    /// Whether the slot is on its way.
+    /// Returns true if a fill with this slot is in flight.
     pub const fn is_flying(&self) -> bool {
         self.flying.is_some()
     }
 
-    /// Whether a look that began at `id` says nothing of this slot.
+    /// Returns true if a fill overlapped with the look `id`, which is then outdated for this slot.
     pub const fn is_newer_than(&self, id: u64) -> bool {
         self.flying.is_some() || self.touched > id
     }
 
-    /// The form that the proxy was last known to hold.
+    /// Returns the form that the proxy was last known to hold.
     pub fn last(&self) -> Option<&Slot> {
         self.last.as_deref()
     }
@@ -175,14 +175,15 @@ fn is_same_plan(wanted: &Slot, seen: &Slot) -> bool {
         && wanted.pinned == seen.pinned
 }
 
-/// Whether it names a master of an epoch that is over. Who keeps epochs cannot know better then.
+/// Returns true if `seen` names a master of an older epoch. At a proxy that keeps epochs, that
+/// master is certainly outdated.
 fn is_behind(wanted: &Slot, seen: &Slot) -> bool {
     seen.backend_addr_epoch < wanted.backend_addr_epoch
         || seen.migrate_from_epoch < wanted.migrate_from_epoch
 }
 
-/// Whether a proxy that shows `seen` holds what is wanted. An address at a higher epoch of the same
-/// group is as good as the wanted one.
+/// Returns true if `seen` is the wanted form. An address of the same group with a higher epoch is
+/// accepted too.
 fn agrees(wanted: &Slot, seen: &Slot) -> bool {
     if wanted == seen {
         return true;

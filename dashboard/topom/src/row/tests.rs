@@ -1,4 +1,4 @@
-//! One row against a proxy that is played by hand.
+//! Tests one row against a simulated proxy.
 
 mod late;
 mod lies;
@@ -30,7 +30,7 @@ fn at(millis: u64) -> Time {
     Time::from_millis(millis)
 }
 
-/// A row whose proxy holds what is wanted at revision 1.
+/// Returns a row whose proxy holds the wanted forms of revision 1.
 fn settled() -> Row {
     let mut row = Row::new(T0, true, 1);
     want(&mut row, 1, all("a:1", 0));
@@ -59,7 +59,7 @@ fn only_what_is_lacking_is_sent_and_forms_overtaken_on_the_way_are_not() {
     want(&mut row, 2, wanted.clone());
     let (first, sent) = fill(&mut row, T0);
     assert_eq!(sent, [slot(2, "b:1", 1)]);
-    // Two more revisions while the first body is on its way: the middle one is never sent.
+    // Two more revisions while the first fill is in flight: the middle one is never sent.
     wanted[2] = slot(2, "c:1", 2);
     want(&mut row, 3, wanted.clone());
     wanted[2] = slot(2, "d:1", 3);
@@ -157,7 +157,7 @@ fn a_refill_distrusts_a_body_on_its_way() {
     assert_eq!(row.status().acked, 2);
 }
 
-/// A row whose proxy holds slots 0 and 1 at group 1 and 2 and 3 at group 2.
+/// Returns a row whose proxy routes slots 0 and 1 to group 1, and slots 2 and 3 to group 2.
 fn two_groups() -> Row {
     let mut row = Row::new(T0, true, 1);
     want(&mut row, 1, pairs("a:1", "b:1", false));
@@ -184,7 +184,7 @@ fn pairs(first: &str, second: &str, locked: bool) -> Vec<Slot> {
 #[test]
 fn slots_of_a_group_that_hangs_hold_nobody_up() {
     let mut row = two_groups();
-    // One revision locks group 1, whose server hangs, and moves group 2 by hand.
+    // One revision locks group 1, whose server hangs, and changes the master of group 2 manually.
     want(&mut row, 2, pairs("a:1", "c:1", true));
     let (hangs, sent) = fill(&mut row, T0);
     assert_eq!(sent.iter().map(|slot| slot.id).collect::<Vec<_>>(), [0, 1]);
@@ -244,7 +244,7 @@ fn acknowledgements_advance_under_edits_that_never_end() {
     let mut row = settled();
     let mut flight: Option<u64> = None;
     for revision in 2..100 {
-        // Another edit comes before each body lands.
+        // Another edit arrives before each fill is answered.
         want(&mut row, revision, all("a:1", revision));
         if let Some(id) = flight.take() {
             row.handle_filled(T0, id);
@@ -281,7 +281,7 @@ fn a_look_says_nothing_of_slots_that_were_sent_meanwhile() {
     want(&mut row, 2, all("b:1", 1));
     let (body, _) = fill(&mut row, later);
     row.handle_filled(later, body);
-    // The proxy answered the look before it took the body.
+    // The proxy answered the look before it applied the fill.
     row.handle_seen(later, look, all("a:1", 0));
     assert_eq!((row.status().acked, row.poll_effect(later)), (2, None));
 }
@@ -306,7 +306,7 @@ fn few_bodies_are_sent_to_a_proxy_that_takes_none() {
     assert!(sent <= FLIGHTS_FAILING_MAX, "{sent}");
 }
 
-/// What can happen to a row.
+/// A random event for a row.
 #[derive(Clone, Debug)]
 enum Event {
     Want(u8, u8, bool),
@@ -328,7 +328,7 @@ fn events() -> impl proptest::strategy::Strategy<Value = Vec<Event>> {
     proptest::collection::vec(event, 1..120)
 }
 
-/// A proxy that answers in any order, and the forms that it ever held.
+/// A proxy that answers in any order, and records all forms that it has held.
 #[derive(Default)]
 struct Proxy {
     slots: BTreeMap<u16, Slot>,
@@ -342,7 +342,7 @@ impl Proxy {
         self.flights.push((effect, now));
     }
 
-    /// Carries out one of the calls; whether the answer arrives is another question.
+    /// Executes one of the calls in flight. Its response is lost unless it `arrives`.
     fn answer(&mut self, row: &mut Row, now: Time, which: usize, arrives: bool) {
         if self.flights.is_empty() {
             return;
@@ -358,7 +358,7 @@ impl Proxy {
             Effect::Look { id } | Effect::Fill { id, .. } if !arrives => {
                 row.handle_failure(now, id, "no".to_owned());
             }
-            // What a look sees was true at some time while it was on its way.
+            // A look returns a state that the proxy had at some time while it was in flight.
             Effect::Look { id } => row.handle_seen(now, id, seen),
             Effect::Fill { id, .. } => row.handle_filled(now, id),
         }
@@ -366,9 +366,9 @@ impl Proxy {
 }
 
 proptest::proptest! {
-    /// Whatever happens, with answers in any order: no slot is in two bodies; what is acknowledged
-    /// was held; a row that has nothing to do asks to be woken later; and once the proxy answers,
-    /// it holds the newest forms, and the row says so.
+    /// For any events and any order of responses: no slot is in two fills; what is acknowledged was
+    /// held; an idle row has a timeout in the future; and once the proxy answers, it holds the
+    /// newest forms and the row reports that.
     #[test]
     fn every_row_ends_at_what_is_wanted(events in events()) {
         let (mut row, mut now, mut revision) = (Row::new(T0, true, 7), T0, 1);

@@ -1,4 +1,4 @@
-//! The queue, without servers.
+//! Tests of the sync queue, without servers.
 
 use codis_core::model::{Group, Promoting};
 
@@ -31,7 +31,7 @@ fn queue(cluster: &mut Cluster, addr: &str) {
     apply(cluster, changes);
 }
 
-/// Runs the queue until it has nothing to do; gives the orders.
+/// Runs the queue until it is idle, and returns the commands that it sent.
 fn drain(queue: &mut SyncQueue, cluster: &mut Cluster, ok: bool) -> Vec<(String, Option<String>)> {
     let mut orders = Vec::new();
     queue.handle_cluster(Time::ZERO, cluster);
@@ -126,7 +126,7 @@ fn a_store_that_refuses_is_tried_again_after_a_pause() {
     assert!(matches!(sync.poll_effect(), Some(Effect::Store(_))));
 }
 
-/// The server of each order that is out.
+/// Runs the queue without answering its commands, and returns their servers.
 fn ordered(queue: &mut SyncQueue, cluster: &mut Cluster) -> Vec<String> {
     let mut servers = Vec::new();
     queue.handle_cluster(Time::ZERO, cluster);
@@ -151,11 +151,11 @@ fn orders_of_several_groups_are_out_at_a_time_and_one_of_each() {
         queue(&mut cluster, addr);
     }
     assert_eq!(ordered(&mut sync, &mut cluster), ["a:1", "b:2"]);
-    // The one of the second group hangs; the first group goes on.
+    // The server of the second group hangs; the first group continues.
     sync.handle_ordered("a:1", true);
     assert_eq!(ordered(&mut sync, &mut cluster), ["a:2"]);
     assert_eq!(state(&cluster, "b:2"), ActionState::Syncing);
-    // A late answer and one that nobody waits for change nothing.
+    // A duplicate result changes nothing.
     sync.handle_ordered("a:1", false);
     assert_eq!(ordered(&mut sync, &mut cluster), [""; 0]);
     assert_eq!(state(&cluster, "a:1"), ActionState::Synced);

@@ -1,4 +1,4 @@
-//! Slot actions as operators ask for them: the checks of the original in its order and words.
+//! Edits of migrations: their checks have the same order and texts as in Codis 3.2.
 
 use codis_core::model::{ActionState, SlotAction, SlotMapping};
 use codis_topom::{Change, Cluster, edit};
@@ -120,7 +120,7 @@ fn cancel_clears_or_records_the_wish_once() {
     change(&mut c, |c| cancel(c));
     assert!(c.is_cancelled(c.slot(4).unwrap()));
     assert_eq!(cancel(&c), Ok(Vec::new()));
-    // The wish is about that action, not about the next one.
+    // The cancellation applies to that migration, not to the next one.
     put(&mut c, 4, 2, ActionState::Migrating, 1);
     assert!(!c.is_cancelled(c.slot(4).unwrap()));
     put(&mut c, 4, 0, ActionState::Migrating, 2);

@@ -1,4 +1,4 @@
-//! Pairs from sentinels, in any order.
+//! Adoption of the masters that sentinels report, in any order.
 
 use std::collections::BTreeMap;
 
@@ -55,7 +55,7 @@ fn a_higher_pair_moves_the_master_to_the_front_and_the_old_one_to_the_end() {
     );
 }
 
-/// Sentinels whose epochs began anew elect below the stored one, and everybody must follow.
+/// Sentinels whose epochs have restarted elect a master below the stored epoch. It must be adopted.
 #[test]
 fn a_conflict_is_settled_by_what_the_servers_are() {
     let mut c = cluster();
@@ -66,7 +66,7 @@ fn a_conflict_is_settled_by_what_the_servers_are() {
         (1, leads, leads),
         (1, follows, silent),
         (1, silent, silent),
-        // No election made it: somebody has just told a sentinel of its master.
+        // Epoch 0 is not from an election: a sentinel was just configured with this master.
         (0, leads, silent),
     ] {
         let claim = claim(epoch, SERVERS[0]);
@@ -116,7 +116,7 @@ fn a_promotion_of_ours_ends_when_the_sentinels_decide() {
     assert!(!c.is_locked(1));
 }
 
-/// A record that an original dashboard moved, or that a crash left behind the stored pair.
+/// A Codis 3.2 dashboard changed the group's record, or a crash left it behind the topology.
 #[test]
 fn drift_is_settled_by_whoever_has_the_say() {
     let drifted = |sentinels: &[&str]| {
@@ -159,8 +159,8 @@ fn drift_is_settled_by_whoever_has_the_say() {
 }
 
 proptest! {
-    /// Pairs lost, doubled and reordered: the epoch never falls, and whoever heard the highest pair
-    /// ends at its master. An epoch is elected once, so it has one master.
+    /// With lost, duplicated and reordered claims, the epoch never decreases, and the master of the
+    /// highest claim wins. Each epoch is elected once, so it has one master.
     #[test]
     fn pairs_in_any_order_end_alike(heard in prop::collection::vec(1u64..20, 1..60)) {
         let elected = |epoch: u64| SERVERS[(epoch as usize * 7) % SERVERS.len()];

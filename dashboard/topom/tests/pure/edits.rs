@@ -1,4 +1,4 @@
-//! Each edit's rules, in the words of the original.
+//! The rules of each edit, with the error texts of Codis 3.2.
 
 use codis_core::epoch::Epoch;
 use codis_core::model::{ActionState, Proxy, Sentinel, SlotAction, SlotMapping};
@@ -61,7 +61,7 @@ fn servers_are_checked() {
     assert!(c.group(2).unwrap().servers.is_empty());
 }
 
-/// The id of a group that was used before brings its epoch along, and a new master gets the next.
+/// A reused group id keeps its epoch, and a new master receives the next one.
 #[test]
 fn a_group_that_is_filled_anew_gets_the_next_epoch() {
     let mut c = Cluster::load(Records {
@@ -178,7 +178,8 @@ fn sentinels_are_flagged_when_what_they_watch_changes() {
     assert!(c.sentinel().out_of_sync);
 }
 
-/// A dashboard that dies behind the removal of a sentinel leaves on record that it is to forget.
+/// The records note a removed sentinel until it has stopped monitoring the product, in case the
+/// dashboard dies in between.
 #[test]
 fn a_sentinel_that_was_dropped_is_remembered_until_it_has_forgotten() {
     let mut c = cluster();

@@ -22,7 +22,7 @@ fn in_state(state: ActionState) -> Slot {
     form::one(&c, &slot, 1, None)
 }
 
-/// The cluster with every server readable and group 1 at epoch 3.
+/// Returns the cluster with every server readable and group 1 at epoch 3.
 fn readable() -> Cluster {
     let mut c = cluster();
     let toggled = edit::replica_groups_all(&c, true);

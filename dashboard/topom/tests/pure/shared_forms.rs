@@ -1,4 +1,4 @@
-//! Forms that are shared and kept are those that would be computed anew.
+//! Cached and shared forms equal freshly computed ones.
 
 use std::sync::Arc;
 
@@ -122,7 +122,7 @@ proptest! {
             if let Some(change) = change(&cluster, event) {
                 Arc::make_mut(&mut cluster).apply(&change);
             }
-            // The second viewer asks now and then only, so it skips revisions.
+            // The second viewer asks only occasionally, so it skips revisions.
             let asked = if revision % 3 == 0 { 2 } else { 1 };
             for viewer in &viewers[..asked] {
                 let kept = forms.of(revision as u64, &cluster, viewer);
@@ -178,7 +178,7 @@ fn a_hold_is_a_new_form() {
     }
 }
 
-/// A lock that stands without its group is seen as well.
+/// A lock without a group is detected too.
 #[test]
 fn a_lock_of_no_group_is_a_new_form() {
     let mut cluster = Arc::new(cluster());

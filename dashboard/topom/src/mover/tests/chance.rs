@@ -1,4 +1,4 @@
-//! Anything may happen in any order; in the end every action ends and no key was out of sight.
+//! Random events in any order: every migration must end, and no key may ever be unreachable.
 
 use super::super::slot::RETRY_MAX;
 use super::super::*;
@@ -8,18 +8,18 @@ use crate::edit;
 /// The slots and groups that take part.
 const SLOTS: [u16; 4] = [20, 21, 22, 23];
 
-/// What happens next. Numbers choose among what there is.
+/// A random event. Its numbers select among the available effects, proxies, slots or groups.
 #[derive(Clone, Copy, Debug)]
 enum Event {
-    /// An effect is carried out and its result comes in.
+    /// An effect is executed and its result arrives.
     Done(usize),
-    /// One is not carried out.
+    /// An effect fails without being executed.
     Failed(usize),
-    /// One is carried out, but its result is lost and counts as failed.
+    /// An effect is executed, but its result is lost and counts as a failure.
     Lost(usize),
-    /// A command that was given up is carried out after all.
+    /// A command that timed out is executed late.
     Late(usize),
-    /// A proxy takes the newest forms by itself.
+    /// A proxy receives the newest forms, independently of the mover.
     Fill(usize),
     /// A client writes.
     Write(usize, usize, bool),
@@ -47,7 +47,7 @@ fn event() -> impl proptest::strategy::Strategy<Value = Event> {
     ]
 }
 
-/// A dashboard, the world around it, and what is under way between them.
+/// A mover, its world, and the effects in flight between them.
 struct Play {
     world: World,
     mover: Mover,
@@ -125,7 +125,7 @@ impl Play {
         self.look();
     }
 
-    /// An edit that may be refused.
+    /// Applies an edit, unless it is refused.
     fn try_edit(&mut self, decide: impl FnOnce(&Cluster) -> edit::Edit) {
         if let Ok(changes) = decide(&self.world.cluster) {
             self.world.apply(Ok(changes));
@@ -149,7 +149,7 @@ impl Play {
         }
     }
 
-    /// The faults are over.
+    /// Runs without faults until all migrations have ended.
     fn settle(&mut self) {
         self.try_edit(|cluster| edit::set_disabled(cluster, false));
         for _ in 0..5_000 {

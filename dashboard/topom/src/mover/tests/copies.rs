@@ -1,4 +1,4 @@
-//! Slots that are copied whole.
+//! Tests of slots that migrate by copying.
 
 use codis_core::model::{ActionState, SlotAction};
 
@@ -107,7 +107,7 @@ fn a_copy_begins_anew_when_a_master_has_changed() {
     assert!(matches!(mover.poll_effect(), Some(Effect::Sweep { .. })));
 }
 
-/// The hold ends after each failure, so that clients do not wait for the next try.
+/// The hold ends after each failure, so that clients do not wait for the next attempt.
 #[test]
 fn a_copy_that_is_late_to_be_complete_is_tried_again() {
     let mut world = stock();
@@ -151,7 +151,7 @@ fn a_slot_is_not_given_to_a_group_that_has_outdated_keys_of_it() {
 fn cancelled(world: &mut World, mover: &mut Mover) -> (Time, Effect) {
     world.cancelled = false;
     world.cancel_once(SLOT);
-    // The hold that was to come is refused: the record is another one.
+    // The next hold is refused, because the record has changed.
     let hold = mover.poll_effect().unwrap();
     let refused = world.carry_out(&hold);
     mover.handle_done(now(0), &world.cluster, SLOT, refused);
@@ -168,7 +168,7 @@ fn each_copy_that_is_cancelled_is_deleted() {
     copied(&mut world, &mut mover);
     let (again, sweep) = cancelled(&mut world, &mut mover);
     assert!(matches!(sweep, Effect::Sweep { .. }), "{sweep:?}");
-    // Before it is on record that the keys are gone, the slot sets out again.
+    // The slot starts to migrate again before the deletion of the keys is recorded.
     world.queue(SLOT, 2);
     mover.handle_done(again, &world.cluster, SLOT, Outcome::Done);
     assert_eq!(world.store_next(&mut mover, again), Some(Act::Prepare));
@@ -213,8 +213,8 @@ fn the_next_hold_waits_for_the_last_commit_of_a_flip_unless_that_fails() {
     }
 }
 
-/// Moves two slots. The first effect of the second one that `is_late` gets its result only when
-/// nothing else happens. Returns the effects that follow.
+/// Migrates two slots. The second slot's first effect that matches `is_late` receives its result
+/// only when nothing else can happen. Returns the effects that follow.
 fn after_a_late_result(is_late: fn(&Effect) -> bool, late: Option<Outcome>) -> Vec<Effect> {
     const OTHER: u16 = 20;
     let mut world = stock();

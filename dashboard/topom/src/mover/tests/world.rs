@@ -1,8 +1,9 @@
-//! Records that survive a crash, proxies that hold forms, servers that hold keys, and clients.
+//! A simulated world: records that survive a crash, proxies with forms, servers with keys, and
+//! clients.
 //!
-//! After every event the world asks: is each key on one group; does each proxy that serves a slot
-//! see all of its keys; is each key on the group that all proxies agree to write to, or will it be
-//! fetched from where it is.
+//! After every event it checks that each key is in one group, that each proxy that serves a slot
+//! sees all of its keys, and that each key is either in the group that the proxies write to or will
+//! be fetched from its current group.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,26 +15,26 @@ use super::super::*;
 use crate::edit::Edit;
 use crate::{Change, Cluster, Records, edit, form};
 
-/// The slot of tests that need one only.
+/// The slot for tests that need only one.
 pub const SLOT: u16 = 7;
-/// Keys of each slot at first.
+/// The initial number of keys in each slot.
 const KEYS: u32 = 5;
 const PROXIES: usize = 2;
 const GROUPS: u32 = 4;
 
-/// A key: its slot, and its number there.
+/// A key: its slot, and its number within the slot.
 type Key = (u16, u32);
 
 pub struct World {
     pub cluster: Cluster,
     pub cancelled: bool,
-    /// Servers have no commands for slots.
+    /// The servers have no migrate commands.
     pub is_stock: bool,
-    /// What each proxy holds.
+    /// The forms that each proxy holds.
     proxies: Vec<BTreeMap<u16, Slot>>,
-    /// Which group has a key; a set, for a fault would make it two.
+    /// The groups that have each key; more than one only after a fault.
     keys: BTreeMap<Key, BTreeSet<u32>>,
-    /// Commands that were given up, but may still be carried out: slot, source, target.
+    /// Commands that timed out but may still be executed: slot, source, target.
     late: Vec<(u16, u32, u32)>,
     mover: Option<Mover>,
     next_key: u32,
@@ -134,8 +135,8 @@ impl World {
         }
     }
 
-    /// The dashboard ends and another one starts: nothing is left but the records. A command that
-    /// was out may be carried out yet.
+    /// Restarts the dashboard, which keeps only the records. A command in flight may still be
+    /// executed.
     pub fn crash(&mut self, lost: bool) {
         let records = Records {
             slots: self.cluster.slots().to_vec(),
@@ -161,7 +162,7 @@ impl World {
         self.late.push(late);
     }
 
-    /// Carries out a command that was given up.
+    /// Executes a command that timed out.
     pub fn carry_out_late(&mut self, nth: usize) {
         if !self.late.is_empty() {
             let (slot, source, target) = self.late.remove(nth % self.late.len());
@@ -169,7 +170,7 @@ impl World {
         }
     }
 
-    /// A proxy takes the newest forms.
+    /// Sends the newest forms to a proxy.
     pub fn fill(&mut self, proxy: usize) {
         let slots = self.cluster.slots().iter().take(32);
         let form = |slot: &SlotMapping| (slot.id, form::one(&self.cluster, slot, 1, None));
@@ -177,7 +178,7 @@ impl World {
         self.check();
     }
 
-    /// A client writes a key through a proxy; what is on its way is fetched first.
+    /// Writes a key through a proxy. In a migrating slot the key is fetched from the source first.
     pub fn write(&mut self, proxy: usize, slot: u16, fresh: bool, nth: u32) {
         let held = self.proxies[proxy][&slot].clone();
         if held.locked || held.backend_addr.is_empty() {
@@ -191,7 +192,7 @@ impl World {
         self.check();
     }
 
-    /// Gives effects their results until there are none; `each` sees the world after each.
+    /// Executes effects until none is left, and calls `each` after every one.
     pub fn run(&mut self, mut each: impl FnMut(&mut Self)) {
         let mut clock = Time::ZERO;
         each(self);
@@ -218,7 +219,7 @@ impl World {
         panic!("it never ends");
     }
 
-    /// Stores the next effect, which must be a step; gives what it did.
+    /// Stores the next effect, which must be a step, and returns its transition.
     pub fn store_next(&mut self, mover: &mut Mover, now: Time) -> Option<Act> {
         let effect = mover.poll_effect()?;
         let Effect::Store(step) = &effect else {
@@ -230,7 +231,7 @@ impl World {
         Some(step.act)
     }
 
-    /// Does what an effect says.
+    /// Executes an effect.
     pub fn carry_out(&mut self, effect: &Effect) -> Outcome {
         match effect {
             Effect::Store(step) if self.is_stock && step.act == Act::Prepare => {
@@ -254,7 +255,7 @@ impl World {
                 let record = self.record(command.slot).clone();
                 assert_eq!(command.source, self.cluster.master(record.group_id));
                 let (source, target) = (record.group_id, record.action.target_id);
-                // A server reads what was given up before it reads this.
+                // A server executes the commands that timed out before this one.
                 let earlier = |(_, from, _): &mut (u16, u32, u32)| *from == source;
                 for (slot, source, target) in self.late.extract_if(.., earlier).collect::<Vec<_>>()
                 {
@@ -307,12 +308,12 @@ impl World {
         self.check();
     }
 
-    /// The settings and wishes that are on record.
+    /// Returns the stored settings and cancellations of migrations.
     pub fn actions(&self) -> &SlotActions {
         self.cluster.slot_actions()
     }
 
-    /// Whether all is over: no action, no hold, and every proxy told.
+    /// Updates all proxies, and asserts that no migration, hold or cancellation is left.
     pub fn settle(&mut self) {
         (0..PROXIES).for_each(|proxy| self.fill(proxy));
         for slot in self.cluster.slots() {

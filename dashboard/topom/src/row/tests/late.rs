@@ -1,4 +1,4 @@
-//! Bodies that a proxy takes late, and proxies that do not hold what they took.
+//! Fills that a proxy applies late, and proxies that do not hold what they accepted.
 
 use super::*;
 
@@ -8,7 +8,8 @@ fn locked() -> Vec<Slot> {
     slots
 }
 
-/// Held, released, and held again while the release is on its way: the proxy may serve by then.
+/// The slot is locked, released, and locked again while the release is in flight. The proxy may be
+/// serving it by then.
 #[test]
 fn a_slot_is_not_held_while_another_form_of_it_is_on_its_way() {
     let mut row = settled();
@@ -30,7 +31,7 @@ fn a_slot_is_not_held_while_another_form_of_it_is_on_its_way() {
     assert!(row.holds(&[1], 4));
 }
 
-/// The body may lie in a buffer of the proxy's machine; only a later one keeps it out.
+/// The body may still be in a socket buffer on the proxy's host; only a newer one invalidates it.
 #[test]
 fn a_look_after_a_body_that_was_given_up_shows_nothing_that_lasts() {
     let mut row = settled();
@@ -56,7 +57,7 @@ fn a_look_after_a_body_that_was_given_up_shows_nothing_that_lasts() {
     assert!(row.holds(&[1], 3));
 }
 
-/// It serves the slot from a server that has left it, so it is told until it obeys.
+/// The proxy serves the slot from the wrong group, so it is filled until it complies.
 #[test]
 fn a_slot_that_is_shown_in_another_group_is_never_held_and_filled_after_each_look() {
     let mut row = settled();

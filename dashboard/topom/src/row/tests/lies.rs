@@ -1,4 +1,4 @@
-//! Proxies that show what they do not hold.
+//! Proxies that report other slots than they have accepted.
 
 use super::*;
 
@@ -49,7 +49,7 @@ fn one_of_ours_that_shows_an_epoch_that_is_over_is_filled_until_it_does_not() {
     }
 }
 
-/// It was left alone, as an original is that cannot show what it holds.
+/// Until then the slot was left alone, as for a Codis 3.2 proxy, which cannot report all fields.
 #[test]
 fn one_that_says_it_is_ours_before_it_shows_an_epoch_is_filled_as_well() {
     let mut row = settled();
