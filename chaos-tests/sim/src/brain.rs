@@ -1,4 +1,5 @@
-//! What decides in a sentinel's process: our machine, or the model of the stock one.
+//! The decision logic of a simulated sentinel: the real state machine, or a model of
+//! redis-sentinel.
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
@@ -8,7 +9,7 @@ use codis_sentinel_proto::{Effect, Input, Machine};
 use crate::stock::Stock;
 use crate::view::View;
 
-/// See the module.
+/// The logic that one sentinel runs.
 #[derive(Debug)]
 pub enum Brain {
     /// The machine under test.
@@ -26,7 +27,7 @@ impl Brain {
         }
     }
 
-    /// Does what is due.
+    /// Runs the timers that are due.
     pub fn handle_timeout(&mut self, now: Time) {
         match self {
             Self::Ours(machine) => machine.handle_timeout(now),
@@ -34,7 +35,7 @@ impl Brain {
         }
     }
 
-    /// When [`Self::handle_timeout`] is wanted.
+    /// Returns when [`Self::handle_timeout`] must be called next.
     pub fn poll_timeout(&self) -> Option<Time> {
         match self {
             Self::Ours(machine) => machine.poll_timeout(),
@@ -42,7 +43,7 @@ impl Brain {
         }
     }
 
-    /// The next order to the shell.
+    /// Returns the next effect.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         match self {
             Self::Ours(machine) => machine.poll_effect(),
@@ -58,12 +59,12 @@ impl Brain {
         }
     }
 
-    /// Whether it gives no vote because it may have forgotten some.
+    /// Returns true if it withholds its vote because it may have forgotten earlier ones.
     pub fn is_rejoining(&self) -> bool {
         self.ours().is_some_and(Machine::is_rejoining)
     }
 
-    /// The epoch and the address that it tells about a master.
+    /// Returns the epoch and the address that it reports for a master.
     pub fn current(&self, name: &str) -> Option<(Epoch, Addr)> {
         match self {
             Self::Ours(machine) => {
@@ -74,7 +75,7 @@ impl Brain {
         }
     }
 
-    /// How it sees a master.
+    /// Returns its view of a master.
     pub fn view(&self, now: Time, name: &str) -> Option<View> {
         match self {
             Self::Ours(machine) => View::of(machine, now, name),
@@ -82,7 +83,7 @@ impl Brain {
         }
     }
 
-    /// Our machine, when it is one.
+    /// Returns the machine under test, unless this is a stock sentinel.
     pub fn ours(&self) -> Option<&Machine> {
         match self {
             Self::Ours(machine) => Some(machine),
@@ -90,7 +91,7 @@ impl Brain {
         }
     }
 
-    /// Our machine, when it is one.
+    /// Returns the machine under test, unless this is a stock sentinel.
     pub fn ours_mut(&mut self) -> Option<&mut Machine> {
         match self {
             Self::Ours(machine) => Some(machine),

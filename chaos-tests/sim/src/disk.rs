@@ -1,8 +1,7 @@
-//! A sentinel's disk: one write at a time, of the newest snapshot asked for.
+//! A sentinel's disk. It writes one snapshot at a time, always the newest one requested.
 //!
-//! A snapshot is there as a whole or not at all (write, sync, rename). While a write is under way
-//! a crash leaves the old one or the new one. A write that fails may have reached the disk all the
-//! same, when only the last sync failed.
+//! A snapshot is written atomically (write, sync, rename), so a crash during a write leaves the old
+//! or the new one. A failed write may still have reached the disk, if only the last sync failed.
 
 use codis_sentinel_proto::ids::PersistId;
 use codis_sentinel_proto::persist::Snapshot;
@@ -21,11 +20,11 @@ pub struct Disk {
     said: Snapshot,
     /// What the disk confirmed last: all that may be relied on.
     pub confirmed: Snapshot,
-    /// Its name in this life of the process; zero before the first.
+    /// The id of that snapshot in this run of the process; zero before the first.
     pub confirmed_id: PersistId,
-    /// The write under way.
+    /// The write in progress.
     pub writing: Option<(PersistId, Snapshot)>,
-    /// The next one.
+    /// The write that starts next.
     pub waiting: Option<(PersistId, Snapshot)>,
     /// It fails all writes that end before then.
     pub refuses_until: Moment,
@@ -52,7 +51,7 @@ impl Disk {
         }
     }
 
-    /// Takes an order to write. Tells whether a write starts now.
+    /// Queues a write. Returns true if it starts now.
     pub fn order(&mut self, id: PersistId, snapshot: Snapshot) -> bool {
         if self.writing.is_some() {
             self.waiting = Some((id, snapshot));
@@ -62,8 +61,8 @@ impl Disk {
         true
     }
 
-    /// Ends the write under way: its id and whether it is durable. `lands` says whether one that
-    /// fails reached the disk nevertheless.
+    /// Ends the write in progress, and returns its id and whether it is durable. If it fails,
+    /// `lands` decides whether it reaches the disk anyway.
     pub fn finish(&mut self, now: Moment, lands: bool) -> Option<(PersistId, bool)> {
         let (id, snapshot) = self.writing.take()?;
         let ok = now >= self.refuses_until;
@@ -77,8 +76,7 @@ impl Disk {
         Some((id, ok))
     }
 
-    /// Writes at once, as a process does that waits for its disk. One that is refused changes
-    /// nothing.
+    /// Writes synchronously. A refused write changes nothing.
     pub fn write_now(&mut self, now: Moment, id: PersistId, snapshot: Snapshot) {
         if now >= self.refuses_until {
             self.land(snapshot.clone());
@@ -91,7 +89,7 @@ impl Disk {
         self.before = std::mem::replace(&mut self.held, snapshot);
     }
 
-    /// Loses what it held. A start sees that, unless it is not `marked`.
+    /// Loses data. If `marked`, the next start can detect the loss.
     pub fn lose(&mut self, loss: Loss, marked: bool) {
         self.held = match loss {
             Loss::Last => self.before.clone(),
@@ -107,7 +105,7 @@ impl Disk {
         self.before = self.held.clone();
     }
 
-    /// Starts the waiting write. Tells whether there is one.
+    /// Starts the waiting write. Returns true if a write is in progress.
     pub fn next(&mut self) -> bool {
         if self.writing.is_none() {
             self.writing = self.waiting.take();
@@ -115,7 +113,7 @@ impl Disk {
         self.writing.is_some()
     }
 
-    /// The process dies. `lands` says whether the write under way reached the disk.
+    /// Handles a crash. `lands` decides whether the write in progress reaches the disk.
     pub fn crash(&mut self, lands: bool) {
         if let Some((_, snapshot)) = self.writing.take()
             && lands

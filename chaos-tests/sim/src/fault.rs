@@ -15,8 +15,8 @@ pub use scenes::draw_scene;
 /// Longer than any run.
 pub const FOREVER: Duration = Duration::from_secs(100_000);
 
-/// Something that goes wrong. Whoever is hit is told by index; `group` and `pick` are reduced to
-/// what exists when the fault strikes.
+/// A fault. Its victim is an index; `group` and `pick` are reduced to what exists when the fault is
+/// injected.
 #[derive(Clone, Debug)]
 pub enum Fault {
     /// A sentinel dies and comes back with what its disk holds.
@@ -33,17 +33,17 @@ pub enum Fault {
         loss: Loss,
         down: Duration,
     },
-    /// A sentinel's process gets no time; its inputs wait.
+    /// A sentinel's process is suspended; its inputs wait.
     StallSentinel { who: usize, span: Duration },
-    /// ... from its next effect of a kind on.
+    /// Like `StallSentinel`, starting at its next effect of a kind.
     StallAt {
         who: usize,
         mark: Mark,
         after: bool,
         span: Duration,
     },
-    /// The clock that a sentinel reads jumps: a process cannot tell that from a stall. The wall
-    /// clock of a stock one may also go back.
+    /// A sentinel's clock jumps, which the process cannot distinguish from a stall. The wall clock
+    /// of a stock sentinel may also jump back.
     ClockJump { who: usize, span: Duration },
     /// The clock that a sentinel reads stands still.
     ClockStop { who: usize, span: Duration },
@@ -76,15 +76,15 @@ pub enum Fault {
         reply: PingReply,
         span: Duration,
     },
-    /// A host loses all others.
+    /// A host is cut off from all others.
     Isolate {
         host: usize,
         way: Way,
         span: Duration,
     },
-    /// Hosts whose bit is set and hosts whose bit is not set lose each other.
+    /// A partition separates the hosts whose bit is set from the others.
     Split { mask: u64, way: Way, span: Duration },
-    /// Two hosts lose each other.
+    /// A partition separates two hosts.
     Pair {
         a: usize,
         b: usize,
@@ -99,7 +99,7 @@ pub enum Fault {
     },
     /// Packets are lost and sent again by TCP.
     Loss { permille: u32, span: Duration },
-    /// Messages are lost, doubled and reordered on connections that stay.
+    /// Messages are lost, duplicated and reordered on connections that stay open.
     Raw { permille: u32, span: Duration },
     /// This share of all connections breaks now.
     Resets { permille: u32 },
@@ -113,8 +113,8 @@ pub enum Fault {
     },
     /// `SENTINEL RESET`.
     Reset { who: usize, group: usize },
-    /// A dashboard, or its way to the store, is hit. It is the leader, if there is one, unless
-    /// `is_any`.
+    /// A dashboard, or its connection to the store, fails. It is the leader, if there is one,
+    /// unless `is_any`.
     Board {
         board: usize,
         is_any: bool,
@@ -135,7 +135,7 @@ pub enum Fault {
     LateProxy { proxy: usize, span: Duration },
     /// Orders to servers and proxies arrive late, and the leader dies after so many calls.
     LateOrders { calls: u64, span: Duration },
-    /// Two sets of hosts lose each other. A firewall that rejects makes connections fail at once.
+    /// A partition separates two sets of hosts. If it `rejects`, connections fail at once.
     Cut {
         a: Hosts,
         b: Hosts,
@@ -184,7 +184,7 @@ pub enum Target {
     Node { pick: usize },
 }
 
-/// What is lost of a sentinel's state. It keeps its id, and it knows that something is lost.
+/// What a sentinel loses of its state. It keeps its id, and can detect the loss.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Loss {
     /// All but what its operator wrote.
@@ -193,14 +193,14 @@ pub enum Loss {
     Last,
 }
 
-/// As what a server comes back.
+/// The state in which a server restarts.
 #[derive(Clone, Copy, Debug)]
 pub struct Comeback {
     /// A replica comes back with the configuration of a master.
     pub as_master: bool,
     /// Without its data.
     pub empty: bool,
-    /// Without so many of the last bytes of its stream, or a few more.
+    /// How many bytes at the end of its replication stream it has lost, at least.
     pub lost: u64,
     /// How long it loads.
     pub loading: Duration,
@@ -239,11 +239,11 @@ pub enum Mark {
     Vote,
     /// A vote is asked for.
     AskVote,
-    /// A server is told to become master or to follow.
+    /// A server is reconfigured as a master or a replica.
     Reconfigure,
     /// The topology is published.
     Topology,
-    /// A hello leaves.
+    /// A hello is sent.
     Publish,
 }
 

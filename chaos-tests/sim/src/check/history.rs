@@ -12,9 +12,7 @@ use crate::moment::Moment;
 /// A write that a server has executed.
 #[derive(Clone, Copy, Debug)]
 pub struct Write {
-    /// Its key.
     pub key: Key,
-    /// Its value.
     pub value: u64,
     /// When it was executed.
     pub at: Moment,

@@ -1,6 +1,6 @@
-//! Down detection under watch: nothing is S_DOWN sooner than down-after after its last proof of
-//! life, counted on the sentinel's clock without the time in which its process could not hear; and
-//! nothing is judged in TILT.
+//! Checks down detection. No instance may be S_DOWN sooner than down-after after its last valid
+//! reply, measured on the sentinel's clock without the time in which the process was stalled. No
+//! sentinel may act in TILT.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,11 +16,11 @@ use codis_sentinel_proto::{PingReply, Reply, WriteProbe};
 use super::Rule;
 use crate::plan::Plan;
 
-/// What a machine may miss of a stall: it notices it from the first call that does not come, and
-/// a machine is called every 100 ms; and it passes over what is no more than the jitter of timers.
+/// The part of a stall that a machine may not notice: it is called only every 100 ms, and it
+/// ignores delays within the jitter of timers.
 const STALL_UNSEEN: Duration = Duration::from_millis(130);
 
-/// What no sentinel may say in TILT.
+/// Events that no sentinel may emit in TILT.
 const JUDGEMENTS: [&str; 5] = [
     "+sdown",
     "+odown",
@@ -29,7 +29,7 @@ const JUDGEMENTS: [&str; 5] = [
     "+selected-slave",
 ];
 
-/// The observer.
+/// The checker of down detection.
 #[derive(Debug)]
 pub struct Judgement {
     down_after: Duration,
@@ -39,12 +39,12 @@ pub struct Judgement {
     sentinels: Vec<Evidence>,
 }
 
-/// What one process could know.
+/// What one sentinel process could have observed.
 #[derive(Debug, Default)]
 struct Evidence {
     started: Time,
     tilt: bool,
-    /// Its clock stood still for it, all in all, and how often.
+    /// The total time that it was stalled; `stalls` counts the stalls.
     lost: Duration,
     stalls: u32,
     stalled: Option<Time>,
@@ -52,13 +52,13 @@ struct Evidence {
     proofs: BTreeMap<Addr, Proof>,
     /// Servers whose last INFO said that they are replicas.
     replicas: BTreeMap<Addr, bool>,
-    /// Masters that it has accused of having lost data, at some time.
+    /// Masters that it has ever reported as having lost data.
     accused: BTreeSet<Addr>,
-    /// Servers that have refused writes, at some time.
+    /// Servers that have ever refused writes.
     refused: BTreeSet<Addr>,
 }
 
-/// The last proof of life of an address: when on the clock, after which losses.
+/// The last valid reply from an address, with the sentinel's stall totals at that time.
 #[derive(Clone, Copy, Debug)]
 struct Proof {
     at: Time,
@@ -67,7 +67,7 @@ struct Proof {
 }
 
 impl Judgement {
-    /// An observer of the sentinels of a plan.
+    /// Creates a checker for the sentinels of a plan.
     pub fn new(plan: &Plan) -> Self {
         Self {
             down_after: plan.down_after,
@@ -94,7 +94,7 @@ impl Judgement {
         self.sentinels[who].stalled.get_or_insert(local);
     }
 
-    /// It goes on.
+    /// A stalled process resumes.
     pub fn on_resume(&mut self, who: usize, local: Time) {
         let heard = &mut self.sentinels[who];
         if let Some(since) = heard.stalled.take() {
@@ -103,7 +103,7 @@ impl Judgement {
         }
     }
 
-    /// A PING leaves.
+    /// A sentinel sends a PING.
     pub fn on_ping(&mut self, who: usize, command: CommandId, addr: &Addr) {
         self.sentinels[who].pings.insert(command, addr.clone());
     }
@@ -118,7 +118,7 @@ impl Judgement {
         reply: &Reply,
     ) {
         let heard = &mut self.sentinels[who];
-        // Its answer counts, whatever comes for it later: the network doubles replies.
+        // Only the first reply to a PING counts, because the network may duplicate replies.
         let pinged = heard.pings.remove(&command);
         match (reply, from) {
             (Reply::Ping(PingReply::Pong | PingReply::Loading | PingReply::MasterDown), _) => {
@@ -148,7 +148,7 @@ impl Judgement {
         }
     }
 
-    /// A sentinel says what it judges; `may_order` when an operator told it to.
+    /// Checks an event of a sentinel. `is_ordered` is true during a failover forced by an operator.
     pub fn on_event(
         &mut self,
         who: usize,
@@ -196,7 +196,8 @@ impl Judgement {
         Ok(())
     }
 
-    /// Before down-after has passed refusals make O_DOWN, and only where a majority sees them.
+    /// Before down-after has passed, only refused connections that a majority sees may cause
+    /// O_DOWN.
     fn judge_o_down(&self, who: usize, local: Time, payload: &str) -> Result<(), (Rule, String)> {
         let Some(silent) = self.silent(who, local, payload) else {
             return Ok(());
@@ -214,8 +215,8 @@ impl Judgement {
         Ok(())
     }
 
-    /// For how long an instance has not proven life, at most; `None` where something else than
-    /// silence may have made it down.
+    /// Returns an upper bound of the time since the instance's last valid reply, or `None` if it
+    /// may be down for another reason than silence.
     fn silent(&self, who: usize, local: Time, payload: &str) -> Option<Duration> {
         let heard = &self.sentinels[who];
         let addr = addr_of(payload)?;

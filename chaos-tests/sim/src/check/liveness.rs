@@ -1,4 +1,5 @@
-//! Once the faults stop: one master that all agree on, that lives, and that all follow.
+//! Checks that after the faults all sentinels agree on one running master, which all replicas
+//! follow.
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
@@ -7,8 +8,8 @@ use crate::moment::Moment;
 use crate::node::Node;
 use crate::view::View;
 
-/// Judges one group by its name, how its sentinels see it, and its living servers. The error says
-/// what is missing.
+/// Checks one group, given its sentinels' views and its running servers. The error says what is
+/// missing.
 pub fn judge(
     name: &str,
     views: &[Option<View>],

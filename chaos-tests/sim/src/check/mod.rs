@@ -1,5 +1,5 @@
-//! What must hold: `safety` and `judgement` of sentinels, `records` of the store and `history`
-//! of the clients after every step, and `liveness` once the faults have stopped.
+//! The rules of a run. After every step, `safety` and `judgement` check the sentinels, `records`
+//! the store, and `history` the clients. `liveness` is checked after the faults have stopped.
 
 pub(crate) mod history;
 pub(crate) mod judgement;
@@ -15,7 +15,7 @@ pub(crate) use safety::Safety;
 
 use crate::moment::Moment;
 
-/// What was broken.
+/// A rule that a run must not break.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Rule {
     /// One leader for each (master, epoch).
@@ -26,7 +26,7 @@ pub enum Rule {
     OneVote,
     /// A vote is on disk before it is sent or counted.
     DurableVote,
-    /// Epochs never fall.
+    /// Epochs never decrease.
     EpochFell,
     /// A config epoch names one address.
     OneAddress,
@@ -34,39 +34,40 @@ pub enum Rule {
     OnePromotion,
     /// A failover starts only when the quorum sees the master down.
     Quorum,
-    /// An order makes sense: a server never follows itself or another group.
+    /// A server is never made a replica of itself or of a server in another group.
     Order,
     /// The contract between machine and shell.
     Contract,
     /// The machine panicked.
     Panic,
-    /// Nothing is down sooner than down-after after its last proof of life.
+    /// No instance is down sooner than down-after after its last valid reply.
     EarlyDown,
-    /// Nothing is judged in TILT.
+    /// No sentinel marks an instance down or fails over in TILT.
     Tilt,
     /// A failover causes no other one.
     Again,
     /// A split vote is decided within a bounded time.
     Undecided,
-    /// A master that takes no writes is replaced in time, when an operator wants it.
+    /// A master that refuses writes is replaced in time, if that is configured.
     Refusal,
     /// A master that restarts with less data is not followed while a replica has it.
     LostData,
     /// An acknowledged write is read, and a new master has it if a replica had confirmed it.
     LostWrite,
-    /// Nobody writes at an old epoch after a new master was opened.
+    /// No proxy writes at an old epoch after a new master was promoted.
     StaleWrite,
-    /// Once the faults stop, all agree in time.
+    /// After the faults stop, all processes agree in time.
     Liveness,
     /// When nothing else is wrong, failover is fast.
     Slow,
     /// A dashboard that does not lead changes nothing in the store.
     StaleCommit,
-    /// Terms only grow, one dashboard each.
+    /// Terms only increase, and each belongs to one dashboard.
     Term,
-    /// A slot's record goes from state to state as it may, and changes its owner at the end only.
+    /// A slot's record makes only valid transitions, and changes its owner only at the end of a
+    /// migration or in a reversal.
     Transition,
-    /// The epoch of a group never falls.
+    /// The epoch of a group never decreases.
     Epoch,
     /// No proxy serves a slot by routes that do not show all of its keys.
     Stranded,
@@ -88,13 +89,13 @@ pub enum Rule {
 }
 
 /// A broken rule.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
-    /// When.
+    /// The virtual time of the violation.
     pub at: Moment,
-    /// Which.
     pub rule: Rule,
-    /// How.
+    /// A description for the report.
     pub text: String,
 }
 

@@ -37,7 +37,7 @@ pub fn judge(changed: &Changed) -> Result<(), (Rule, String)> {
     Ok(())
 }
 
-/// Whether a slot's record may change like this.
+/// Returns true if this is a valid transition of a slot's record.
 fn may_follow(before: &SlotMapping, after: &SlotMapping) -> bool {
     let (from, to) = (before.action.state, after.action.state);
     let same = before.group_id == after.group_id;

@@ -1,7 +1,7 @@
-//! What must hold after every step, whatever happens.
+//! The sentinels' safety rules, which must hold after every step under any faults.
 //!
-//! The checker watches from outside: it sees every effect that a sentinel's shell carries out,
-//! every reply that reaches a machine, and what each disk has confirmed. It keeps votes, leaders,
+//! The checker observes from outside: it sees every effect that a sentinel's shell executes, every
+//! reply that reaches a machine, and what each disk has confirmed. It keeps votes, leaders,
 //! promotions and addresses by epoch for the whole run, across all crashes.
 
 mod votes;
@@ -29,15 +29,15 @@ const OPINION_KEPT: Duration = Duration::from_millis(5_600);
 /// A group by index, and an epoch of it.
 type Term = (usize, Epoch);
 
-/// The observer.
+/// The checker of the safety rules.
 #[derive(Debug)]
 pub struct Safety {
     /// The first rule that was broken.
     pub violation: Option<Violation>,
     /// Packets sent.
     pub messages: u64,
-    /// Orders that made the master of the highest epoch a replica: allowed when whoever gave it
-    /// could not know, but never without harm.
+    /// Commands that made the master of the highest epoch a replica. This is allowed if the sender
+    /// could not know that epoch, but it is always harmful.
     pub demoted: u64,
     names: Vec<String>,
     needed: Vec<usize>,
@@ -47,19 +47,19 @@ pub struct Safety {
     votes: BTreeMap<(usize, Term), usize>,
     leaders: BTreeMap<Term, usize>,
     addresses: BTreeMap<Term, Addr>,
-    /// What an operator made a sentinel monitor, and the epoch that it first gave to it: no
-    /// election chose that address, and no peer believes it.
+    /// The address that an operator made a sentinel monitor, and the first epoch that the sentinel
+    /// reported for it. No election chose that address, and no peer adopts it.
     by_operator: BTreeMap<(usize, usize), (Addr, Option<Epoch>)>,
     promotions: BTreeMap<Term, (usize, Addr)>,
     attempts: BTreeMap<usize, u64>,
     /// Sentinels that behave like stock.
     stock: Vec<bool>,
-    /// Epochs that a stock sentinel took without the votes, or gave to a second address.
+    /// Epochs that a stock sentinel claimed without enough votes, or assigned to a second address.
     forked: BTreeSet<Term>,
     watched: Vec<Watched>,
 }
 
-/// What the observer knows of one process.
+/// What the checker knows about one process.
 #[derive(Debug, Default)]
 struct Watched {
     current_epoch: Epoch,
@@ -67,22 +67,22 @@ struct Watched {
     /// The epoch of the failover that it leads or wants to lead.
     attempt: BTreeMap<usize, Epoch>,
     last_new_epoch: Epoch,
-    /// Groups whose next or present failover an operator ordered.
+    /// Groups whose next or current failover an operator has forced.
     forced: BTreeSet<usize>,
     down: BTreeMap<usize, String>,
-    /// For how long its clock stood still, or what it said was held back.
+    /// How long its clock was stopped or its output was delayed.
     paused: Duration,
     questions: BTreeMap<CommandId, (Host, Addr)>,
-    /// The word of each peer about each address.
+    /// Each peer's opinion about each address.
     opinions: BTreeMap<(Host, Addr), Opinion>,
 }
 
-/// A peer's word about a master.
+/// Whether a peer considers a master down.
 #[derive(Clone, Copy, Debug, Default)]
 struct Opinion {
-    /// What arrived last.
+    /// The reply that arrived last.
     last: Option<(Moment, bool)>,
-    /// What answered the newest question.
+    /// The reply to the newest question.
     newest: Option<(CommandId, Moment, bool)>,
 }
 
@@ -95,9 +95,10 @@ impl Opinion {
 }
 
 impl Safety {
-    /// An observer of the clusters of a plan.
+    /// Creates a checker for the groups of a plan.
     pub fn new(plan: &Plan) -> Self {
-        // Voters that were forgotten do not count: one vote of each and one leader remain.
+        // Forgotten voters shrink the majority, so only single votes and single leaders are
+        // checked.
         let majority = if plan.forget_after.is_zero() {
             plan.sentinels / 2 + 1
         } else {
@@ -132,12 +133,12 @@ impl Safety {
         }
     }
 
-    /// Learns a server.
+    /// Registers a server.
     pub fn learn_server(&mut self, addr: &Addr, group: usize) {
         self.groups.insert(addr.clone(), group);
     }
 
-    /// Learns a sentinel.
+    /// Registers a sentinel.
     pub fn learn_sentinel(&mut self, id: &SentinelId, who: usize) {
         self.ids.insert(id.clone(), who);
     }
@@ -201,7 +202,7 @@ impl Safety {
         self.watched[who] = watched;
     }
 
-    /// The clock of a process stands still, or it stops between a decision and its word.
+    /// A process's clock is stopped, or it stalls between a decision and its message.
     pub fn on_pause(&mut self, who: usize, span: Duration) {
         self.watched[who].paused += span;
     }
@@ -211,13 +212,13 @@ impl Safety {
         self.watched[who].forced.insert(group);
     }
 
-    /// Whether an operator's failover is under way at a sentinel.
+    /// Returns true if a forced failover is in progress at a sentinel.
     pub fn is_forced(&self, who: usize) -> bool {
         !self.watched[who].forced.is_empty()
     }
 
-    /// An operator makes a sentinel monitor an address. One that the sentinel did not hold before
-    /// has no epoch: nothing else may lower it.
+    /// An operator makes a sentinel monitor an address. A new address starts without an epoch; this
+    /// is the only way in which a config epoch may decrease.
     pub fn on_monitor(&mut self, who: usize, group: usize, addr: &Addr) {
         let held = self.watched[who].config_epochs.get(&group).copied();
         if held.is_some_and(|epoch| self.addresses.get(&(group, epoch)) != Some(addr)) {
@@ -226,7 +227,7 @@ impl Safety {
         self.by_operator.insert((who, group), (addr.clone(), None));
     }
 
-    /// The machine has handled something, and its effects are carried out.
+    /// Checks a machine after it has handled an input and its effects were executed.
     pub fn after_step(&mut self, at: Moment, who: usize, brain: &Brain) {
         let (held, now) = (self.watched[who].current_epoch, brain.current_epoch());
         if now < held {
@@ -250,7 +251,7 @@ impl Safety {
     pub fn on_reply(&mut self, who: usize, command: CommandId, reply: &Reply, at: Moment) {
         if let Reply::MasterDown(opinion) = reply {
             let watched = &mut self.watched[who];
-            // A doubled reply is no second answer.
+            // Ignore a duplicated reply.
             let Some(key) = watched.questions.remove(&command) else {
                 return;
             };
@@ -259,7 +260,7 @@ impl Safety {
             };
             let heard = watched.opinions.entry(key).or_default();
             heard.last = Some((at, opinion.down));
-            // A network that reorders replies leaves it open which one is the peer's last word.
+            // If the network reorders replies, either one may count as the peer's latest.
             if heard
                 .newest
                 .is_none_or(|(question, _, _)| question < command)
@@ -269,7 +270,7 @@ impl Safety {
         }
     }
 
-    /// Any effect, before it is carried out.
+    /// Checks an effect before it is executed.
     pub fn on_effect(&mut self, at: Moment, who: usize, effect: &Effect) {
         match effect {
             Effect::Send {
@@ -280,7 +281,8 @@ impl Safety {
                 let held = self.group_named(&hello.master_name);
                 let held = held.and_then(|group| self.watched[who].config_epochs.get(&group));
                 if self.stock[who] && held.is_some_and(|held| epoch < *held) {
-                    // It writes before its connection is open, so what arrives may be old.
+                    // A stock sentinel writes before its connection is open, so its hello may be
+                    // old.
                     return;
                 }
                 self.on_address(at, who, &hello.master_name, epoch, &hello.master);
@@ -311,7 +313,7 @@ impl Safety {
         let Some(group) = self.group_named(name) else {
             return;
         };
-        // Epoch zero was decided by nobody.
+        // Epoch zero is not the result of an election.
         if epoch > Epoch::ZERO && !self.is_by_operator(who, group, epoch, addr) {
             let known = self.addresses.entry((group, epoch));
             let known = known.or_insert_with(|| addr.clone());
@@ -342,7 +344,7 @@ impl Safety {
         holds
     }
 
-    /// A sentinel orders a server to follow another, or nobody.
+    /// A sentinel makes a server a replica of `follow`, or a master.
     pub fn on_order(&mut self, at: Moment, who: usize, target: &Addr, follow: Option<&Addr>) {
         let Some(group) = self.groups.get(target).copied() else {
             let text = format!("s{} reconfigures {target}, which is not a server", who + 1);
@@ -392,7 +394,7 @@ impl Safety {
             .map(|(_, addr)| addr)
     }
 
-    /// A sentinel says what it does.
+    /// Checks an event that a sentinel emits.
     pub fn on_event(&mut self, at: Moment, who: usize, event: &Event, confirmed: &Snapshot) {
         let mut words = event.payload.split(' ');
         if event.name == "+new-epoch" {
@@ -443,7 +445,7 @@ impl Safety {
         *self.attempts.entry(group).or_default() += 1;
         let watched = &mut self.watched[who];
         watched.attempt.insert(group, watched.last_new_epoch);
-        // Stock keeps the words of its peers about an address that is no longer the master's.
+        // A stock sentinel keeps its peers' opinions about a former address of the master.
         if watched.forced.contains(&group) || self.stock[who] {
             return;
         }

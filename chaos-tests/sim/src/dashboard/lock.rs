@@ -1,5 +1,5 @@
-//! The lock of a dashboard: takes it, reads and writes the term, and renews the lease three times
-//! in its span, as the coordinator's keeper of leases does.
+//! A dashboard's lock: acquires it, reads and writes the term, and renews the lease three times per
+//! lease period, like the real coordinator client.
 
 use std::time::Duration;
 
@@ -21,27 +21,27 @@ struct Lease {
     is_renewing: bool,
 }
 
-/// What a call for the lock was for.
+/// The purpose of a call to the store.
 #[derive(Clone, Copy, Debug)]
 pub enum Step {
-    /// To take it.
+    /// Acquire the lock.
     Take {
-        /// By which lease.
+        /// The session of the lease.
         session: u64,
-        /// When that left.
+        /// When the call was sent.
         sent: Time,
     },
-    /// To read the last term, once it is taken.
+    /// Read the last term, after acquiring the lock.
     ReadTerm,
-    /// To write the next one.
+    /// Write the next term.
     WriteTerm,
-    /// To release it.
+    /// Release the lock.
     Release,
-    /// To renew its lease.
+    /// Renew the lease.
     Renew {
-        /// Which.
+        /// The session of the lease.
         session: u64,
-        /// When that left.
+        /// When the call was sent.
         sent: Time,
     },
 }
@@ -57,7 +57,7 @@ pub struct Lock {
     held: Option<Lease>,
     /// The record of the last leader, as it was when the lock was taken.
     pub last: Option<TermRecord>,
-    /// The one step that is under way, besides the lease.
+    /// The call in flight, apart from a renewal.
     step: Option<u64>,
 }
 
@@ -75,7 +75,7 @@ impl Lock {
         }
     }
 
-    /// To when it is held unless it is renewed.
+    /// Returns when the lock expires unless it is renewed.
     pub fn until(&self) -> Option<Time> {
         self.held.as_ref().map(|held| held.until)
     }
@@ -87,7 +87,7 @@ impl Lock {
         renew.into_iter().chain([held.until]).min()
     }
 
-    /// Tries to take it.
+    /// Tries to acquire the lock.
     pub fn take(&mut self, now: Time, routes: &mut Routes) {
         self.sessions += 1;
         let (session, span, sent) = (self.prefix | self.sessions, self.span, now);
@@ -102,7 +102,7 @@ impl Lock {
         self.ask(Step::WriteTerm, call, routes);
     }
 
-    /// Releases it, if it is held.
+    /// Releases the lock, if it is held.
     pub fn release(&mut self, routes: &mut Routes) -> Option<Input> {
         let Some(Lease { session, .. }) = self.held.take() else {
             return Some(Input::Released);
@@ -111,7 +111,7 @@ impl Lock {
         None
     }
 
-    /// Renews the lease when it is time; one that ran out is lost.
+    /// Renews the lease when that is due, or reports that it has expired.
     pub fn keep(&mut self, now: Time, routes: &mut Routes) -> Option<Input> {
         let held = self.held.as_mut()?;
         if held.until <= now {
@@ -184,7 +184,7 @@ impl Lock {
         }
     }
 
-    /// The one step under way; what was under way before is given up.
+    /// Starts a step, and abandons the one in flight.
     fn ask(&mut self, step: Step, call: StoreCall, routes: &mut Routes) {
         if let Some(before) = self.step.take() {
             routes.forget(before);

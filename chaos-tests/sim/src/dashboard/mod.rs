@@ -1,9 +1,8 @@
-//! A process of a dashboard: the product's own machine, and what its shell does for it.
+//! A dashboard process: the real state machine with a simulated shell.
 //!
-//! The machine decides everything. Here its orders become calls on the simulated wire, one after
-//! the other, and the answers come back in its words; besides there are the keeper of the lock's
-//! lease and the client of the store. Parts that are broken on purpose are broken here, on the way
-//! in or out ([`Sabotage`]).
+//! The machine makes all decisions. This module turns its effects into calls on the simulated
+//! network, and the responses into its inputs. It also renews the lock's lease and is the client of
+//! the store. Deliberate defects ([`Sabotage`]) are applied here, to inputs or to effects.
 
 mod answers;
 mod lock;
@@ -45,12 +44,7 @@ pub enum Input {
     /// Time has passed.
     Tick,
     /// A call has ended.
-    Answer {
-        /// Which.
-        call: u64,
-        /// How.
-        answer: Answer,
-    },
+    Answer { call: u64, answer: Answer },
     /// An operator's call.
     Operate(Decide),
     /// An operator's call to promote a server.
@@ -85,22 +79,22 @@ impl std::fmt::Debug for Input {
     }
 }
 
-/// How dashboards are set.
+/// The settings of the simulated dashboards.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
     /// How long the lock lasts.
     pub lease: Duration,
     /// `ha_lease`.
     pub proxy_lease: Duration,
-    /// How many slots are under way.
+    /// The limits on concurrent migrations.
     pub limits: Limits,
-    /// What is broken.
+    /// The deliberate defect, if any.
     pub sabotage: Sabotage,
     /// Servers have no commands for slots.
     pub is_stock: bool,
 }
 
-/// One life of a dashboard.
+/// One run of a dashboard, from its start to its exit.
 #[derive(Debug)]
 pub struct Process {
     number: usize,
@@ -113,7 +107,7 @@ pub struct Process {
     /// What the store requires of each write of this term.
     guard: Option<TermRecord>,
     tickets: u64,
-    /// What each proxy was sent last, for one that is believed whatever it holds.
+    /// What each proxy was sent last; used only by the defect that trusts proxies without looking.
     sent: BTreeMap<usize, BTreeMap<u16, Slot>>,
 }
 
@@ -156,7 +150,7 @@ impl Process {
         self.machine.term()
     }
 
-    /// Takes what reached it; gives the calls that leave.
+    /// Handles an input, and returns the calls to send.
     pub fn handle(&mut self, now: Time, input: Input) -> Vec<Ask> {
         if let Some(until) = self.lock.until() {
             self.machine.handle(now, dashboard::Input::Renewed(until));
@@ -247,7 +241,7 @@ impl Process {
         }
     }
 
-    /// Takes a step to the lead or back.
+    /// Executes an effect of the leader election.
     fn lead(&mut self, now: Time, step: leader::Effect) -> Option<dashboard::Input> {
         match step {
             leader::Effect::TryLock => {
@@ -322,7 +316,7 @@ impl Process {
         }
     }
 
-    /// Goes on with what the store does for a call; gives the answer at the end.
+    /// Continues a multi-step store operation, and returns its result once it has ended.
     fn go_on(
         &mut self,
         id: u64,

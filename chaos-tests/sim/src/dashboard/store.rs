@@ -1,5 +1,5 @@
-//! The client of the store: reads all records, finishes the edit that another leader left half
-//! done, and writes batches, in the order of the product's.
+//! The client of the store. It reads all records, finishes an edit that another leader left
+//! incomplete, and writes batches, in the same order as the real client.
 
 use std::collections::VecDeque;
 
@@ -11,20 +11,20 @@ use crate::wire::{Section, StoreAnswer, StoreCall, TermRecord, Write};
 /// Writes of one commit: small, so that some edits need several.
 pub const COMMIT_WRITES_MAX: usize = 4;
 
-/// What comes next.
+/// The next step of a store operation.
 #[derive(Debug)]
 pub enum Step<T> {
-    /// This call.
+    /// Send this call.
     Ask(StoreCall),
-    /// The end.
+    /// The operation has succeeded.
     Done(T),
-    /// Another one leads.
+    /// Another dashboard leads.
     Fenced,
-    /// The store did not do it.
+    /// The store failed.
     Failed,
 }
 
-/// A batch of writes that happens whole or not at all.
+/// An atomic batch of writes.
 #[derive(Debug)]
 pub struct Batch {
     guard: TermRecord,
@@ -50,7 +50,7 @@ impl Batch {
         Some(batch)
     }
 
-    /// The writes of an edit that is on record.
+    /// Returns the writes that apply a stored edit.
     pub fn carry_out(guard: TermRecord, changes: Vec<Change>) -> Self {
         let writes = changes.into_iter().map(Box::new).map(Write::Record);
         let writes: Vec<Write> = writes.chain([Write::ForgetEdit]).collect();
@@ -70,7 +70,7 @@ impl Batch {
         }
     }
 
-    /// What comes after a commit.
+    /// Handles the result of a commit.
     pub fn handle(&mut self, answer: Option<StoreAnswer>) -> Step<()> {
         match answer {
             Some(StoreAnswer::Done) => self.next(),
@@ -80,7 +80,7 @@ impl Batch {
     }
 }
 
-/// A reading of all records.
+/// Reads all records, section by section.
 #[derive(Debug)]
 pub struct Loader {
     guard: TermRecord,
@@ -90,7 +90,7 @@ pub struct Loader {
 }
 
 impl Loader {
-    /// Begins.
+    /// Returns a loader and its first call.
     pub fn new(guard: TermRecord) -> (Self, StoreCall) {
         let loader = Self {
             guard,
@@ -101,7 +101,7 @@ impl Loader {
         (loader, StoreCall::ReadEdit)
     }
 
-    /// What comes after an answer.
+    /// Handles a response, and returns the next step.
     pub fn handle(&mut self, answer: Option<StoreAnswer>) -> Step<Records> {
         if let Some(batch) = &mut self.finishing {
             match batch.handle(answer) {

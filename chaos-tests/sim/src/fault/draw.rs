@@ -67,7 +67,7 @@ pub fn one_master_each(rng: &mut Rng, plan: &Plan) -> Vec<(Moment, Fault)> {
     lost.collect()
 }
 
-/// Two servers of one group.
+/// Draws a partition between two servers of one group.
 fn draw_lag(rng: &mut Rng, plan: &Plan, group: usize, way: Way, span: Duration) -> Fault {
     let first = plan.node_host(plan.first_node(group));
     let nodes = plan.groups[group].nodes;
@@ -179,7 +179,8 @@ fn draw_bounce(rng: &mut Rng, plan: &Plan, target: Target) -> Fault {
     }
 }
 
-/// Around a vote, mostly: what is lost then matters most, and most to those that ask at once.
+/// Mostly loses the state right after a vote, and often restarts at once: that is when a forgotten
+/// vote matters most.
 fn draw_loss(rng: &mut Rng, who: usize, span: Duration) -> Fault {
     let after_answer = CrashPoint::At {
         mark: Mark::Answer,
@@ -235,7 +236,7 @@ fn draw_sickness(rng: &mut Rng, target: Target, span: Duration) -> Fault {
     }
 }
 
-/// Around the times that matter to the machines: well under, near and well over down-after.
+/// Draws a duration well below, near or well above down-after, where behavior differs.
 fn draw_span(rng: &mut Rng, plan: &Plan) -> Duration {
     let down_after = plan.down_after.as_millis() as u64;
     match rng.index(4) {

@@ -1,5 +1,5 @@
-//! Votes and leaders: one vote for each (sentinel, master, epoch), on disk before anybody hears of
-//! it, and one leader with the votes of a majority.
+//! Checks votes and leaders: one vote per (sentinel, master, epoch), written to disk before it is
+//! sent, and one leader with the votes of a majority.
 
 use codis_core::addr::Addr;
 use codis_sentinel_proto::Opinion;
@@ -50,7 +50,8 @@ impl Safety {
         let name = &self.names[term.0];
         let durable = match confirmed.masters.get(name) {
             Some(master) => Some(master.leader_epoch),
-            // Removed meanwhile: when it is monitored again no vote starts at or below this.
+            // The master was removed meanwhile. If it is monitored again, votes start above this
+            // epoch.
             None => confirmed
                 .epoch_floors
                 .get(name)
@@ -115,7 +116,8 @@ impl Safety {
         given.count()
     }
 
-    /// Whether a sentinel has the votes of an epoch, with its own where it is free.
+    /// Returns true if a sentinel has enough votes in an epoch, counting its own unless it voted
+    /// for another.
     fn has_votes(&self, who: usize, term: Term) -> bool {
         let own = self
             .votes
@@ -124,7 +126,8 @@ impl Safety {
         self.votes_of_peers(who, term) + usize::from(own) >= self.needed[term.0]
     }
 
-    /// Epochs that a stock sentinel took without the votes, or gave to a second address.
+    /// Returns the number of epochs that a stock sentinel claimed without enough votes, or assigned
+    /// to a second address.
     pub fn forked(&self) -> u64 {
         self.forked.len() as u64
     }
