@@ -82,7 +82,7 @@ impl Clock {
         self.stop = Some((now.0, (now + span).0));
     }
 
-    /// If it stands still, it goes on now.
+    /// Restarts the clock now, if it is stopped.
     pub fn go_on(&mut self, now: Moment) {
         if let Some((from, until)) = &mut self.stop {
             *until = now.0.clamp(*from, *until);

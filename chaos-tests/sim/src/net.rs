@@ -1,7 +1,7 @@
-//! The network: which host reaches which, how fast, and the connections between them.
+//! The network: which hosts reach each other, with what delay, and the connections between them.
 //!
-//! A connection is a pair of pipes that keep order, as TCP does: a packet that cannot pass holds
-//! all later ones back until the sender tries again, and gives up after [`GIVE_UP`].
+//! A connection is a pair of ordered pipes, as in TCP: a packet that cannot pass blocks all later
+//! ones until it is retransmitted, and the sender aborts after [`GIVE_UP`].
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use codis_sentinel_proto::{Channel, Command, Reply};
 
 use crate::moment::Moment;
 
-/// A sender gives a connection up when nothing passed for so long.
+/// A sender aborts a connection on which nothing has passed for this long.
 pub const GIVE_UP: Duration = Duration::from_secs(12);
 /// The first wait before a lost packet is sent again; it doubles up to [`RETRANSMIT_MAX`].
 pub const RETRANSMIT: Duration = Duration::from_millis(200);
@@ -42,7 +42,7 @@ pub enum Packet {
     Syn,
     /// Opened.
     SynAck,
-    /// Nobody there.
+    /// A reset: no process has this connection.
     Rst,
     /// Closed by the sender.
     Fin,
@@ -122,9 +122,9 @@ impl Conn {
 /// One direction of a connection.
 #[derive(Debug, Default)]
 pub struct Pipe {
-    /// What is under way, and when it arrives at the earliest.
+    /// The packets in flight, each with its earliest time of arrival.
     pub packets: VecDeque<(Moment, Packet)>,
-    /// Somebody will look at the first packet.
+    /// The delivery of the first packet is scheduled.
     pub scheduled: bool,
     /// Since when the first packet cannot pass.
     pub stalled: Option<Moment>,

@@ -234,7 +234,7 @@ impl Node {
         }
     }
 
-    /// A history of its own that goes on from the one before.
+    /// Starts a new replication history that continues the previous one.
     fn begin_history(&mut self, rng: &mut Rng) {
         self.data.history_before = std::mem::replace(&mut self.data.history, rng.hex_id());
         self.data.offset_before = self.offset;
@@ -251,7 +251,7 @@ impl Node {
         }
     }
 
-    /// The transaction of a reconfiguration. Tells whether clients were dropped.
+    /// Executes the transaction of a reconfiguration.
     pub fn reconfigure(
         &mut self,
         now: Moment,

@@ -79,9 +79,10 @@ pub struct Stats {
     pub failed: u64,
     /// Writes whose outcome is unknown.
     pub unknown: u64,
-    /// Keys that show nothing, because a proxy lied or was not heard for longer than its fence.
+    /// Keys that are not checked, because a proxy lied or was unreachable for longer than its
+    /// fence.
     pub tainted: u64,
-    /// Actions that said that they wait for a proxy that never goes on.
+    /// Migrations that reported waiting for a proxy that never resumes.
     pub blocked: u64,
     /// Servers that became masters.
     pub promoted: u64,

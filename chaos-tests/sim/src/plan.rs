@@ -74,7 +74,7 @@ pub struct Plan {
     pub bounce: Option<Comeback>,
     /// All sentinels draw the same random delays: votes split again and again.
     pub same_seed: bool,
-    /// Instead of the last blow the masters go on and refuse writes.
+    /// Instead of failing at the end of the run, the masters keep running and refuse writes.
     pub last_refusal: Option<Refusal>,
     /// Sentinels know each other from the start instead of by hello.
     pub acquainted: bool,
@@ -121,7 +121,7 @@ pub enum Blow {
     Kill,
     /// The power goes: silence.
     PowerOff,
-    /// `SIGSTOP`: connections stay, nobody answers.
+    /// `SIGSTOP`: connections stay open, but the process does not answer.
     Freeze,
 }
 
@@ -303,7 +303,8 @@ impl Plan {
                 name: monitor_name(PRODUCT, gid),
                 nodes: rng.within(2..5) as usize,
                 quorum: match profile {
-                    // Whoever forgets its peers under a quorum below the majority may elect itself.
+                    // With a quorum below the majority, a sentinel that forgets its peers may elect
+                    // itself.
                     Profile::Operator
                     | Profile::Everything
                     | Profile::Votes

@@ -37,7 +37,7 @@ pub type From = (usize, u64, u64);
 /// A request of a client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Op {
-    /// Told apart from all others.
+    /// Unique among all requests.
     pub id: u64,
     /// Whose.
     pub client: usize,
@@ -85,12 +85,12 @@ pub enum Do {
         leg: Leg,
         /// The server.
         to: Server,
-        /// This proxy is known to serve by routes that nobody vouches for.
+        /// This proxy is known to serve by routes that no dashboard has confirmed.
         excused: bool,
     },
     /// Waits for the mark behind a write at a member of the in-sync set.
     Await(Op, Member),
-    /// Tells a client.
+    /// Sends a reply to a client.
     Tell(Op, Reply),
     /// Sends claims to a sentinel, at this time.
     Claim(usize, Time, Vec<(u32, Claim)>),
@@ -98,7 +98,7 @@ pub enum Do {
     Register,
     /// Asks the sentinels for their lists.
     List,
-    /// Wants to be told the time then.
+    /// Requests a timer at this time.
     Wake(Time),
 }
 
@@ -209,7 +209,7 @@ impl Proxy {
         self.online
     }
 
-    /// Whether requests for a slot leave, by routes that somebody vouches for.
+    /// Returns true if it forwards requests for a slot, by routes that a dashboard has confirmed.
     pub fn serves(&self, slot: u16) -> bool {
         let held = self.held.contains(&slot) || self.is_locked(&self.table[usize::from(slot)]);
         self.online && !held && self.fence.is_none() && !self.is_excused(slot)
@@ -220,7 +220,8 @@ impl Proxy {
         form.locked && self.sabotage != Sabotage::NoLock
     }
 
-    /// Whether nobody vouches for its routes: it lied, or heard nobody for too long after a stop.
+    /// Returns true if its routes are unconfirmed: it lied, or no dashboard reached it for too long
+    /// after a stall.
     pub fn is_excused(&self, slot: u16) -> bool {
         self.fell.is_some() || self.lied.contains(&slot)
     }
@@ -284,7 +285,7 @@ impl Proxy {
         self.out.push(Do::Answer(from, answer));
     }
 
-    /// It goes on after it stood still for `gap`.
+    /// Resumes after a stall of `gap`.
     pub fn wake(&mut self, now: Time, gap: Duration) -> Vec<Do> {
         if gap > STALL_MIN && !self.original {
             self.stalls += 1;
@@ -330,7 +331,7 @@ impl Proxy {
         }
     }
 
-    /// Goes on with a fill; true when it has ended.
+    /// Continues a fill, and returns true if it has ended.
     fn run_fill(&mut self, now: Time, at: usize) -> bool {
         let fill = &self.fills[at];
         if let Some((moving, until)) = &fill.draining {

@@ -75,7 +75,7 @@ pub enum Sabotage {
     Hasty,
     /// A promotion is recorded under an epoch that was there before.
     OldEpoch,
-    /// A slot goes on without looking whether its source has keys left.
+    /// A migration finishes without checking whether its source has keys left.
     NoSource,
     /// A copy is not made complete while requests wait.
     NoLastKeys,

@@ -97,7 +97,7 @@ impl Store {
         }
     }
 
-    /// The groups that may have keys of a slot from which nobody is served.
+    /// Returns the groups that may have keys of a slot that they do not serve.
     pub fn outdated(&self, slot: u16) -> Vec<u32> {
         match self.records.get(&Key::Actions) {
             Some(Change::PutSlotActions(actions)) => actions.groups_with_copies(slot).collect(),

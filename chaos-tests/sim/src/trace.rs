@@ -56,7 +56,7 @@ impl Trace {
         if let Sink::Written(sink) = &mut self.sink
             && sink.write_all(self.buffer.as_bytes()).is_err()
         {
-            // The reader closed the pipe: the run goes on for its verdict.
+            // The reader closed the pipe. The run continues, because its verdict is still needed.
             self.sink = Sink::Hashed;
         }
     }

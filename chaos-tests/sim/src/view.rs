@@ -10,7 +10,7 @@ use codis_sentinel_proto::Machine;
 pub struct View {
     /// The config epoch.
     pub epoch: Epoch,
-    /// The address that it tells clients.
+    /// The address that it reports to clients.
     pub master: Addr,
     /// The master is S_DOWN or O_DOWN here.
     pub down: bool,

@@ -55,7 +55,7 @@ pub enum Kind {
     Reset,
     /// A dashboard dies at an effect.
     CrashBoard,
-    /// A dashboard stops and goes on.
+    /// A dashboard is suspended and resumes.
     StopBoard,
     /// A dashboard stops, and its clock with it.
     SuspendBoard,
@@ -65,7 +65,7 @@ pub enum Kind {
     SlowStore,
     /// A dashboard loses the store.
     CutStore,
-    /// A proxy stops and goes on.
+    /// A proxy is suspended and resumes.
     StopProxy,
     /// A proxy dies.
     CrashProxy,

@@ -106,7 +106,7 @@ pub enum StoreAnswer {
     Gone,
     /// The record of the leader.
     Term(Option<TermRecord>),
-    /// The edit under way.
+    /// The stored edit that is not finished, if any.
     Edit(Option<Vec<Change>>),
     /// Records.
     Records(Vec<Change>),
@@ -168,7 +168,7 @@ pub enum ProxyAnswer {
     Model(u64),
     /// It knows no digests.
     Unknown,
-    /// It was told of this higher term.
+    /// The proxy has seen this higher term.
     Stale(Term),
     /// It will not, for this reason.
     Refused(&'static str),
@@ -239,7 +239,7 @@ pub enum ServerCall {
     },
     /// What it is.
     Info,
-    /// Follow that server, or nobody.
+    /// Replicate that server, or become a master.
     Follow(Option<Server>),
     /// Answer, after all that came before.
     Ping,
@@ -252,7 +252,7 @@ pub enum ServerAnswer {
     Pong,
     /// So many keys are left.
     Left(u64),
-    /// It did what it was told.
+    /// The server executed the command.
     Done,
     /// What it is.
     Info(ServerInfo),
@@ -322,7 +322,7 @@ pub enum Answer {
     Server(ServerAnswer),
     /// Of a sentinel.
     Fence(FenceVerdict),
-    /// Nobody listens.
+    /// The connection was refused.
     Refused,
     /// The connection broke, or the time is over: it may have been done or not.
     Nothing,

@@ -33,7 +33,7 @@ pub enum Link {
     Up {
         /// The stream of the master.
         stream: u64,
-        /// When it last heard of the master.
+        /// When it last received data from the master.
         heard: Moment,
     },
 }

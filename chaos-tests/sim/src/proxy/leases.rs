@@ -224,7 +224,7 @@ impl Proxy {
         }
     }
 
-    /// Uses the cache, gives leases back because of votes, and renews the others.
+    /// Uses the cache, releases leases because of votes, and renews the others.
     pub(super) fn keep_leases(&mut self, now: Time) {
         self.use_cache(now);
         let keeper = &mut self.keeper;

@@ -53,7 +53,7 @@ impl Failover {
 }
 
 impl Master {
-    /// The address that it tells: the promoted replica's once that is seen as a master.
+    /// Returns the address that it reports: the promoted replica's, once that is seen as a master.
     pub(super) fn current(&self) -> &Addr {
         let promoted = self.failover.promoted.as_ref();
         match promoted {
@@ -201,7 +201,7 @@ impl Master {
             && Duration::from_millis(link_down) <= link_down_max
     }
 
-    /// INFO of the replica that was told to become master says that it is one.
+    /// Handles an INFO reply in which the promoted replica reports that it is a master.
     pub(super) fn promotion_seen(&mut self, core: &mut Core, addr: &Addr) {
         self.config_epoch = self.failover.epoch;
         self.enter(core, State::ReconfSlaves);

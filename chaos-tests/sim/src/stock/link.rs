@@ -75,7 +75,7 @@ impl Link {
             last_reconnect: None,
             pending: BTreeMap::new(),
             early: Vec::new(),
-            // Whoever is never reached times out.
+            // An instance that is never reached must time out too.
             act_ping: Some(now),
             last_ping: None,
             last_avail: now,
@@ -100,8 +100,9 @@ impl Core {
         self.links.remove(&id);
     }
 
-    /// Closes both connections, leads the link to another address, and starts to count anew. The
-    /// time of the last attempt to connect stays, so the new address waits for its turn.
+    /// Closes both connections, points the link to another address, and resets its timers. The time
+    /// of the last connection attempt is kept, so the first attempt at the new address may be
+    /// delayed.
     pub(super) fn redirect(&mut self, id: LinkId, addr: &Addr) {
         self.close(id, Channel::Command);
         self.close(id, Channel::PubSub);

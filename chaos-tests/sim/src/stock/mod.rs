@@ -164,7 +164,7 @@ impl Stock {
         });
     }
 
-    /// The address and epoch that it tells about a master.
+    /// Returns the epoch and the address that it reports for a master.
     pub fn current(&self, name: &str) -> Option<(Epoch, Addr)> {
         let master = self.masters.get(name)?;
         Some((master.config_epoch, master.current().clone()))

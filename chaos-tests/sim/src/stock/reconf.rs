@@ -12,11 +12,11 @@ use super::failover::{Failover, State};
 use super::link::Purpose;
 use super::master::{Instance, Master, Who};
 
-/// A replica that was told whom to follow says so within this time.
+/// How long a reconfigured replica may take to report its new master.
 const RECONF_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Master {
-    /// Tells a replica whom to follow.
+    /// Makes a replica follow `to`. Returns true if the command was sent.
     pub(super) fn order(&self, core: &mut Core, replica: &Addr, to: &Addr) -> bool {
         let link = self.replicas.get(replica).map(|it| it.link);
         let follow = Some(to.clone());
@@ -107,8 +107,8 @@ impl Master {
         self.switch(core, &to);
     }
 
-    /// The master has another address: replicas are made anew, sentinels stay with their words and
-    /// votes.
+    /// Switches to a new master address. The replicas are recreated; the sentinels are kept, with
+    /// their opinions and votes.
     pub(super) fn switch(&mut self, core: &mut Core, to: &Addr) {
         let old = self.own.addr.clone();
         let (host, port) = (old.host(), old.port());

@@ -1,8 +1,8 @@
-//! Votes, and who leads an epoch.
+//! Votes, and the leader of an epoch.
 //!
-//! One vote in each epoch of each master, to whoever asks first. The rule has a hole that is kept
-//! here because it is in the field: a candidate counts the votes of its peers for the *current*
-//! epoch, while its own stands for the epoch of its failover, and takes the sum for a majority of
+//! Each epoch of each master has one vote, which the first candidate to ask receives. The model
+//! keeps a flaw of redis-sentinel: a candidate counts its peers' votes for the *current* epoch
+//! together with its own vote for the epoch of its failover, and takes the sum for a majority in
 //! the latter.
 
 use std::collections::BTreeMap;
@@ -47,7 +47,8 @@ impl Stock {
 }
 
 impl Master {
-    /// Gives the vote of an epoch when it is free; the vote on record, perhaps an older one.
+    /// Votes in an epoch unless it has already. Returns the recorded vote, which may be an older
+    /// one.
     fn vote(
         &mut self,
         core: &mut Core,

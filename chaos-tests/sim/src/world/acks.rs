@@ -1,8 +1,8 @@
-//! Writes that clients were promised, since a replica has them: `proxy_write_ack = 1`.
+//! Writes that were acknowledged because a replica has them: `proxy_write_ack = 1`.
 //!
-//! The rule: a new master has all of them. Replicas lag, and one master of each group is lost. No
-//! sentinel fails: one that starts anew does not know how old the data of a former master is, and a
-//! failover that waits for stopped ones may refuse a replica as too old.
+//! The rule is that a new master has all of them. Replicas lag, and one master of each group is
+//! lost. No sentinel fails: a restarted one does not know the age of a former master's data, and a
+//! failover that waits for stopped sentinels may refuse a replica as too old.
 
 use codis_core::epoch::Epoch;
 

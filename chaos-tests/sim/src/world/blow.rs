@@ -20,7 +20,7 @@ const SPLIT: Duration = Duration::from_secs(1);
 const DECIDED_WITHIN: Duration = Duration::from_secs(2);
 /// ... when chance is the same for all, and only the lines differ.
 const DECIDED_AT_LAST: Duration = Duration::from_secs(6);
-/// Whoever had not heard of the promotion yet may still try for so long.
+/// For this long, a sentinel that has not learned of the promotion may still start an election.
 const LATE_TRY: Duration = Duration::from_secs(2);
 /// So late a sentinel may still report what a master had lost and has by now copied from another.
 const REPORT_LATE_MAX: Duration = Duration::from_secs(5);
@@ -36,7 +36,7 @@ pub(super) struct Lost {
     o_down: Option<Moment>,
     /// The first leader.
     elected: Option<Moment>,
-    /// Clients were told of another master, which is this.
+    /// When clients were notified of a new master, and which server it is.
     told: Option<(Moment, usize)>,
     /// Promotions, and elections within the time that a late one may take, up to then.
     promotions: u64,
@@ -82,7 +82,7 @@ impl World {
         }
     }
 
-    /// A sentinel tells of an election.
+    /// Handles a sentinel's event about an election.
     pub(super) fn election_event(&mut self, event: &Event) {
         let mut words = event.payload.split(' ').skip(1);
         let group = words.next().and_then(|name| self.group_named(name));
@@ -107,7 +107,7 @@ impl World {
         }
     }
 
-    /// A stock sentinel tells of a switch by its event only.
+    /// A stock sentinel announces a new master only by its event.
     pub(super) fn switched(&mut self, who: usize, event: &Event) {
         let mut words = event.payload.split(' ');
         let group = words.next().and_then(|name| self.group_named(name));
@@ -120,7 +120,7 @@ impl World {
         }
     }
 
-    /// Clients are told of a master.
+    /// A sentinel announces a master to clients.
     fn told(&mut self, who: usize, group: usize, master: &Addr) {
         let master = self.node_at(master);
         let Some(mut lost) = self.phase.lost.get(&group).copied() else {

@@ -59,7 +59,7 @@ impl World {
             .push(self.now + patience, Happening::Reply(op, Reply::Unknown));
     }
 
-    /// A client hears of its request.
+    /// A client receives the reply to its request.
     pub(super) fn replied(&mut self, op: Op, reply: Reply) {
         let me = &mut self.clients[op.client];
         if me.asking.take_if(|(_, asked)| asked.id == op.id).is_none() {

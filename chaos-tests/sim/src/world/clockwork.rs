@@ -24,8 +24,8 @@ impl World {
         !after
     }
 
-    /// The clock jumps: for our machine one that cannot be told from a stall, for a stock process
-    /// its wall clock.
+    /// Makes a clock jump. The machine under test cannot distinguish that from a stall; for a stock
+    /// sentinel the wall clock jumps.
     pub(super) fn jump_clock(&mut self, who: usize, span: Duration) {
         let process = &mut self.sentinels[who];
         match &mut process.brain {

@@ -65,7 +65,7 @@ pub(super) enum Happening {
     Proxy(usize, Box<Arrival>),
     /// A job reaches a server.
     Job(usize, Box<Job>),
-    /// A reply reaches a client, or the client gives up.
+    /// A reply reaches a client, or the client times out.
     Reply(Op, Reply),
     /// A client begins its next request.
     Next(usize),
@@ -77,7 +77,7 @@ pub(super) enum Happening {
     Strike(usize),
     /// A fault ends.
     Undo(Undo),
-    /// Somebody looks whether all is well.
+    /// The periodic check whether the world has recovered.
     Look,
 }
 

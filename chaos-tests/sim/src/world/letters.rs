@@ -43,7 +43,7 @@ pub(super) enum Letter {
     List,
     /// The answer to it.
     Listed(Vec<Topology>),
-    /// A dashboard reads the monitors, and gives this floor to those that have none.
+    /// A dashboard reads the monitors, and sets this floor on those that have none.
     Monitors(Revision),
     /// What the monitors show.
     Leasing(Leasing, Revision),

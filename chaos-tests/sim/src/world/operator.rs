@@ -1,8 +1,8 @@
-//! An operator at work on one sentinel.
+//! An operator's commands to one sentinel.
 //!
-//! A sentinel that is reset, or removed and told again, forgets servers and peers on order. What
-//! nobody knows any more, nobody can find: once the faults are over the operator looks, as a person
-//! (or the dashboard) would, and puts that right.
+//! A sentinel forgets servers and peers when a master is reset, or removed and monitored again. A
+//! server that no sentinel knows cannot be discovered again, so after the faults the operator
+//! repairs that, as a person or the dashboard would.
 
 use std::time::Duration;
 
@@ -119,9 +119,9 @@ impl World {
             .push(self.now + Duration::from_millis(300), Happening::Undo(undo));
     }
 
-    /// Repairs what orders made nobody know: a sentinel without peers that watches another address
-    /// than the rest, and servers that no sentinel knows. Lost states lead to the latter alone:
-    /// without `orders` the sentinels are left to themselves.
+    /// Repairs what the operator's commands destroyed: a sentinel without peers that monitors
+    /// another address than the rest, and servers that no sentinel knows. Lost state causes only
+    /// the latter, so without `orders` the sentinels are not changed.
     pub(super) fn repair(&mut self, orders: bool) {
         for group in 0..self.plan.groups.len() {
             let Some(node) = self.believed_master(group) else {
@@ -160,7 +160,8 @@ impl World {
         })
     }
 
-    /// Gives the servers that nobody knows to the master, which must be one to be found by them.
+    /// Attaches the servers that no sentinel knows to the master. It must have the master role, or
+    /// the sentinels would not discover them.
     fn adopt_orphans(&mut self, group: usize, name: &str, master: &Addr) {
         let members = self.nodes.iter().enumerate();
         let orphans: Vec<usize> = members

@@ -11,7 +11,7 @@ use crate::moment::Moment;
 use crate::node::Life;
 use crate::profile::Profile;
 
-/// How often somebody looks.
+/// The interval between checks of the world.
 const LOOK: Duration = Duration::from_millis(200);
 /// The same where that reads all records.
 const LOOK_AT_RECORDS: Duration = Duration::from_millis(500);
@@ -79,7 +79,8 @@ impl Phase {
 }
 
 impl World {
-    /// Looks whether all is well, and goes on to the next stage when it was for long enough.
+    /// Checks whether the world is healthy, and enters the next stage once it has been for long
+    /// enough.
     pub(super) fn look(&mut self) {
         if self.phase.stage == Stage::Faults {
             self.make_whole();

@@ -393,7 +393,7 @@ impl World {
         self.running(proxy)?.leased_epoch(now, group as u32 + 1)
     }
 
-    /// Nobody writes below the epoch of the last master that was opened.
+    /// Checks that no proxy writes below the epoch of the last promoted master.
     pub(super) fn check_writes(&mut self, group: usize) {
         let Some(opened) = self.safety.opened(group) else {
             return;

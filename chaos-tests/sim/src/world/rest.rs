@@ -108,8 +108,8 @@ impl World {
         silent.map(|one| format!("{one:?} does not report what it waits for"))
     }
 
-    /// An operator enables slot moves again, until that is stored. Without sentinels, the operator
-    /// also resyncs a server that a late order has made follow the wrong master.
+    /// An operator resumes migrations, and retries until that is stored. Without sentinels, the
+    /// operator also resyncs a server that a late command has made follow the wrong master.
     pub(super) fn help_dashboards(&mut self) {
         let seconds = self.now.since(Moment(0)).as_secs();
         if self.boards.is_empty() || !seconds.is_multiple_of(5) {
@@ -194,7 +194,7 @@ impl World {
         why.flatten().map_or(Ok(()), Err)
     }
 
-    /// Why the world is not at rest.
+    /// Returns why the world has not settled yet.
     fn unrest(&self) -> Option<String> {
         let leaders: Vec<usize> = (0..self.boards.len())
             .filter(|at| self.leads(*at))

@@ -128,7 +128,7 @@ impl World {
             .on_reply(who, local, command, from.as_ref(), reply);
     }
 
-    /// A sentinel tells of what it saw or did.
+    /// Handles an event that a sentinel emits.
     pub(super) fn heard_event(&mut self, who: usize, event: &Event) {
         let confirmed = &self.sentinels[who].disk.confirmed;
         self.safety.on_event(self.now, who, event, confirmed);
@@ -300,7 +300,7 @@ impl World {
                 return self.crash_as_planned(who);
             }
             if self.sentinels[who].stalled {
-                // The rest waits until the process goes on.
+                // The remaining effects wait until the process resumes.
                 return;
             }
         }

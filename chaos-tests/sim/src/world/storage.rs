@@ -9,8 +9,7 @@ use super::{Happening, Message, Process, Sabotage, World, log};
 use crate::brain::Brain;
 
 impl World {
-    /// A stock process writes while everything else in it waits, and goes on whether or not the
-    /// disk took it.
+    /// A stock sentinel blocks while it writes, and continues whether or not the write succeeded.
     pub(super) fn write_on_the_loop(&mut self, who: usize, id: PersistId, snapshot: Snapshot) {
         let disk = &mut self.sentinels[who].disk;
         let slow = (self.now < disk.slow_until).then_some(disk.extra);

@@ -160,7 +160,7 @@ impl World {
         }
     }
 
-    /// The sender of a direction gives the connection up.
+    /// The sender of one direction aborts the connection.
     fn give_up(&mut self, id: ConnId, dir: Dir) {
         let Some(conn) = self.conns.get_mut(&id) else {
             return;
@@ -329,7 +329,7 @@ impl World {
         }
     }
 
-    /// The server's kernel tells the client that it closed: in order, or with a reset.
+    /// The server's kernel closes the connection, with a FIN or a reset.
     pub(super) fn hang_up(&mut self, id: ConnId) {
         let reset = self.net_rng.chance(500);
         self.transmit(id, Dir::Down, if reset { Packet::Rst } else { Packet::Fin });

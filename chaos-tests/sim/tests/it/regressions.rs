@@ -1,5 +1,5 @@
-//! Seeds that found a bug in the machines. Each failed before the bug was mended; a change to what
-//! a plan draws takes the teeth out of them, so such a change looks for new ones.
+//! Seeds that found a bug in the machines. Each failed before its bug was fixed. A change to what a
+//! plan draws makes them ineffective, so new seeds must be found with such a change.
 
 use codis_sim::profile::Profile;
 
@@ -17,7 +17,7 @@ fn seed_171_a_vote_asked_for_is_no_opinion() {
     holds(171, Profile::Operator);
 }
 
-/// REMOVE and MONITOR gave the epoch of an election to an address that nobody had elected.
+/// REMOVE and MONITOR attached the epoch of an election to an address that was never elected.
 #[test]
 fn seed_77_an_elected_epoch_for_an_address_of_the_operator() {
     holds(77, Profile::Operator);
@@ -38,8 +38,8 @@ fn seed_28_a_promotion_undone_on_stale_hellos() {
     assert_eq!(holds(1077, Profile::Partition).stats.demoted, 0);
 }
 
-/// A master restarted without its data, its replicas took over what was left, and it died before
-/// it had said that nobody has more any longer: all were refused for ever.
+/// A master restarted without its data, its replicas synced from it, and it died before it had
+/// reported that no server has more data. All replicas were then refused forever.
 #[test]
 fn seed_254_no_way_out_of_data_that_is_lost() {
     holds(254, Profile::Restart);
@@ -75,8 +75,8 @@ fn seed_13785_a_lease_given_back_by_a_message_that_was_overtaken() {
     holds(13785, Profile::Lease);
 }
 
-/// A master was replaced by order, and the new one died before the old one had synced with it: the
-/// old one was refused, although nobody else had the last writes.
+/// After a forced failover, the new master died before the old one had synced with it. The old one
+/// was refused, although no other server had the last writes.
 #[test]
 fn seed_245_a_former_master_that_has_the_most() {
     holds(245, Profile::Acked);

@@ -59,7 +59,7 @@ pub fn hashed(seed: u64, profile: Profile) -> Outcome {
     runner::run_with(seed, profile, Sabotage::None, Sink::Hashed)
 }
 
-/// Asserts that a seed gives the same run twice, and that writing it out changes nothing.
+/// Asserts that a seed produces the same run twice, and that writing the trace changes nothing.
 pub fn repeats(seed: u64, profile: Profile) -> Outcome {
     let first = hashed(seed, profile);
     let sink = Sink::Written(Box::new(std::io::sink()));

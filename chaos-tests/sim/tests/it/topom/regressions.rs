@@ -1,5 +1,5 @@
-//! Seeds that found a bug in the machines. Each failed before the bug was mended; a change to what
-//! a plan draws takes the teeth out of them, so such a change looks for new ones.
+//! Seeds that found a bug in the machines. Each failed before its bug was fixed. A change to what a
+//! plan draws makes them ineffective, so new seeds must be found with such a change.
 
 use codis_sim::profile::Profile;
 
