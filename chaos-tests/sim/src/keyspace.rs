@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::moment::Moment;
 
-/// A key: its slot, the client that owns it, and which of that client's keys there it is.
+/// A key: its slot, the client that owns it, and its number among that client's keys in the slot.
 pub type Key = (u16, usize, u64);
 
 /// One entry of the replication stream.
@@ -22,7 +22,7 @@ struct Change {
     before: Option<u64>,
 }
 
-/// See the module.
+/// The keys of one server, with their history.
 #[derive(Debug, Default)]
 pub struct Keyspace {
     keys: BTreeMap<Key, u64>,

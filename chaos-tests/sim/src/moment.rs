@@ -43,12 +43,12 @@ pub struct Clock {
     born: u64,
     origin: Duration,
     rate_ppm: u64,
-    /// It stands still between these.
+    /// The interval in which the clock is stopped.
     stop: Option<(u64, u64)>,
 }
 
 impl Default for Clock {
-    /// One that reads virtual time.
+    /// Returns a clock that reads virtual time.
     fn default() -> Self {
         Self::new(Moment(0), Duration::ZERO, 1_000_000)
     }
@@ -66,12 +66,12 @@ impl Clock {
         }
     }
 
-    /// From now on it reads `span` more.
+    /// Advances the clock by `span`.
     pub fn jump(&mut self, span: Duration) {
         self.origin += span;
     }
 
-    /// It stands still for `span`, unless it does already.
+    /// Stops the clock for `span`, unless it is stopped already.
     pub fn stop(&mut self, now: Moment, span: Duration) {
         if let Some((from, until)) = self.stop {
             if now.0 < until {
@@ -89,7 +89,7 @@ impl Clock {
         }
     }
 
-    /// What it reads at a moment.
+    /// Returns the clock's reading at a moment.
     pub fn local(&self, at: Moment) -> Time {
         let stood = self
             .stop

@@ -19,10 +19,10 @@ pub const RETRANSMIT: Duration = Duration::from_millis(200);
 /// See [`RETRANSMIT`].
 pub const RETRANSMIT_MAX: Duration = Duration::from_millis(1_600);
 
-/// A host by index; each process has its own. The plan has their order.
+/// A host's index, in the order of the plan. Each process has its own host.
 pub type Host = usize;
 
-/// A connection, never used again once it is gone.
+/// The id of a connection; never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ConnId(pub u64);
 
@@ -35,12 +35,12 @@ pub enum Dir {
     Down,
 }
 
-/// What travels.
+/// A packet on a connection.
 #[derive(Clone, Debug)]
 pub enum Packet {
-    /// Open.
+    /// Requests a connection.
     Syn,
-    /// Opened.
+    /// Accepts a connection.
     SynAck,
     /// A reset: no process has this connection.
     Rst,
@@ -55,8 +55,8 @@ pub enum Packet {
 }
 
 impl Packet {
-    /// Whether the raw network may lose, double and reorder it. A reconfiguration is a transaction
-    /// on one connection: doubling it later is beyond what any network does to it.
+    /// Returns true if the raw network may lose, duplicate and reorder it. A reconfiguration is
+    /// exempt: it is a transaction on one connection, which no real network repeats later.
     pub const fn is_loose(&self) -> bool {
         match self {
             Self::Command(_, command) => !matches!(command, Command::Reconfigure { .. }),
@@ -72,22 +72,21 @@ impl Packet {
 pub enum ClientEnd {
     /// Waiting to be accepted.
     Opening,
-    /// Open.
     Open,
-    /// Gone.
+    /// Closed, or its process has exited.
     Gone,
 }
 
 /// One connection.
 #[derive(Debug)]
 pub struct Conn {
-    /// Who asked for it: a sentinel.
+    /// The sentinel that opened it.
     pub client: Host,
-    /// Whom it leads to.
+    /// The host that it connects to.
     pub server: Host,
-    /// The client's name for it.
+    /// The client's link that it belongs to.
     pub link: LinkId,
-    /// The client's name for it.
+    /// Its channel within that link.
     pub channel: Channel,
     /// The client's end.
     pub client_end: ClientEnd,
@@ -102,7 +101,7 @@ pub struct Conn {
 }
 
 impl Conn {
-    /// A pipe of it.
+    /// Returns the pipe of one direction.
     pub const fn pipe(&mut self, dir: Dir) -> &mut Pipe {
         match dir {
             Dir::Up => &mut self.up,
@@ -128,7 +127,7 @@ pub struct Pipe {
     pub scheduled: bool,
     /// Since when the first packet cannot pass.
     pub stalled: Option<Moment>,
-    /// The next wait before another try.
+    /// The delay before the next retransmission.
     pub backoff: Duration,
 }
 
@@ -144,9 +143,9 @@ pub struct Net {
     pub slow: Vec<Duration>,
     /// Hosts without power.
     pub off: Vec<bool>,
-    /// Packets lost and sent again, of a thousand, and until when.
+    /// The packets per thousand that are lost and retransmitted, and until when.
     pub loss: (u32, Moment),
-    /// Messages lost, doubled or reordered, of a thousand, and until when.
+    /// The messages per thousand that are lost, duplicated or reordered, and until when.
     pub raw: (u32, Moment),
     /// Until when calls and answers of the store are lost.
     pub lossy_store: Moment,
@@ -159,7 +158,7 @@ pub struct Net {
 }
 
 impl Net {
-    /// A whole network.
+    /// Creates a network without faults.
     pub fn new(hosts: usize) -> Self {
         Self {
             hosts,
@@ -193,7 +192,7 @@ impl Net {
         self.rejected[from * self.hosts + to] > 0
     }
 
-    /// Blocks the pairs; the name undoes it.
+    /// Blocks the pairs, and returns an id for [`Net::heal`].
     pub fn cut(&mut self, pairs: Vec<(Host, Host)>, rejects: bool) -> u64 {
         for (from, to) in &pairs {
             self.blocked[from * self.hosts + to] += 1;
@@ -214,7 +213,7 @@ impl Net {
         }
     }
 
-    /// Undoes all of them, and every slowness and loss.
+    /// Removes all partitions, delays and losses.
     pub fn heal_all(&mut self) {
         *self = Self {
             off: std::mem::take(&mut self.off),

@@ -31,12 +31,12 @@ const KEY_BYTES: u64 = 100;
 /// each write stands for many.
 const WRITE_BYTES: u64 = 10_000;
 
-/// What a process does at the moment.
+/// The state of a server's process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Life {
     /// It serves.
     Running,
-    /// It is stopped; its kernel still takes connections and bytes.
+    /// It is suspended; its kernel still accepts connections and bytes.
     Frozen,
     /// There is no process.
     Dead,
@@ -45,23 +45,19 @@ pub enum Life {
 /// One server.
 #[derive(Debug)]
 pub struct Node {
-    /// Its group.
     pub group: usize,
-    /// Where it listens.
     pub addr: Addr,
-    /// What it does.
     pub life: Life,
     /// Changes with each start.
     pub run_id: String,
-    /// Whom it follows; `None` for a master.
+    /// Its master; `None` if it is a master itself.
     pub follows: Option<Addr>,
     /// A replica's link to its master.
     pub link: Link,
     /// Bytes of the replication stream that it has.
     pub offset: u64,
-    /// What else it says of its data.
+    /// The other INFO fields about its data.
     pub data: Data,
-    /// Its keys.
     pub keys: Keyspace,
     /// Whether clients write keys to it. It then restarts from an append-only file.
     pub has_clients: bool,
@@ -71,23 +67,23 @@ pub struct Node {
     pub started: Moment,
     /// `offset` one step ago.
     pub offset_before: u64,
-    /// What replicas attach to; each end of it is a new number.
+    /// The id of the stream that replicas attach to. It changes whenever the stream ends.
     pub stream: u64,
     /// `replica-priority`.
     pub priority: u32,
     /// It answers `-LOADING` until then.
     pub loading_until: Moment,
-    /// What PING gets instead of `+PONG`, and until when.
+    /// The reply to PING instead of `+PONG`, and until when.
     pub sick: Option<(PingReply, Moment)>,
-    /// What it lost in its starts since it took data from a master, in bytes of the stream.
+    /// The bytes of the stream that it has lost in restarts since its last full sync.
     pub lost: u64,
-    /// When it last took data from a master after such a loss.
+    /// When a full sync last made up for such a loss.
     pub restored: Option<Moment>,
     /// It refuses writes until then.
     pub readonly_until: Moment,
-    /// ... for this reason.
+    /// Why it refuses writes.
     pub refusal: Refusal,
-    /// How it comes back after a crash.
+    /// Its state after the next crash.
     pub comeback: Comeback,
 }
 
@@ -133,7 +129,7 @@ impl Node {
         }
     }
 
-    /// Whether it says that it is master.
+    /// Returns true if it reports the master role.
     pub const fn is_master(&self) -> bool {
         self.follows.is_none()
     }
@@ -209,7 +205,7 @@ impl Node {
         }
     }
 
-    /// It takes no writes until then.
+    /// Makes it refuse writes until `until`.
     pub fn refuse_writes(&mut self, until: Moment, refusal: Refusal) {
         self.readonly_until = until;
         self.refusal = refusal;
@@ -244,7 +240,7 @@ impl Node {
     pub fn ping(&self, now: Moment) -> PingReply {
         match self.sick {
             _ if now < self.loading_until => PingReply::Loading,
-            // A replica does not say so.
+            // A replica does not report MISCONF.
             Some((PingReply::Misconf, _)) if !self.is_master() => PingReply::Pong,
             Some((reply, until)) if now < until => reply,
             Some(_) | None => PingReply::Pong,
@@ -276,7 +272,7 @@ impl Node {
         Ok(())
     }
 
-    /// Since when there is no link, were it cut now.
+    /// Returns since when the link is down, or `now` if it is still up.
     const fn lost_at(&self, now: Moment) -> Option<Moment> {
         match self.link {
             Link::Up { .. } => Some(now),

@@ -1,4 +1,4 @@
-//! What came out of a run, and of many.
+//! The results and statistics of runs.
 
 use std::time::Duration;
 
@@ -6,18 +6,16 @@ use crate::check::Violation;
 use crate::profile::Profile;
 use crate::sabotage::Sabotage;
 
-/// One run.
+/// The result of one run.
+#[allow(missing_docs, reason = "the names are self-explanatory")]
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// The seed.
     pub seed: u64,
-    /// The profile.
     pub profile: Profile,
-    /// What was broken on purpose.
+    /// The deliberate defect, if any.
     pub sabotage: Sabotage,
-    /// Equal digests, equal runs; none when the trace was only counted.
+    /// A hash of the trace, equal for equal runs; `None` if the trace was only counted.
     pub digest: Option<u64>,
-    /// What it did.
     pub stats: Stats,
     /// The first rule that was broken.
     pub violation: Option<Violation>,
@@ -45,7 +43,7 @@ pub struct Stats {
     pub elections: u64,
     /// Processes that died.
     pub crashes: u64,
-    /// Faults that struck.
+    /// Faults that were injected.
     pub faults: u64,
     /// Orders that made a sentinel forget servers and peers.
     pub forgotten: u64,
@@ -55,19 +53,19 @@ pub struct Stats {
     pub mangled: u64,
     /// Lines of the trace.
     pub lines: u64,
-    /// Orders that made the present master a replica.
+    /// Commands that made the current master a replica.
     pub demoted: u64,
-    /// Epochs that a stock sentinel took without the votes, or gave to a second address.
+    /// Epochs that a stock sentinel claimed without enough votes, or assigned to a second address.
     pub forked: u64,
-    /// Runs that ended with two addresses at one epoch because of stock.
+    /// Runs in which a stock sentinel left two addresses at one epoch.
     pub unresolved: u64,
-    /// The failovers after the last blow, with nothing else wrong.
+    /// The undisturbed failovers at the end of the run.
     pub last: Vec<Failover>,
     /// Times that a dashboard went online.
     pub terms: u64,
     /// Calls of dashboards.
     pub calls: u64,
-    /// Commits and terms that the store took.
+    /// Commits and terms that the store accepted.
     pub commits: u64,
     /// Keys that moved.
     pub moved: u64,
@@ -75,7 +73,7 @@ pub struct Stats {
     pub requests: u64,
     /// Writes that were acknowledged.
     pub writes: u64,
-    /// Requests that did not happen.
+    /// Requests that failed without being executed.
     pub failed: u64,
     /// Writes whose outcome is unknown.
     pub unknown: u64,
@@ -86,9 +84,9 @@ pub struct Stats {
     pub blocked: u64,
     /// Servers that became masters.
     pub promoted: u64,
-    /// Orders that reached a server when another dashboard led.
+    /// Commands that reached a server while another dashboard led.
     pub late: u64,
-    /// How long a promotion that was undone held its slots at most, for the sake of the proxies.
+    /// The longest time that a reverted promotion held its slots while it waited for proxies.
     pub undo_max: Duration,
     /// Slots that changed their owner.
     pub flips: u64,
@@ -109,7 +107,7 @@ pub struct Stats {
 /// One failover with nothing else wrong.
 #[derive(Clone, Copy, Debug)]
 pub struct Failover {
-    /// From the loss of the master to the word of the new one.
+    /// The time from the loss of the master to the announcement of the new one.
     pub took: Duration,
     /// The down-after that is part of it.
     pub down_after: Duration,
@@ -119,7 +117,7 @@ pub struct Failover {
     pub rounds: u64,
 }
 
-/// A span at a permille of many: 500 is the median, 1000 the longest.
+/// Returns a quantile of the durations: 500 is the median, 1000 the maximum.
 fn permille(spans: &mut [Duration], permille: usize) -> Duration {
     spans.sort_unstable();
     let index = (spans.len() * permille).div_ceil(1000).max(1) - 1;
@@ -163,8 +161,8 @@ impl Stats {
         self.virtual_time += other.virtual_time;
     }
 
-    /// The figures as heads and cells, in three tables: of all runs, of those with undisturbed
-    /// failovers, and of those with clients. A table that does not apply is empty.
+    /// Returns the figures as headers and cells, in three tables: for all runs, for those with
+    /// undisturbed failovers, and for those with clients. A table that does not apply is empty.
     pub fn tables(&self) -> [Vec<(&'static str, String)>; 3] {
         let all = vec![
             ("faults", self.faults.to_string()),

@@ -1,4 +1,4 @@
-//! What one run consists of, drawn from its seed before anything moves.
+//! The plan of one run, drawn from its seed before the run starts.
 
 mod moves;
 mod product;
@@ -19,12 +19,10 @@ use crate::rng::Rng;
 pub use moves::{SLOTS, Wish};
 pub use product::SITES;
 
-/// The cluster and its fate.
+/// The topology, settings and faults of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The seed.
     pub seed: u64,
-    /// The family.
     pub profile: Profile,
     /// How many sentinels.
     pub sentinels: usize,
@@ -60,7 +58,7 @@ pub struct Plan {
     pub sites: Vec<usize>,
     /// The site that does not return with the others when the faults end.
     pub gone: Option<usize>,
-    /// What operators order when.
+    /// The operators' commands, with their times.
     pub wishes: Vec<(Moment, Wish)>,
     /// `forget-after` of all groups; zero is off.
     pub forget_after: Duration,
@@ -70,7 +68,7 @@ pub struct Plan {
     pub lost_data_failover: bool,
     /// How long a replica needs for a full sync, in milliseconds.
     pub sync: (u64, u64),
-    /// Instead of the last blow the masters restart at once, with less data than they had.
+    /// Instead of failing at the end of the run, the masters restart at once with less data.
     pub bounce: Option<Comeback>,
     /// All sentinels draw the same random delays: votes split again and again.
     pub same_seed: bool,
@@ -86,9 +84,9 @@ pub struct Plan {
     pub connect_timeout: Duration,
     /// Clocks run fast or slow by up to this many millionths.
     pub drift_ppm: u64,
-    /// What goes wrong when.
+    /// The faults, with their times.
     pub faults: Vec<(Moment, Fault)>,
-    /// When everything is made whole.
+    /// When all faults end.
     pub heal_at: Moment,
     /// How the master of each group is lost after that.
     pub last_blow: Blow,
@@ -108,7 +106,7 @@ pub struct Group {
 /// Why a server takes no writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Refusal {
-    /// Its disk refuses: a master says so to PING as well.
+    /// Its disk fails; a master also reports that in reply to PING.
     Disk,
     /// It is out of memory.
     Memory,
@@ -119,7 +117,7 @@ pub enum Refusal {
 pub enum Blow {
     /// `kill -9`: its kernel closes the connections and refuses new ones.
     Kill,
-    /// The power goes: silence.
+    /// A power cut: the host sends nothing more.
     PowerOff,
     /// `SIGSTOP`: connections stay open, but the process does not answer.
     Freeze,
@@ -282,7 +280,7 @@ impl Plan {
     }
 
     fn draw_bounce(&mut self, rng: &mut Rng) {
-        // So long that every sentinel has looked before the first replica has lost its data.
+        // Long enough for every sentinel to poll before the first replica has lost its data.
         self.sync = (2_000, 4_000);
         self.lost_data_failover = rng.chance(800);
         if rng.chance(700) {
@@ -370,24 +368,24 @@ impl Plan {
         proxy == 0 && matches!(self.profile, Profile::Original | Profile::Stuck)
     }
 
-    /// How long after the faults stop everybody must agree: a failed failover may have to wait
-    /// twice the failover timeout, the next one may fail again for a reason that lasted until the
-    /// faults stopped, and a replica that follows the wrong master is moved after one more.
+    /// Returns how soon after the faults all processes must agree. A failed failover may have to
+    /// wait twice the failover timeout, the next one may fail for a reason that lasted until the
+    /// faults stopped, and a replica of the wrong master is reconfigured after one more timeout.
     pub fn settle_within(&self) -> Duration {
         if self.boards > 0 {
             return Duration::from_secs(150);
         }
         let ours = Duration::from_secs(30) + self.down_after * 4 + self.failover_timeout * 5;
         if self.stock.contains(&true) {
-            // TILT lasts 30 s, a vote that was split costs twice the failover timeout.
+            // TILT lasts 30 s, and a split vote costs twice the failover timeout.
             return ours * 2 + self.failover_timeout * 6;
         }
         ours
     }
 
-    /// How long a master may refuse writes before another one has its place: votes may split, and
-    /// one that had the place of another such master has it for the failover timeout. It began to
-    /// refuse at `since`.
+    /// Returns how soon a master that has refused writes `since` then must be replaced. Votes may
+    /// split, and a master that has just replaced another such master is kept for the failover
+    /// timeout.
     pub fn refusal_within(&self, since: Moment) -> Duration {
         let healthy = since.since(self.heal_at + Duration::from_secs(2));
         let pause = self.failover_timeout.saturating_sub(healthy);

@@ -23,7 +23,7 @@ pub enum Profile {
     Operator,
     /// All of it, with clocks that drift by 5 %.
     Everything,
-    /// Some sentinels, up to all but one, behave like stock; what strikes is what TCP lets through.
+    /// Some sentinels, up to all but one, behave like stock. Only faults that TCP permits occur.
     Mixed,
     /// Even and odd quorums of up to seven detect a failure at the same moment, over links so slow
     /// that candidates cannot see each other: votes split.
@@ -32,13 +32,13 @@ pub enum Profile {
     Stall,
     /// Masters restart faster than down-after, with all, less or none of their data.
     Restart,
-    /// Servers answer and do not work: they refuse writes, or PING itself.
+    /// Servers run but are unhealthy: they refuse writes, or fail PING.
     Sick,
     /// Instances that are down for some seconds are forgotten, and then return.
     Forget,
     /// One sentinel at a time comes back without its state, or with an older one.
     Amnesia,
-    /// Proxies write by leases, and all but the clocks goes wrong.
+    /// Proxies write under leases, with all faults except those of clocks.
     Lease,
     /// Writes are confirmed once a replica has them; replicas lag, and then a master is lost.
     Acked,
@@ -59,13 +59,13 @@ pub enum Profile {
     Proxies,
     /// Dashboards lose proxies, and the store; calls come late and twice.
     Cut,
-    /// Proxies say that they hold what they do not.
+    /// Proxies acknowledge slots that they do not apply.
     Lie,
     /// Servers are stopped.
     Servers,
-    /// Proxies of Codis beside ours; both are stopped.
+    /// Proxies of Codis 3.2 run beside those of Codis HA; both are suspended.
     Original,
-    /// A proxy of Codis stops permanently: moves report the wait, until an operator ends it.
+    /// A Codis 3.2 proxy stops permanently: migrations report the wait until an operator ends it.
     Stuck,
     /// Servers, proxies and dashboards stop, or lose each other, while masters are changed.
     Promote,
@@ -75,7 +75,7 @@ pub enum Profile {
     Late,
     /// Most of these at once, while keys migrate between servers of codis-server 3.2.
     Migrate,
-    /// The same with servers that have no commands for slots: these move as whole copies.
+    /// The same with servers that have no migrate commands, so that slots are copied.
     Whole,
     /// Two or three faults of any kind overlap, while slots move.
     Pairs,

@@ -1,5 +1,6 @@
-//! A proxy, as far as slot actions can see: routes, requests that wait and requests in flight,
-//! fills that wait for those, the term, the order of fills, and the stall fence (docs/design/0007).
+//! A model of a proxy, as far as migrations depend on it: routes, waiting requests and requests in
+//! flight, fills that wait for those, the term, the order of fills, and the stall fence
+//! (docs/design/0007).
 
 mod kept;
 mod leases;
@@ -26,12 +27,12 @@ use crate::wire::{ProxyAnswer, ProxyCall, Server};
 
 /// How long a request may wait (`ha_hold`).
 pub const HOLD: Duration = Duration::from_secs(3);
-/// After half of it a fill cuts off what is in flight.
+/// After half of [`HOLD`], a fill aborts the requests in flight.
 const DRAIN_MAX: Duration = Duration::from_millis(1500);
-/// A gap that shows a stop.
+/// The shortest pause of the process that counts as a stall.
 const STALL_MIN: Duration = Duration::from_millis(2500);
 
-/// Where an answer goes: a board, its life, the call.
+/// The sender of a call: a dashboard, its life, and the call's id.
 pub type From = (usize, u64, u64);
 
 /// A request of a client.
@@ -39,9 +40,7 @@ pub type From = (usize, u64, u64);
 pub struct Op {
     /// Unique among all requests.
     pub id: u64,
-    /// Whose.
     pub client: usize,
-    /// Which key.
     pub key: Key,
     /// The value to write, or none to read.
     pub write: Option<u64>,
@@ -54,9 +53,9 @@ pub enum Reply {
     Done(Option<u64>),
     /// A value that was read without a lease: it may be stale.
     Unleased,
-    /// It did not happen.
+    /// The request was not executed.
     Failed,
-    /// It may have happened, or may happen yet.
+    /// The request may have been executed, or may still be.
     Unknown,
 }
 
@@ -64,26 +63,21 @@ pub enum Reply {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Leg {
     /// Move the key from here to that group.
-    Tag {
-        /// The target.
-        to: Server,
-    },
+    Tag { to: Server },
     /// Run the request.
     Run,
 }
 
-/// What a proxy does.
+/// An effect of a proxy.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Do {
-    /// Answers a board.
+    /// Responds to a dashboard.
     Answer(From, ProxyAnswer),
     /// Sends a request, or the move before it, to a server.
     Send {
-        /// The request.
         op: Op,
-        /// What of it.
+        /// Which part of the request is sent.
         leg: Leg,
-        /// The server.
         to: Server,
         /// This proxy is known to serve by routes that no dashboard has confirmed.
         excused: bool,
@@ -122,16 +116,16 @@ struct Fill {
     stamp: (u64, u64),
     slots: Vec<Slot>,
     layout: Arc<Layout>,
-    /// Those that are drained, and until when.
+    /// The slots that are being drained, and the deadline.
     draining: Option<(BTreeSet<u16>, Time)>,
 }
 
-/// One life of a proxy.
+/// One run of a proxy, from its start to its exit.
 #[derive(Debug)]
 pub struct Proxy {
-    /// Which life.
+    /// Distinguishes the runs of this proxy.
     pub life: u64,
-    /// One of Codis: no term, no fence, no order of fills, no digests.
+    /// It is a Codis 3.2 proxy: no term, no fence, no order of fills, no digests.
     pub original: bool,
     sabotage: Sabotage,
     online: bool,
@@ -147,13 +141,13 @@ pub struct Proxy {
     armed: bool,
     stalls: u64,
     lifted: u64,
-    /// The stall for which requests wait, and when the fence falls by itself.
+    /// The stall for which requests are held, and when the fence expires.
     fence: Option<(u64, Time)>,
-    /// The fence of this stall fell by itself.
+    /// The stall whose fence has expired without being lifted.
     fell: Option<u64>,
-    /// It was ordered to end.
+    /// It has received a shutdown.
     pub has_ended: bool,
-    /// It says OK to fills and takes none.
+    /// It acknowledges fills but applies none.
     pub lies: bool,
     lied: BTreeSet<u16>,
     /// The product has sentinels, so epochs order the masters of a group.
@@ -226,7 +220,7 @@ impl Proxy {
         self.fell.is_some() || self.lied.contains(&slot)
     }
 
-    /// A board calls.
+    /// Handles a call from a dashboard.
     pub fn call(&mut self, now: Time, from: From, term: Term, call: ProxyCall) {
         let heeds = !self.original && self.sabotage != Sabotage::NoTerms;
         if heeds && term < self.term {
@@ -296,7 +290,7 @@ impl Proxy {
         self.run(now)
     }
 
-    /// Does what is due, and returns what leaves. Follows every input.
+    /// Does the work that is due, and returns the effects. Call it after every input.
     pub fn run(&mut self, now: Time) -> Vec<Do> {
         self.check_fence(now);
         self.run_fills(now);

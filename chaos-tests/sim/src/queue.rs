@@ -1,12 +1,11 @@
-//! What will happen, in order of time; of things due at the same moment, the one asked for first
-//! comes first.
+//! The queue of future events, ordered by time and then by insertion.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use crate::moment::Moment;
 
-/// A queue of future happenings. They are large, so the heap orders only their places.
+/// A queue of future events. They are large, so the heap orders only their indexes.
 #[derive(Debug)]
 pub struct Queue<T> {
     /// The time and the sequence number as one key, and the place.
@@ -27,7 +26,7 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Adds a happening.
+    /// Schedules an event.
     pub fn push(&mut self, at: Moment, what: T) {
         let place = self.free.pop().unwrap_or_else(|| {
             self.places.push(None);
@@ -41,7 +40,7 @@ impl<T> Queue<T> {
         self.next += 1;
     }
 
-    /// Takes the next one.
+    /// Removes and returns the next event.
     pub fn pop(&mut self) -> Option<(Moment, T)> {
         let Reverse((key, place)) = self.heap.pop()?;
         self.free.push(place);

@@ -1,4 +1,4 @@
-//! The only source of chance: a seeded generator, forked by purpose so that a new draw in one
+//! The only source of randomness: a seeded generator, forked by purpose so that a new draw in one
 //! part of the simulator does not change what another part draws.
 
 use std::ops::Range;

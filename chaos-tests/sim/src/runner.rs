@@ -64,7 +64,7 @@ pub fn run_many(
     });
 }
 
-/// What a machine that panicked said.
+/// Returns the message of a panic.
 fn text_of(cause: &Box<dyn Any + Send>) -> String {
     let text = cause.downcast_ref::<String>().cloned();
     let text = text.or_else(|| cause.downcast_ref::<&str>().map(|text| (*text).to_owned()));

@@ -1,9 +1,9 @@
-//! Parts that are broken on purpose, to prove that the checker sees it.
+//! Deliberate defects, which prove that the checks detect them.
 //!
-//! Only the simulated shells are broken, in what they pass to the product's code or do with its
+//! Only the simulated shells are defective, in what they pass to the product's code or do with its
 //! results. The product has no switch for any of this.
 
-/// What is broken.
+/// A deliberate defect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Sabotage {
     /// Nothing.
@@ -23,13 +23,13 @@ pub enum Sabotage {
     Hearsay,
     /// Its disk takes half a second for every write.
     SlowDisk,
-    /// It takes a write that the disk refused for a good one.
+    /// It reports a failed write to disk as successful.
     Deny,
-    /// It keeps the answers to PING from the machine.
+    /// It hides the replies to PING from the machine.
     Deaf,
     /// It loses the PINGs to a server that became master.
     DropPings,
-    /// It says that it is in TILT after each stall, and judges all the same.
+    /// It reports TILT after each stall, but keeps acting.
     Blind,
     /// It leaves out what servers say of their data.
     HideData,
@@ -37,13 +37,13 @@ pub enum Sabotage {
     Mute,
     /// It does not notice that a state was lost.
     Unmarked,
-    /// It keeps from the machine how much of the stream servers have.
+    /// It hides the servers' replication offsets from the machine.
     HideOffsets,
-    /// It keeps from the machine that a server refuses writes.
+    /// It hides from the machine that a server refuses writes.
     HideRefusals,
-    /// Its machine takes each lease for one that was given back, and votes at once.
+    /// Its machine treats each lease as released, and votes at once.
     HastyVote,
-    /// It grants every lease, votes or not.
+    /// It grants every lease, even after a vote.
     EagerLease,
     /// It grants leases whatever the epoch of the proxy.
     AnyEpoch,
@@ -59,11 +59,11 @@ pub enum Sabotage {
     TrustLiars,
     /// Proxies announce the stall fence and have none.
     NoFence,
-    /// Proxies take orders of any term.
+    /// Proxies accept commands of any term.
     NoTerms,
-    /// Proxies take fills while requests are in flight by the old routes.
+    /// Proxies apply fills while requests are in flight on the old routes.
     NoDrain,
-    /// Proxies take fills in any order.
+    /// Proxies apply fills in any order.
     NoStamps,
     /// The next leader reuses the term of the previous one.
     SameTerm,
@@ -71,15 +71,15 @@ pub enum Sabotage {
     SkipStep,
     /// A promotion waits neither for the proxies nor for the data.
     Rash,
-    /// A promotion takes a master that does not answer for a dead one.
+    /// A promotion treats a master that does not answer as dead.
     Hasty,
     /// A promotion is recorded under an epoch that was there before.
     OldEpoch,
     /// A migration finishes without checking whether its source has keys left.
     NoSource,
-    /// A copy is not made complete while requests wait.
+    /// A copy is not completed while its slot is held.
     NoLastKeys,
-    /// What a group had of a slot before is not deleted.
+    /// A group's outdated keys of a slot are not deleted.
     NoSweep,
     /// The owner of a slot deletes its keys when their copy is complete, before the flip.
     EarlySweep,

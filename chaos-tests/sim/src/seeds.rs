@@ -1,4 +1,4 @@
-//! Runs seeds and prints what came of them.
+//! Runs seeds and prints their results.
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
@@ -120,7 +120,7 @@ fn tell(sums: &BTreeMap<Profile, Sum>, failed: &[Outcome]) -> io::Result<()> {
     Ok(())
 }
 
-/// One line for each profile, in as many tables as its figures want.
+/// Returns one row per profile, in as many tables as its figures need.
 fn tables(sums: &BTreeMap<Profile, Sum>) -> Vec<Table> {
     let mut tables: BTreeMap<usize, Table> = BTreeMap::new();
     for (profile, sum) in sums {

@@ -178,7 +178,7 @@ fn cut_replication(rng: &mut Rng, plan: &Plan, at: Moment) -> Scene {
 
 fn cut_sentinels(rng: &mut Rng, plan: &Plan, at: Moment) -> Scene {
     let (sentinels, span) = (mask(0..plan.sentinels), rng.millis(3_000..14_000));
-    // A dashboard that still reaches some sentinel may hear of a failover late.
+    // A dashboard that still reaches some sentinel may learn of a failover late.
     let lost = [sentinels, sentinels, sentinels & rng.next()][rng.index(3)];
     let mut scene = vec![(at, cut(Hosts::Mask(boards(plan)), lost, span))];
     if rng.chance(700) {

@@ -13,11 +13,11 @@ const RETRY: Duration = Duration::from_secs(1);
 /// The state of a replica's link.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Link {
-    /// It has none. `since` is unknown when it never had one.
+    /// There is no link.
     Down {
-        /// When it lost it.
+        /// When the link was lost; `None` if there never was one.
         since: Option<Moment>,
-        /// When it tries again.
+        /// The time of the next attempt to connect.
         retry: Moment,
     },
     /// It receives the data set.
@@ -26,7 +26,7 @@ pub enum Link {
         since: Option<Moment>,
         /// The stream of the master.
         stream: u64,
-        /// When it has all.
+        /// When the full sync ends.
         done: Moment,
     },
     /// It receives writes.
@@ -45,9 +45,9 @@ pub struct Upstream {
     pub talks: bool,
     /// Its kernel closed the connection: the process is gone, and packets pass.
     pub hung_up: bool,
-    /// It would take a new replica.
+    /// It would accept a new replica.
     pub serves: bool,
-    /// Its present stream.
+    /// The id of its current stream.
     pub stream: u64,
     /// It can continue the stream where the replica is: no full sync is needed.
     pub can_continue: bool,

@@ -1,4 +1,4 @@
-//! Plans with dashboards: what operators order, and the profiles that have no sentinels.
+//! Plans with dashboards: the operators' commands, and the profiles without sentinels.
 
 use std::time::Duration;
 
@@ -18,16 +18,16 @@ pub const SLOTS: u16 = 8;
 /// Faults and operators act until then.
 const HEAL_AT: Moment = Moment(40_000_000);
 
-/// What an operator wants.
+/// An operator's command.
 #[derive(Clone, Copy, Debug)]
 pub enum Wish {
-    /// A slot goes to a group.
+    /// Migrate a slot to a group.
     Move { slot: u16, group: u32 },
-    /// Slots go to a group.
+    /// Migrate a range of slots to a group.
     Range { first: u16, last: u16, group: u32 },
-    /// An action is taken back.
+    /// Cancel a migration.
     Cancel { slot: u16 },
-    /// An action that waits is taken out.
+    /// Remove a pending migration from the queue.
     Remove { slot: u16 },
     /// A server becomes the master of its group.
     Promote { server: Server },
@@ -39,7 +39,7 @@ pub enum Wish {
     Join { proxy: usize },
     /// A pause between migrate commands.
     Interval { micros: i64 },
-    /// Nothing is moved, or is again.
+    /// Pause or resume all migrations.
     Disable(bool),
 }
 

@@ -71,7 +71,7 @@ impl Plan {
         }
     }
 
-    /// Slots move just before and after faults: that is when they meet.
+    /// Starts migrations just before and after faults, so that they overlap.
     fn move_around_faults(&mut self, rng: &mut Rng) {
         for (at, _) in &self.faults {
             let at = Moment(at.0 - 200_000) + rng.millis(0..2_000);

@@ -9,7 +9,7 @@ use codis_core::time::Time;
 use super::{Do, HOLD, Op, Proxy, Reply};
 use crate::sabotage::Sabotage;
 
-/// How often a write that waits is looked at.
+/// How often a waiting write is checked.
 const SWEEP: Duration = Duration::from_millis(100);
 
 /// A write that was sent under a set.
@@ -26,7 +26,7 @@ pub(super) struct Kept {
 }
 
 impl Proxy {
-    /// A write leaves for the master of a group.
+    /// Records that a write is sent to the master of a group.
     pub(super) fn begin_kept(&mut self, op: Op, group: u32) {
         if let Some(set) = self.keeper.leases.set(group).filter(|_| op.write.is_some()) {
             let kept = Kept {
@@ -59,7 +59,7 @@ impl Proxy {
         }
     }
 
-    /// Judges each write that waits by the set of the present lease.
+    /// Checks each waiting write against the set of the current lease.
     pub(super) fn run_kept(&mut self, now: Time) {
         for id in self.kept.keys().copied().collect::<Vec<_>>() {
             if let Some((op, reply)) = self.judge_kept(now, id) {

@@ -33,7 +33,7 @@ pub struct Cache {
     sentinels: Vec<String>,
 }
 
-/// The state of this module.
+/// A proxy's view of the sentinels, and its leases.
 #[derive(Debug, Default)]
 pub(super) struct Keeper {
     sentinels: Vec<String>,
@@ -75,7 +75,7 @@ impl Keeper {
         }
     }
 
-    /// Has claims sent at once.
+    /// Makes the claims due at once.
     const fn hurry(&mut self) {
         (self.claimed, self.retry) = (None, Duration::ZERO);
     }
@@ -179,7 +179,7 @@ impl Proxy {
         }
     }
 
-    /// Takes the record of a group.
+    /// Handles a sentinel's record of a group.
     pub fn hear(&mut self, record: &Topology) {
         let said = Mastership::of_record(PRODUCT, record);
         if let Some(said) = said.filter(|_| !self.keeper.sentinels.is_empty()) {
@@ -190,14 +190,14 @@ impl Proxy {
         }
     }
 
-    /// Takes the list of a sentinel.
+    /// Handles a sentinel's list of groups.
     pub fn listed(&mut self, who: usize, groups: Vec<Listed>) {
         if let Some(sentinel) = self.keeper.sentinels.get(who) {
             self.keeper.lists.set(sentinel, groups);
         }
     }
 
-    /// Takes the answers of a sentinel to the claims that were sent at `sent`.
+    /// Handles a sentinel's responses to the claims that were sent at `sent`.
     pub fn granted(
         &mut self,
         who: usize,
@@ -290,7 +290,7 @@ impl Proxy {
         }
     }
 
-    /// Whether a write may leave for the master of a group.
+    /// Returns true if a write may be sent to the master of a group.
     pub(super) fn may_write(&self, now: Time, group: u32) -> bool {
         match self.keeper.leases.write_permit(group) {
             WritePermit::NotRequired => true,
@@ -298,7 +298,7 @@ impl Proxy {
         }
     }
 
-    /// Whether a request may leave for a server.
+    /// Returns true if a request may be sent to a server.
     pub(super) fn may_send(&self, now: Time, op: Op, to: Server) -> bool {
         let reads = !self.reads_need_lease && !self.keeper.leases.is_outdated(to.group);
         self.may_write(now, to.group) || (op.write.is_none() && reads)

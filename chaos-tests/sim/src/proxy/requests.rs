@@ -69,7 +69,7 @@ impl Proxy {
         }
     }
 
-    /// Sends the requests that may leave, and fails those that have waited for too long.
+    /// Sends the requests that may be sent, and fails those that have waited too long.
     pub(super) fn run_requests(&mut self, now: Time) {
         let parked = self.requests.values().filter(|it| it.at == At::Parked);
         for Request { op, until, .. } in parked.copied().collect::<Vec<_>>() {
@@ -116,7 +116,7 @@ impl Proxy {
     }
 }
 
-/// From where requests by this form take their keys, if they must, and where they go.
+/// Returns the source of the slot's migration, if there is one, and the server for its requests.
 fn route(form: &Slot) -> Option<(Option<Server>, Server)> {
     Some((
         Server::of(&form.migrate_from),

@@ -1,4 +1,4 @@
-//! What all masters of one stock process share: its clock, epoch, links, TILT and orders.
+//! The state that all masters of one stock sentinel share: clock, epoch, links, TILT and effects.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -18,7 +18,7 @@ const TILT_TRIGGER: Duration = Duration::from_secs(2);
 /// How long TILT lasts.
 const TILT_PERIOD: Duration = Duration::from_secs(30);
 
-/// See the module.
+/// The state of a stock sentinel that belongs to no single master.
 #[derive(Debug)]
 pub(super) struct Core {
     pub(super) id: SentinelId,
@@ -28,7 +28,7 @@ pub(super) struct Core {
     pub(super) rng: Rng,
     pub(super) current_epoch: Epoch,
     pub(super) previous_tick: Time,
-    /// Since when TILT.
+    /// When TILT began.
     pub(super) tilt: Option<Time>,
     pub(super) links: BTreeMap<LinkId, Link>,
     pub(super) links_made: u64,

@@ -13,7 +13,7 @@ use super::{Stock, failover};
 
 /// Time between two questions to a peer that answers.
 const ASK_PERIOD: Duration = Duration::from_secs(1);
-/// The word of a peer is forgotten after so many of them.
+/// A peer's opinion expires after this many periods.
 const ASK_PERIODS_KEPT: u32 = 5;
 
 impl Master {

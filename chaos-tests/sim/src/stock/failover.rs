@@ -12,7 +12,7 @@ use super::core::Core;
 use super::link::{PING_PERIOD, Purpose};
 use super::master::{INFO_PERIOD, Instance, Master, Who};
 
-/// An election takes no longer.
+/// The timeout of an election.
 const ELECTION_MAX: Duration = Duration::from_secs(10);
 
 /// The states of a failover.
@@ -27,7 +27,7 @@ pub(super) enum State {
     UpdateConfig,
 }
 
-/// See the module.
+/// The progress of one master's failover.
 #[derive(Debug)]
 pub(super) struct Failover {
     pub(super) in_progress: bool,
@@ -208,7 +208,7 @@ impl Master {
         core.save = true;
         self.tell(core, "+promoted-slave", &Who::Replica(addr.clone()));
         self.tell(core, "+failover-state-reconf-slaves", &Who::Master);
-        // The next tick says hello to everybody.
+        // The next tick sends a hello to all instances.
         for who in self.everybody() {
             if let Some(instance) = self.instance_mut(&who) {
                 instance.published = None;

@@ -1,4 +1,4 @@
-//! Hellos of the others.
+//! Handles the hellos of other sentinels.
 
 use codis_sentinel_proto::hello::Hello;
 
@@ -6,7 +6,7 @@ use super::master::Who;
 use super::{Stock, same};
 
 impl Stock {
-    /// A hello came. Sentinels do not move in this world, so a known id is a known address.
+    /// Handles a hello. Simulated sentinels never move, so a known id has a known address.
     pub(super) fn hello(&mut self, hello: &Hello) {
         let core = &mut self.core;
         let Some(master) = self.masters.get_mut(&hello.master_name) else {

@@ -144,12 +144,12 @@ impl Core {
                 link.early.clear();
             }
             Channel::PubSub => link.pubsub = None,
-            // An extension of ours.
+            // Only codis-sentinel has this channel.
             Channel::Probe => {}
         }
     }
 
-    /// A connection is open; what was written to it leaves.
+    /// Handles an opened connection, and sends what was written to it before.
     pub(super) fn connected(&mut self, id: LinkId, channel: Channel) {
         let Some(link) = self.links.get_mut(&id) else {
             return;
@@ -176,7 +176,7 @@ impl Core {
         }
     }
 
-    /// Anything on the pub/sub connection shows that it lives.
+    /// Records activity on the pub/sub connection.
     pub(super) fn heard(&mut self, id: LinkId) {
         let now = self.now;
         if let Some(link) = self.links.get_mut(&id) {

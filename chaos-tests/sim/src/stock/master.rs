@@ -19,7 +19,7 @@ use super::link::{PUBLISH_PERIOD, Purpose};
 
 /// Time between two INFO of a server of which nothing is expected.
 pub(super) const INFO_PERIOD: Duration = Duration::from_secs(10);
-/// ... of a replica whose master is down, or that has no link to it.
+/// The same for a replica whose master is down, or that has no link to it.
 const INFO_PERIOD_SOON: Duration = Duration::from_secs(1);
 
 /// An instance in the context of a master.
@@ -136,8 +136,8 @@ impl Master {
         master
     }
 
-    /// What its file says about it. In the window in which the promoted replica already stands as
-    /// the master, the old master stands in the promoted one's place.
+    /// Updates the master's entry in the configuration file. While the promoted replica is already
+    /// reported as the master, the old master is stored as a replica in its place.
     pub(super) fn store(&self, stored: &mut PersistedMaster) {
         let current = self.current();
         stored.addr = current.clone();
@@ -212,7 +212,7 @@ impl Master {
             .collect()
     }
 
-    /// How events name an instance.
+    /// Returns the name of an instance as events print it.
     pub(super) fn inst(&self, who: &Who) -> String {
         let at = |addr: &Addr| format!("{} {}", addr.host(), addr.port());
         let own = format!("{} {}", self.name, at(&self.own.addr));

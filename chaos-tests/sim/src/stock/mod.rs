@@ -134,8 +134,8 @@ impl Stock {
         self.next_tick
     }
 
-    /// The next order to the shell. A [`Effect::Persist`] is carried out at once, as a write on the
-    /// event loop is: whatever follows it leaves when it is done.
+    /// Returns the next effect. An [`Effect::Persist`] is executed synchronously, like a write on
+    /// the event loop, so later effects wait for it.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.core.out.pop_front()
     }
@@ -186,14 +186,14 @@ impl Stock {
         })
     }
 
-    /// Whether it suspends its judgement.
+    /// Returns true if it is in TILT.
     #[cfg(test)]
     pub const fn is_tilt(&self) -> bool {
         self.core.tilt.is_some()
     }
 }
 
-/// An id against another: ids are hex text, whatever the case.
+/// Compares two ids, ignoring the case of their hex digits.
 fn same(a: &SentinelId, b: &SentinelId) -> bool {
     a.as_str().eq_ignore_ascii_case(b.as_str())
 }

@@ -1,4 +1,4 @@
-//! Leading the other replicas to the promoted one, and the switch of the address.
+//! Reconfigures the other replicas to follow the promoted one, and switches the master's address.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ impl Master {
         link.is_some_and(|link| core.send(link, Purpose::Other, Command::Reconfigure { follow }))
     }
 
-    /// The next replicas, as many at a time as parallel-syncs allows.
+    /// Reconfigures the next replicas, as many at a time as parallel-syncs allows.
     pub(super) fn reconfigure(&mut self, core: &mut Core) {
         let Some(promoted) = self.failover.promoted.clone() else {
             return;
@@ -101,7 +101,7 @@ impl Master {
         }
     }
 
-    /// The end of an own failover.
+    /// Ends a failover that this sentinel has led.
     pub(super) fn switch_to_promoted(&mut self, core: &mut Core) {
         let to = self.current().clone();
         self.switch(core, &to);

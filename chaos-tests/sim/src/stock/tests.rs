@@ -45,7 +45,7 @@ fn stock() -> Stock {
     Stock::new(Time::ZERO, Addr::new("10.0.0.1", 26379), 1, snapshot)
 }
 
-/// What it answers to a question, after everything else that it says.
+/// Returns its answer to a question, skipping its other effects.
 fn ask(stock: &mut Stock, epoch: u64, candidate: &str) -> Opinion {
     let question = Input::Asked {
         request: RequestId(1),
@@ -106,7 +106,7 @@ fn master_starts(stock: &mut Stock) -> bool {
     master.start_if_needed(&mut stock.core)
 }
 
-/// The hole in its rule: votes for the current epoch make a leader of an older one.
+/// The flaw of redis-sentinel: votes for the current epoch elect a leader of an older one.
 #[test]
 fn votes_of_another_epoch_count_for_its_own() {
     let mut stock = stock();

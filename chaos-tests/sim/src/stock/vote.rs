@@ -105,7 +105,7 @@ impl Master {
         self.leader(core).is_some_and(|id| same(&id, &core.id))
     }
 
-    /// Says so, in the order of stock.
+    /// Emits the events of an election, in the order of redis-sentinel.
     pub(super) fn elected(&self, core: &mut Core) {
         self.tell(core, "+elected-leader", &Who::Master);
         self.tell(core, "+failover-state-select-slave", &Who::Master);
