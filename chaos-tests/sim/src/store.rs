@@ -36,16 +36,14 @@ enum Key {
 pub enum Changed {
     /// The term.
     Term {
-        /// From.
         from: Option<TermRecord>,
-        /// To.
         to: TermRecord,
     },
     /// Records, under a guard.
     Records {
-        /// Who wrote.
+        /// The leader record that the writer required.
         guard: TermRecord,
-        /// Who led.
+        /// The leader record in the store at that time.
         leads: Option<TermRecord>,
         /// Slots before and after.
         slots: Vec<(SlotMapping, SlotMapping)>,
@@ -62,7 +60,7 @@ pub struct Store {
     edit: Option<Vec<Change>>,
     term: Option<TermRecord>,
     lock: Option<(u64, Duration, Time)>,
-    /// Guards are not looked at: the store is broken on purpose.
+    /// Guards are ignored, as a deliberate defect.
     unguarded: bool,
 }
 
@@ -105,7 +103,8 @@ impl Store {
         }
     }
 
-    /// What the new owner of a slot must have for its old keys to be deleted.
+    /// Returns the position that a slot's new owner must have reached before its old keys are
+    /// deleted.
     pub fn mark(&self, slot: u16) -> Option<&Mark> {
         match self.records.get(&Key::Actions)? {
             Change::PutSlotActions(actions) => actions.mark(slot),
@@ -158,12 +157,12 @@ impl Store {
         self.records.contains_key(&Key::Proxy(token))
     }
 
-    /// Whether an edit waits to be carried out.
+    /// Returns true if a large edit is stored but not applied yet.
     pub const fn has_edit(&self) -> bool {
         self.edit.is_some()
     }
 
-    /// Does what it is asked.
+    /// Executes a call, and returns its response and what it changed.
     pub fn handle(&mut self, now: Moment, call: StoreCall) -> (StoreAnswer, Option<Changed>) {
         let at = self.clock.local(now);
         if self.lock.is_some_and(|(_, _, until)| until <= at) {

@@ -7,10 +7,10 @@ use std::io;
 
 use crate::moment::Moment;
 
-/// What becomes of the trace of a run.
+/// The destination of a run's trace.
 #[derive(Default)]
 pub enum Sink {
-    /// Its lines are counted, and none is made into text: half the price of a run.
+    /// Lines are counted but not formatted, which halves the cost of a run.
     #[default]
     Counted,
     /// Its lines go into the digest.
@@ -28,7 +28,7 @@ pub(crate) struct Trace {
 }
 
 impl Trace {
-    /// A log of which `sink` says what becomes of it.
+    /// Creates a trace that writes to `sink`.
     pub fn new(sink: Sink) -> Self {
         Self {
             digest: 0x6a09_e667_f3bc_c908,

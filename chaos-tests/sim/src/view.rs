@@ -1,11 +1,12 @@
-//! How a sentinel of either kind sees a master: what the end of a run is judged by.
+//! A sentinel's view of a master, in the same form for both kinds of sentinel. The liveness check
+//! uses it.
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
 use codis_core::time::Time;
 use codis_sentinel_proto::Machine;
 
-/// See the module.
+/// What one sentinel knows about one master.
 #[derive(Clone, Debug)]
 pub struct View {
     /// The config epoch.
@@ -23,7 +24,7 @@ pub struct View {
 }
 
 impl View {
-    /// That of our machine.
+    /// Returns the view of the machine under test.
     pub fn of(machine: &Machine, now: Time, name: &str) -> Option<Self> {
         let (epoch, addr) = machine.current(name)?;
         let master = machine.master(now, name)?;

@@ -31,19 +31,19 @@ pub enum Kind {
     FreezeNode,
     /// A server answers PING with an error for a while.
     SickNode,
-    /// A host loses all others, one way or both.
+    /// A host is cut off from all others, in one direction or both.
     Isolate,
-    /// The hosts fall into two halves, one way or both.
+    /// A partition splits the hosts into two halves, in one direction or both.
     Split,
-    /// Two hosts lose each other, one way or both.
+    /// A partition separates two hosts, in one direction or both.
     Pair,
-    /// Two servers of a group lose each other.
+    /// A partition separates two servers of a group.
     Lag,
     /// All that a host sends and receives takes long.
     SlowHost,
     /// Packets are lost: connections stall.
     Loss,
-    /// Messages are lost, doubled, reordered.
+    /// Messages are lost, duplicated and reordered.
     Raw,
     /// Connections break.
     Resets,
@@ -73,15 +73,15 @@ pub enum Kind {
     CutProxy,
     /// Calls to a proxy come late and twice.
     LateProxy,
-    /// Orders to servers and proxies come late, and a dashboard that gave some dies.
+    /// Commands to servers and proxies arrive late, and the dashboard that sent them dies.
     LateOrder,
     /// A proxy lies.
     LieProxy,
     /// Dashboards and replicas lose a server that proxies reach.
     CutServer,
-    /// The processes of some hosts lose all others: packets are dropped or rejected.
+    /// Some hosts are cut off from all others: packets are dropped or rejected.
     SplitSites,
-    /// A host loses all others, again and again.
+    /// A host is cut off repeatedly.
     Flap,
     /// A host loses its power.
     PowerOff,
@@ -100,17 +100,14 @@ pub enum Kind {
 /// Kinds of faults and their weights.
 pub type Weights = &'static [(Kind, u32)];
 
-/// Nothing.
 pub const CALM: Weights = &[];
 
-/// See the profile.
 pub const CRASH: Weights = &[
     (Kind::CrashSentinel, 6),
     (Kind::CrashMaster, 4),
     (Kind::CrashNode, 2),
 ];
 
-/// See the profile.
 pub const PARTITION: Weights = &[
     (Kind::Isolate, 4),
     (Kind::Split, 4),
@@ -121,7 +118,6 @@ pub const PARTITION: Weights = &[
     (Kind::CrashMaster, 1),
 ];
 
-/// See the profile.
 pub const DISK: Weights = &[
     (Kind::RefuseDisk, 4),
     (Kind::SlowDisk, 3),
@@ -129,7 +125,6 @@ pub const DISK: Weights = &[
     (Kind::CrashMaster, 4),
 ];
 
-/// See the profile.
 pub const FREEZE: Weights = &[
     (Kind::FreezeMaster, 4),
     (Kind::FreezeNode, 3),
@@ -137,7 +132,6 @@ pub const FREEZE: Weights = &[
     (Kind::SickNode, 1),
 ];
 
-/// See the profile.
 pub const LOSSY: Weights = &[
     (Kind::Raw, 5),
     (Kind::Loss, 2),
@@ -146,7 +140,6 @@ pub const LOSSY: Weights = &[
     (Kind::CrashSentinel, 2),
 ];
 
-/// See the profile.
 pub const OPERATOR: Weights = &[
     (Kind::ForceFailover, 4),
     (Kind::Readd, 3),
@@ -156,7 +149,6 @@ pub const OPERATOR: Weights = &[
     (Kind::Pair, 1),
 ];
 
-/// See the profile.
 pub const EVERYTHING: Weights = &[
     (Kind::CrashSentinel, 4),
     (Kind::StallSentinel, 2),
@@ -179,7 +171,6 @@ pub const EVERYTHING: Weights = &[
     (Kind::Reset, 1),
 ];
 
-/// See the profile.
 pub const MIXED: Weights = &[
     (Kind::CrashSentinel, 4),
     (Kind::StallSentinel, 2),
@@ -198,10 +189,8 @@ pub const MIXED: Weights = &[
     (Kind::Resets, 1),
 ];
 
-/// See the profile.
 pub const VOTES: Weights = &[(Kind::CrashMaster, 2), (Kind::FreezeMaster, 2)];
 
-/// See the profile.
 pub const STALL: Weights = &[
     (Kind::StallAt, 5),
     (Kind::StallSentinel, 2),
@@ -212,7 +201,6 @@ pub const STALL: Weights = &[
     (Kind::CrashSentinel, 1),
 ];
 
-/// See the profile.
 pub const RESTART: Weights = &[
     (Kind::Bounce, 6),
     (Kind::CrashMaster, 1),
@@ -222,7 +210,6 @@ pub const RESTART: Weights = &[
     (Kind::Pair, 1),
 ];
 
-/// See the profile.
 pub const SICK: Weights = &[
     (Kind::RefuseWrites, 5),
     (Kind::SickNode, 2),
@@ -231,7 +218,6 @@ pub const SICK: Weights = &[
     (Kind::Isolate, 1),
 ];
 
-/// See the profile.
 pub const FORGET: Weights = &[
     (Kind::CrashSentinel, 4),
     (Kind::CrashNode, 4),
@@ -242,7 +228,6 @@ pub const FORGET: Weights = &[
     (Kind::StallSentinel, 1),
 ];
 
-/// See the profile.
 pub const AMNESIA: Weights = &[
     (Kind::LoseState, 6),
     (Kind::CrashMaster, 4),
@@ -253,7 +238,6 @@ pub const AMNESIA: Weights = &[
     (Kind::SlowHost, 1),
 ];
 
-/// See the profile.
 pub const LEASE: Weights = &[
     (Kind::CrashSentinel, 4),
     (Kind::StallSentinel, 3),
@@ -271,45 +255,34 @@ pub const LEASE: Weights = &[
     (Kind::ForceFailover, 3),
 ];
 
-/// See the profile.
 pub const ACKED: Weights = &[(Kind::Lag, 8), (Kind::ForceFailover, 1)];
 
-/// See the profile.
 pub const DASHBOARDS: Weights = &[(Kind::CrashBoard, 1)];
 
-/// See the profile.
 pub const PAUSE: Weights = &[(Kind::StopBoard, 1)];
 
-/// See the profile.
 pub const SUSPEND: Weights = &[(Kind::SuspendBoard, 1)];
 
-/// See the profile.
 pub const STORE: Weights = &[
     (Kind::LossyStore, 1),
     (Kind::SlowStore, 1),
     (Kind::CutStore, 1),
 ];
 
-/// See the profile.
 pub const HANG: Weights = &[(Kind::StopProxy, 1)];
 
-/// See the profile.
 pub const PROXIES: Weights = &[(Kind::CrashProxy, 1)];
 
-/// See the profile.
 pub const CUT: Weights = &[
     (Kind::CutProxy, 1),
     (Kind::CutStore, 1),
     (Kind::LateProxy, 1),
 ];
 
-/// See the profile.
 pub const LIE: Weights = &[(Kind::LieProxy, 1)];
 
-/// See the profile.
 pub const SERVERS: Weights = &[(Kind::FreezeNode, 1)];
 
-/// See the profile.
 pub const PROMOTE: Weights = &[
     (Kind::CrashBoard, 1),
     (Kind::StopProxy, 1),
@@ -318,7 +291,6 @@ pub const PROMOTE: Weights = &[
     (Kind::CutServer, 1),
 ];
 
-/// See the profile.
 pub const LATE: Weights = &[
     (Kind::CrashBoard, 1),
     (Kind::StopBoard, 1),
@@ -327,7 +299,6 @@ pub const LATE: Weights = &[
     (Kind::LateOrder, 1),
 ];
 
-/// See the profile.
 pub const MIGRATE: Weights = &[
     (Kind::CrashBoard, 1),
     (Kind::StopBoard, 1),
@@ -342,7 +313,6 @@ pub const MIGRATE: Weights = &[
     (Kind::CutServer, 1),
 ];
 
-/// See the profile.
 pub const PAIRS: Weights = &[
     (Kind::KillServer, 4),
     (Kind::FreezeMaster, 2),
@@ -368,7 +338,6 @@ pub const PAIRS: Weights = &[
     (Kind::ForceFailover, 2),
 ];
 
-/// See the profile.
 pub const FENCE: Weights = &[
     (Kind::StrandProxy, 4),
     (Kind::CutSentinels, 4),
@@ -381,7 +350,6 @@ pub const FENCE: Weights = &[
     (Kind::ForceFailover, 2),
 ];
 
-/// See the profile.
 pub const BEHIND: Weights = &[
     (Kind::CutReplication, 6),
     (Kind::KillServer, 3),
@@ -391,7 +359,6 @@ pub const BEHIND: Weights = &[
     (Kind::ForceFailover, 1),
 ];
 
-/// See the profile.
 pub const POWER: Weights = &[
     (Kind::Blackout, 4),
     (Kind::PowerOff, 3),
@@ -400,7 +367,6 @@ pub const POWER: Weights = &[
     (Kind::RefuseDisk, 1),
 ];
 
-/// See the profile.
 pub const QUORUM: Weights = &[
     (Kind::CutReplication, 5),
     (Kind::KillServer, 4),

@@ -1,4 +1,4 @@
-//! What the processes say to each other.
+//! The messages between the simulated processes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,14 +13,14 @@ use codis_core::table::{Layout, Revision};
 use codis_topom::Change;
 use codis_topom::dashboard::ProxyFigures;
 
-/// The record of the leader. Its bytes are never the same twice, so a board and its life name it.
+/// The leader record. The real one is never written twice with the same bytes, so a dashboard and
+/// its life identify it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TermRecord {
-    /// The term.
     pub term: Term,
-    /// Whose it is.
+    /// The dashboard that wrote it.
     pub board: usize,
-    /// Which life of that one.
+    /// The run of that dashboard.
     pub life: u64,
 }
 
@@ -29,9 +29,9 @@ pub struct TermRecord {
 pub enum Write {
     /// A record is written or deleted.
     Record(Box<Change>),
-    /// A whole edit is put on record, before it is carried out commit by commit.
+    /// Stores a large edit as one record, before it is applied in several commits.
     Edit(Vec<Change>),
-    /// It is carried out.
+    /// Deletes that record, because the edit has been applied.
     ForgetEdit,
 }
 
@@ -53,56 +53,51 @@ impl Section {
     pub const ALL: [Self; 4] = [Self::Slots, Self::Groups, Self::Proxies, Self::Ha];
 }
 
-/// What the store is asked.
+/// A request to the store.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StoreCall {
-    /// Take the lock.
+    /// Acquire the lock.
     Lock {
-        /// By which lease.
+        /// The session of the lease.
         session: u64,
-        /// How long it lasts.
+        /// The length of the lease.
         span: Duration,
     },
     /// Renew the lease of the lock.
-    Renew {
-        /// Which.
-        session: u64,
-    },
-    /// Let go of the lock.
+    Renew { session: u64 },
+    /// Release the lock.
     Unlock {
-        /// By which lease.
+        /// The session of the lease.
         session: u64,
     },
     /// Read the record of the leader.
     ReadTerm,
-    /// Change it.
+    /// Replace the leader record.
     WriteTerm {
-        /// If it still is this.
+        /// The value that it must still have.
         expected: Option<TermRecord>,
-        /// To this.
         to: TermRecord,
     },
-    /// Read the edit that may be half carried out.
+    /// Read the large edit that may be partly applied.
     ReadEdit,
     /// Read records.
     Read(Section),
-    /// Write them, all or none.
+    /// Write records atomically.
     Commit {
-        /// If this leads.
+        /// The leader record that the store must still have.
         guard: TermRecord,
-        /// What.
         writes: Vec<Write>,
     },
 }
 
-/// What it answers.
+/// A response of the store.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StoreAnswer {
-    /// It is done.
+    /// The request succeeded.
     Done,
-    /// Another one holds the lock.
+    /// Another dashboard holds the lock.
     Held,
-    /// The lease is over.
+    /// The lease has expired.
     Gone,
     /// The record of the leader.
     Term(Option<TermRecord>),
@@ -110,74 +105,70 @@ pub enum StoreAnswer {
     Edit(Option<Vec<Change>>),
     /// Records.
     Records(Vec<Change>),
-    /// The record of the leader is another one.
+    /// The leader record differs from the expected one.
     Changed,
 }
 
-/// What a proxy is asked.
+/// A dashboard's request to a proxy.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ProxyCall {
-    /// Its figures.
+    /// Return the statistics.
     Stats,
-    /// Whether its kernel accepts a connection.
+    /// Test whether its kernel accepts a connection.
     Connect,
-    /// Anything, on a connection of its own that stays open.
+    /// Any request, on a separate connection that stays open.
     Probe,
-    /// Its slots, to be compared.
+    /// Return a digest of the slots.
     Digest,
-    /// Its slots.
+    /// Return the slots.
     Slots,
-    /// To hold these.
+    /// Apply these slots.
     Fill {
-        /// Which run of a dashboard numbers it.
+        /// The run and term of the dashboard that numbers the fills.
         run: u64,
-        /// The number.
+        /// The sequence number of this fill.
         fill: u64,
         /// The forms.
         slots: Vec<Slot>,
         /// The routes of all slots.
         layout: Arc<Layout>,
     },
-    /// To serve on after so many stalls.
-    Lift {
-        /// How many.
-        stalls: u64,
-    },
-    /// To take clients.
+    /// Lift the stall fence for this stall count.
+    Lift { stalls: u64 },
+    /// Go online.
     Start,
-    /// To end.
+    /// Shut down.
     Shutdown,
-    /// To watch these sentinels.
+    /// Follow these sentinels.
     Sentinels(Vec<String>),
-    /// Who it is.
+    /// Return the proxy's record.
     Model,
 }
 
-/// What it answers.
+/// A response of a proxy.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ProxyAnswer {
-    /// It is done.
+    /// The request succeeded.
     Done,
-    /// Its figures.
+    /// Its statistics.
     Stats(ProxyFigures),
     /// Its slots.
     Slots(Vec<Slot>),
-    /// The same, of which the dashboard is given one word.
+    /// Its slots, of which the dashboard receives only the digest.
     Digested(Vec<Slot>),
     /// Which life of the proxy this is.
     Model(u64),
-    /// It knows no digests.
+    /// It does not support digests.
     Unknown,
     /// The proxy has seen this higher term.
     Stale(Term),
-    /// It will not, for this reason.
+    /// It refuses the request, for this reason.
     Refused(&'static str),
 }
 
-/// A server: its group, and which of the group's it was at first.
+/// A server, identified by its group and its initial position in that group.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Server {
-    /// The group.
     pub group: u32,
     /// Counted from 1.
     pub number: u32,
@@ -198,32 +189,23 @@ impl Server {
     }
 }
 
-/// What a server is asked by a board.
+/// A dashboard's request to a server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ServerCall {
     /// Send some keys of a slot to the master of the other group.
     Migrate {
-        /// The slot.
         slot: u16,
-        /// To whom.
+        /// The server that receives the keys.
         target: Server,
     },
-    /// Say how many keys of a slot it has.
-    Count {
-        /// The slot.
-        slot: u16,
-    },
+    /// Count the keys of a slot.
+    Count { slot: u16 },
     /// Delete all keys of a slot.
-    Sweep {
-        /// The slot.
-        slot: u16,
-    },
-    /// Have another server take a copy of a slot. What is written later is in it when it is made
-    /// complete.
+    Sweep { slot: u16 },
+    /// Copy a slot to another server. Later writes are included when the copy is completed.
     Copy {
-        /// The slot.
         slot: u16,
-        /// Which server.
+        /// The server that receives the copy.
         target: Server,
         /// No client writes to the slot any more.
         is_complete: bool,
@@ -237,48 +219,47 @@ pub enum ServerCall {
         /// The checks so far.
         polls: u32,
     },
-    /// What it is.
+    /// Return its replication state.
     Info,
     /// Replicate that server, or become a master.
     Follow(Option<Server>),
-    /// Answer, after all that came before.
+    /// Reply after all earlier commands have been executed.
     Ping,
 }
 
-/// What it answers.
+/// A response of a server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ServerAnswer {
     /// It is alive.
     Pong,
-    /// So many keys are left.
+    /// The number of keys that are left.
     Left(u64),
     /// The server executed the command.
     Done,
-    /// What it is.
+    /// Its replication state.
     Info(ServerInfo),
     /// The copy is complete at this mark.
     Complete(Mark),
-    /// The copy is of no use any more.
+    /// The copy is no longer usable.
     Lost,
-    /// It could not reach the other one, or one of the two is a replica.
+    /// It could not reach the other server, or one of the two is a replica.
     Failed,
 }
 
-/// What a server says of itself.
+/// The replication state that a server reports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ServerInfo {
-    /// Whom it follows.
+    /// Its master, if it is a replica.
     pub master: Option<Server>,
     /// Whether the link to its master is up.
     pub linked: bool,
-    /// How many changes of its data it has.
+    /// Its replication offset.
     pub offset: u64,
 }
 
 /// `SENTINEL FENCE`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Fence {
-    /// The group.
     pub group: u32,
     /// The epoch that its master must have.
     pub epoch: Epoch,
@@ -286,32 +267,25 @@ pub struct Fence {
     pub floor: Revision,
 }
 
-/// A call of a board.
+/// The recipient and content of a dashboard's call.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Body {
     /// To the store.
     Store(StoreCall),
     /// To a proxy.
     Proxy {
-        /// Which.
         proxy: usize,
-        /// In the header.
+        /// The dashboard's term, sent in a header.
         term: Term,
-        /// What.
         call: ProxyCall,
     },
     /// To the sentinel at an address.
     Fence(String, Fence),
     /// To a server.
-    Server {
-        /// Which.
-        to: Server,
-        /// What.
-        call: ServerCall,
-    },
+    Server { to: Server, call: ServerCall },
 }
 
-/// What came of a call.
+/// The result of a call.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Answer {
     /// Of the store.
@@ -324,17 +298,16 @@ pub enum Answer {
     Fence(FenceVerdict),
     /// The connection was refused.
     Refused,
-    /// The connection broke, or the time is over: it may have been done or not.
+    /// The connection broke or the call timed out, so it may or may not have been executed.
     Nothing,
 }
 
-/// A call that leaves a board.
+/// A call that a dashboard sends.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ask {
-    /// To be handed back.
+    /// The id that the response must carry.
     pub call: u64,
-    /// How long the board waits.
+    /// The timeout.
     pub limit: Duration,
-    /// What.
     pub body: Body,
 }

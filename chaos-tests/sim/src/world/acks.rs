@@ -12,7 +12,8 @@ use crate::node::{Life, Link};
 use crate::profile::Profile;
 
 impl World {
-    /// Replication has moved: what a replica has now, and a proxy may still write, is confirmed.
+    /// After a replication step, counts as acknowledged what a replica has, as long as a proxy may
+    /// still write.
     pub(super) fn confirm_writes(&mut self) {
         if self.plan.profile != Profile::Acked {
             return;
@@ -37,7 +38,7 @@ impl World {
         self.node_at(master)
     }
 
-    /// How much of what a master has taken is on a replica as well.
+    /// Returns the offset up to which a replica also has the master's writes.
     fn replicated(&self, master: usize) -> Option<u64> {
         let master = &self.nodes[master].node;
         if master.life != Life::Running || !master.is_master() {
@@ -50,7 +51,7 @@ impl World {
         replicas.map(|it| it.offset).max()
     }
 
-    /// A server was made master.
+    /// Checks that a newly promoted server has all acknowledged writes.
     pub(super) fn check_acks(&mut self, node: usize) {
         let server = &self.nodes[node].node;
         let (group, has) = (server.group, server.offset);

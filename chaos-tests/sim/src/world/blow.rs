@@ -1,4 +1,4 @@
-//! The last blow: when nothing else is wrong the masters are lost, and the failovers are timed.
+//! The *last blow*: the masters are lost while nothing else is wrong, and the failovers are timed.
 
 use std::time::Duration;
 
@@ -16,13 +16,14 @@ use crate::profile::Profile;
 
 /// A split vote is tried again within this time.
 const SPLIT: Duration = Duration::from_secs(1);
-/// From the first O_DOWN to a leader, whatever the votes: some rounds of split votes.
+/// The longest time from the first O_DOWN to a leader; it allows for several split votes.
 const DECIDED_WITHIN: Duration = Duration::from_secs(2);
-/// ... when chance is the same for all, and only the lines differ.
+/// The same if all sentinels draw the same random delays, and only their links differ.
 const DECIDED_AT_LAST: Duration = Duration::from_secs(6);
 /// For this long, a sentinel that has not learned of the promotion may still start an election.
 const LATE_TRY: Duration = Duration::from_secs(2);
-/// So late a sentinel may still report what a master had lost and has by now copied from another.
+/// For this long after a master has restored its lost data from another server, a sentinel may
+/// still report the loss.
 const REPORT_LATE_MAX: Duration = Duration::from_secs(5);
 
 /// A master that was lost, and what followed.
@@ -30,11 +31,11 @@ const REPORT_LATE_MAX: Duration = Duration::from_secs(5);
 pub(super) struct Lost {
     at: Moment,
     node: usize,
-    /// Elections of its group before.
+    /// The number of earlier elections in its group.
     elections: u64,
-    /// The first sentinel that called it O_DOWN.
+    /// When a sentinel first reported O_DOWN.
     o_down: Option<Moment>,
-    /// The first leader.
+    /// When the first leader was elected.
     elected: Option<Moment>,
     /// When clients were notified of a new master, and which server it is.
     told: Option<(Moment, usize)>,
@@ -157,8 +158,8 @@ impl World {
         }
     }
 
-    /// A sentinel says that a master restarted with less data: it must be so, or have been so when
-    /// a sentinel that was cut off could last hear of it.
+    /// Checks a sentinel's report that a master restarted with less data. It must be true, or have
+    /// been true when a sentinel that was cut off last reached the master.
     pub(super) fn accused(&mut self, who: usize, event: &Event) {
         let addr = judgement::addr_of(&event.payload);
         let node = addr.and_then(|addr| self.node_at(&addr));
@@ -174,8 +175,8 @@ impl World {
         }
     }
 
-    /// Whether the masters that restarted with less data were replaced, which is only then without
-    /// loss.
+    /// Checks that masters that restarted with less data were replaced if, and only if, that is
+    /// configured.
     pub(super) fn look_at_data(&mut self) {
         if self.plan.bounce.is_none() {
             return;
@@ -195,8 +196,8 @@ impl World {
         }
     }
 
-    /// Masters that refuse writes since the last blow must be replaced in time. The first group
-    /// that waits for it.
+    /// Checks that masters that have refused writes since the last blow are replaced in time. The
+    /// error names the first group that is still waiting.
     pub(super) fn look_at_refusals(&mut self) -> Result<(), String> {
         if self.plan.last_refusal.is_none() {
             return Ok(());
@@ -213,7 +214,7 @@ impl World {
         Err(text)
     }
 
-    /// The masters that refused writes take them again.
+    /// Makes the masters that refused writes accept them again.
     pub(super) fn end_refusals(&mut self) {
         if self.plan.last_refusal.is_some() {
             for member in &mut self.nodes {
@@ -223,15 +224,15 @@ impl World {
         }
     }
 
-    /// Whether a server took the place of one that was lost last.
+    /// Returns true if a server has replaced a master that was lost in the last blow.
     pub(super) fn is_promoted(&self, host: usize) -> bool {
         let node = self.node_of(host);
         let mut lost = self.phase.lost.values();
         lost.any(|lost| lost.told.map(|(_, master)| master) == node)
     }
 
-    /// After the last blow: votes are decided in time, and a failover causes no other one. Stock
-    /// keeps neither promise.
+    /// Checks after the last blow that elections are decided in time, and that one failover causes
+    /// no other. Stock sentinels guarantee neither.
     pub(super) fn look_after_blow(&mut self) {
         if self.plan.stock.contains(&true) || self.stats.forgotten > 0 {
             return;

@@ -13,7 +13,7 @@ use super::{Happening, Sabotage, World, log};
 use crate::moment::Moment;
 use crate::node::Life;
 
-/// The time from one question to the next.
+/// The interval between two rounds of questions to the sentinels.
 const ROUND: Duration = Duration::from_secs(1);
 /// How long the answers of a round are collected.
 const COLLECT: Duration = Duration::from_millis(100);
@@ -34,7 +34,8 @@ pub(super) struct Boot {
 }
 
 impl Boot {
-    /// That of a running server: the master of a group, or a replica that has saved its role.
+    /// Returns the state of a running server: the master of a group, or a replica that has saved
+    /// its role.
     pub(super) const fn new(master_of: Option<String>) -> Self {
         Self {
             is_saved: master_of.is_none(),
@@ -56,7 +57,7 @@ impl Boot {
         self.is_erased = false;
     }
 
-    /// Takes the list of a sentinel.
+    /// Records a sentinel's list of groups.
     pub(super) fn listed(&mut self, who: usize, records: Vec<Topology>) {
         self.answers
             .insert(who, records.into_iter().map(Group::from).collect());

@@ -81,7 +81,8 @@ impl World {
             (Reply::Unknown, Some(value)) => {
                 self.stats.unknown += 1;
                 self.history.unknown(op.key, value);
-                // Its next write goes to another key: this one may yet change behind its back.
+                // Its next write uses another key, because the unconfirmed write may still change
+                // this one.
                 *me.used.entry(op.key.0).or_default() += 1;
             }
             (Reply::Unknown, None) => self.stats.failed += 1,

@@ -1,4 +1,4 @@
-//! Processes that stop in the midst of what they do, and clocks that are not to be trusted.
+//! Processes that stall between two effects, and clocks that jump or stop.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use super::{Happening, World, log};
 use crate::brain::Brain;
 
 impl World {
-    /// Whether a process stops in front of an effect. One that is to stop behind it does so when
-    /// the effect is carried out.
+    /// Returns true if a process stalls before this effect. A stall after an effect begins once
+    /// that effect has been executed.
     pub(super) fn stops_before(&mut self, who: usize, effect: &Effect) -> bool {
         let Some((mark, after, span)) = self.sentinels[who].stall_at else {
             return false;

@@ -1,6 +1,6 @@
-//! Whole copies of slots. How keys are copied is tested with real servers, by `codis-transfer`;
-//! here that takes one step. When a copy ends, and when the old keys may go, is decided by
-//! [`codis_core::copy::confirm`].
+//! Copies of whole slots. `codis-transfer` tests the copying of keys with real servers; here it
+//! takes one step. [`codis_core::copy::confirm`] decides when a copy ends, and when the old keys
+//! may be deleted.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,7 +27,7 @@ type Writer = (Option<Term>, u64);
 pub(super) struct Copies {
     /// By slot: the term that follows it, and the streams of its source and its target.
     followed: BTreeMap<u16, (Option<Term>, u64, u64)>,
-    /// By server and slot: who wrote last. The connections of earlier writers are closed.
+    /// The last writer, by server and slot. The connections of earlier writers are closed.
     writers: BTreeMap<(usize, u16), Writer>,
 }
 

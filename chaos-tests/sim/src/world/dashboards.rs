@@ -1,4 +1,4 @@
-//! What reaches dashboards and the store, and what leaves dashboards.
+//! Delivers inputs to the dashboards and the store, and sends the dashboards' calls.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,10 +31,10 @@ pub(super) struct Board {
     pub(super) process: Option<Process>,
     clock: Clock,
     tick: Option<Moment>,
-    /// What reached it while it is stopped.
+    /// The inputs that arrived while it is suspended.
     stopped: Option<Vec<Input>>,
     turn: u64,
-    /// So many calls leave before it dies, and for how long it is dead then.
+    /// The number of calls that it sends before it dies, and how long it then stays down.
     doomed: Option<(u64, Duration)>,
     /// When each sentinel that it reaches last sent its list.
     pub(super) listed: BTreeMap<usize, Moment>,
@@ -153,7 +153,7 @@ impl World {
         }
     }
 
-    /// Whatever happened to a dashboard, it runs again.
+    /// Makes a dashboard run again, whether it is dead or suspended.
     pub(super) fn revive_board(&mut self, board: usize) {
         self.boards[board].doomed = None;
         self.resume_board(board, self.boards[board].turn);
@@ -207,7 +207,7 @@ impl World {
         self.hand(board, Input::Tick);
     }
 
-    /// Hands an input to a board that runs, and sends off what leaves.
+    /// Passes an input to a running dashboard, and sends its calls.
     pub(super) fn hand(&mut self, board: usize, input: Input) {
         let host = &mut self.boards[board];
         let Some(machine) = &mut host.process else {
@@ -353,11 +353,11 @@ impl World {
         self.answer_at(at, from, Answer::Store(answer));
     }
 
-    /// When a call reaches a proxy, and once more.
+    /// Returns when a call reaches a proxy, and when its duplicate does, if there is one.
     fn lateness(&mut self, proxy: usize, call: &ProxyCall, at: Moment) -> (Moment, Option<Moment>) {
         let late = self.net.late_calls.get(&proxy).copied();
         match late.filter(|(until, _)| self.now < *until) {
-            // The connection of a probe was good a moment ago.
+            // Probes are not delayed: their connection worked a moment ago.
             Some((_, by)) if !matches!(call, ProxyCall::Connect | ProxyCall::Probe) => {
                 let by = by.as_micros() as u64;
                 let late = at + self.peer_rng.micros(0..by);
@@ -385,7 +385,7 @@ impl World {
         self.net.connects(self.plan.board_host(board), host)
     }
 
-    /// Whether the call of a dashboard reaches a host. A firewall that rejects it answers.
+    /// Returns true if a dashboard's call reaches a host. A rejecting firewall refuses it at once.
     pub(super) fn admits(&mut self, from: From, host: Host) -> bool {
         let board = self.plan.board_host(from.0);
         if self.net.rejects(board, host) {

@@ -1,4 +1,4 @@
-//! The events of a run, and who handles each.
+//! The events of a run, and their handlers.
 
 use codis_core::addr::Addr;
 use codis_sentinel_proto::ids::PersistId;
@@ -16,14 +16,14 @@ use crate::plan::Wish;
 use crate::proxy::{From, Op, Reply};
 use crate::wire::StoreCall;
 
-/// What can happen.
+/// An event in the queue.
 #[derive(Debug)]
 pub(super) enum Happening {
     /// The first packet of a pipe may have arrived.
     Pipe(ConnId, Dir),
-    /// A packet that left its place in the order arrives.
+    /// A reordered packet arrives.
     Stray(ConnId, Dir, Box<Packet>),
-    /// The shell waited long enough for a connection.
+    /// An attempt to connect times out.
     ConnectTimeout(ConnId),
     /// A sentinel asked to be woken.
     Wake { who: usize, wanted: Moment },
@@ -35,7 +35,7 @@ pub(super) enum Happening {
         life: u64,
         id: PersistId,
     },
-    /// Replication moves.
+    /// Replication advances by one step.
     Step,
     /// The stream of a master, up to an offset, reaches its replicas.
     Stream { master: usize, offset: u64 },
@@ -73,7 +73,7 @@ pub(super) enum Happening {
     Wish(Wish),
     /// A loss of data of this group must have been reported by now.
     Report(usize),
-    /// A planned fault strikes.
+    /// A planned fault is injected.
     Strike(usize),
     /// A fault ends.
     Undo(Undo),

@@ -21,7 +21,7 @@ use crate::check::Rule;
 use crate::node::Life;
 use crate::proxy::Op;
 
-/// The longest pause between two looks at a member that lacks a write.
+/// The longest pause between two checks of a member that lacks a write.
 const POLL_MAX: Duration = Duration::from_millis(50);
 
 /// What the checker knows of all sets.
@@ -94,8 +94,8 @@ impl World {
         }
     }
 
-    /// A set names a master that no earlier one vouches for. That needs a report of the loss while
-    /// a member runs.
+    /// Handles a set whose master was in no earlier set. While a member runs, the loss must be
+    /// reported.
     fn accept_outsider(&mut self, group: usize, new: &InSyncSet) {
         self.sets.promised.remove(&group);
         let last = self.sets.binding(group).last().map(|(_, set)| set);
@@ -138,7 +138,7 @@ impl World {
         }
     }
 
-    /// The invariant.
+    /// Checks the invariant of this module.
     pub(super) fn check_sets(&mut self) {
         for group in 0..self.groups.len() {
             let Some(Op { key, write, .. }) = self.sets.promised.get(&group).map(|it| it.op) else {
@@ -160,12 +160,14 @@ impl World {
         }
     }
 
-    /// A promotion either is that of a member, which has all acknowledged writes, or is reported.
+    /// Checks that a promoted server is a member with all acknowledged writes, or that a loss is
+    /// reported.
     pub(super) fn check_member(&mut self, group: usize, new: usize) {
         if self.sets.binding(group).next().is_none() || self.has_reported(group) {
             return;
         }
-        // A power cut has undone a failover that no disk had. Its old master is no successor.
+        // A power cut has undone a failover that no disk had stored, so the old master is not a new
+        // one.
         let stored = self.sets.stored_master.get(&group);
         if stored.and_then(|addr| self.node_at(addr)) == Some(new) {
             return;
@@ -186,7 +188,7 @@ impl World {
         }
     }
 
-    /// Looks whether a member delivers a mark, or refuses the subscription.
+    /// Checks whether a member delivers a mark, or refuses the subscription.
     pub(super) fn deliver_mark(&mut self, mut mark: Box<Mark>) {
         let node = self.node_at(&mark.member.addr);
         let stand = &self.proxies[mark.proxy];
@@ -214,7 +216,7 @@ impl World {
             .push(self.now + mark.pause, Happening::Mark(mark));
     }
 
-    /// What a broken shell makes of the INFO of a replica.
+    /// Falsifies a replica's INFO, as a deliberate defect.
     pub(super) fn falsify_member(&mut self, node: usize, info: &mut Info) {
         let group = self.nodes[node].node.group;
         let master = &self.nodes[self.master_of(group)].node;

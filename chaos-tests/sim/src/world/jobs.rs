@@ -1,4 +1,4 @@
-//! What proxies and dashboards ask of servers. A server does one job after the other.
+//! The requests of proxies and dashboards to servers. A server executes one job at a time.
 
 use std::time::Duration;
 
@@ -103,7 +103,7 @@ impl World {
                 leg,
                 excused,
             } => {
-                // With leases there is no excuse.
+                // With leases, no key is exempt from the checks.
                 if !self.plan.is_product()
                     && (excused || self.comes_too_late(node, (proxy, life), op))
                 {
@@ -196,9 +196,9 @@ impl World {
         }
     }
 
-    /// Whether bytes of a proxy that has died meanwhile reach a server that the slot has left: the
-    /// dashboard need not wait for what no process answers for. One that lies does not wait for
-    /// what it has sent either.
+    /// Returns true if a write of a proxy that has since died reaches a server that the slot has
+    /// left. The dashboard does not wait for the writes of a dead process, and a lying proxy does
+    /// not wait for its own.
     fn comes_too_late(&self, node: usize, (proxy, life): (usize, u64), op: Op) -> bool {
         let stand = &self.proxies[proxy];
         let process = stand.process.as_ref();

@@ -1,6 +1,6 @@
 //! Messages between sentinels and the other processes: lists, topologies, leases and fences.
 //!
-//! They are single messages that the network may lose, double and delay: stricter than TCP.
+//! The network may lose, duplicate and delay each message, which is stricter than TCP.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub(super) const LIST_EVERY: Duration = Duration::from_secs(1);
 /// How long a list may take before the sentinel counts as lost.
 const LIST_MAX: Duration = Duration::from_secs(2);
 
-/// What a letter says.
+/// The content of a message.
 #[derive(Clone, Debug)]
 pub(super) enum Letter {
     /// Claims of a proxy, and when it sent them by its clock.

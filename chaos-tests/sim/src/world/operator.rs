@@ -144,8 +144,8 @@ impl World {
         }
     }
 
-    /// Whether a sentinel holds another address, and nothing will tell it: it has no peers, or no
-    /// election gave an epoch to either address.
+    /// Returns true if a sentinel monitors another address and nothing will correct it: it has no
+    /// peers, or neither address has the epoch of an election.
     fn is_astray(&self, who: usize, name: &str, master: &Addr) -> bool {
         let process = &self.sentinels[who];
         let local = process.clock.local(self.now);

@@ -1,5 +1,6 @@
-//! From the faults to the verdict: heal and settle. Then, with dashboards, the clients stop and all
-//! keys are checked. Without, the masters are lost and come back, and all must settle each time.
+//! The stages of a run, from the faults to the verdict. First the faults end and the world settles.
+//! Then, with dashboards, the clients stop and all keys are checked. Without dashboards, the
+//! masters are lost and return, and the world must settle each time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,19 +14,19 @@ use crate::profile::Profile;
 
 /// The interval between checks of the world.
 const LOOK: Duration = Duration::from_millis(200);
-/// The same where that reads all records.
+/// The interval between checks that read all records.
 const LOOK_AT_RECORDS: Duration = Duration::from_millis(500);
-/// For so long late orders may still arrive after the clients have stopped.
+/// How long delayed commands may still arrive after the clients have stopped.
 const LATE_ORDERS: Duration = Duration::from_secs(12);
-/// For so long all must stay well before it counts.
+/// How long the world must stay healthy to count as settled.
 const HOLD: Duration = Duration::from_millis(1_500);
-/// A question that a healthy sentinel has not answered for so long is lost.
+/// A question that a healthy sentinel has not answered in this time counts as lost.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
-/// When an operator repairs what orders broke, and how often.
+/// The delay and the interval of an operator's repairs.
 const REPAIR: Duration = Duration::from_secs(10);
 
-/// Where the run stands.
+/// The progress of a run.
 #[derive(Debug)]
 pub(super) struct Phase {
     stage: Stage,
@@ -41,11 +42,11 @@ pub(super) struct Phase {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
-    /// Faults strike.
+    /// Faults are injected.
     Faults,
     /// The faults have ended, but a site has no power or a proxy is stuck.
     Degraded,
-    /// All is whole again.
+    /// All faults have ended.
     Whole,
     /// The masters are lost.
     Wounded,
@@ -53,7 +54,7 @@ enum Stage {
     Restored,
     /// Clients begin no new requests.
     Quiet,
-    /// The verdict stands.
+    /// The run has ended.
     Over,
 }
 
@@ -131,8 +132,8 @@ impl World {
                 self.help_dashboards();
                 let elapsed = self.now.since(self.phase.since);
                 if elapsed > self.plan.settle_within() && self.safety.forked() > 0 {
-                    // Two addresses hold one epoch, by a stock sentinel: nothing on the wire
-                    // decides between them.
+                    // A stock sentinel has left two addresses at one epoch, which the protocol
+                    // cannot resolve.
                     self.stats.unresolved += 1;
                     return self.enter(Stage::Over);
                 }

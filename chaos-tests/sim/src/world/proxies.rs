@@ -1,7 +1,7 @@
-//! What reaches proxies, and what leaves them.
+//! Delivers inputs to the proxies, and executes their effects.
 //!
-//! The rule: a proxy whose lease lasts by its own clock writes at the epoch of the last master that
-//! was promoted.
+//! The rule: while a proxy's lease is valid by its own clock, it writes at the epoch of the last
+//! promoted master.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ pub(super) struct Stand {
     started: Moment,
     clock: Clock,
     wake: Option<Moment>,
-    /// Since when it is stopped, and what has reached it.
+    /// Since when it is suspended, and the inputs that have arrived meanwhile.
     stopped: Option<(Moment, Vec<Arrival>)>,
     turn: u64,
     /// `ha_cache`.
@@ -39,13 +39,13 @@ pub(super) struct Stand {
 }
 
 impl Stand {
-    /// Whether the process that runs has sent what left at `sent`.
+    /// Returns true if a request that was sent at `sent` came from the running process.
     pub(super) fn has_sent(&self, sent: Moment) -> bool {
         self.process.is_some() && self.started <= sent
     }
 }
 
-/// What reaches a proxy; most of it is for one life.
+/// An input of a proxy. Most are addressed to one of its runs.
 #[derive(Debug)]
 pub(super) enum Arrival {
     /// A call of a dashboard.
@@ -62,7 +62,7 @@ pub(super) enum Arrival {
     Marked(u64, u64, Member, bool),
     /// A letter of a sentinel.
     Letter(u64, usize, Letter),
-    /// The time that it asked for.
+    /// A timer that it has requested.
     Wake(u64),
     /// It is time to ask the sentinels for their lists.
     List(u64),
@@ -102,7 +102,8 @@ impl World {
         }
     }
 
-    /// Its clients lose their connections, and do not know what became of their requests.
+    /// Ends the process. Its clients lose their connections, and the outcome of their requests is
+    /// unknown.
     fn end_proxy(&mut self, proxy: usize) -> bool {
         let stand = &mut self.proxies[proxy];
         if stand.process.take().is_none() {
@@ -144,7 +145,7 @@ impl World {
         // A worker that was idle had read its clock up to a second before.
         let idle = self.peer_rng.millis(0..1_000);
         let done = process.wake(now, now.since(then) + idle);
-        // A process of Codis reads its calls one after the other.
+        // A Codis 3.2 proxy reads its calls in order.
         let waiting = if process.original {
             waiting
         } else {
@@ -164,7 +165,7 @@ impl World {
         }
     }
 
-    /// Whatever happened to a proxy, it runs again.
+    /// Makes a proxy run again, whether it is dead, suspended or lying.
     pub(super) fn revive_proxy(&mut self, proxy: usize) {
         self.set_lying(proxy, false);
         self.resume_proxy(proxy, self.proxies[proxy].turn);
@@ -193,7 +194,8 @@ impl World {
         }
     }
 
-    /// What does not reach the process: it is dead, another life, or its kernel answers for it.
+    /// Returns true if an input does not reach the process: it is dead or has restarted, or its
+    /// kernel answers for it.
     fn is_kept_off(&mut self, proxy: usize, arrival: &Arrival) -> bool {
         let (host, now) = (self.plan.proxy_host(proxy), self.now);
         let stand = &mut self.proxies[proxy];
@@ -227,7 +229,7 @@ impl World {
         }
     }
 
-    /// A process that runs takes what reached it.
+    /// Passes an input to a running proxy.
     fn deliver(&mut self, proxy: usize, arrival: Arrival) {
         let stand = &mut self.proxies[proxy];
         let now = stand.clock.local(self.now);
@@ -293,7 +295,7 @@ impl World {
         }
     }
 
-    /// Does what a proxy wants.
+    /// Executes the effects of a proxy.
     fn obey_proxy(&mut self, proxy: usize, wants: Vec<Do>) {
         let (host, life) = (self.plan.proxy_host(proxy), self.proxies[proxy].life);
         for want in wants {

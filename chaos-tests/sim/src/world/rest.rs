@@ -19,13 +19,13 @@ use crate::plan::{SLOTS, Wish};
 use crate::profile::Profile;
 use crate::wire::Server;
 
-/// For so long nothing is done about a proxy that never continues.
+/// How long the operator waits before acting on a proxy that never resumes.
 const STUCK: Duration = Duration::from_secs(40);
 /// How long writes may take to resume while a site is gone.
 const RECOVER_WITHIN: Duration = Duration::from_secs(60);
 
 impl World {
-    /// Looks at a world that is not whole yet. Returns true when it may become whole.
+    /// Checks the world while some faults remain. Returns true when these may end too.
     pub(super) fn look_at_degraded(&mut self, elapsed: Duration) -> bool {
         if self.plan.profile == Profile::Stuck {
             return self.look_at_stuck(0, elapsed);
@@ -75,8 +75,8 @@ impl World {
         (0..self.proxies.len()).filter(|proxy| self.store.has_proxy(record_of(*proxy, 1).token))
     }
 
-    /// What waits for a proxy that never continues must say so. Then the operator kills it, and
-    /// makes the dashboard forget it. Returns true when that is done.
+    /// Checks that migrations report their wait for a proxy that never resumes. The operator then
+    /// kills the proxy and removes it. Returns true when that is done.
     fn look_at_stuck(&mut self, proxy: usize, elapsed: Duration) -> bool {
         let token = record_of(proxy, 1).token;
         if elapsed < STUCK {
@@ -96,7 +96,7 @@ impl World {
         false
     }
 
-    /// An action that is in progress and does not say that it waits for the proxy.
+    /// Returns a migration in progress that does not report its wait for the proxy.
     fn unreported(&mut self, proxy: usize) -> Option<String> {
         let leader = self.leader()?;
         let machine = self.boards[leader].process.as_ref()?.machine();
@@ -276,7 +276,7 @@ impl World {
     }
 
     fn stranded(&self, slot: u16) -> Option<String> {
-        // What a group has and no proxy serves is no key of the slot.
+        // Outdated keys, which no proxy serves, do not count as keys of the slot.
         let outdated = self.store.outdated(slot);
         let has_keys = |group: u32| {
             let keys = &self.nodes[self.master_of(group as usize - 1)].node.keys;
@@ -297,7 +297,7 @@ impl World {
     }
 }
 
-/// Whether the cluster wants a slot to look like this at a proxy.
+/// Returns true if the records call for this form of a slot.
 fn wants(cluster: &Cluster, held: &codis_core::api::Slot) -> bool {
     let record = cluster.slot(held.id);
     record.is_ok_and(|record| form::one(cluster, record, 0, None) == *held)

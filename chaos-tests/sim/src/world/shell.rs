@@ -1,4 +1,5 @@
-//! The shell of a sentinel: feeds its machine, obeys its effects, and dies where a fault says.
+//! The simulated shell of a sentinel: feeds its machine, executes its effects, and crashes where a
+//! fault requires it.
 
 use codis_core::addr::Addr;
 use codis_sentinel_proto::event::Event;
@@ -14,7 +15,7 @@ use crate::check::Rule;
 use crate::fault::CrashPoint;
 use crate::net::{ConnId, Dir, Packet};
 
-/// A machine that answers one input with more effects than this does not end.
+/// More effects than this for one input count as an endless loop.
 const EFFECTS_MAX: usize = 10_000;
 
 impl World {
@@ -99,7 +100,7 @@ impl World {
         }
     }
 
-    /// A broken shell hides from everybody that a server refuses writes.
+    /// Hides that a server refuses writes, as a deliberate defect.
     fn falsify(&self, reply: &mut Reply) {
         if self.sabotage != Sabotage::HideRefusals {
             return;
@@ -112,7 +113,7 @@ impl World {
         }
     }
 
-    /// A broken shell makes every opinion of a peer one against the master.
+    /// Turns every peer's opinion into "down", as a deliberate defect.
     const fn exaggerate(&self, reply: &mut Reply) {
         if let (Sabotage::Hearsay, Reply::MasterDown(Some(opinion))) = (self.sabotage, reply) {
             opinion.down = true;
@@ -150,7 +151,7 @@ impl World {
         }
     }
 
-    /// The name that the process still has for a connection.
+    /// Returns the link and channel of a connection, if the process still has it.
     fn socket(&self, who: usize, id: ConnId) -> Option<(LinkId, Channel)> {
         let conn = self.conns.get(&id);
         let links = &self.sentinels[who].links;
@@ -274,7 +275,7 @@ impl World {
         self.after_step(who);
     }
 
-    /// Obeys the effects, checks the machine, and asks to be woken in time.
+    /// Executes the effects, checks the machine, and schedules its next timeout.
     pub(super) fn after_step(&mut self, who: usize) {
         for count in 0.. {
             let process = &mut self.sentinels[who];
@@ -391,7 +392,7 @@ impl World {
                 self.publish_topology(who, &topology);
                 self.published(who, &topology);
             }
-            // No host of the simulation is a name that is looked up.
+            // The simulation has no host names to resolve.
             Effect::Failover { .. } | Effect::ReconfigScript(_) | Effect::Resolve { .. } => {}
         }
     }

@@ -1,4 +1,4 @@
-//! The world before anything moves.
+//! Builds the initial world.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

@@ -19,8 +19,8 @@ impl World {
         }
     }
 
-    /// Loses the state of a dead sentinel that is to lose it, unless another one has not got over
-    /// its own loss: nothing can be promised when two forget at a time.
+    /// Destroys the state of a dead sentinel if a fault requires it, unless another sentinel is
+    /// still recovering from its own loss: nothing is guaranteed when two lose their state at once.
     pub(super) fn lose_state(&mut self, who: usize) {
         let Some(loss) = self.sentinels[who].loses.take() else {
             return;

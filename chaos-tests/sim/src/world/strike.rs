@@ -1,4 +1,4 @@
-//! Faults at work, and how they end.
+//! Injects faults, and ends them.
 
 use std::time::Duration;
 
@@ -150,7 +150,7 @@ impl World {
         }
     }
 
-    /// Ends every fault at once, but for a site that is gone and a proxy that is stuck.
+    /// Ends all faults at once, except a site that is gone and a proxy that is stuck.
     pub(super) fn make_whole(&mut self) {
         log!(self, "all faults end");
         self.net.heal_all();
@@ -182,7 +182,7 @@ impl World {
         }
     }
 
-    /// Whatever happened to a server, it runs again.
+    /// Makes a server run again, whether it is dead or frozen.
     pub(super) fn revive(&mut self, node: usize) {
         match self.nodes[node].node.life {
             Life::Running => {}
@@ -213,7 +213,7 @@ impl World {
         self.queue.push(self.now + span, Happening::Undo(undo));
     }
 
-    /// The process gets time again: sometimes its timers fire before it reads, sometimes after.
+    /// Resumes a stalled process. Its timers fire before or after it reads its inputs, at random.
     fn resume(&mut self, who: usize) {
         if !self.sentinels[who].stalled {
             return;
@@ -227,7 +227,7 @@ impl World {
         }
         let life = self.sentinels[who].life;
         let inbox = std::mem::take(&mut self.sentinels[who].inbox);
-        // First it ends what it was about when it stopped.
+        // It first finishes the step in which it was stalled.
         self.after_step(who);
         if self.fault_rng.chance(500) {
             self.tell(who, Message::Wake);

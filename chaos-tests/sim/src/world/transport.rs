@@ -54,7 +54,7 @@ impl World {
         }
     }
 
-    /// Puts a packet on its way.
+    /// Sends a packet.
     pub(super) fn transmit(&mut self, id: ConnId, dir: Dir, packet: Packet) {
         let Some(conn) = self.conns.get_mut(&id) else {
             return;
@@ -252,7 +252,7 @@ impl World {
             .is_some_and(|node| self.nodes[node].node.life == Life::Frozen)
     }
 
-    /// The client's end is lost, and its process will hear of it.
+    /// Closes the client's end, and notifies its process.
     pub(super) fn client_loses(&mut self, id: ConnId, reason: DisconnectReason) {
         let Some(conn) = self.conns.get_mut(&id) else {
             return;
@@ -335,7 +335,7 @@ impl World {
         self.transmit(id, Dir::Down, if reset { Packet::Rst } else { Packet::Fin });
     }
 
-    /// Breaks a connection from the middle.
+    /// Breaks a connection in the network, between its ends.
     pub(super) fn break_conn(&mut self, id: ConnId) {
         let Some(conn) = self.conns.get_mut(&id) else {
             return;
@@ -347,7 +347,7 @@ impl World {
         self.client_loses(id, DisconnectReason::Refused);
     }
 
-    /// Breaks every connection that silently lost a message: what TCP never leaves behind.
+    /// Breaks every connection that has silently lost a message, which TCP would never leave open.
     pub(super) fn break_holed(&mut self) {
         let holed = self
             .conns

@@ -1,4 +1,4 @@
-//! What operators order of a dashboard.
+//! The operators' commands to a dashboard.
 
 use codis_topom::dashboard::Decide;
 use codis_topom::edit;
@@ -8,7 +8,7 @@ use crate::dashboard::Input;
 use crate::plan::Wish;
 
 impl World {
-    /// An operator has a wish.
+    /// Executes an operator's command.
     pub(super) fn wish(&mut self, wish: Wish) {
         log!(self, "an operator orders {wish:?}");
         let decide: Decide = match wish {
@@ -39,7 +39,7 @@ impl World {
         self.operate(decide);
     }
 
-    /// An operator calls one of the dashboards that believe to lead.
+    /// Sends an edit to one of the dashboards that consider themselves the leader.
     pub(super) fn operate(&mut self, decide: Decide) {
         self.call_leader(Input::Operate(decide));
     }

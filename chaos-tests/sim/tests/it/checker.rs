@@ -30,7 +30,8 @@ fn a_sentinel_that_forgets_its_votes_is_caught() {
 
 #[test]
 fn a_lost_state_that_nobody_notices_is_caught() {
-    // Two must stand in the one epoch whose vote was forgotten: one run in 35 comes to it.
+    // Two candidates must run in the epoch whose vote was forgotten, which happens in one run in
+    // 35.
     let rules = &[Rule::OneVote];
     runs::caught_from(105, Sabotage::Unmarked, Profile::Amnesia, rules, 10 * SEEDS);
 }
@@ -123,7 +124,7 @@ fn a_lease_after_a_vote_is_caught() {
 
 #[test]
 fn a_lease_for_any_epoch_is_caught() {
-    // The proxy must miss the new epoch in every answer: few runs come to it.
+    // The proxy must miss the new epoch in every response, which few runs achieve.
     let rules = &[Rule::StaleWrite];
     runs::caught_from(1503, Sabotage::AnyEpoch, Profile::Lease, rules, 2000);
 }

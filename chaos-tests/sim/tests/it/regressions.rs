@@ -5,7 +5,8 @@ use codis_sim::profile::Profile;
 
 use crate::runs::holds;
 
-/// A late answer about the old address was counted against the new one: O_DOWN on one's own word.
+/// A late reply about the old address was counted against the new one, so a sentinel reported
+/// O_DOWN without its peers.
 #[test]
 fn seed_8_an_answer_about_the_address_before_the_switch() {
     holds(8, Profile::Partition);
@@ -45,30 +46,30 @@ fn seed_254_no_way_out_of_data_that_is_lost() {
     holds(254, Profile::Restart);
 }
 
-/// A replica had restarted, which a sentinel did not see, before it was promoted: as a master it
-/// was accused of having lost what another server had written in vain.
+/// A replica restarted, unnoticed by a sentinel, and was then promoted. The sentinel reported it as
+/// having lost writes that another server had accepted in vain.
 #[test]
 fn seed_102_a_restart_from_before_the_promotion() {
     holds(102, Profile::Lossy);
 }
 
-/// After a partition a write probe that had just been sent was taken for one that hangs, since PING
-/// was answered first: the master was down in the moment in which it was reached again.
+/// After a partition, a write probe that had just been sent counted as hung, because PING was
+/// answered first. The master was marked down just as it became reachable.
 #[test]
 fn seed_126_a_write_that_had_no_time_to_be_answered() {
     holds(126, Profile::Sick);
     holds(48, Profile::Sick);
 }
 
-/// Only one sentinel knew the replica that had more than the restarted master: it held the master
-/// down alone for ever.
+/// Only one sentinel knew the replica that had more data than the restarted master, so it alone
+/// considered the master down, forever.
 #[test]
 fn seed_724_a_verdict_that_nobody_shares() {
     holds(724, Profile::Forget);
     holds(455, Profile::Operator);
 }
 
-/// A proxy gave a lease back and got it again; the first message came last, and the sentinel voted
+/// A proxy released a lease and acquired it again. The release arrived last, and the sentinel voted
 /// while the proxy wrote.
 #[test]
 fn seed_13785_a_lease_given_back_by_a_message_that_was_overtaken() {

@@ -1,4 +1,4 @@
-//! What is asked of runs.
+//! Assertions about runs.
 
 use codis_sim::check::Rule;
 use codis_sim::outcome::{Outcome, Stats};
@@ -7,7 +7,7 @@ use codis_sim::runner;
 use codis_sim::sabotage::Sabotage;
 use codis_sim::trace::Sink;
 
-/// Asserts that no run of the first seeds breaks a rule; the sum of what they did.
+/// Asserts that none of the first seeds breaks a rule, and returns their combined statistics.
 pub fn hold(profile: Profile, seeds: u64) -> Stats {
     let mut failures = Vec::new();
     let mut sum = Stats::default();
@@ -41,7 +41,7 @@ pub fn caught(sabotage: Sabotage, profile: Profile, rules: &[Rule], seeds: u64) 
     caught_from(0, sabotage, profile, rules, seeds);
 }
 
-/// The same of the same seeds, beginning with one that is known to do it.
+/// Like [`caught`], but starts with a seed that is known to break one.
 pub fn caught_from(known: u64, sabotage: Sabotage, profile: Profile, rules: &[Rule], seeds: u64) {
     let found = (known..seeds).chain(0..known).find(|seed| {
         let violation = runner::run_with(*seed, profile, sabotage, Sink::Counted).violation;

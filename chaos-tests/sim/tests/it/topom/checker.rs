@@ -14,7 +14,7 @@ fn caught(sabotage: Sabotage, profile: Profile, rules: &[Rule]) {
     runs::caught(sabotage, profile, rules, SEEDS);
 }
 
-/// What a slot that is served by two routes comes to, by whichever shows first.
+/// The rules that a slot served by two routes can break; any of them may be detected first.
 const SPLIT: [Rule; 3] = [Rule::Stranded, Rule::TwoOwners, Rule::LostWrite];
 
 #[test]

@@ -7,8 +7,8 @@ use codis_sim::profile::Profile;
 
 use crate::runs;
 
-/// How long a promotion may hold its slots for proxies that do not take the lock: 0.7 s, by clocks
-/// that are not the same.
+/// How long a promotion may hold its slots for proxies that do not accept the lock: 0.7 s, with a
+/// margin because the clocks differ.
 const UNDO_MAX: Duration = Duration::from_millis(701);
 /// Seeds of each profile.
 const SEEDS: u64 = 15;
@@ -60,8 +60,8 @@ fn proxies_that_hang_hold_nothing_up_and_do_no_harm() {
 
 #[test]
 fn proxies_that_start_with_nothing_do_no_harm() {
-    // What a proxy had sent before it died may reach a server late, when the slot has left it: that
-    // is not judged, and seldom (one key in a hundred runs).
+    // A write that a proxy sent before it died may reach a server after the slot has left it. Such
+    // keys are not checked, and are rare (one in a hundred runs).
     let tainted = hold(Profile::Proxies).tainted;
     assert!(tainted <= SEEDS / 10, "{tainted} keys show nothing");
 }
