@@ -1,4 +1,4 @@
-//! How long a proxy may write after it has asked the sentinels for leave.
+//! How long a proxy may write after it has requested a lease from the sentinels.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -10,9 +10,9 @@ use serde::{Serialize, Serializer};
 
 const AUTO: &str = "auto";
 const OFF: &str = "off";
-/// What `auto` stands for.
+/// The duration that `auto` selects.
 const DEFAULT: TimeSpan = TimeSpan::from_millis(500);
-/// What the sentinels take.
+/// The range that the sentinels accept.
 const RANGE: RangeInclusive<TimeSpan> = TimeSpan::from_millis(100)..=TimeSpan::from_secs(5);
 
 /// The setting `ha_lease`.
@@ -20,15 +20,15 @@ const RANGE: RangeInclusive<TimeSpan> = TimeSpan::from_millis(100)..=TimeSpan::f
 pub enum HaLease {
     /// Proxies write without leases.
     Off,
-    /// As long as is good for most.
+    /// A duration that suits most clusters.
     #[default]
     Auto,
-    /// So long.
+    /// This duration.
     Fixed(TimeSpan),
 }
 
 impl HaLease {
-    /// In the form of the sentinels, for which zero is off.
+    /// Returns the value for the sentinels, where zero means off.
     pub fn duration(self) -> Duration {
         match self {
             Self::Off => Duration::ZERO,
@@ -38,10 +38,10 @@ impl HaLease {
     }
 }
 
-/// What is no value of the setting.
+/// An invalid value of `ha_lease`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
-    /// Not a span of time.
+    /// Not a duration.
     #[error("{0}, \"auto\" or \"off\"")]
     Span(#[from] InvalidTimeSpan),
     /// Too short or too long.
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_auto_off_or_a_time_that_sentinels_take() {
+    fn it_is_auto_off_or_a_time_that_sentinels_accept() {
         let millis = |text: &str| text.parse().map(|it: HaLease| it.duration().as_millis());
         assert_eq!(millis(" Auto"), Ok(500));
         assert_eq!(millis("OFF"), Ok(0));

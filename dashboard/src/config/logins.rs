@@ -1,9 +1,9 @@
-//! The users and passwords at the servers.
+//! The users and passwords at the servers and the sentinels.
 
 use codis_runtime::config::Document;
 use codis_runtime::peer::Login;
 
-use super::{Settings, anything, one_word};
+use super::Settings;
 
 impl Settings {
     /// Returns the dashboard's own login at the servers.
@@ -20,17 +20,9 @@ impl Settings {
         }
     }
 
-    pub(super) fn read_server_logins(&mut self, d: &mut Document) {
-        d.text("product_auth", &mut self.product_auth, anything);
-        d.text("product_auth_user", &mut self.product_auth_user, one_word);
-        d.text("product_auth_pass", &mut self.product_auth_pass, anything);
-        let (user, password) = (
-            &mut self.sentinel_server_user,
-            &mut self.sentinel_server_pass,
-        );
-        d.text("sentinel_server_user", user, one_word);
-        d.text("sentinel_server_pass", password, anything);
-        if user.is_empty() && !password.is_empty() {
+    /// Checks that each user has a password.
+    pub(super) fn check_logins(&self, d: &mut Document) {
+        if self.sentinel_server_user.is_empty() && !self.sentinel_server_pass.is_empty() {
             let text = "a password needs a user: set sentinel_server_user too";
             d.problem("sentinel_server_pass", text);
         }
@@ -40,6 +32,10 @@ impl Settings {
         } else if self.monitor_login().lacks_password() {
             let text = "a user needs a password: set sentinel_server_pass too";
             d.problem("sentinel_server_user", text);
+        }
+        if self.sentinel_login().lacks_password() {
+            let text = "a user needs a password: set sentinel_auth_pass too";
+            d.problem("sentinel_auth_user", text);
         }
     }
 }

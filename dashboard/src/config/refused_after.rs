@@ -1,4 +1,4 @@
-//! For how long a master may refuse connections until its process counts as dead.
+//! How long a master may refuse connections before its process counts as dead.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,25 +7,25 @@ use std::time::Duration;
 use codis_core::units::{InvalidTimeSpan, TimeSpan};
 use serde::{Serialize, Serializer};
 
-/// The word for a master that is judged by its silence alone.
+/// The value with which only `sentinel_down_after` applies.
 const OFF: &str = "off";
-/// A shorter time replaces a master that is only started again.
+/// A shorter time would fail over a master that is only restarting.
 const MIN: TimeSpan = TimeSpan::from_millis(100);
 
 /// The setting `sentinel_refused_after`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd)]
 pub enum RefusedAfter {
-    /// Refused connections are silence like any other.
+    /// A refused connection counts like any other missing reply.
     Off,
-    /// So long.
+    /// This duration.
     Fixed(TimeSpan),
 }
 
 impl RefusedAfter {
-    /// The longest: a number without a unit is in seconds, and more is hardly meant.
+    /// The maximum. A larger value is probably a mistake: a number without a unit is in seconds.
     pub const MAX: Self = Self::Fixed(TimeSpan::from_secs(60));
 
-    /// In the form of the sentinels, for which zero is off.
+    /// Returns the value for the sentinels, where zero means off.
     pub fn duration(self) -> Duration {
         match self {
             Self::Off => Duration::ZERO,
@@ -40,10 +40,10 @@ impl Default for RefusedAfter {
     }
 }
 
-/// What is neither `off` nor a usable time.
+/// An invalid value of `sentinel_refused_after`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
-    /// Not a span of time.
+    /// Not a duration.
     #[error("{0}, or \"off\"")]
     Span(#[from] InvalidTimeSpan),
     /// Too short.
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn off_is_zero_to_the_sentinels_and_no_time_is_too_short_to_start_again() {
+    fn it_is_off_or_long_enough_for_a_restart() {
         let millis = |text: &str| {
             text.parse()
                 .map(|it: RefusedAfter| it.duration().as_millis())

@@ -4,7 +4,7 @@ use super::*;
 
 const SHIPPED: &str = include_str!("../../../conf/dashboard.toml");
 const PAGE: &str = include_str!("../../../docs/dashboard.md");
-/// Where the shipped file does not have the default, on purpose.
+/// The keys for which the shipped file deliberately differs from the default.
 const SHIPPED_OTHERWISE: [&str; 3] = [
     "coordinator_addr",
     "sentinel_down_after",
@@ -73,6 +73,16 @@ fn passwords_are_not_shown() {
     assert_eq!(read.shown()["sentinel_failover_timeout"], "5m");
 }
 
+/// A date is invalid for every key, so this fails for a key that is declared but never read.
+#[test]
+fn a_wrong_value_of_any_key_is_reported() {
+    for key in all(&Settings::default()).keys() {
+        let problems = read(&format!("{key} = 1979-05-27")).expect_err(key);
+        let expected = format!("t: key \"{key}\" at line 1: expected");
+        assert!(problems.to_string().starts_with(&expected), "{problems}");
+    }
+}
+
 #[test]
 fn every_problem_is_reported() {
     let bad = "product_name = \"-\"\nsentinel_quorum = 0\nmigration_timeout = \"1h30m\"\nnope = 1";
@@ -106,7 +116,7 @@ fn additions_are_refused_out_of_their_range() {
     }
 }
 
-/// What the originals ship is read without a change.
+/// The file that Codis 3.2 ships is accepted unchanged.
 #[test]
 fn a_file_of_the_original_is_read() {
     let read = read(include_str!("tests/dashboard-3.2.toml")).unwrap();

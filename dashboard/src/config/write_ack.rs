@@ -4,7 +4,6 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use codis_core::in_sync::MEMBERS_MAX;
 use codis_core::units::{InvalidTimeSpan, TimeSpan};
 use codis_core::write_ack::WriteAck;
 use codis_runtime::config::Document;
@@ -22,7 +21,7 @@ pub enum UncleanAfter {
 }
 
 impl UncleanAfter {
-    /// Returns it in the form of the sentinels, for which zero is off.
+    /// Returns the value for the sentinels, where zero means off.
     pub fn duration(self) -> Duration {
         match self {
             Self::Off => Duration::ZERO,
@@ -31,10 +30,10 @@ impl UncleanAfter {
     }
 }
 
-/// Text that is no value of `ha_unclean_after`.
+/// An invalid value of `ha_unclean_after`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
-    /// Not a span of time.
+    /// Not a duration.
     #[error("{0}, or \"off\"")]
     Span(#[from] InvalidTimeSpan),
     /// Zero could mean "at once" as well as "never".
@@ -80,18 +79,12 @@ impl Settings {
         }
     }
 
-    /// Reads these settings, after `ha_lease`.
+    /// Reads `proxy_write_ack`, which sets two fields. `ha_lease` must be read first.
     pub(super) fn read_write_ack(&mut self, d: &mut Document) {
         let mut mode = self.write_ack();
         d.number_or_word("proxy_write_ack", &mut mode);
         self.proxy_write_ack = mode.replicas();
         self.is_write_ack_sync = mode == WriteAck::Sync;
-        d.integer("ha_min_sync", &mut self.ha_min_sync, 0..=MEMBERS_MAX as u8);
-        d.span(
-            "ha_unclean_after",
-            &mut self.ha_unclean_after,
-            UncleanAfter::Off..,
-        );
         if self.is_write_ack_sync && self.ha_lease == HaLease::Off {
             d.problem(
                 "proxy_write_ack",

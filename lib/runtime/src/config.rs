@@ -1,10 +1,10 @@
-//! Settings from a flat TOML file and from the command line, with all problems told at once.
+//! Settings from a flat TOML file and from the command line, with all problems reported at once.
 //!
-//! A daemon's settings are one plain struct with its defaults. [`Document`] reads a file and is
-//! then asked, key by key, to write what it holds into the fields of that struct. Each getter
-//! knows the type and the rule of its key, notes what is wrong with line and accepted range, and
-//! goes on; [`Document::finish`] gives all of it. After that the settings are valid and nothing
-//! checks them again. Keys that nobody asked for are [`Warnings`], unless something else is wrong.
+//! A daemon declares its settings with [`settings!`](crate::settings), which calls one getter of
+//! [`Document`] for each key. A getter checks the type and the rule of its key, and records any
+//! problem with its line and the accepted range. [`Document::finish`] returns all problems. After
+//! that the settings are valid, and nothing checks them again. Unknown keys are [`Warnings`],
+//! unless there is a problem too.
 //!
 //! ```
 //! # use codis_runtime::config::Document;
@@ -21,6 +21,7 @@
 //! );
 //! ```
 
+mod declare;
 mod document;
 pub mod fuzzing;
 mod problems;
@@ -34,5 +35,5 @@ pub use problems::Problems;
 pub use text::{TEXT_MAX, Text, TextError, read_text};
 pub use warnings::Warnings;
 
-/// The exit code of a daemon whose settings are wrong: what the original exits with.
+/// The exit code of a daemon with invalid settings, as in Codis 3.2.
 pub const EXIT_INVALID: u8 = 1;

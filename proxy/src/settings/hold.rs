@@ -1,7 +1,7 @@
-//! How long requests wait for a new master: a time, or as long as a failover can take.
+//! How long requests wait for a new master: a fixed time, or as long as a failover can take.
 //!
-//! A failover begins when a master has been silent for the down-after of the sentinels. What
-//! follows then is short, but a sentinel that is elected and dies costs the others a round.
+//! A failover begins when a master has not replied for the sentinels' down-after time. The rest is
+//! short, unless the elected sentinel dies and the others need another round.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,22 +11,20 @@ use std::time::Duration;
 use codis_core::units::{InvalidTimeSpan, TimeSpan};
 use serde::{Serialize, Serializer};
 
-/// What election and promotion take after down-after: our sentinels half a second, stock ones
-/// three; five when the first that is elected is lost.
+/// The time for election and promotion after down-after: half a second with codis-sentinel, three
+/// with Redis Sentinel, and five if the first elected sentinel is lost.
 const AFTER_DOWN_MAX: Duration = Duration::from_secs(5);
-/// The down-after of a product whose sentinels were not asked yet: that of the shipped
-/// `dashboard.toml`.
+/// The down-after time until a sentinel has reported it: that of the shipped `dashboard.toml`.
 const DOWN_AFTER_DEFAULT: Duration = Duration::from_secs(5);
-/// The hold for a product without sentinels: enough for a server that restarts, and for a master
-/// that a person replaces.
+/// The hold for a product without sentinels: enough for a restart or a manual promotion.
 const WITHOUT_SENTINELS: Duration = Duration::from_secs(3);
-/// The longest hold: beyond it clients have given up.
+/// The longest hold. Clients time out before a longer one ends.
 pub(super) const HOLD_MAX: Duration = Duration::from_secs(60);
-/// After so many holds without a server, requests fail at once instead of waiting.
+/// After this many holds without a server, requests fail at once instead of waiting.
 const HOPE_HOLDS: u64 = 10;
-/// After so long they do too, but not within the first two holds.
+/// After this time they do too, but not within the first two holds.
 const HOPE_MAX: Duration = Duration::from_secs(30);
-/// The word for a hold that follows the product.
+/// The value for a hold that adapts to the product's failover time.
 const AUTO: &str = "auto";
 
 /// How long requests wait for a new master.
@@ -35,13 +33,13 @@ pub enum HaHold {
     /// As long as a failover of the product can take.
     #[default]
     Auto,
-    /// So long.
+    /// This duration.
     Fixed(TimeSpan),
 }
 
 impl HaHold {
-    /// The time that is set. With [`HaHold::Auto`] that of a product without sentinels: what waits
-    /// for a dashboard, and not for a new master, waits no longer than that.
+    /// Returns the configured time, or for [`HaHold::Auto`] that of a product without sentinels.
+    /// It also limits requests that wait for a dashboard rather than for a new master.
     pub fn duration(self) -> Duration {
         match self {
             Self::Auto => WITHOUT_SENTINELS,
@@ -53,9 +51,9 @@ impl HaHold {
 /// What is known of the failovers of a product.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failovers {
-    /// No sentinels make any.
+    /// The product has no sentinels.
     Nobody,
-    /// Sentinels do, after a silence of this length; nothing while none of them has said it.
+    /// Sentinels fail over after this down-after time; `None` until one has reported it.
     Sentinels(Option<Duration>),
 }
 
@@ -67,29 +65,29 @@ pub struct HoldNow {
 }
 
 impl HoldNow {
-    /// The hold of a proxy that knows nothing of its product yet.
+    /// Creates the hold that applies until the product's sentinels are known.
     pub fn new(set: HaHold) -> Self {
         let micros = AtomicU64::new(micros(set.duration()));
         Self { set, micros }
     }
 
-    /// In microseconds.
+    /// Returns the hold in microseconds.
     pub fn micros(&self) -> u64 {
         self.micros.load(Ordering::Relaxed)
     }
 
-    /// The time itself.
+    /// Returns the hold.
     pub fn duration(&self) -> Duration {
         Duration::from_micros(self.micros())
     }
 
-    /// For how many microseconds a server may be gone while requests still wait for another.
+    /// Returns how long a server may be down before requests stop waiting, in microseconds.
     pub fn hope_micros(&self) -> u64 {
         let hold = self.micros();
         (hold * HOPE_HOLDS).min(micros(HOPE_MAX).max(hold * 2))
     }
 
-    /// Follows the product, unless a time is set. Gives the hold when it is another than before.
+    /// Adapts the hold to the product, unless it is fixed. Returns the new hold if it changed.
     pub fn follow(&self, failovers: Failovers) -> Option<Duration> {
         if self.set != HaHold::Auto {
             return None;
@@ -168,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_for_a_server_that_is_gone_for_good() {
+    fn requests_stop_waiting_for_a_server_that_stays_down() {
         for (hold, hope) in [
             (0, 0),
             (400, 4_000),
@@ -194,7 +192,7 @@ mod tests {
             (Failovers::Nobody, 3),
         ] {
             assert_eq!(hold.follow(failovers), Some(seconds(expected)));
-            assert_eq!(hold.follow(failovers), None, "that is no news");
+            assert_eq!(hold.follow(failovers), None, "unchanged");
             assert_eq!(hold.duration(), seconds(expected));
         }
         let set = HoldNow::new(TimeSpan::from_secs(2).into());

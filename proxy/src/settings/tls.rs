@@ -10,39 +10,24 @@ use serde::Serialize;
 
 use super::Settings;
 
-/// The `proxy_tls_*` keys.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct ProxyTls {
-    /// Where clients connect with TLS; empty for none.
-    #[serde(rename = "proxy_tls_addr")]
-    pub addr: String,
-    /// Serve no plaintext over TCP: `proxy_addr` refuses clients, `proxy_pinned_addr` requires TLS.
-    #[serde(rename = "proxy_tls_only")]
-    pub only: bool,
-    /// Whether clients need a certificate.
-    #[serde(rename = "proxy_tls_auth_clients")]
-    pub auth_clients: AuthClients,
-    /// The certificate of the port; empty for `tls_cert_file`.
-    #[serde(rename = "proxy_tls_cert_file")]
-    pub cert_file: String,
-    /// Its key.
-    #[serde(rename = "proxy_tls_key_file")]
-    pub key_file: String,
-    /// The authorities of the clients' certificates; empty for `tls_ca_file`.
-    #[serde(rename = "proxy_tls_ca_file")]
-    pub ca_file: String,
-}
-
-impl Default for ProxyTls {
-    fn default() -> Self {
-        Self {
-            addr: String::new(),
-            only: false,
-            auth_clients: AuthClients::No,
-            cert_file: String::new(),
-            key_file: String::new(),
-            ca_file: String::new(),
-        }
+codis_runtime::settings! {
+    /// The `proxy_tls_*` keys.
+    #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+    pub struct ProxyTls {
+        /// Where clients connect with TLS; empty for none.
+        addr as "proxy_tls_addr": String => any_text(),
+        /// Serve no plaintext over TCP: `proxy_addr` refuses clients, and `proxy_pinned_addr`
+        /// requires TLS.
+        only as "proxy_tls_only": bool = false => boolean(),
+        /// Whether clients need a certificate.
+        auth_clients as "proxy_tls_auth_clients": AuthClients = AuthClients::No
+            => choice(AuthClients::NAMES),
+        /// The certificate of the port; empty for `tls_cert_file`.
+        cert_file as "proxy_tls_cert_file": String => any_text(),
+        /// The private key of that certificate.
+        key_file as "proxy_tls_key_file": String => any_text(),
+        /// The authorities of the clients' certificates; empty for `tls_ca_file`.
+        ca_file as "proxy_tls_ca_file": String => any_text(),
     }
 }
 
@@ -50,18 +35,7 @@ impl Settings {
     /// Reads the `tls_*` and `proxy_tls_*` keys, after the other addresses.
     pub(super) fn read_tls(&mut self, d: &mut Document) {
         self.tls.read(d);
-        let port = &mut self.proxy_tls;
-        for (key, into) in [
-            ("proxy_tls_addr", &mut port.addr),
-            ("proxy_tls_cert_file", &mut port.cert_file),
-            ("proxy_tls_key_file", &mut port.key_file),
-            ("proxy_tls_ca_file", &mut port.ca_file),
-        ] {
-            d.text(key, into, |_| Ok(()));
-        }
-        d.boolean("proxy_tls_only", &mut port.only);
-        let auth_clients = &mut port.auth_clients;
-        d.choice("proxy_tls_auth_clients", auth_clients, AuthClients::NAMES);
+        self.proxy_tls.read_keys(d);
         for (key, text) in self.tls_problems() {
             d.problem(key, text);
         }

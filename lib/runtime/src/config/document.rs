@@ -17,7 +17,7 @@ use super::text::Text;
 use super::warnings::Warnings;
 use crate::secret::{PEM_AS_PATH, is_pem};
 
-/// The largest file of settings that is read. Above it, the path leads to something else.
+/// The size limit of a settings file. A larger file is probably the wrong one.
 const SETTINGS_MAX: ByteSize = ByteSize::from_mib(1);
 
 /// A number with a unit, written as text (`"32mb"`, `"30s"`) or as a bare integer.
@@ -32,9 +32,9 @@ pub struct Document {
     entries: BTreeMap<String, Entry>,
     asked: BTreeSet<String>,
     problems: Vec<(Origin, String)>,
-    /// What is allowed, and was hardly meant.
+    /// Warnings about values that are valid but probably unintended.
     doubts: Vec<(Origin, String)>,
-    /// Where the doubts go.
+    /// Receives the doubts.
     warnings: Warnings,
     strict: bool,
 }
@@ -55,7 +55,7 @@ enum Origin {
 }
 
 impl Document {
-    /// Settings without a file: flags may be added.
+    /// Creates a document without a file, to which flags can be added.
     pub fn empty() -> Self {
         Self {
             source: "command line".to_owned(),
@@ -86,7 +86,7 @@ impl Document {
         Ok(document)
     }
 
-    /// Reads `text`, which problems call `source`.
+    /// Parses `text`. Problems name it as `source`.
     ///
     /// # Errors
     /// It is not TOML.
@@ -106,7 +106,7 @@ impl Document {
             let origin = Origin::Line(line_of(text.as_bytes(), key.span().start));
             let value = Raw::of_file(item.get_ref(), text.get(item.span()).unwrap_or_default());
             let name: &str = key.get_ref();
-            // Names count in any case, as for the original; the exact one goes first.
+            // Keys ignore case, as in Codis 3.2. The lower-case spelling takes precedence.
             let lower = name.to_ascii_lowercase();
             let name = match table.contains_key(lower.as_str()) {
                 true => name.to_owned(),
@@ -117,13 +117,13 @@ impl Document {
         Ok(document)
     }
 
-    /// The same settings, whose warnings go to `warnings`.
+    /// Sends the warnings to `warnings`.
     #[must_use]
     pub fn with_warnings(self, warnings: Warnings) -> Self {
         Self { warnings, ..self }
     }
 
-    /// The same settings, in which what would be a warning is a problem.
+    /// Treats warnings as problems.
     #[must_use]
     pub fn strict(self) -> Self {
         Self {
@@ -139,7 +139,7 @@ impl Document {
         self.entries.insert(key.to_owned(), Entry { origin, value });
     }
 
-    /// Whether the file or a flag sets `key`.
+    /// Returns true if the file or a flag sets `key`.
     pub fn has(&self, key: &str) -> bool {
         self.entries.contains_key(key)
     }
@@ -150,7 +150,7 @@ impl Document {
         entry.is_some_and(|entry| entry.value.text() != Ok(""))
     }
 
-    /// Text that keeps `rule`, which says what is wrong.
+    /// Reads text that `rule` accepts.
     pub fn text(
         &mut self,
         key: &str,
@@ -167,7 +167,19 @@ impl Document {
         });
     }
 
-    /// A whole number in `range`.
+    /// Reads any text.
+    pub fn any_text(&mut self, key: &str, into: &mut String) {
+        self.text(key, into, |_| Ok(()));
+    }
+
+    /// Reads any text, as `None` if the key is missing or empty.
+    pub fn optional<T: From<String>>(&mut self, key: &str, into: &mut Option<T>) {
+        let mut text = String::new();
+        self.any_text(key, &mut text);
+        *into = (!text.is_empty()).then(|| text.into());
+    }
+
+    /// Reads an integer in `range`.
     pub fn integer<T>(&mut self, key: &str, into: &mut T, range: impl RangeBounds<T>)
     where
         T: TryFrom<i64> + PartialOrd + Display,
@@ -184,12 +196,12 @@ impl Document {
         });
     }
 
-    /// `true` or `false`.
+    /// Reads `true` or `false`.
     pub fn boolean(&mut self, key: &str, into: &mut bool) {
         self.read(key, into, Raw::boolean);
     }
 
-    /// A size in bytes in `range`: `"32mb"`, or a number.
+    /// Reads a size in `range`: `"32mb"`, or a number.
     pub fn bytes<T: Quantity>(&mut self, key: &str, into: &mut T, range: impl RangeBounds<T>)
     where
         T::Err: Display,
@@ -197,7 +209,7 @@ impl Document {
         self.quantity(key, into, "a size such as \"32mb\"", range);
     }
 
-    /// A span of time in `range`: `"30s"`, or a number of seconds.
+    /// Reads a duration in `range`: `"30s"`, or a number of seconds.
     pub fn span<T: Quantity>(&mut self, key: &str, into: &mut T, range: impl RangeBounds<T>)
     where
         T::Err: Display,
@@ -205,7 +217,7 @@ impl Document {
         self.quantity(key, into, "a duration such as \"30s\"", range);
     }
 
-    /// One of `choices`, by a name in any case.
+    /// Reads one of `choices` by its name, ignoring case.
     pub fn choice<T: Clone>(&mut self, key: &str, into: &mut T, choices: &[(&str, T)]) {
         self.read(key, into, |raw| {
             let text = raw.text()?;
@@ -222,7 +234,7 @@ impl Document {
         });
     }
 
-    /// Whatever `T` reads from text, with `T`'s own word on what is wrong.
+    /// Parses text as a `T`, and reports the error of `T`.
     pub fn parsed<T: FromStr>(&mut self, key: &str, into: &mut T)
     where
         T::Err: Display,
@@ -256,7 +268,7 @@ impl Document {
         self.problems.push(problem);
     }
 
-    /// Adds a warning: the value of `key` is allowed, and hardly what was meant.
+    /// Adds a warning: the value of `key` is valid but probably unintended.
     pub fn doubt(&mut self, key: &str, text: impl Display) {
         let doubt = self.at(key, text);
         self.doubts.push(doubt);
@@ -269,8 +281,7 @@ impl Document {
         (origin, text)
     }
 
-    /// Ends the reading. A key that was never asked for is a warning, as the original reads over
-    /// it.
+    /// Finishes reading. An unknown key is only a warning, because Codis 3.2 ignores it.
     ///
     /// # Errors
     /// The problems in the order of the file, those of flags after them, with the warnings among
@@ -299,7 +310,7 @@ impl Document {
         })
     }
 
-    /// What is said about a key that nobody asked for.
+    /// Returns the warning for an unknown key.
     fn stray(&self, key: &str, entry: &Entry) -> (Origin, String) {
         let known = self.asked.iter().map(String::as_str);
         let hint = match (&entry.value, nearest(key, known)) {
@@ -355,7 +366,7 @@ impl Origin {
     }
 }
 
-/// Says what is accepted, with the bounds that are open left out.
+/// Describes the accepted range, omitting open bounds.
 fn out_of_range<T: Display>(value: impl Display, range: &impl RangeBounds<T>) -> String {
     let expected = match (range.start_bound(), range.end_bound()) {
         (Bound::Included(min), Bound::Included(max)) => format!("{min}..={max}"),
@@ -372,7 +383,7 @@ fn out_of_range<T: Display>(value: impl Display, range: &impl RangeBounds<T>) ->
     format!("{value} is out of range, expected {expected}")
 }
 
-/// The line, counted from 1, of the byte at `at`.
+/// Returns the line, counted from 1, of the byte at `at`.
 fn line_of(text: &[u8], at: usize) -> usize {
     let before = text.get(..at).unwrap_or(text);
     1 + before.iter().filter(|byte| **byte == b'\n').count()

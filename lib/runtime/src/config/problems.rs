@@ -37,7 +37,7 @@ impl fmt::Display for Problems {
 
 impl std::error::Error for Problems {}
 
-/// The known key that `wanted` was most likely meant to be.
+/// Returns the known key of which `wanted` is most likely a misspelling.
 pub(super) fn nearest<'a>(wanted: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let close_enough = (wanted.len() / 3).max(2);
     known
@@ -47,7 +47,7 @@ pub(super) fn nearest<'a>(wanted: &str, known: impl Iterator<Item = &'a str>) ->
         .map(|(_, key)| key)
 }
 
-/// How many insertions, deletions and replacements make `b` out of `a`.
+/// Returns the Levenshtein distance between `a` and `b`.
 fn distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();

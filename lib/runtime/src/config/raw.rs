@@ -2,10 +2,10 @@
 
 use toml::de::{DeArray, DeValue};
 
-/// A value, by where it comes from.
+/// A value, by its origin.
 #[derive(Debug)]
 pub(super) enum Raw {
-    /// A value of the file, and how it is written there.
+    /// A value of the file, and its source text.
     Toml(Value, String),
     /// From the command line, where everything is text.
     Text(String),
@@ -22,12 +22,12 @@ pub(super) enum Value {
     Integer(i64),
     Float(f64),
     Boolean(bool),
-    /// What no key takes, by the name of its type.
+    /// The name of a type that no key accepts.
     Other(&'static str),
 }
 
 impl Raw {
-    /// A value of the file that is `written` there so.
+    /// Converts a value of the file whose source text is `written`.
     pub(super) fn of_file(value: &DeValue<'_>, written: &str) -> Self {
         let value = match value {
             DeValue::String(text) => Value::String(text.clone().into_owned()),
@@ -45,7 +45,7 @@ impl Raw {
         Self::Toml(value, written.to_owned())
     }
 
-    /// Marks a value that holds what was put in place of bytes that are no text.
+    /// Marks a value in which invalid UTF-8 was replaced.
     pub(super) fn mark_damage(&mut self) {
         if let Self::Toml(_, written) = self
             && written.contains(char::REPLACEMENT_CHARACTER)
@@ -107,7 +107,7 @@ impl Raw {
     }
 }
 
-/// Whether it is made of `[[key]]`, and not written as a value.
+/// Returns true if the array is written as `[[key]]` sections.
 fn is_array_of_tables(array: &DeArray<'_>, written: &str) -> bool {
     written.starts_with("[[") && array.iter().all(|item| item.get_ref().is_table())
 }

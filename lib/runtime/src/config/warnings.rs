@@ -2,18 +2,18 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// A list that clones share: who reads the settings fills it, who starts the log writes it there.
+/// Collects warnings while the settings are read, until the log is open. Clones share the list.
 #[derive(Clone, Debug, Default)]
 pub struct Warnings(Arc<Mutex<Vec<String>>>);
 
 impl Warnings {
-    /// Adds one.
+    /// Adds a warning.
     pub fn push(&self, text: impl Into<String>) {
         let mut list = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         list.push(text.into());
     }
 
-    /// Takes all of them out.
+    /// Removes and returns all warnings.
     pub fn take(&self) -> Vec<String> {
         std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }

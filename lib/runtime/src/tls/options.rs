@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use serde::ser::{Serialize, SerializeMap as _, Serializer};
+use serde::{Serialize, Serializer};
 
 use super::policy::{self, Installed};
 use super::{AuthClients, Dialer, Error, Mode, Settings, Tls};
@@ -18,45 +18,38 @@ pub enum Role {
     Client,
 }
 
-/// The `tls_*` settings, from a file or from [`Flags`](super::Flags).
-#[derive(Clone, PartialEq, Eq)]
-pub struct Options {
-    /// `tls_redis`: connections to servers and sentinels.
-    pub redis: Mode,
-    /// `tls_http`: the HTTP port, and calls to those of other programs.
-    pub http: Mode,
-    /// `tls_http_auth_clients`.
-    pub http_auth_clients: AuthClients,
-    /// `tls_cert_file`.
-    pub cert_file: Option<PathBuf>,
-    /// `tls_key_file`.
-    pub key_file: Option<PathBuf>,
-    /// `tls_client_cert_file`; by default `cert_file`.
-    pub client_cert_file: Option<PathBuf>,
-    /// `tls_client_key_file`.
-    pub client_key_file: Option<PathBuf>,
-    /// `tls_key_file_pass`, for both keys.
-    pub key_file_pass: Option<String>,
-    /// `tls_ca_file`; by default the system's authorities.
-    pub ca_file: Option<PathBuf>,
-    /// `tls_verify_name`: a server's certificate must name the host that was dialled.
-    pub verify_name: bool,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self {
-            redis: Mode::Off,
-            http: Mode::Off,
-            http_auth_clients: AuthClients::No,
-            cert_file: None,
-            key_file: None,
-            client_cert_file: None,
-            client_key_file: None,
-            key_file_pass: None,
-            ca_file: None,
-            verify_name: true,
-        }
+crate::settings! {
+    /// The `tls_*` settings, from a file or from [`Flags`](super::Flags). They serialize as the
+    /// keys of a settings file, without the password.
+    #[derive(Clone, PartialEq, Eq, Serialize)]
+    pub struct Options {
+        /// The mode of connections to servers and sentinels.
+        redis as "tls_redis": Mode = Mode::Off => choice(Mode::NAMES),
+        /// The mode of the HTTP port, and of calls to those of other programs.
+        http as "tls_http": Mode = Mode::Off => choice(Mode::NAMES),
+        /// Whether clients of the HTTP port need a certificate.
+        http_auth_clients as "tls_http_auth_clients": AuthClients = AuthClients::No
+            => choice(AuthClients::NAMES),
+        /// The certificate of this program.
+        #[serde(serialize_with = "path_or_empty")]
+        cert_file as "tls_cert_file": Option<PathBuf> => optional(),
+        /// The private key of `cert_file`.
+        #[serde(serialize_with = "path_or_empty")]
+        key_file as "tls_key_file": Option<PathBuf> => optional(),
+        /// The certificate for outgoing connections; by default `cert_file`.
+        #[serde(serialize_with = "path_or_empty")]
+        client_cert_file as "tls_client_cert_file": Option<PathBuf> => optional(),
+        /// The private key of `client_cert_file`.
+        #[serde(serialize_with = "path_or_empty")]
+        client_key_file as "tls_client_key_file": Option<PathBuf> => optional(),
+        /// The password of both keys.
+        #[serde(skip)]
+        key_file_pass as "tls_key_file_pass": Option<String> => optional(),
+        /// The trusted authorities; by default those of the system.
+        #[serde(serialize_with = "path_or_empty")]
+        ca_file as "tls_ca_file": Option<PathBuf> => optional(),
+        /// A server's certificate must name the host that was dialled.
+        verify_name as "tls_verify_name": bool = true => boolean(),
     }
 }
 
@@ -71,47 +64,15 @@ impl fmt::Debug for Options {
     }
 }
 
-/// Serializes as the keys of a settings file, without the password.
-impl Serialize for Options {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut map = serializer.serialize_map(None)?;
-        map.serialize_entry("tls_redis", &self.redis)?;
-        map.serialize_entry("tls_http", &self.http)?;
-        map.serialize_entry("tls_http_auth_clients", &self.http_auth_clients)?;
-        for (key, file) in [
-            ("tls_cert_file", &self.cert_file),
-            ("tls_key_file", &self.key_file),
-            ("tls_client_cert_file", &self.client_cert_file),
-            ("tls_client_key_file", &self.client_key_file),
-            ("tls_ca_file", &self.ca_file),
-        ] {
-            let text = file.as_ref().map(|file| file.to_string_lossy());
-            map.serialize_entry(key, &text.unwrap_or_default())?;
-        }
-        map.serialize_entry("tls_verify_name", &self.verify_name)?;
-        map.end()
-    }
+fn path_or_empty<S: Serializer>(path: &Option<PathBuf>, serializer: S) -> Result<S::Ok, S::Error> {
+    let text = path.as_ref().map(|path| path.to_string_lossy());
+    serializer.serialize_str(&text.unwrap_or_default())
 }
 
 impl Options {
     /// Reads the `tls_*` keys of a settings file.
     pub fn read(&mut self, document: &mut Document) {
-        document.choice("tls_redis", &mut self.redis, Mode::NAMES);
-        document.choice("tls_http", &mut self.http, Mode::NAMES);
-        let auth_clients = &mut self.http_auth_clients;
-        document.choice("tls_http_auth_clients", auth_clients, AuthClients::NAMES);
-        document.boolean("tls_verify_name", &mut self.verify_name);
-        let mut text = |key| {
-            let mut text = String::new();
-            document.text(key, &mut text, |_| Ok(()));
-            Some(text).filter(|text| !text.is_empty())
-        };
-        self.cert_file = text("tls_cert_file").map(PathBuf::from);
-        self.key_file = text("tls_key_file").map(PathBuf::from);
-        self.client_cert_file = text("tls_client_cert_file").map(PathBuf::from);
-        self.client_key_file = text("tls_client_key_file").map(PathBuf::from);
-        self.ca_file = text("tls_ca_file").map(PathBuf::from);
-        self.key_file_pass = text("tls_key_file_pass");
+        self.read_keys(document);
     }
 
     /// Applies the schemes of HTTP addresses that a user has typed: `https://` sets the mode `on`.
