@@ -21,6 +21,7 @@ mod reply;
 mod secure;
 mod serve;
 mod standard;
+mod target;
 mod wrap;
 
 pub use crate::secret::without_login;
@@ -32,6 +33,7 @@ pub use reply::{ApiError, Cause, JsonBody, json, not_found, ok};
 pub use secure::Encrypted;
 pub use serve::{CONNECTIONS_MAX, DRAIN_MAX, bind, serve};
 pub use standard::Standard;
+pub use target::Target;
 pub use wrap::{REQUEST_BYTES_MAX, app};
 
 /// Returns `HOST:PORT` of an address that may be written as a URL without a path.

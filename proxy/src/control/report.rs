@@ -4,26 +4,28 @@
 //! only that task, for a bounded time; it is retried with increasing delays.
 
 mod influx;
-mod post;
 mod statsd;
 mod usage;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use codis_core::json;
 use codis_core::units::TimeSpan;
+use codis_runtime::http::{Client, ClientError, Target};
 
 use super::Control;
 use super::metrics::FLAG_RUNTIME;
 use crate::settings::Settings;
-use post::{Poster, Target};
 
 /// The shortest period between two reports.
 const PERIOD_MIN: Duration = Duration::from_secs(1);
 /// The first pause after a failed report, and the longest one.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(15);
+/// How long a connection may take to open.
+const CONNECT_MAX: Duration = Duration::from_secs(1);
 /// How long one report may take.
 const REPORT_MAX: Duration = Duration::from_secs(5);
 
@@ -37,8 +39,8 @@ const SERVERS: [&str; 3] = [
 /// Where reports go.
 #[derive(Debug)]
 enum Sink {
-    Json(Poster, Target),
-    Influx(Poster, Target),
+    Json(Client, Target),
+    Influx(Client, Target),
     Statsd(String),
 }
 
@@ -61,11 +63,11 @@ impl Sink {
 
     fn json(settings: &Settings) -> Result<Self, String> {
         let target = settings.metrics_report_server.parse()?;
-        Ok(Self::Json(poster()?, target))
+        Ok(Self::Json(client()?, target))
     }
 
     fn influx(settings: &Settings) -> Result<Self, String> {
-        Ok(Self::Influx(poster()?, influx::target(settings)?))
+        Ok(Self::Influx(client()?, influx::target(settings)?))
     }
 
     fn statsd(settings: &Settings) -> Result<Self, String> {
@@ -73,8 +75,8 @@ impl Sink {
     }
 }
 
-fn poster() -> Result<Poster, String> {
-    Poster::new().map_err(|error| format!("TLS: {error}"))
+fn client() -> Result<Client, String> {
+    Client::external(CONNECT_MAX, REPORT_MAX).map_err(|error| format!("TLS: {error}"))
 }
 
 /// Returns the keys with invalid sink addresses, and the reasons. These are not fatal: clients are
@@ -151,7 +153,7 @@ async fn report(control: Arc<Control>, sink: Sink, period: Duration) {
     let reporting = async {
         loop {
             let sent = tokio::time::timeout(REPORT_MAX, send(&control, &sink)).await;
-            let sent = sent.unwrap_or_else(|_| Err(format!("timed out after {REPORT_MAX:?}")));
+            let sent = sent.unwrap_or_else(|_| Err(timed_out()));
             log_outcome(sink.name(), &sent, pace.failures);
             tokio::time::sleep(pace.after(sent.is_ok())).await;
         }
@@ -174,22 +176,42 @@ fn log_outcome(sink: &str, sent: &Result<(), String>, failures: u32) {
 
 async fn send(control: &Control, sink: &Sink) -> Result<(), String> {
     match sink {
-        Sink::Json(poster, target) => send_json(control, poster, target).await,
-        Sink::Influx(poster, target) => influx::send(control, poster, target).await,
+        Sink::Json(client, target) => send_json(control, client, target).await,
+        Sink::Influx(client, target) => influx::send(control, client, target).await,
         Sink::Statsd(server) => statsd::send(control, server).await,
     }
 }
 
-/// The overview without commands and slots.
-async fn send_json(control: &Control, poster: &Poster, target: &Target) -> Result<(), String> {
+/// Posts the overview without commands and slots.
+async fn send_json(control: &Control, client: &Client, target: &Target) -> Result<(), String> {
     let mut overview = control.overview();
     overview.stats = control.stats(FLAG_RUNTIME);
     overview.slots.clear();
     let body = json::encode(&overview).into();
-    match poster.post(target, "application/json", body).await? {
-        (200, _) => Ok(()),
-        (status, text) => Err(format!("status {status}: {text}")),
+    post(client, target, "application/json", body, &[200]).await
+}
+
+/// Posts a report, and fails unless the status is one of `accepted`.
+async fn post(
+    client: &Client,
+    target: &Target,
+    content_type: &str,
+    body: Bytes,
+    accepted: &[u16],
+) -> Result<(), String> {
+    match client.post(target, content_type, body).await {
+        Ok((status, _)) if accepted.contains(&status) => Ok(()),
+        Ok((status, text)) => Err(format!("status {status}: {text}")),
+        Err(ClientError::Connect { reason, .. } | ClientError::Broken { reason, .. }) => {
+            Err(format!("{}: {reason}", target.shown()))
+        }
+        Err(ClientError::Timeout { .. }) => Err(timed_out()),
+        Err(error) => Err(error.to_string()),
     }
+}
+
+fn timed_out() -> String {
+    format!("timed out after {REPORT_MAX:?}")
 }
 
 /// When the next report is due.

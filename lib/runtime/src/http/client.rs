@@ -1,7 +1,7 @@
-//! The client side of Codis's HTTP.
+//! The HTTP client, for the programs of the product and for external systems.
 //!
-//! The legacy error status 1500 is not understood: a status line has three digits, and neither this
-//! client nor the originals can read another one. Such an answer is [`ClientError::Broken`].
+//! The legacy error status 1500 is not supported: a status has three digits, and Codis 3.2 cannot
+//! read a longer one either. Such a response is [`ClientError::Broken`].
 
 use std::fmt;
 use std::time::Duration;
@@ -10,38 +10,37 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::ext::ReasonPhrase;
 use hyper::header::{self, HeaderMap, HeaderValue};
+use hyper::http::request;
 use hyper::{Method, Request, Response, StatusCode, body::Incoming};
 use hyper_util::client::legacy;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use codis_core::addr::to_dial;
 use codis_core::api::{RemoteError, STATUS_ERROR};
 
-use super::dial::{self, Dial};
-use super::{Connection, guard};
+use super::dial::{self, Dial, External, root_cause};
+use super::{Connection, Target, guard};
 
 /// The largest response body: an overview of 1024 slots and hundreds of servers is a tenth of it.
 pub const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// The header of an answer that says what its reader should look after, though all went well.
+/// The response header with a warning about a call that succeeded.
 pub const WARNING: &str = "x-codis-warning";
-/// The header of an answer that a dashboard gave from its own records, because the one that leads
-/// did not answer: how old they are, in seconds.
+/// The header of a response that a dashboard built from its own records because the leader did not
+/// respond. Its value is their age in seconds.
 pub const STALE: &str = "x-codis-stale";
-/// How long an unused connection is kept.
-const IDLE_MAX: Duration = Duration::from_secs(30);
-const IDLE_PER_HOST_MAX: usize = 8;
-/// Bytes of a refusal that are shown.
-const REFUSAL_SHOWN_MAX: usize = 256;
+/// The largest response body that [`Client::post`] reads.
+const POST_RESPONSE_BYTES_MAX: usize = 1024 * 1024;
+/// How much of a response body is shown in a message.
+const SHOWN_MAX: usize = 256;
 
-/// Why a call gave no answer, and whether the other side may have acted on it.
+/// Why a call failed, and whether the peer may have executed it.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The address or path makes no URL.
+    /// The address and path do not form a valid URL.
     #[error("invalid URL `{0}`")]
     Url(String),
-    /// This side may not make the call any more: nothing was sent.
+    /// This process may no longer make the call: nothing was sent.
     #[error("not sent: {0}")]
     Withheld(String),
     /// No connection: nothing was sent.
@@ -49,28 +48,28 @@ pub enum ClientError {
     Connect {
         /// The peer.
         addr: String,
-        /// What the system says.
+        /// The system's error.
         reason: String,
-        /// Whether the peer's machine says that nobody listens there.
+        /// Whether the peer's host refused the connection.
         refused: bool,
     },
-    /// No answer in time; the request may have been carried out.
+    /// No answer in time; the request may have been executed.
     #[error("no answer within {after:?} - {url}")]
     Timeout {
-        /// How long was waited.
+        /// The timeout.
         after: Duration,
-        /// What was asked, without its secret.
+        /// The URL without its secret.
         url: String,
     },
-    /// The connection broke; the request may have been carried out.
+    /// The connection broke; the request may have been executed.
     #[error("{reason} - {url}")]
     Broken {
         /// What happened.
         reason: String,
-        /// What was asked, without its secret.
+        /// The URL without its secret.
         url: String,
     },
-    /// The peer refused for a reason of its own.
+    /// The peer returned an application error.
     #[error("[Remote Error] {0}")]
     Remote(String),
     /// The peer answered with another status.
@@ -80,7 +79,7 @@ pub enum ClientError {
         code: u16,
         /// Its text.
         reason: String,
-        /// What was asked, without its secret.
+        /// The URL without its secret.
         url: String,
     },
     /// The answer is not what was expected.
@@ -88,13 +87,13 @@ pub enum ClientError {
     Answer {
         /// What is wrong with it.
         reason: String,
-        /// What was asked, without its secret.
+        /// The URL without its secret.
         url: String,
     },
 }
 
 impl ClientError {
-    /// Whether the peer surely has not seen the request, so that asking again is safe.
+    /// Returns true if the peer has certainly not received the request, so a retry is safe.
     pub const fn is_unsent(&self) -> bool {
         matches!(
             self,
@@ -102,17 +101,17 @@ impl ClientError {
         )
     }
 
-    /// Whether the call ran out of time.
+    /// Returns true if the call timed out.
     pub const fn is_timeout(&self) -> bool {
         matches!(self, Self::Timeout { .. })
     }
 
-    /// Whether nobody listens at the peer's address.
+    /// Returns true if the connection was refused.
     pub const fn is_refused(&self) -> bool {
         matches!(self, Self::Connect { refused: true, .. })
     }
 
-    /// Whether the peer answered, and only the answer is not the wanted one.
+    /// Returns true if the peer responded, but with an error or an unexpected body.
     pub const fn is_answer(&self) -> bool {
         matches!(
             self,
@@ -133,21 +132,32 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client that gives up connecting after `connect_timeout` and a whole call after
-    /// `total_timeout`.
+    /// Creates a client for the programs of the product, which follows the TLS policy of the
+    /// process. `total_timeout` limits a whole call.
     pub fn new(connect_timeout: Duration, total_timeout: Duration) -> Self {
-        let inner = legacy::Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_MAX)
-            .pool_max_idle_per_host(IDLE_PER_HOST_MAX)
-            .build(Dial {
-                limit: connect_timeout,
-            });
-        let mut headers = HeaderMap::new();
-        headers.insert(guard::PROGRAM, guard::PROGRAM_VALUE);
+        let dial = Dial::Product(connect_timeout);
+        let mut client = Self::with_dial(dial, connect_timeout, total_timeout);
+        client.headers.insert(guard::PROGRAM, guard::PROGRAM_VALUE);
+        client
+    }
+
+    /// Creates a client that [posts](Self::post) to systems outside the product. It uses TLS for
+    /// `https` URLs, with the host's certificate authorities and no client certificate.
+    ///
+    /// # Errors
+    /// TLS cannot be initialized.
+    pub fn external(
+        connect_timeout: Duration,
+        total_timeout: Duration,
+    ) -> Result<Self, rustls::Error> {
+        let dial = Dial::External(External::new(connect_timeout)?);
+        Ok(Self::with_dial(dial, connect_timeout, total_timeout))
+    }
+
+    fn with_dial(dial: Dial, connect_timeout: Duration, total_timeout: Duration) -> Self {
         Self {
-            inner,
-            headers,
+            inner: dial.into_pool(),
+            headers: HeaderMap::new(),
             connect_timeout,
             total_timeout,
             on_warning: None,
@@ -155,7 +165,7 @@ impl Client {
         }
     }
 
-    /// The same client with a header that each call carries; one that is none is left out.
+    /// Returns a client that sends this header with each call. An invalid value is omitted.
     #[must_use]
     pub fn with_header(&self, name: &'static str, value: &str) -> Self {
         let mut client = self.clone();
@@ -165,8 +175,7 @@ impl Client {
         client
     }
 
-    /// The same client, which gives the password that the ports of the product ask for; an empty
-    /// one is none.
+    /// Returns a client that sends the password of the product's HTTP ports, unless it is empty.
     #[must_use]
     pub fn with_password(&self, password: &str) -> Self {
         if password.is_empty() {
@@ -175,15 +184,14 @@ impl Client {
         self.with_header("authorization", &guard::credentials(password))
     }
 
-    /// The same client with the name of this program in each request: a dashboard writes it into
-    /// its audit log.
+    /// Returns a client that sends this program's name, for the dashboard's audit log.
     #[must_use]
     pub fn as_program(&self, name: &str) -> Self {
         let agent = format!("{name}/{}", env!("CARGO_PKG_VERSION"));
         self.with_header("user-agent", &agent)
     }
 
-    /// The same client with another limit on a whole call.
+    /// Returns a client with another timeout for a whole call.
     #[must_use]
     pub fn with_total_timeout(&self, total_timeout: Duration) -> Self {
         Self {
@@ -192,7 +200,7 @@ impl Client {
         }
     }
 
-    /// The same client, which hands on each [`WARNING`] of an answer.
+    /// Returns a client that passes each [`WARNING`] of a response to `on_warning`.
     #[must_use]
     pub fn with_warnings(&self, on_warning: fn(&str)) -> Self {
         Self {
@@ -201,15 +209,15 @@ impl Client {
         }
     }
 
-    /// A connection to one peer for one caller, with the limits and headers of this client.
+    /// Returns an unshared connection to one peer, with this client's timeouts and headers.
     pub fn connection(&self, addr: &str) -> Connection {
         let headers = self.headers.clone();
         let addr = to_dial(addr);
         Connection::new(&addr, headers, self.connect_timeout, self.total_timeout)
     }
 
-    /// The same client, which takes a [`STALE`] answer for none: for those who draw conclusions
-    /// from what is not there any more.
+    /// Returns a client that treats a [`STALE`] response as an error. This is for callers that act
+    /// on the absence of a record.
     #[must_use]
     pub fn fresh_only(&self) -> Self {
         Self {
@@ -248,6 +256,34 @@ impl Client {
         self.call(Method::PUT, addr, path, body.into()).await
     }
 
+    /// Posts `body`. Returns any status, and the start of the response body for messages. That text
+    /// is empty if the body is incomplete or too large.
+    ///
+    /// # Errors
+    /// No response arrived.
+    pub async fn post(
+        &self,
+        target: &Target,
+        content_type: &str,
+        body: Bytes,
+    ) -> Result<(u16, String), ClientError> {
+        let shown = target.shown();
+        let mut request = Request::post(&target.uri).header(header::CONTENT_TYPE, content_type);
+        if let Some(login) = &target.login {
+            request = request.header(header::AUTHORIZATION, login);
+        }
+        let addr = target.uri.authority().map_or("", |it| it.as_str());
+        let exchange = async {
+            let response = self.send(request, body, addr, &shown).await?;
+            let status = response.status().as_u16();
+            let body = Limited::new(response.into_body(), POST_RESPONSE_BYTES_MAX);
+            let body = body.collect().await.unwrap_or_default().to_bytes();
+            let text = String::from_utf8_lossy(&body);
+            Ok((status, text.trim().chars().take(SHOWN_MAX).collect()))
+        };
+        self.within_timeout(&shown, exchange).await
+    }
+
     async fn call<T: DeserializeOwned>(
         &self,
         method: Method,
@@ -256,44 +292,60 @@ impl Client {
         body: Bytes,
     ) -> Result<T, ClientError> {
         let addr = &*to_dial(addr);
-        let url = format!("http://{addr}{path}");
         let shown = dial::shown(addr, path);
-        let mut request = Request::builder()
+        let request = Request::builder()
             .method(method)
-            .uri(&url)
-            .header(header::CONTENT_TYPE, "application/json")
-            .body(Full::new(body))
-            .map_err(|_| ClientError::Url(shown.clone()))?;
-        request.headers_mut().extend(self.headers.clone());
-        let (status, reason, body) = self.exchange(request, addr, &shown).await?;
+            .uri(format!("http://{addr}{path}"))
+            .header(header::CONTENT_TYPE, "application/json");
+        let (status, reason, body) = self.exchange(request, body, addr, &shown).await?;
         decode(status, reason, &body, || shown.clone())
     }
 
+    /// The part of [`Self::call`] that is not generic.
     async fn exchange(
         &self,
-        request: Request<Full<Bytes>>,
+        request: request::Builder,
+        body: Bytes,
         addr: &str,
         shown: &str,
     ) -> Result<(StatusCode, String, Bytes), ClientError> {
         let exchange = async {
-            let response = self
-                .inner
-                .request(request)
-                .await
-                .map_err(|error| failed(&error, addr, shown))?;
+            let response = self.send(request, body, addr, shown).await?;
             let age = response.headers().get(STALE).filter(|_| self.fresh_only);
             if let Some(age) = age.map(|age| age.to_str().unwrap_or("?")) {
                 let text = format!("topom is not online, the records at {addr} are {age} s old");
                 return Err(ClientError::Remote(text));
             }
-            if let Some(tell) = self.on_warning {
+            if let Some(on_warning) = self.on_warning {
                 let warnings = response.headers().get_all(WARNING).iter();
                 warnings
                     .filter_map(|text| text.to_str().ok())
-                    .for_each(tell);
+                    .for_each(on_warning);
             }
             read(response, || shown.to_owned()).await
         };
+        self.within_timeout(shown, exchange).await
+    }
+
+    async fn send(
+        &self,
+        request: request::Builder,
+        body: Bytes,
+        addr: &str,
+        shown: &str,
+    ) -> Result<Response<Incoming>, ClientError> {
+        let request = request.body(Full::new(body));
+        let mut request = request.map_err(|_| ClientError::Url(shown.to_owned()))?;
+        request.headers_mut().extend(self.headers.clone());
+        let response = self.inner.request(request).await;
+        response.map_err(|error| failed(&error, addr, shown))
+    }
+
+    async fn within_timeout<T>(
+        &self,
+        shown: &str,
+        exchange: impl Future<Output = Result<T, ClientError>>,
+    ) -> Result<T, ClientError> {
         let after = self.total_timeout;
         let answer = tokio::time::timeout(after, exchange).await;
         answer.map_err(|_| ClientError::Timeout {
@@ -332,7 +384,7 @@ pub(super) async fn read(
             return ClientError::Answer { reason, url };
         }
         ClientError::Broken {
-            reason: chain(&*error),
+            reason: root_cause(&*error),
             url,
         }
     })?;
@@ -366,15 +418,15 @@ pub(super) fn decode<T: DeserializeOwned>(
     }
 }
 
-/// What a peer says that does not answer us, when it says it in words.
+/// Returns the peer's explanation for denying access, if the body is text.
 fn refusal(code: u16, body: &[u8]) -> Option<String> {
-    let text = str::from_utf8(&body[..body.len().min(REFUSAL_SHOWN_MAX)]).ok()?;
+    let text = str::from_utf8(&body[..body.len().min(SHOWN_MAX)]).ok()?;
     let text = text.lines().next()?.trim();
     (matches!(code, 401 | 403 | 426) && !text.is_empty()).then(|| text.to_owned())
 }
 
 fn failed(error: &legacy::Error, addr: &str, url: &str) -> ClientError {
-    let reason = chain(error);
+    let reason = root_cause(error);
     if error.is_connect() {
         return ClientError::Connect {
             addr: addr.to_owned(),
@@ -398,13 +450,4 @@ fn is_refused(error: &(dyn std::error::Error + 'static)) -> bool {
         next = error.source();
     }
     false
-}
-
-/// The innermost text says what the system said; the outer ones only name layers.
-pub(super) fn chain(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut innermost = error;
-    while let Some(source) = innermost.source() {
-        innermost = source;
-    }
-    innermost.to_string()
 }

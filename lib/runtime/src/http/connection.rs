@@ -1,8 +1,8 @@
-//! A connection of one who asks the same peer again and again.
+//! A connection for one caller that polls the same peer.
 //!
-//! The connections of a [`Client`](super::Client) are shared, with a task for each; a hundred peers
-//! that are asked every second are cheaper to ask by whoever waits for the answer. Only questions
-//! are asked, never changes made: one that found its connection closed is asked again.
+//! The connections of a [`Client`](super::Client) are shared, and each has a task. With a hundred
+//! peers that are polled every second, it is cheaper that the caller drives the connection. It
+//! sends only `GET` requests, so one that fails on a kept connection is retried on a new one.
 
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
@@ -17,8 +17,8 @@ use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 
-use super::client::{ClientError, chain, decode, read};
-use super::dial;
+use super::client::{ClientError, decode, read};
+use super::dial::{self, root_cause};
 use crate::tls::Stream;
 
 type Body = Empty<Bytes>;
@@ -35,7 +35,7 @@ pub struct Connection {
 
 struct Open {
     sender: SendRequest<Body>,
-    /// What moves the bytes. It rests while nobody asks, and is gone when it came to its end.
+    /// Performs the I/O. It is polled only during a request, and is `None` once it has ended.
     connection: Option<Driver>,
 }
 
@@ -66,7 +66,7 @@ impl Connection {
     /// See [`ClientError`].
     pub async fn get<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, ClientError> {
         let after = self.total_timeout;
-        // A call that is given up takes its connection with it: the answer may still come.
+        // A call that times out drops its connection, because the response may still arrive.
         let answer = tokio::time::timeout(after, self.exchange(path)).await;
         let url = || self.shown(path);
         match answer {
@@ -76,7 +76,7 @@ impl Connection {
         }
     }
 
-    /// What is asked, without its secret.
+    /// Returns the URL without its secret.
     fn shown(&self, path: &str) -> String {
         dial::shown(&self.addr, path)
     }
@@ -103,7 +103,7 @@ impl Connection {
             failed(error.to_string(), refused)
         })?;
         let opened = http1::handshake(stream).await;
-        let (sender, connection) = opened.map_err(|error| failed(chain(&error), false))?;
+        let (sender, connection) = opened.map_err(|error| failed(root_cause(&error), false))?;
         Ok(Open {
             sender,
             connection: Some(Box::pin(connection)),
@@ -126,7 +126,7 @@ impl Connection {
         let Open { sender, connection } = &mut open;
         let exchange = async {
             let broken = |error: hyper::Error| ClientError::Broken {
-                reason: chain(&error),
+                reason: root_cause(&error),
                 url: shown(),
             };
             sender.ready().await.map_err(broken)?;
@@ -147,7 +147,7 @@ impl std::fmt::Debug for Connection {
     }
 }
 
-/// Waits for an exchange while the connection moves its bytes.
+/// Waits for an exchange while driving the connection.
 async fn driven<T>(connection: &mut Option<Driver>, exchange: impl Future<Output = T>) -> T {
     let mut exchange = pin!(exchange);
     poll_fn(|context| {
@@ -158,7 +158,7 @@ async fn driven<T>(connection: &mut Option<Driver>, exchange: impl Future<Output
             let moved = connection.as_mut().poll(context);
             moved.is_ready()
         });
-        // The exchange is told of the end, and why, by the connection that goes away.
+        // Dropping the connection fails the exchange with the reason.
         if ended {
             *connection = None;
         }

@@ -1,15 +1,13 @@
-//! Passing a request on to another server, as a reverse proxy does.
+//! Forwards a request to another server, as a reverse proxy does.
 //!
-//! The web front end sends browsers' calls to the dashboard of a product, and a standby dashboard
-//! sends changes to its leader. Both bodies stream: nothing is kept here, so a large body costs no
-//! memory and a slow answer shows as it comes. Only the dial has a limit. A call may rightly take
-//! minutes, and who gives up is the client: its end ends the call to the server too.
+//! The web front end forwards calls of browsers to a product's dashboard, and a standby dashboard
+//! forwards changes to its leader. Both bodies are streamed, so a large body needs no memory. Only
+//! connecting has a timeout, because a call may take minutes. When the client disconnects, the call
+//! to the server ends too.
 //!
-//! The answer is passed on as it is, status 800 and its reason with it. Headers that speak of one
-//! connection stay on it. `X-Forwarded-For` names the client; [`HOPS_HEADER`] counts the hops, so
-//! that servers which send a request in a circle end it.
+//! The response is returned unchanged, including status 800 and its reason. Hop-by-hop headers are
+//! removed. `X-Forwarded-For` names the client, and [`HOPS_HEADER`] counts the hops to end loops.
 
-use std::error::Error as StdError;
 use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -21,25 +19,20 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Version, header};
 use axum::response::Response;
 use hyper::ext::ReasonPhrase;
 use hyper_util::client::legacy;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
 
 use codis_core::addr::to_dial;
 
-use super::dial::Dial;
+use super::dial::{Dial, root_cause};
 use super::guard;
 
-/// How often a request was passed on already, in decimal.
+/// How often a request has been forwarded, in decimal.
 pub const HOPS_HEADER: HeaderName = HeaderName::from_static("x-codis-hops");
-/// How often a request may be passed on when the hop does not say: front end, standby, leader, and
-/// one more while leadership moves.
+/// The default limit of hops: front end, standby, leader, and one more while the leader changes.
 pub const HOPS_MAX: u32 = 4;
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
-/// Shorter than servers keep an idle connection (ours 75 s, the original's 60 s).
-const IDLE_MAX: Duration = Duration::from_secs(30);
-const IDLE_PER_HOST_MAX: usize = 8;
 
-/// What belongs to one connection, beside what its `Connection` header lists.
+/// The hop-by-hop headers, in addition to those that the `Connection` header lists.
 const HOP_BY_HOP: [HeaderName; 9] = [
     header::CONNECTION,
     header::PROXY_AUTHENTICATE,
@@ -52,12 +45,12 @@ const HOP_BY_HOP: [HeaderName; 9] = [
     HeaderName::from_static("proxy-connection"),
 ];
 
-/// What a hop says about itself to the next server.
+/// The options of one hop.
 #[derive(Clone, Debug)]
 pub struct Hop {
-    /// How often the request may be passed on in all, this time included.
+    /// The limit on the total number of hops, including this one.
     pub hops_max: u32,
-    /// Headers to set, over what the client sent.
+    /// Headers that replace those of the client.
     pub headers: HeaderMap,
 }
 
@@ -70,19 +63,19 @@ impl Default for Hop {
     }
 }
 
-/// Why a request was not passed on, or its answer not back.
+/// Why forwarding failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ForwardError {
-    /// It has been passed on too often: servers send it in a circle.
+    /// The request has reached the limit of hops.
     #[error("forwarded {hops} times already: the servers forward to each other in a loop")]
     Loop {
-        /// How often.
+        /// The hops so far.
         hops: u32,
     },
-    /// The text is no `host:port`.
+    /// The address is not `host:port`.
     #[error("invalid address `{to}` to forward to: expected host:port")]
     Address {
-        /// The text.
+        /// The address.
         to: String,
     },
     /// No connection: nothing was sent.
@@ -90,10 +83,10 @@ pub enum ForwardError {
     Connect {
         /// The server.
         to: String,
-        /// What the system says.
+        /// The system's error.
         reason: String,
     },
-    /// The connection broke before the answer: the request may have been carried out.
+    /// The connection broke before the answer: the request may have been executed.
     #[error("no answer from {to}: {reason}; the request may have been executed")]
     Broken {
         /// The server.
@@ -104,7 +97,7 @@ pub enum ForwardError {
 }
 
 impl ForwardError {
-    /// Whether the server surely has not seen the request.
+    /// Returns true if the server has certainly not received the request.
     pub const fn is_unsent(&self) -> bool {
         !matches!(self, Self::Broken { .. })
     }
@@ -114,25 +107,21 @@ impl ForwardError {
 #[derive(Clone, Debug)]
 pub(super) struct Sent(pub(super) Uri);
 
-/// Passes requests on. Clones share connections.
+/// Forwards requests. Clones share connections.
 #[derive(Clone)]
 pub struct Forwarder {
     client: legacy::Client<Dial, Body>,
 }
 
 impl Forwarder {
-    /// A forwarder that gives up connecting after `dial`, name lookup included.
+    /// Creates a forwarder with the connect timeout `dial`, which includes the name lookup.
     pub fn new(dial: Duration) -> Self {
-        let client = legacy::Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_MAX)
-            .pool_max_idle_per_host(IDLE_PER_HOST_MAX)
-            .build(Dial { limit: dial });
+        let client = Dial::Product(dial).into_pool();
         Self { client }
     }
 
-    /// Sends `request` to the server at `to` (`host:port`), path and query unchanged, and gives its
-    /// answer as soon as its head is there.
+    /// Sends `request` to the server at `to` (`host:port`), path and query unchanged, and returns
+    /// the response as soon as its head arrives.
     ///
     /// # Errors
     /// See [`ForwardError`]. A body that breaks off later ends the answer in the middle.
@@ -163,7 +152,7 @@ impl fmt::Debug for Forwarder {
     }
 }
 
-/// The request that leaves for `to`.
+/// Builds the request to `to`.
 fn outgoing(to: &str, request: Request, hop: &Hop) -> Result<Request, ForwardError> {
     let (head, body) = request.into_parts();
     let hops = hops(&head.headers);
@@ -179,18 +168,18 @@ fn outgoing(to: &str, request: Request, hop: &Hop) -> Result<Request, ForwardErr
     *onward.method_mut() = head.method;
     *onward.version_mut() = Version::HTTP_11;
     let mut headers = head.headers;
-    // A length beside chunks is not to be trusted, and chunks are made anew.
+    // The length of a chunked body is unreliable, and the chunks are encoded again.
     if headers.contains_key(header::TRANSFER_ENCODING) {
         headers.remove(header::CONTENT_LENGTH);
     }
     drop_hop_by_hop(&mut headers);
-    // This server says `continue` itself, as soon as the body is asked for.
+    // This server sends `100 Continue` itself, as soon as the body is read.
     headers.remove(header::EXPECT);
     if let Some(ConnectInfo(peer)) = head.extensions.get::<ConnectInfo<SocketAddr>>() {
         name_client(&mut headers, *peer);
     }
     headers.insert(HOPS_HEADER, HeaderValue::from(hops + 1));
-    // This server has looked at who calls.
+    // This server has already checked the caller.
     headers.insert(guard::PROGRAM, guard::PROGRAM_VALUE);
     for (name, value) in &hop.headers {
         headers.insert(name, value.clone());
@@ -199,7 +188,7 @@ fn outgoing(to: &str, request: Request, hop: &Hop) -> Result<Request, ForwardErr
     Ok(onward)
 }
 
-/// How often the request was passed on; a count that is none came from no hop.
+/// Returns how often the request has been forwarded. An invalid count is 0.
 fn hops(headers: &HeaderMap) -> u32 {
     let count = headers
         .get(HOPS_HEADER)
@@ -246,11 +235,7 @@ fn name_client(headers: &mut HeaderMap, peer: SocketAddr) {
 }
 
 fn failed(error: &legacy::Error, to: &str) -> ForwardError {
-    let mut innermost: &(dyn StdError + 'static) = error;
-    while let Some(source) = innermost.source() {
-        innermost = source;
-    }
-    let (to, reason) = (to.to_owned(), innermost.to_string());
+    let (to, reason) = (to.to_owned(), root_cause(error));
     if error.is_connect() {
         return ForwardError::Connect { to, reason };
     }

@@ -10,6 +10,7 @@ mod http_client;
 mod http_connection;
 mod http_forward;
 mod http_guard;
+mod http_post;
 mod http_server;
 mod peer_first_login;
 mod processes;

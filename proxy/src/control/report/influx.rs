@@ -4,8 +4,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use codis_core::api::ProxyStats;
 use codis_core::model;
+use codis_runtime::http::{Client, Target};
 
-use super::post::{Poster, Target};
+use super::post;
 use super::usage::{Metric, metrics};
 use crate::control::Control;
 use crate::control::metrics::FLAG_RUNTIME;
@@ -28,15 +29,12 @@ pub fn target(settings: &Settings) -> Result<Target, String> {
 }
 
 /// Writes one point.
-pub async fn send(control: &Control, poster: &Poster, target: &Target) -> Result<(), String> {
+pub async fn send(control: &Control, client: &Client, target: &Target) -> Result<(), String> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let nanos = now.map_or(0, |span| span.as_nanos());
     let line = line(&control.model, &control.stats(FLAG_RUNTIME), nanos);
     let kind = "text/plain; charset=utf-8";
-    match poster.post(target, kind, line.into()).await? {
-        (200 | 204, _) => Ok(()),
-        (status, text) => Err(format!("status {status}: {text}")),
-    }
+    post(client, target, kind, line.into(), &[200, 204]).await
 }
 
 /// Formats the point at `nanos` nanoseconds since 1970. Empty tags are omitted, since the protocol
@@ -81,7 +79,7 @@ fn escaped(value: &str) -> String {
     out
 }
 
-/// A value in the query of a URL.
+/// Percent-encodes a value for the query of a URL.
 fn in_query(value: &str) -> String {
     let mut out = String::with_capacity(value.len());
     for byte in value.bytes() {
