@@ -24,7 +24,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::tls;
 
-pub use connection::Connection;
+pub use connection::{Connection, ConnectionOptions};
 pub use diagnose::diagnose;
 pub use first_login::first_login;
 #[doc(hidden)]

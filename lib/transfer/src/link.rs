@@ -1,21 +1,21 @@
-//! A connection to a server with pipelined commands.
+//! A pipelined [`Connection`] with the limits, the errors and the commands of this crate.
 
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use codis_core::resp::{Limits, ReplyScanner, Value, encode_command};
-use codis_runtime::peer::{CONNECT_MAX, Login, explain_denial};
-use codis_runtime::tls::{self, Stream};
-use tokio::io::AsyncReadExt as _;
+use codis_core::resp::{Limits, Value, encode_command};
+use codis_runtime::peer::{self, Connection, ConnectionOptions, Login, explain_denial};
+use codis_runtime::tls::Stream;
 
 use crate::error::{Error, Refusal};
 
 /// How long a server may take for a reply.
 pub const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// The size of an input buffer, and the least room for a read. Values share the memory of the
-/// buffer that they arrived in.
-const INPUT_BYTES: usize = 64 * 1024;
-const INPUT_BYTES_MIN: usize = 16 * 1024;
+const OPTIONS: ConnectionOptions = ConnectionOptions {
+    limits: limits(),
+    input_bytes: 64 * 1024,
+    timeout: Some(ANSWER_MAX),
+};
 /// Far above the largest value and its dump.
 const BULK_BYTES_MAX: usize = 1 << 40;
 
@@ -31,92 +31,60 @@ pub const fn limits() -> Limits {
 
 /// A connection to a server. After an error it must not be used: replies may be left unread.
 #[derive(Debug)]
-pub struct Link {
-    addr: String,
-    user: String,
-    stream: Stream,
-    output: Vec<u8>,
-    input: BytesMut,
-    scanner: ReplyScanner,
-}
+pub struct Link(Connection);
 
 impl Link {
     /// Connects, and authenticates if the login has a password.
     pub async fn open(addr: &str, login: &Login) -> Result<Self, Error> {
-        let stream = tokio::time::timeout(CONNECT_MAX, tls::connect(addr)).await;
-        let stream = stream.map_err(|_| timed_out(addr))?;
-        let stream = stream.map_err(|error| broken(addr, &error))?;
-        let mut link = Self {
-            addr: addr.to_owned(),
-            user: login.user.clone(),
-            stream,
-            output: Vec::new(),
-            input: BytesMut::with_capacity(INPUT_BYTES),
-            scanner: ReplyScanner::new(limits()),
-        };
-        let Some(auth) = login.command() else {
-            return Ok(link);
-        };
-        match link.call(&auth).await {
-            Err(Error::Refused { addr, reply }) => Err(Error::WrongPassword {
-                addr,
-                reason: reply,
-            }),
-            outcome => outcome.map(|_| link),
-        }
+        let failed = |error| Error::of_peer(addr, error);
+        let mut connection = Connection::connect(addr, OPTIONS).await.map_err(failed)?;
+        connection.log_in(login).await.map_err(failed)?;
+        Ok(Self(connection))
     }
 
-    /// The address of the server, as it was given.
+    /// Returns the address of the server, as the caller wrote it.
     pub fn addr(&self) -> &str {
-        &self.addr
+        self.0.addr()
     }
 
-    /// The ACL user of the connection; empty for the default user.
+    /// Returns the ACL user of the connection; empty for the default user.
     pub fn user(&self) -> &str {
-        &self.user
+        self.0.user()
     }
 
     /// Returns the error of a command that the server refuses. The command may be unknown.
     pub fn refused(&self, command: &str, reply: &str) -> Error {
-        refused(&self.addr, &self.user, command, reply)
+        refused(self.addr(), self.user(), command, reply)
     }
 
     /// Queues a command.
     pub fn push<A: AsRef<[u8]>>(&mut self, args: &[A]) {
-        encode_command(&mut self.output, args);
+        encode_command(self.0.output(), args);
     }
 
-    /// The bare stream, and what has arrived after the last reply.
+    /// Returns the bare stream, and what has arrived after the last reply.
     pub fn into_parts(self) -> (Stream, BytesMut) {
-        (self.stream, self.input)
+        self.0.into_parts()
     }
 
-    /// The buffer of queued commands.
+    /// Returns the buffer of queued commands.
     pub const fn output(&mut self) -> &mut Vec<u8> {
-        &mut self.output
+        self.0.output()
     }
 
-    /// Sends what is queued.
+    /// Sends the queued commands.
     pub async fn flush(&mut self) -> Result<(), Error> {
-        if self.output.is_empty() {
-            return Ok(());
-        }
-        let sending = self.stream.send(&self.output);
-        let sent = tokio::time::timeout(ANSWER_MAX, sending).await;
-        let sent = sent.map_err(|_| timed_out(&self.addr))?;
-        sent.map_err(|error| broken(&self.addr, &error))?;
-        self.output.clear();
-        Ok(())
+        self.0.flush().await.map_err(|it| self.failed(it))
     }
 
-    /// The next reply.
+    /// Returns the next reply.
     pub async fn receive(&mut self) -> Result<Value, Error> {
-        let reply = self.receive_encoded().await?;
-        let value = Value::of_reply(&reply).map_err(|error| broken(&self.addr, &error))?;
-        value.ok_or_else(|| broken(&self.addr, &"incomplete reply"))
+        let len = self.0.wait_for_reply().await;
+        let value = len.and_then(|len| self.0.take_value(len));
+        value.map_err(|it| self.failed(it))
     }
 
-    /// The next reply. An error reply is an error.
+    /// Returns the next reply. An error reply is an error.
     pub async fn reply(&mut self) -> Result<Value, Error> {
         self.reply_to(b"").await
     }
@@ -129,21 +97,24 @@ impl Link {
         }
     }
 
-    /// The bytes of the next reply.
+    /// Returns the bytes of the next reply.
     pub async fn receive_encoded(&mut self) -> Result<Bytes, Error> {
-        let len = self.complete().await?;
-        Ok(self.input.split_to(len).freeze())
+        let len = self.0.wait_for_reply().await;
+        let len = len.map_err(|it| self.failed(it))?;
+        Ok(self.0.input().split_to(len).freeze())
     }
 
     /// Reads and drops replies. An error reply is an error.
     pub async fn expect(&mut self, replies: usize) -> Result<(), Error> {
         for _ in 0..replies {
-            let len = self.complete().await?;
-            if self.input[0] == b'-' {
-                let text = String::from_utf8_lossy(&self.input[1..len]);
+            let len = self.0.wait_for_reply().await;
+            let len = len.map_err(|it| self.failed(it))?;
+            let input = self.0.input();
+            if input[0] == b'-' {
+                let text = String::from_utf8_lossy(&input[1..len]).into_owned();
                 return Err(self.refused("", text.trim_end()));
             }
-            self.input.advance(len);
+            input.advance(len);
         }
         Ok(())
     }
@@ -164,35 +135,21 @@ impl Link {
         }
     }
 
-    /// A section of `INFO`.
+    /// Returns a section of `INFO`.
     pub async fn info(&mut self, section: &str) -> Result<String, Error> {
         let info = self.call(&["INFO", section]).await?;
         let text = info.as_bytes().map(String::from_utf8_lossy);
-        let text = text.ok_or_else(|| broken(&self.addr, &"unexpected reply to INFO"))?;
+        let text = text.ok_or_else(|| broken(self.addr(), &"unexpected reply to INFO"))?;
         Ok(text.into_owned())
     }
 
-    /// Waits for a complete reply, and returns its length.
-    async fn complete(&mut self) -> Result<usize, Error> {
-        loop {
-            let found = self.scanner.scan(&self.input);
-            if let Some(len) = found.map_err(|error| broken(&self.addr, &error))? {
-                self.scanner.reset();
-                return Ok(len);
-            }
-            self.input.reserve(INPUT_BYTES_MIN);
-            let reading = self.stream.read_buf(&mut self.input);
-            let read = tokio::time::timeout(ANSWER_MAX, reading).await;
-            match read.map_err(|_| timed_out(&self.addr))? {
-                Ok(0) => return Err(broken(&self.addr, &"the server closed the connection")),
-                Ok(_) => {}
-                Err(error) => return Err(broken(&self.addr, &error)),
-            }
-        }
+    #[cold]
+    fn failed(&self, error: peer::Error) -> Error {
+        Error::of_peer(self.addr(), error)
     }
 }
 
-/// The error of a command that a server refuses.
+/// Returns the error of a command that a server refuses.
 pub fn refused(addr: &str, user: &str, command: &str, reply: &str) -> Error {
     Error::Refused {
         addr: addr.to_owned(),
@@ -200,14 +157,14 @@ pub fn refused(addr: &str, user: &str, command: &str, reply: &str) -> Error {
     }
 }
 
-/// The value of a field in the text of `INFO`.
+/// Returns the value of a field in the text of `INFO`.
 pub fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     info.lines()
         .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
         .map(str::trim_end)
 }
 
-/// The error of a connection that failed.
+/// Returns the error of a connection that failed.
 pub fn broken(addr: &str, reason: &dyn std::fmt::Display) -> Error {
     Error::Broken {
         addr: addr.to_owned(),
@@ -215,7 +172,7 @@ pub fn broken(addr: &str, reason: &dyn std::fmt::Display) -> Error {
     }
 }
 
-/// The error of a server that does not answer.
+/// Returns the error of a server that does not answer.
 pub fn timed_out(addr: &str) -> Error {
     Error::TimedOut {
         addr: addr.to_owned(),

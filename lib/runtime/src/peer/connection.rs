@@ -1,11 +1,13 @@
-//! A connection that asks a server for its figures, again and again.
+//! A pipelined connection to a Redis server, driven by its single user.
 //!
-//! [`Peer`](super::Peer) can be shared and has a task of its own for that; with hundreds of servers
-//! that are asked every second those tasks are most of the work. This one has a single
-//! user, which waits for each answer before the next question.
+//! A [`Peer`](super::Peer) can be shared, and needs a task for that. Those tasks would be most of
+//! the work of polling hundreds of servers every second. A copy of keys also needs the encoded
+//! replies and the bare stream, which a `Peer` does not expose.
 
 use std::borrow::Cow;
-use std::ops::Range;
+use std::fmt::Display;
+use std::io;
+use std::time::Duration;
 
 use bytes::BytesMut;
 use codis_core::resp::{Limits, ReplyScanner, Value, encode_command};
@@ -14,36 +16,39 @@ use tokio::io::AsyncReadExt as _;
 use super::{CONNECT_MAX, Error, Info, Login, explain_denial};
 use crate::tls::{self, Stream};
 
-/// The longest answer: what servers say of themselves is a hundredth of it.
-const ANSWER_BYTES_MAX: usize = 1024 * 1024;
-/// Room for an answer of a usual length.
-const ANSWER_BYTES: usize = 8 * 1024;
+/// The limit of a polled reply: a hundred times the usual `INFO`.
+const POLLED_BYTES_MAX: usize = 1024 * 1024;
+/// Room for a polled reply of the usual length.
+const POLLED_BYTES: usize = 8 * 1024;
 const LINE_END: &str = "\r\n";
-const INFO: &[u8] = b"*1\r\n$4\r\nINFO\r\n";
-const MAXMEMORY: &[u8] = b"*3\r\n$6\r\nCONFIG\r\n$3\r\nGET\r\n$9\r\nmaxmemory\r\n";
 
-/// A connection of one who asks. After any error but a refusal, or a cancelled request, it must not
-/// be used: a late reply would be taken for the reply to the next request.
+/// The limits of a [`Connection`].
+#[derive(Clone, Copy, Debug)]
+pub struct ConnectionOptions {
+    /// The limits of a reply.
+    pub limits: Limits,
+    /// The size of the input buffer. Each read has room for at least a quarter of it.
+    pub input_bytes: usize,
+    /// The timeout of each flush and each read; `None` if the caller limits the time.
+    pub timeout: Option<Duration>,
+}
+
+/// A connection to a server. It must not be used after a cancelled request or any error but a
+/// refusal: a late reply would be mistaken for the reply to the next request.
 #[derive(Debug)]
 pub struct Connection {
     addr: String,
     user: String,
     stream: Stream,
+    options: ConnectionOptions,
+    output: Vec<u8>,
+    input: BytesMut,
+    scanner: ReplyScanner,
     has_answered: bool,
-    /// The answer so far. Its room is kept for the next one.
-    buf: BytesMut,
-}
-
-/// What a server answered.
-enum Answer {
-    /// A string, which lies in these bytes of the buffer.
-    Text(Range<usize>),
-    /// Anything else but a refusal.
-    Other(Value),
 }
 
 impl Connection {
-    /// Connects; an empty `auth` sends no password.
+    /// Connects for polling; an empty `auth` sends no password.
     ///
     /// # Errors
     /// See [`Error`].
@@ -51,95 +56,178 @@ impl Connection {
         Self::open_as(addr, &Login::with_password(auth)).await
     }
 
-    /// The same with a user.
+    /// Connects for polling, and authenticates. The caller limits the time of replies.
     ///
     /// # Errors
     /// See [`Error`].
     pub async fn open_as(addr: &str, login: &Login) -> Result<Self, Error> {
-        let broken = |reason: String| Error::Broken {
-            addr: addr.to_owned(),
-            reason,
+        let options = ConnectionOptions {
+            limits: Limits {
+                bulk_bytes_max: POLLED_BYTES_MAX,
+                ..Limits::default()
+            },
+            input_bytes: POLLED_BYTES,
+            timeout: None,
         };
-        let opened = tokio::time::timeout(CONNECT_MAX, tls::connect(addr)).await;
-        let stream = opened.map_err(|_| Error::TimedOut {
-            addr: addr.to_owned(),
-        })?;
-        let stream = stream.map_err(|error| broken(error.to_string()))?;
-        let mut connection = Self {
-            addr: addr.to_owned(),
-            user: login.user.clone(),
-            stream,
-            has_answered: false,
-            buf: BytesMut::with_capacity(ANSWER_BYTES),
-        };
-        connection.login(login).await?;
+        let mut connection = Self::connect(addr, options).await?;
+        let logged_in = connection.log_in(login).await;
+        logged_in.map_err(Error::at_first_request)?;
         Ok(connection)
     }
 
-    /// `INFO`, and `maxmemory` from a server whose `INFO` lacks it.
+    /// Connects without authenticating.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn connect(addr: &str, options: ConnectionOptions) -> Result<Self, Error> {
+        Ok(Self {
+            stream: within(Some(CONNECT_MAX), addr, tls::connect(addr)).await?,
+            addr: addr.to_owned(),
+            user: String::new(),
+            options,
+            output: Vec::new(),
+            input: BytesMut::with_capacity(options.input_bytes),
+            scanner: ReplyScanner::new(options.limits),
+            has_answered: false,
+        })
+    }
+
+    /// Sends `AUTH`, unless the login is empty.
+    ///
+    /// # Errors
+    /// Any error reply is [`Error::WrongPassword`].
+    pub async fn log_in(&mut self, login: &Login) -> Result<(), Error> {
+        let Some(auth) = login.command() else {
+            return Ok(());
+        };
+        self.user.clone_from(&login.user);
+        let len = self.request(&auth).await?;
+        match self.take_value(len)?.as_error() {
+            None => Ok(()),
+            Some(reply) => Err(Error::WrongPassword {
+                addr: self.addr.clone(),
+                reason: explain_denial(&self.addr, &self.user, "AUTH", &reply),
+            }),
+        }
+    }
+
+    /// Returns the address of the server, as the caller wrote it.
+    pub fn addr(&self) -> &str {
+        &self.addr
+    }
+
+    /// Returns the ACL user of the connection; empty for the default user.
+    pub fn user(&self) -> &str {
+        &self.user
+    }
+
+    /// Returns the buffer of queued commands.
+    pub const fn output(&mut self) -> &mut Vec<u8> {
+        &mut self.output
+    }
+
+    /// Returns the buffer of received bytes.
+    pub const fn input(&mut self) -> &mut BytesMut {
+        &mut self.input
+    }
+
+    /// Returns the bare stream and the unconsumed input.
+    pub fn into_parts(self) -> (Stream, BytesMut) {
+        (self.stream, self.input)
+    }
+
+    /// Sends the queued commands.
+    ///
+    /// # Errors
+    /// The connection broke or timed out.
+    pub async fn flush(&mut self) -> Result<(), Error> {
+        if !self.output.is_empty() {
+            let sending = self.stream.send(&self.output);
+            within(self.options.timeout, &self.addr, sending).await?;
+            self.output.clear();
+        }
+        Ok(())
+    }
+
+    /// Waits until [`Self::input`] starts with a complete reply, and returns its length. The caller
+    /// must consume these bytes before the next call.
+    ///
+    /// # Errors
+    /// The connection broke or timed out, or the input is not a reply.
+    pub async fn wait_for_reply(&mut self) -> Result<usize, Error> {
+        loop {
+            let found = self.scanner.scan(&self.input);
+            if let Some(len) = found.map_err(|error| broken(&self.addr, &error))? {
+                self.scanner.reset();
+                self.has_answered = true;
+                return Ok(len);
+            }
+            self.input.reserve(self.options.input_bytes / 4);
+            let reading = self.stream.read_buf(&mut self.input);
+            if within(self.options.timeout, &self.addr, reading).await? == 0 {
+                return Err(broken(&self.addr, &"the server closed the connection"));
+            }
+        }
+    }
+
+    /// Consumes and decodes the reply whose length [`Self::wait_for_reply`] returned. The value
+    /// shares the memory of the input buffer.
+    ///
+    /// # Errors
+    /// These bytes are not a reply.
+    #[inline]
+    pub fn take_value(&mut self, len: usize) -> Result<Value, Error> {
+        let value = Value::of_reply(&self.input.split_to(len).freeze());
+        let value = value.map_err(|error| broken(&self.addr, &error))?;
+        value.ok_or_else(|| broken(&self.addr, &"incomplete reply"))
+    }
+
+    /// Returns `INFO`, with `maxmemory` from `CONFIG GET` if the server does not include it. No
+    /// other replies may be outstanding.
     ///
     /// # Errors
     /// See [`Error`].
     pub async fn full_info(&mut self) -> Result<Info, Error> {
-        let info = match self.ask(INFO).await? {
-            Answer::Text(text) => {
-                let text = &self.buf[text];
-                let text = str::from_utf8(text).map_or_else(|_| lossy(text), Box::from);
-                Info::new(text)
-            }
-            Answer::Other(_) => return Err(self.odd("INFO")),
+        let len = self.poll(&["INFO"]).await?;
+        // The text is copied, so that the buffer is reused.
+        let Some(text) = bulk_text(&self.input[..len]) else {
+            self.take_result(len)?;
+            return Err(self.unexpected("INFO"));
         };
-        // Servers from 3.2 on tell it with the rest; a second question costs as much as the first.
+        let info = Info::new(text);
+        // Servers since 3.2 include it, and a second request would double the cost.
         if info.field("maxmemory").is_some() {
             return Ok(info);
         }
-        let Answer::Other(Value::Array(Some(pair))) = self.ask(MAXMEMORY).await? else {
-            return Err(self.odd("CONFIG GET"));
+        let len = self.poll(&["CONFIG", "GET", "maxmemory"]).await?;
+        let Value::Array(Some(pair)) = self.take_result(len)? else {
+            return Err(self.unexpected("CONFIG GET"));
         };
         let value = pair.get(1).and_then(Value::as_str).map(str::to_owned);
         Ok(info.with_maxmemory(value))
     }
 
-    async fn login(&mut self, login: &Login) -> Result<(), Error> {
-        let Some(auth) = login.command() else {
-            return Ok(());
-        };
-        let mut question = Vec::new();
-        encode_command(&mut question, &auth);
-        match self.ask(&question).await {
-            Ok(_) => Ok(()),
-            Err(Error::Refused(reason)) => Err(Error::WrongPassword {
-                addr: self.addr.clone(),
-                reason,
-            }),
-            Err(error) => Err(error),
+    /// Sends a command, and returns the length of its reply.
+    async fn request(&mut self, args: &[&str]) -> Result<usize, Error> {
+        encode_command(&mut self.output, args);
+        self.flush().await?;
+        self.wait_for_reply().await
+    }
+
+    /// Like [`Self::request`], but discards earlier input.
+    async fn poll(&mut self, args: &[&str]) -> Result<usize, Error> {
+        self.input.clear();
+        match self.request(args).await {
+            Err(error) if !self.has_answered => Err(error.at_first_request()),
+            outcome => outcome,
         }
     }
 
-    async fn ask(&mut self, question: &[u8]) -> Result<Answer, Error> {
-        let answered = match self.stream.send(question).await {
-            Ok(()) => self.read().await,
-            Err(error) => Err(self.broken(&error)),
-        };
-        let end = match answered {
-            Err(error) if !self.has_answered => return Err(error.at_first_request()),
-            read => read?,
-        };
-        self.has_answered = true;
-        if self.buf.first() == Some(&b'$') {
-            let header = memchr::memchr(b'\n', &self.buf).unwrap_or(end);
-            let text = header + 1..end.saturating_sub(LINE_END.len());
-            if !text.is_empty() {
-                return Ok(Answer::Text(text));
-            }
-        }
-        let limits = limits();
-        let answer = Value::parse(&self.buf, &limits).map_err(|error| self.broken(&error))?;
-        let Some((answer, _)) = answer else {
-            return Err(self.odd("a question"));
-        };
-        match answer.as_error().map(Cow::into_owned) {
-            None => Ok(Answer::Other(answer)),
+    /// Like [`Self::take_value`], but an error reply is an error.
+    fn take_result(&mut self, len: usize) -> Result<Value, Error> {
+        let value = self.take_value(len)?;
+        match value.as_error().map(Cow::into_owned) {
+            None => Ok(value),
             Some(reason) if matches!(reason.split(' ').next(), Some("NOAUTH" | "WRONGPASS")) => {
                 let addr = self.addr.clone();
                 Err(Error::WrongPassword { addr, reason })
@@ -151,44 +239,42 @@ impl Connection {
         }
     }
 
-    /// Reads one answer into the buffer; gives where it ends.
-    async fn read(&mut self) -> Result<usize, Error> {
-        let mut scanner = ReplyScanner::new(limits());
-        self.buf.clear();
-        loop {
-            match self.stream.read_buf(&mut self.buf).await {
-                Ok(0) => return Err(self.broken(&"the server closed the connection")),
-                Ok(_) => {}
-                Err(error) => return Err(self.broken(&error)),
-            }
-            let end = scanner.scan(&self.buf);
-            if let Some(end) = end.map_err(|error| self.broken(&error))? {
-                return Ok(end);
-            }
-        }
-    }
-
-    fn broken(&self, reason: &dyn std::fmt::Display) -> Error {
-        Error::Broken {
-            addr: self.addr.clone(),
-            reason: reason.to_string(),
-        }
-    }
-
-    fn odd(&self, question: &str) -> Error {
-        self.broken(&format!("unexpected reply type for {question}"))
+    fn unexpected(&self, command: &str) -> Error {
+        broken(&self.addr, &format!("unexpected reply type for {command}"))
     }
 }
 
-fn limits() -> Limits {
-    Limits {
-        bulk_bytes_max: ANSWER_BYTES_MAX,
-        ..Limits::default()
+/// Runs an I/O operation with the server at `addr`.
+async fn within<T>(
+    timeout: Option<Duration>,
+    addr: &str,
+    operation: impl Future<Output = io::Result<T>>,
+) -> Result<T, Error> {
+    let outcome = match timeout {
+        None => operation.await,
+        Some(timeout) => {
+            let outcome = tokio::time::timeout(timeout, operation).await;
+            outcome.map_err(|_| Error::TimedOut {
+                addr: addr.to_owned(),
+            })?
+        }
+    };
+    outcome.map_err(|error| broken(addr, &error))
+}
+
+fn broken(addr: &str, reason: &dyn Display) -> Error {
+    Error::Broken {
+        addr: addr.to_owned(),
+        reason: reason.to_string(),
     }
 }
 
-fn lossy(text: &[u8]) -> Box<str> {
-    String::from_utf8_lossy(text).into()
+/// Returns the content of a reply that is a non-empty bulk string.
+fn bulk_text(reply: &[u8]) -> Option<Box<str>> {
+    let header = memchr::memchr(b'\n', reply).filter(|_| reply.starts_with(b"$"))?;
+    let text = reply.get(header + 1..reply.len().saturating_sub(LINE_END.len()))?;
+    let lossy = |_| String::from_utf8_lossy(text).into();
+    (!text.is_empty()).then(|| str::from_utf8(text).map_or_else(lossy, Box::from))
 }
 
 #[cfg(test)]
@@ -198,7 +284,7 @@ mod tests {
 
     use super::*;
 
-    /// A server that says these, each after the next question, then closes.
+    /// Starts a server that sends one of these after each request, then closes.
     async fn server<const N: usize>(answers: [&'static str; N]) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap().to_string();
@@ -207,7 +293,7 @@ mod tests {
             let mut question = [0; 256];
             for answer in answers {
                 assert!(stream.read(&mut question).await.unwrap() > 0);
-                // In two packets, as a long one comes.
+                // Two packets, like a long reply.
                 let (start, end) = answer.as_bytes().split_at(answer.len() / 2);
                 stream.write_all(start).await.unwrap();
                 tokio::task::yield_now().await;
@@ -217,15 +303,15 @@ mod tests {
         addr
     }
 
-    /// A connection has no limit of its own on an answer.
+    /// Adds a timeout, which a polling connection lacks.
     async fn info(connection: &mut Connection) -> Result<Info, Error> {
         let limit = std::time::Duration::from_secs(20);
         let asked = tokio::time::timeout(limit, connection.full_info()).await;
-        asked.expect("the server said all that it says")
+        asked.expect("the server has sent its reply")
     }
 
     #[tokio::test]
-    async fn a_server_is_asked_again_and_again_until_it_goes() {
+    async fn a_server_is_polled_until_it_closes() {
         let text = "$23\r\nrun_id:a\r\nmaxmemory:7\r\n\r\n";
         let addr = server(["+OK\r\n", text, text]).await;
         let mut connection = Connection::open(&addr, "secret").await.unwrap();
@@ -238,7 +324,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_whose_info_lacks_maxmemory_is_asked_for_it() {
+    async fn maxmemory_is_requested_if_info_lacks_it() {
         let config = "*2\r\n$9\r\nmaxmemory\r\n$1\r\n5\r\n";
         let addr = server(["$8\r\nrun_id:a\r\n", config]).await;
         let mut connection = Connection::open(&addr, "").await.unwrap();
@@ -249,7 +335,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refusal_is_told_in_the_words_of_the_server() {
+    async fn a_refusal_keeps_the_text_of_the_server() {
         let refused = |auth, answer| async move {
             let addr = server([answer]).await;
             match Connection::open(&addr, auth).await {
