@@ -25,6 +25,7 @@ mod options;
 mod redact;
 pub mod rewrite;
 pub mod server;
+pub(crate) mod table;
 mod users;
 
 pub use codis_core::lex;

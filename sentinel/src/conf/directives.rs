@@ -12,10 +12,10 @@ use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
 use codis_sentinel_proto::ids::SentinelId;
 use codis_sentinel_proto::persist::PersistedMaster;
-use codis_sentinel_proto::settings::{MasterSettings, WriteCheck};
+use codis_sentinel_proto::settings::MasterSettings;
 
 use super::server::{number, yes_no};
-use super::{Config, hosts, layers};
+use super::{Config, hosts, layers, table};
 use codis_sentinel_proto::epochs::STORED_MAX;
 
 /// Length of a sentinel's id.
@@ -114,7 +114,7 @@ fn monitor(config: &mut Config, args: &[&str]) -> Result<(), String> {
     let [name, host, port, quorum] = args else {
         return Err(UNRECOGNIZED.into());
     };
-    let quorum = number(quorum, 1, i32::MAX as u32)?;
+    let quorum = table::count::<1>(quorum)?;
     let port = number(port, 0, u16::MAX)?;
     let host = hosts::configured(host, &config.globals)?;
     if config.masters.contains_key(*name) {
@@ -198,42 +198,16 @@ fn apply_setting(
     keyword: &str,
     args: &[&str],
 ) -> Result<(), String> {
+    if let (Some(setting), [value]) = (table::find(keyword), args) {
+        return (setting.set)(settings, value);
+    }
     match (keyword, args) {
-        ("down-after-milliseconds", [ms]) => settings.down_after = millis(ms, 1)?,
-        ("failover-timeout", [ms]) => settings.failover_timeout = millis(ms, 1)?,
-        ("master-reboot-down-after-period" | PRIMARY_REBOOT, [ms]) => {
-            settings.reboot_down_after = millis(ms, 0)?;
-        }
-        ("forget-after", [ms]) => settings.forget_after = millis(ms, 0)?,
-        ("refused-after-milliseconds", [ms]) => settings.refused_after = millis(ms, 0)?,
-        ("lease-milliseconds", [ms]) => settings.lease = lease(ms)?,
-        ("lease-floor", [floor]) => {
-            let expected = |_| format!("`{floor}`: must be a revision such as 3.12, or 'unknown'");
-            settings.lease_floor = floor.parse().map_err(expected)?;
-        }
-        ("master-wait-milliseconds", [ms]) => settings.master_wait = millis(ms, 0)?,
-        ("product-sentinels", [n]) => settings.product_sentinels = number(n, 0, i32::MAX as u32)?,
-        ("product-servers", [list]) => settings.product_servers = list.parse()?,
-        ("write-ack-replicas", [n]) => settings.write_ack = number(n, 0, i32::MAX as u32)?,
-        ("write-ack-sync", [yes]) => settings.write_ack_sync = yes_no(yes)?,
-        ("in-sync-min", [n]) => settings.in_sync_min = number(n, 0, u8::MAX)?,
-        ("failover-paused-until", [time]) => {
-            settings.paused_until = number(time, 0, i64::MAX as u64)?;
-        }
-        ("unclean-after-milliseconds", [ms]) => settings.unclean_after = millis(ms, 0)?,
-        ("master-lost-data-failover", [yes]) => settings.lost_data_failover = yes_no(yes)?,
-        ("master-write-check", [word]) => {
-            settings.write_check =
-                WriteCheck::parse(word).ok_or("argument must be 'no', 'report' or 'yes'")?;
-        }
-        ("parallel-syncs", [n]) => settings.parallel_syncs = number(n, 1, i32::MAX as u32)?,
         ("notification-script", [path]) => {
             settings.notification_script = Some(executable(dir, path)?);
         }
         ("client-reconfig-script", [path]) => {
             settings.client_reconfig_script = Some(executable(dir, path)?);
         }
-        ("script-stdin-json", [value]) => settings.script_stdin_json = yes_no(value)?,
         ("auth-pass", [pass]) => settings.auth_pass = Some((*pass).to_owned()),
         ("auth-user", [user]) => settings.auth_user = Some((*user).to_owned()),
         ("rename-command", [old, new]) => {
@@ -266,10 +240,6 @@ fn raise(held: &mut Epoch, seen: Epoch) {
 
 fn epoch(value: &str) -> Result<Epoch, String> {
     number(value, 0, STORED_MAX).map(Epoch)
-}
-
-fn millis(value: &str, low: u64) -> Result<Duration, String> {
-    number(value, low, i64::MAX as u64).map(Duration::from_millis)
 }
 
 /// Parses a lease duration; 0 disables leases. A longer one would delay failovers, and a shorter
@@ -309,6 +279,7 @@ pub(super) const UNRECOGNIZED: &str = "unrecognized sentinel configuration state
 mod tests {
     use super::*;
     use codis_core::lex;
+    use codis_sentinel_proto::settings::WriteCheck;
 
     fn apply_line(config: &mut Config, line: &str) -> Result<(), String> {
         apply(config, &lex::split_text(line).unwrap())

@@ -9,6 +9,7 @@ use codis_core::addr::Addr;
 use codis_sentinel_proto::persist::{PersistedMaster, Snapshot};
 use codis_sentinel_proto::settings::MasterSettings;
 
+use super::table::{self, Setting, as_yes_no};
 use super::{Config, Globals, Server, options, users};
 use crate::acl::Users;
 use codis_core::lex::{quote, quote_always, quote_inside, split_text};
@@ -16,30 +17,15 @@ use codis_core::lex::{quote, quote_always, quote_inside, split_text};
 /// The prefix of a comment that holds an extension.
 const HIDDEN: &str = "# codis-ha ";
 
-/// The directives that only this crate knows. Most have a name and a value.
+/// The directives that only this crate knows, besides [`table::EXTENSIONS`].
 const EXTENSIONS: &[&str] = &[
     "epoch-floor",
-    "failover-paused-until",
-    "forget-after",
     "forgotten-sentinel",
-    "in-sync-min",
     "in-sync-set",
-    "lease-floor",
-    "lease-milliseconds",
-    "master-lost-data-failover",
-    "master-wait-milliseconds",
-    "master-write-check",
     "metrics-bind",
     "metrics-port",
-    "product-sentinels",
-    "product-servers",
-    "refused-after-milliseconds",
     "rejoining",
     "replica-lag",
-    "script-stdin-json",
-    "unclean-after-milliseconds",
-    "write-ack-replicas",
-    "write-ack-sync",
 ];
 
 /// The kind of file.
@@ -156,8 +142,10 @@ impl Line {
 /// The words of an extension hidden in a comment, as they would follow `sentinel`.
 pub fn hidden_words(line: &str) -> Option<Vec<String>> {
     let words = split_text(line.strip_prefix(HIDDEN)?)?;
-    let known = EXTENSIONS.contains(&words.first()?.as_str());
-    let is_whole = match words.first()?.as_str() {
+    let keyword = words.first()?.as_str();
+    let is_setting = table::EXTENSIONS.iter().any(|it| it.name == keyword);
+    let known = is_setting || EXTENSIONS.contains(&keyword);
+    let is_whole = match keyword {
         "replica-lag" => words.len() == 5,
         _ => matches!(words.len(), 2 | 3),
     };
@@ -166,10 +154,6 @@ pub fn hidden_words(line: &str) -> Option<Vec<String>> {
 
 /// A directive and how to read its value from a struct.
 type Named<S, T> = (&'static str, fn(&S) -> T);
-
-const fn yes_no(yes: bool) -> &'static str {
-    if yes { "yes" } else { "no" }
-}
 
 /// The contents of a file besides the machine's state.
 #[derive(Clone, Debug)]
@@ -233,7 +217,7 @@ fn switch_lines(globals: &Globals) -> Vec<Line> {
         ("announce-hostnames", |g| g.announce_hostnames),
     ];
     let line = |(name, read): Named<Globals, bool>| {
-        let line = Line::new([name, yes_no(read(globals))]);
+        let line = Line::new([name, &as_yes_no(&read(globals))]);
         line.optional(read(globals) == read(&default))
     };
     switches.into_iter().map(line).collect()
@@ -343,17 +327,12 @@ fn rename_lines(out: &mut Vec<Line>, name: &str, settings: &MasterSettings) {
     }
 }
 
-/// The settings that are not the default.
+/// Adds the settings of Redis Sentinel that differ from their defaults.
 fn setting_lines(out: &mut Vec<Line>, name: &str, settings: &MasterSettings) {
-    let default = MasterSettings::default();
-    let mut number = |key: &str, read: fn(&MasterSettings) -> u128| {
-        if read(settings) != read(&default) {
-            out.push(Line::new([key, name, &read(settings).to_string()]));
-        }
+    let changed = |setting: Setting| {
+        Some(setting_line(&setting, name, settings)).filter(|line| !line.only_if_present)
     };
-    number("down-after-milliseconds", |s| s.down_after.as_millis());
-    number("failover-timeout", |s| s.failover_timeout.as_millis());
-    number("parallel-syncs", |s| u128::from(s.parallel_syncs));
+    out.extend(table::STANDARD.into_iter().filter_map(changed));
     let texts = [
         ("notification-script", &settings.notification_script),
         ("client-reconfig-script", &settings.client_reconfig_script),
@@ -365,49 +344,18 @@ fn setting_lines(out: &mut Vec<Line>, name: &str, settings: &MasterSettings) {
             out.push(Line::new([key, name, value]));
         }
     }
-    if settings.reboot_down_after != default.reboot_down_after {
-        let period = settings.reboot_down_after.as_millis().to_string();
-        out.push(Line::new([
-            "master-reboot-down-after-period",
-            name,
-            &period,
-        ]));
-    }
+    out.extend(changed(table::REBOOT));
 }
 
 fn extension_lines(out: &mut Vec<Line>, name: &str, settings: &MasterSettings) {
-    let default = MasterSettings::default();
-    let texts: [Named<MasterSettings, String>; 15] = [
-        ("forget-after", |s| s.forget_after.as_millis().to_string()),
-        ("refused-after-milliseconds", |s| {
-            s.refused_after.as_millis().to_string()
-        }),
-        ("lease-milliseconds", |s| s.lease.as_millis().to_string()),
-        ("lease-floor", |s| s.lease_floor.to_string()),
-        ("master-wait-milliseconds", |s| {
-            s.master_wait.as_millis().to_string()
-        }),
-        ("product-sentinels", |s| s.product_sentinels.to_string()),
-        ("product-servers", |s| s.product_servers.to_string()),
-        ("write-ack-replicas", |s| s.write_ack.to_string()),
-        ("write-ack-sync", |s| yes_no(s.write_ack_sync).to_owned()),
-        ("failover-paused-until", |s| s.paused_until.to_string()),
-        ("in-sync-min", |s| s.in_sync_min.to_string()),
-        ("unclean-after-milliseconds", |s| {
-            s.unclean_after.as_millis().to_string()
-        }),
-        ("master-lost-data-failover", |s| {
-            yes_no(s.lost_data_failover).to_owned()
-        }),
-        ("master-write-check", |s| s.write_check.as_str().to_owned()),
-        ("script-stdin-json", |s| {
-            yes_no(s.script_stdin_json).to_owned()
-        }),
-    ];
-    for (key, read) in texts {
-        let line = Line::new([key, name, &read(settings)]).extension();
-        out.push(line.optional(read(settings) == read(&default)));
-    }
+    let line = |setting| setting_line(setting, name, settings).extension();
+    out.extend(table::EXTENSIONS.iter().map(line));
+}
+
+fn setting_line(setting: &Setting, name: &str, settings: &MasterSettings) -> Line {
+    let value = (setting.get)(settings);
+    let is_default = value == (setting.get)(&MasterSettings::default());
+    Line::new([setting.name, name, &value]).optional(is_default)
 }
 
 #[cfg(test)]

@@ -1,15 +1,14 @@
 //! `SENTINEL SET`: options of one master, applied in order. On an error the earlier ones stay.
 
 use std::path::Path;
-use std::time::Duration;
 
 use codis_core::epoch::Epoch;
 use codis_core::resp::Value;
-use codis_sentinel_proto::settings::{MasterSettings, WriteCheck};
+use codis_sentinel_proto::settings::MasterSettings;
 
 use super::{Context, Outcome, masters};
-use crate::conf::directives::{PRIMARY_REBOOT, is_executable, lease};
-use crate::conf::server::{number, yes_no};
+use crate::conf::directives::is_executable;
+use crate::conf::table;
 use codis_sentinel_proto::epochs;
 
 const DENIED: &str = "ERR Reconfiguration of scripts path is denied for security reasons. Check \
@@ -97,39 +96,13 @@ impl Draft {
         let value = values.first().map_or("", String::as_str);
         let bad = || format!("ERR Invalid argument '{value}' for SENTINEL SET '{option}'");
         let text = || (!value.is_empty()).then(|| value.to_owned());
-        // The ranges are those of the config file, which must be readable afterwards.
-        let positive = || number(value, 1, i64::MAX as u64).map_err(|_| bad());
-        let whole = || number(value, 0, i64::MAX as u64).map_err(|_| bad());
-        let span = || whole().map(Duration::from_millis);
-        let small = || number(value, 1, i32::MAX as u32).map_err(|_| bad());
-        let count = || number(value, 0, i32::MAX as u32).map_err(|_| bad());
-        let write_check = || WriteCheck::parse(value).ok_or_else(bad);
-        let flag = || yes_no(value).map_err(|_| bad());
         let settings = &mut self.settings;
         match lower {
-            "down-after-milliseconds" => settings.down_after = Duration::from_millis(positive()?),
-            "failover-timeout" => settings.failover_timeout = Duration::from_millis(positive()?),
-            "parallel-syncs" => settings.parallel_syncs = small()?,
-            "quorum" => self.quorum = small()?,
-            "master-reboot-down-after-period" | PRIMARY_REBOOT => {
-                settings.reboot_down_after = span()?
-            }
-            "forget-after" => settings.forget_after = span()?,
-            "refused-after-milliseconds" => settings.refused_after = span()?,
-            "lease-milliseconds" => settings.lease = lease(value).map_err(|_| bad())?,
+            "quorum" => self.quorum = table::count::<1>(value).map_err(|_| bad())?,
+            // Unlike a line of the file, the command never lowers the floor.
             "lease-floor" => settings
                 .lease_floor
                 .raise(value.parse().map_err(|_| bad())?),
-            "master-wait-milliseconds" => settings.master_wait = span()?,
-            "product-sentinels" => settings.product_sentinels = count()?,
-            "product-servers" => settings.product_servers = value.parse().map_err(|_| bad())?,
-            "write-ack-replicas" => settings.write_ack = count()?,
-            "write-ack-sync" => settings.write_ack_sync = flag()?,
-            "in-sync-min" => settings.in_sync_min = value.parse().map_err(|_| bad())?,
-            "unclean-after-milliseconds" => settings.unclean_after = span()?,
-            "failover-paused-until" => settings.paused_until = whole()?,
-            "master-lost-data-failover" => settings.lost_data_failover = flag()?,
-            "master-write-check" => settings.write_check = write_check()?,
             "notification-script" => {
                 const MISSING: &str =
                     "ERR Notification script seems non existing or non executable";
@@ -140,7 +113,6 @@ impl Draft {
                     "ERR Client reconfiguration script seems non existing or non executable";
                 settings.client_reconfig_script = script(value, self.deny_scripts, MISSING)?;
             }
-            "script-stdin-json" => settings.script_stdin_json = flag()?,
             "auth-pass" => settings.auth_pass = text(),
             "auth-user" => settings.auth_user = text(),
             "rename-command" => self.rename(option, values)?,
@@ -152,7 +124,10 @@ impl Draft {
                 self.floor = self.floor.max(Some(floor));
                 return Ok(());
             }
-            _ => return Err(unknown(option)),
+            _ => {
+                let setting = table::find(lower).ok_or_else(|| unknown(option))?;
+                (setting.set)(settings, value).map_err(|_| bad())?;
+            }
         }
         let shown = match lower {
             "auth-pass" => "******".to_owned(),
@@ -203,6 +178,10 @@ fn unknown(option: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use codis_sentinel_proto::settings::WriteCheck;
+
     use super::*;
 
     fn apply(words: &[&str]) -> (Draft, Result<(), String>) {
