@@ -1,27 +1,28 @@
-//! Which products there are, and where their dashboards listen.
+//! The list of products, and the addresses of their dashboards.
 //!
-//! The table is read again when it is older than [`FRESH`], when somebody asks for a name that is
-//! not in it, and when a dashboard did not take a connection where the table says it is. One read
-//! runs at a time, in a task of its own: whoever waits for it gives up after `WAIT_MAX` and takes
-//! the table that there is, so a coordinator that hangs delays nobody for long.
+//! The table is read again when it is older than [`FRESH`], when a request names an unknown
+//! product, and when a dashboard cannot be reached at its listed address. One read runs at a time,
+//! in its own task. Callers wait at most `WAIT_MAX` and then use the previous table, so a
+//! coordinator that hangs causes only a short delay.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use codis_coordinator::Shared;
 use codis_core::model::Topom;
 use codis_core::{json, paths};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::list::{self, List};
 use super::serve::Counters;
 
-/// How old a table may be used as it is.
+/// The age at which the table is read again.
 pub const FRESH: Duration = Duration::from_secs(5);
-/// The pause between two reads for names that are not there: they cost the coordinator no more.
+/// The least time between two reads for unknown names, which limits the coordinator's load.
 const MISS_PAUSE: Duration = Duration::from_millis(200);
 /// How long a caller waits for a read.
 const WAIT_MAX: Duration = Duration::from_secs(1);
@@ -55,15 +56,15 @@ pub type Dashboards = BTreeMap<String, String>;
 #[derive(Default)]
 struct Table {
     dashboards: Arc<Dashboards>,
-    /// When the read that gave the table began.
+    /// When the read that produced the table began.
     read_at: Option<Instant>,
-    /// When the last read began, whatever became of it.
+    /// When the last read began, whether or not it succeeded.
     tried_at: Option<Instant>,
     /// Why the last read failed.
     trouble: Option<String>,
     /// What is wrong with single entries of the file.
     doubts: Vec<String>,
-    /// The read under way: when it began, and what tells of its end.
+    /// The read in progress: when it began, and a channel that closes when it ends.
     reading: Option<(Instant, watch::Receiver<()>)>,
 }
 
@@ -75,7 +76,7 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// A table that nothing was read into yet.
+    /// Creates an empty table.
     pub fn new(source: Source, counters: Counters) -> Self {
         Self {
             source,
@@ -103,16 +104,16 @@ impl Directory {
         known(self)
     }
 
-    /// The address that the source names now, after a dashboard was not where the table says.
+    /// Reads the address again, after a dashboard was unreachable at the listed one.
     pub async fn find_again(self: &Arc<Self>, name: &str) -> Option<String> {
         self.refresh_soon().await;
         self.table().dashboards.get(name).cloned()
     }
 
-    /// Whether the table was ever read, or why not.
+    /// Checks that the table has been read at least once.
     ///
     /// # Errors
-    /// It was not.
+    /// The reason why it has not.
     pub fn readiness(&self) -> Result<(), String> {
         let table = self.table();
         if table.read_at.is_some() {
@@ -122,7 +123,7 @@ impl Directory {
         Err(format!("the list of products: {why}"))
     }
 
-    /// Reads the table, after a pause when that was done a moment ago.
+    /// Reads the table, no sooner than `MISS_PAUSE` after the last read began.
     async fn refresh_soon(self: &Arc<Self>) {
         let tried = self.table().tried_at;
         let left = tried.map_or(Duration::ZERO, |at| MISS_PAUSE.saturating_sub(at.elapsed()));
@@ -130,17 +131,17 @@ impl Directory {
         self.refresh().await;
     }
 
-    /// Reads the table, or waits for the read under way; in any case no longer than `WAIT_MAX`
-    /// from when the read began, so that only its first callers wait for one that hangs.
+    /// Reads the table, or joins the read in progress. Waits until at most `WAIT_MAX` after the
+    /// read began, so that a read that hangs delays only its first callers.
     pub async fn refresh(self: &Arc<Self>) {
         let (began, mut reading) = self.reading();
         let left = WAIT_MAX.saturating_sub(began.elapsed());
-        // The sender goes when the read ends, one way or the other.
+        // The sender is dropped when the read succeeds or fails.
         let ended = async { while reading.changed().await.is_ok() {} };
         let _ = tokio::time::timeout(left, ended).await;
     }
 
-    /// The read under way and when it began, started if there was none.
+    /// Returns the read in progress and when it began. Starts one if there is none.
     fn reading(self: &Arc<Self>) -> (Instant, watch::Receiver<()>) {
         let mut table = self.table();
         if let Some(reading) = &table.reading {
@@ -169,7 +170,7 @@ impl Directory {
                 if table.trouble.take().is_some() {
                     tracing::info!(products = %self.source, "list of products is readable again");
                 }
-                // The file is read every few seconds: once is enough.
+                // The file is read every few seconds, so only changes are logged.
                 if table.doubts != doubts {
                     for doubt in &doubts {
                         tracing::warn!("{}: {doubt}", self.source);
@@ -182,7 +183,7 @@ impl Directory {
             }
             Err(error) => {
                 let trouble = format!("{error:#}");
-                // It is tried every few seconds: once is enough.
+                // It is retried every few seconds, so only changes are logged.
                 if table.trouble.as_ref() != Some(&trouble) {
                     let kept = table.dashboards.len();
                     tracing::warn!(
@@ -230,8 +231,8 @@ async fn read(source: &Source, last: &Dashboards) -> anyhow::Result<List> {
     }
 }
 
-/// A record that cannot be decoded keeps the address known so far: one broken product takes
-/// nothing from the others.
+/// A record that cannot be decoded keeps the address known so far: one broken product does not
+/// affect the others.
 async fn of_store(store: &Shared, last: &Dashboards) -> anyhow::Result<Dashboards> {
     let mut dashboards = Dashboards::new();
     for path in store.list(paths::ROOT).await? {

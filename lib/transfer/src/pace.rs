@@ -2,7 +2,9 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use crate::copy::Copied;
 
@@ -99,7 +101,7 @@ impl Pace {
         }
         self.due = self.due.max(Instant::now()) + span;
         if self.left().is_some_and(|left| left <= PAUSE_MAX) {
-            tokio::time::sleep_until(self.due.into()).await;
+            tokio::time::sleep_until(self.due).await;
         }
     }
 }
