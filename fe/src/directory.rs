@@ -253,3 +253,49 @@ async fn of_store(store: &Shared, last: &Dashboards) -> anyhow::Result<Dashboard
     }
     Ok(dashboards)
 }
+
+#[cfg(test)]
+mod tests {
+    use codis_coordinator::Memory;
+
+    use super::*;
+
+    fn directory() -> Arc<Directory> {
+        let source = Source::Store {
+            store: Arc::new(Memory::new()),
+            shown: "memory".to_owned(),
+        };
+        Arc::new(Directory::new(source, Counters::default()))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_table_is_read_again_when_it_is_stale() {
+        let (directory, tick) = (directory(), Duration::from_millis(1));
+        for (wait, reads) in [(Duration::ZERO, 1), (FRESH - tick, 1), (tick, 2)] {
+            tokio::time::advance(wait).await;
+            directory.names().await;
+            assert_eq!(directory.counters.list_reads.get(), reads, "{wait:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn reads_for_unknown_names_are_paced() {
+        let (directory, started) = (directory(), Instant::now());
+        for pauses in 0..3 {
+            assert_eq!(directory.find("unknown").await, None);
+            assert_eq!(started.elapsed(), MISS_PAUSE * pauses);
+        }
+        assert_eq!(directory.counters.list_reads.get(), 3);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_read_that_hangs_delays_only_its_first_callers() {
+        let (directory, started) = (directory(), Instant::now());
+        let (_in_progress, ended) = watch::channel(());
+        directory.table().reading = Some((started, ended));
+        for _ in 0..2 {
+            directory.refresh().await;
+            assert_eq!(started.elapsed(), WAIT_MAX);
+        }
+    }
+}

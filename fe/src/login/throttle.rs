@@ -111,7 +111,7 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn guesses_at_one_name_from_many_addresses_do_not_delay_another_name() {
         let (throttle, checked) = (Throttle::new(), Arc::new(AtomicUsize::new(0)));
         let guess = |host| {
@@ -129,7 +129,7 @@ mod tests {
         assert!(was_early);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_caller_that_disconnects_is_still_delayed() {
         let (throttle, started) = (Throttle::new(), Instant::now());
         let (checked, is_checked) = tokio::sync::oneshot::channel();
@@ -139,6 +139,32 @@ mod tests {
             _ = is_checked => {}
         }
         assert!(throttle.check(None, "bo", || true).await);
-        assert!(started.elapsed() >= WRONG_PASSWORD_DELAY);
+        assert_eq!(started.elapsed(), WRONG_PASSWORD_DELAY);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_wrong_password_delays_only_its_own_address() {
+        let (throttle, started) = (Throttle::new(), Instant::now());
+        let guesses = (0..3).map(|_| throttle.check(None, "ana", || false));
+        let other = async {
+            tokio::time::sleep(WRONG_PASSWORD_DELAY / 2).await;
+            let peer = Some([127, 0, 1, 1].into());
+            assert!(throttle.check(peer, "ana", || true).await);
+            started.elapsed()
+        };
+        let (results, other_ended) = tokio::join!(futures_util::future::join_all(guesses), other);
+        assert_eq!(results, [false; 3]);
+        assert_eq!(other_ended, WRONG_PASSWORD_DELAY / 2);
+        assert_eq!(started.elapsed(), WRONG_PASSWORD_DELAY * 3);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failure_expires() {
+        let (throttle, tick) = (Throttle::new(), Duration::from_millis(1));
+        assert!(!throttle.check(None, "ana", || false).await);
+        tokio::time::advance(FAILURE_TTL - WRONG_PASSWORD_DELAY - tick).await;
+        assert!(throttle.has_failed(None));
+        tokio::time::advance(tick).await;
+        assert!(!throttle.has_failed(None));
     }
 }

@@ -143,4 +143,37 @@ mod tests {
         (0..20).for_each(|_| pace.answered(SLOW));
         assert_eq!(pace.brake, Duration::ZERO);
     }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_short_pause_is_awaited_and_a_long_one_stops_only_the_scan() {
+        let (started, millis) = (Instant::now(), Duration::from_millis);
+        let mut pace = Pace::new(|| Limits {
+            keys: 1000,
+            ..Limits::default()
+        });
+        let keys = |keys| Copied { keys, bytes: 0 };
+        pace.rest(keys(10)).await;
+        assert_eq!((started.elapsed(), pace.left()), (millis(10), None));
+        pace.rest(keys(500)).await;
+        assert_eq!(started.elapsed(), millis(10));
+        tokio::time::advance(millis(499)).await;
+        assert_eq!((pace.left(), pace.may_scan()), (Some(millis(1)), false));
+        tokio::time::advance(millis(1)).await;
+        assert!(pace.may_scan());
+        // Idle time earns no credit for a later burst.
+        tokio::time::advance(millis(5000)).await;
+        pace.rest(keys(500)).await;
+        assert_eq!(pace.left(), Some(millis(500)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_slow_answer_doubles_the_pause() {
+        let mut pace = Pace::new(Limits::default);
+        for expected in [1, 2, 4, 8, 16, 32, 32] {
+            pace.answered(SLOW * 2);
+            let started = Instant::now();
+            pace.rest(Copied::default()).await;
+            assert_eq!(started.elapsed(), Duration::from_millis(expected));
+        }
+    }
 }

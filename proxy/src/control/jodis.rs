@@ -347,4 +347,45 @@ mod tests {
         store.update(other.path(), b"{broken").await.unwrap();
         own.register().await.unwrap();
     }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_record_that_is_lost_soon_is_recreated_after_a_delay() {
+        let (store, tick) = (Memory::new(), Duration::from_millis(1));
+        let own = registrar(&store, "1", "a:1");
+        let (path, (_leave, leaving)) = (own.path.clone(), watch::channel(false));
+        tokio::spawn(own.run(leaving));
+        let exists_after = async |wait: Duration| {
+            tokio::time::sleep(wait).await;
+            store.read(&path).await.unwrap().is_some()
+        };
+        assert!(exists_after(CALM).await);
+        store.delete(&path).await.unwrap();
+        assert!(exists_after(tick).await);
+        // Jitter shortens each delay by less than a half.
+        for delay in [PAUSE_MIN, PAUSE_MIN * 2, PAUSE_MIN * 4] {
+            store.delete(&path).await.unwrap();
+            let lost = Instant::now();
+            assert!(!exists_after(delay / 2).await, "{delay:?}");
+            while !exists_after(tick).await {
+                assert!(lost.elapsed() <= delay, "{delay:?}");
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn records_that_hang_share_one_deadline_at_shutdown() {
+        let hanging = || {
+            let own = registrar(&Memory::new(), "1", "a:1");
+            Record {
+                store: own.store,
+                path: own.path,
+                own: own.own,
+                leaving: watch::Sender::new(false),
+                task: Mutex::new(Some(tokio::spawn(std::future::pending()))),
+            }
+        };
+        let started = Instant::now();
+        Registration(vec![hanging(), hanging()]).leave().await;
+        assert_eq!(started.elapsed(), LEAVE_MAX);
+    }
 }

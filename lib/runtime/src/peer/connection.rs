@@ -354,4 +354,17 @@ mod tests {
         let error = refused("", ":7\r\n").await;
         assert!(matches!(error, Error::Broken { .. }), "{error}");
     }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_operation_is_limited_only_if_there_is_a_timeout() {
+        let slow = async || {
+            tokio::time::sleep(CONNECT_MAX * 60).await;
+            io::Result::Ok(7)
+        };
+        let started = tokio::time::Instant::now();
+        let error = within(Some(CONNECT_MAX), "h:1", slow()).await.unwrap_err();
+        assert_eq!(error.to_string(), "h:1: no answer in time");
+        assert_eq!(started.elapsed(), CONNECT_MAX);
+        assert_eq!(within(None, "h:1", slow()).await.unwrap(), 7);
+    }
 }

@@ -31,16 +31,16 @@ async fn a_request_is_seen_by_all_and_keeps_its_first_reason() {
     waiting.await.unwrap();
     shutdown.requested().await;
     assert_eq!(shutdown.reason().as_deref(), Some("admin call"));
-    let cut = Shutdown::within(
-        Duration::from_millis(10),
-        "test",
-        std::future::pending::<()>(),
-    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stage_ends_with_its_work_or_at_its_limit() {
+    let (limit, started) = (Duration::from_secs(30), tokio::time::Instant::now());
+    let cut = Shutdown::within(limit, "test", std::future::pending::<()>());
     assert_eq!(cut.await, None);
-    assert_eq!(
-        Shutdown::within(Duration::from_secs(1), "test", async { 7 }).await,
-        Some(7)
-    );
+    assert_eq!(started.elapsed(), limit);
+    assert_eq!(Shutdown::within(limit, "test", async { 7 }).await, Some(7));
+    assert_eq!(started.elapsed(), limit);
 }
 
 #[test]
