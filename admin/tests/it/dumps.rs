@@ -56,7 +56,7 @@ fn save(dir: &TempDir, name: &str, dump: &Value) -> PathBuf {
     file
 }
 
-/// A product with offline slots, a migration under way, sentinels and our own records.
+/// A product with offline slots, a migration in progress, sentinels and the records of Codis HA.
 fn full() -> Value {
     let server = |addr: &str| {
         json!({
@@ -275,7 +275,7 @@ async fn a_living_dashboard_is_not_written_below() {
     assert!(message.contains("--shutdown"), "{message}");
     assert_eq!(coordinator.record(&paths::group("demo", 1)).await, None);
 
-    // The record of one that is gone is in nobody's way.
+    // The record of a dashboard that no longer runs is no obstacle.
     let text = topom("127.0.0.1:1");
     coordinator
         .store

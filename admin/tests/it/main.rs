@@ -1,5 +1,4 @@
-//! The tool run as an operator runs it: on coordinators, on a dashboard that says what the test
-//! says, and on addresses where nobody listens.
+//! Runs the tool as an operator does: against coordinators, a scripted dashboard, and closed ports.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on stops")]
 

@@ -1,4 +1,4 @@
-//! Usage errors, help, and nobody at the other end.
+//! Usage errors, help, and unreachable targets.
 
 use crate::tool::{admin, admin_with, refusal, stdout};
 

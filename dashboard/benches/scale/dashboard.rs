@@ -52,7 +52,7 @@ impl Dashboard {
         Ok(dashboard)
     }
 
-    /// Gives the size of an answer, as text.
+    /// Returns the size of a response, as text.
     pub async fn get(&self, path: &str) -> anyhow::Result<usize> {
         raw::get(&self.addr, path).await
     }

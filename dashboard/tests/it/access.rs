@@ -45,8 +45,8 @@ fn write_list(bed: &Bed, dashboard: &str) -> std::path::PathBuf {
     list
 }
 
-/// A page under a stranger's name that leads here changes nothing and reads nothing; names that the
-/// operator uses go on to work.
+/// A page on a foreign host name that resolves to this host can neither change nor read anything.
+/// The operator's names still work.
 #[tokio::test(flavor = "multi_thread")]
 async fn pages_of_strangers_are_not_obeyed() {
     let bed = Bed::new();
@@ -146,7 +146,7 @@ fn proxy(bed: &Bed, admin: u16, data: u16, flag: &str) -> Process {
     bed.proxy_spec(admin, data).arg(flag).launch()
 }
 
-/// Runs the command line; gives what it said.
+/// Runs `codis-admin`, and returns its output.
 fn codis_admin(password: &str, words: &[&str]) -> String {
     let mut command = Command::new(neighbour("codis-admin"));
     let ran = command
@@ -157,8 +157,7 @@ fn codis_admin(password: &str, words: &[&str]) -> String {
     String::from_utf8([ran.stdout, ran.stderr].concat()).unwrap()
 }
 
-/// Whatever listens at an address that is added, it is told no password unless it behaves as a
-/// server that has one.
+/// A new address receives the password only if it behaves like a server that requires one.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_address_is_told_no_password() {
     let settings = "product_auth = \"pass-of-servers\"\nsentinel_auth_pass = \"pass-of-watch\"\n";

@@ -49,7 +49,7 @@ async fn is_promoted(binary: &Path, replica: &str) {
     let board = bed.dashboard().await;
     let mut servers = group(&bed, &board, replica).await;
     let _sentinels = bed.sentinels(binary, &board, 2).await;
-    // Whoever follows and is a stranger has been found by then.
+    // By then, every unlisted replica has been found.
     until("the unlisted replica is shielded", async || {
         priority(&servers[2]).await.as_deref() == Some("0")
     })
@@ -137,7 +137,7 @@ async fn a_priority_that_was_taken_by_mistake_is_given_back() {
     drop(board);
 }
 
-/// Valkey has another name for the field that tells a sentinel from a server.
+/// Valkey has another name for the field that distinguishes a sentinel from a server.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sentinel_of_valkey_is_no_server() {
     let Some(server) = peer("valkey-9") else {

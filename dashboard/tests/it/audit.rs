@@ -15,7 +15,7 @@ async fn newest(dashboard: &Dashboard, n: usize) -> Vec<Value> {
     told.as_array().unwrap().clone()
 }
 
-/// What a caller is told of, apart from the dashboard's own doings.
+/// Returns the entries of callers, without the dashboard's own actions.
 async fn of_callers(dashboard: &Dashboard) -> Vec<Value> {
     let mut all = newest(dashboard, 1000).await;
     all.retain(|entry| entry["from"] != "dashboard");

@@ -1,4 +1,4 @@
-//! What would leave a group without a master is told while the master lives.
+//! Obstacles to a failover are reported while the master is still alive.
 
 use std::path::Path;
 

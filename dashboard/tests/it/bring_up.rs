@@ -57,7 +57,7 @@ async fn a_cluster_comes_up_loses_a_master_and_goes_on() {
     })
     .await;
 
-    // A crash of the dashboard changes nothing, and the next one goes on.
+    // A crash of the dashboard changes nothing, and the next one continues.
     dashboard.process.kill();
     dashboard = bed.dashboard().await;
     assert_eq!(dashboard.order(1).await[0], one[1].addr);

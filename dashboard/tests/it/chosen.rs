@@ -127,7 +127,7 @@ async fn a_priority_is_given_back_after_a_crash() {
     assert_eq!(dashboard.order(1).await[0], servers[1].addr);
 }
 
-/// Clients write to whoever is master; what was answered with OK is there afterwards.
+/// Clients write to the current master, and every acknowledged write is kept.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_promotion_through_our_sentinels_loses_no_write() {
     let bed = Bed::new();
@@ -156,7 +156,7 @@ async fn a_promotion_through_our_sentinels_loses_no_write() {
     assert!(handed_over, "{orders:?}");
 }
 
-/// Whether a key is there. Whoever promotes a server cuts the connections of its clients.
+/// Returns true if the key exists. A promotion closes the connections of the server's clients.
 async fn is_kept(server: &Redis, key: &str) -> bool {
     let mut kept = false;
     until("the new master answers", async || {

@@ -81,7 +81,7 @@ async fn stock_sentinels_that_replace_ours_are_followed() {
     assert!(bed.held().epoch > before);
 }
 
-/// The sentinels elected while no dashboard was there that could have told them the epoch.
+/// The sentinels elected a master while no dashboard was running to send them the epoch.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_master_that_was_elected_too_low_is_followed_when_it_leads() {
     let bed = Bed::new();

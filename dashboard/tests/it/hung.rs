@@ -7,8 +7,8 @@ use codis_core::epoch::Epoch;
 use crate::doubles::{ProxyDouble, SentinelDouble};
 use codis_bed::product::{Bed, Dashboard, Redis, until};
 
-/// Whoever waited for the proxy that hangs would wait until it goes on, which is after the check.
-/// This is what a busy machine may need for what takes no time.
+/// A call that waited for the hung proxy would not return before the check. The limit only allows
+/// for a busy machine.
 const NOTICED_MAX: Duration = Duration::from_secs(10);
 
 async fn leads(proxy: &ProxyDouble, slot: u16, master: &Redis) -> Duration {

@@ -1,5 +1,5 @@
-//! One proxy, one server and one sentinel that answer nothing: whatever is not about them goes on,
-//! and is answered before a call to one of them would time out.
+//! One proxy, one server and one sentinel hang. Calls that do not concern them still work, and
+//! return before a request to one of them would time out.
 
 mod calls;
 mod command;
@@ -19,8 +19,8 @@ use world::{HELD, World};
 /// this long.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Ages of the peers that hang, in milliseconds, when nobody else has one: a busy machine may be
-/// late once with one that is well.
+/// Returns the ages of the hung peers' reports in milliseconds, if all other reports are fresh. On
+/// a busy machine a healthy peer may miss one poll.
 fn ages(world: &World, stats: &Stats) -> Option<Vec<u64>> {
     let servers = stats
         .group
@@ -151,7 +151,7 @@ async fn nothing_waits_for_peers_whose_packets_are_dropped() {
     world.all_in_step().await;
 }
 
-/// A proxy that was stopped holds its clients when it goes on, so nothing waits for it.
+/// A stopped proxy holds its clients' requests when it resumes, so nothing waits for it.
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_waits_for_peers_that_are_stopped() {
     let mut world = World::new().await;

@@ -136,7 +136,7 @@ async fn unexpected_keys_are_told_beside_the_answer() {
     assert_eq!(warning(&dashboard, &third).await, "");
 }
 
-/// A server that hangs is given up within its second, and holds nobody else up.
+/// A hung server times out after a second, and delays no other call.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_hangs_is_not_waited_for() {
     let bed = Bed::new();

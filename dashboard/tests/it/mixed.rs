@@ -72,7 +72,7 @@ async fn whole(board: &Dashboard, master: &str, count: usize) {
     .await;
 }
 
-/// Kills the master; the replica is adopted at a higher epoch, by nobody's command.
+/// Kills the master. The replica is adopted automatically, at a higher epoch.
 async fn fails_over(bed: &Bed, board: &Dashboard, old: &mut Redis, new: &Redis) {
     let before = match bed.record("/codis3/demo/ha/group-0001") {
         Some(_) => bed.held().epoch,
@@ -102,7 +102,7 @@ async fn sentinels_of_all_kinds_serve_one_product() {
     }
     whole(&board, &servers[0].addr, 3).await;
 
-    // Another product moves in. Neither is told of, or loses, what is the other's.
+    // A second product shares the sentinels. Neither sees nor loses the other's monitors.
     let other = bed.dashboard_of("other").await;
     let theirs = bed.replicated(1).await;
     other.fill_group(1, &theirs).await;
@@ -114,7 +114,7 @@ async fn sentinels_of_all_kinds_serve_one_product() {
     whole(&other, &theirs[0].addr, 3).await;
     whole(&board, &servers[0].addr, 3).await;
 
-    // Settings change in place: no moment without replicas, so none in which nobody fails over.
+    // Settings change in place, so the sentinels know the replicas and can fail over at all times.
     for sentinel in &sentinels {
         let wrong = [
             "SENTINEL",
@@ -132,7 +132,7 @@ async fn sentinels_of_all_kinds_serve_one_product() {
         assert_eq!(field(sentinel, "demo-1", "num-slaves").await, "1");
     }
 
-    // The master dies, returns, and follows; nobody resyncs anything.
+    // The master dies, returns, and becomes a replica, without a manual resync.
     let (old, new) = servers.split_at_mut(1);
     fails_over(&bed, &board, &mut old[0], &new[0]).await;
     bed.redis_again(&mut old[0]).await;

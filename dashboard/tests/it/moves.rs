@@ -200,7 +200,7 @@ fn states(stats: &Stats) -> Vec<ActionState> {
     slots.map(|slot| slot.action.state).collect()
 }
 
-/// Every slot moves while clients write to it through two proxies.
+/// Migrates all slots of the test while clients write to them through two proxies.
 async fn slots_move_under_load(settings: &str) {
     let stage = Stage::new(settings, 3).await;
     // A replica of the group that the slots go to, which proxies may read from.

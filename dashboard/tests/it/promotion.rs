@@ -118,7 +118,7 @@ async fn a_dead_candidate_is_refused_and_a_dead_master_replaced() {
         [ActionState::SyncedFailed; 2],
         "none was re-pointed"
     );
-    // The order is given again once the server is back, by nobody's command.
+    // The order is repeated automatically once the server is back.
     servers[0].process.signal(Signal::CONT);
     until("the old master follows", async || {
         follows(&servers[0], &servers[1]).await
@@ -138,7 +138,7 @@ async fn a_dead_candidate_is_refused_and_a_dead_master_replaced() {
         servers[0].info("master_link_status").await.as_deref() == Some("up")
     })
     .await;
-    // Nobody listens for one that was killed: it has nothing more to give.
+    // A killed server refuses connections, so there is no more data to wait for.
     servers[1].process.kill();
     dashboard
         .put(&format!("group/promote/X/1/{}", servers[0].addr))
@@ -146,7 +146,7 @@ async fn a_dead_candidate_is_refused_and_a_dead_master_replaced() {
     assert_eq!(dashboard.order(1).await[0], servers[0].addr);
 }
 
-/// A dashboard that dies in `prepared` leaves the slots held; the next one goes on by itself.
+/// A dashboard that dies in `prepared` leaves the slots held. The next one continues automatically.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_promotion_is_resumed_after_a_crash() {
     let bed = Bed::new();

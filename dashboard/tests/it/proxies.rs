@@ -1,4 +1,4 @@
-//! Proxies: registering, starting anew, and leaving.
+//! Proxies register, restart and leave.
 
 use crate::doubles::ProxyDouble;
 
@@ -78,7 +78,7 @@ async fn a_proxy_that_starts_anew_is_filled_and_started() {
     .await;
 }
 
-/// What somebody else wrote to the store is seen after a reload.
+/// A reload shows what another program wrote to the store.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reload_reads_the_records_anew() {
     let bed = Bed::new();

@@ -1,5 +1,4 @@
-//! Stopped proxies and servers that answer nothing: who waits for them, and what a proxy does that
-//! goes on.
+//! Stopped proxies and servers: which calls wait for them, and what a proxy does when it resumes.
 
 use std::time::{Duration, Instant};
 
@@ -80,15 +79,15 @@ impl World {
         }
     }
 
-    /// Moves a slot; gives the answer and how long it took.
+    /// Assigns a slot, and returns the response and its latency.
     async fn assign(&self, slot: u16, group: u32) -> (Answer, Duration) {
         let begun = Instant::now();
         let answer = self.board.assign(slot..=slot, group).await;
         (answer, begun.elapsed())
     }
 
-    /// Moves a slot to and fro until the stopped proxy is not waited for any more. Gives how long
-    /// that took.
+    /// Assigns a slot back and forth until the dashboard no longer waits for the stopped proxy.
+    /// Returns how long that took.
     async fn until_nobody_waits(&self, slot: u16) -> Duration {
         let mut group = 1;
         until("the stopped proxy is not waited for", async || {
@@ -146,7 +145,7 @@ async fn a_stopped_proxy_is_not_waited_for_and_goes_on_by_the_newest_routes() {
     }
     world.stop_bad(slot).await;
     world.until_nobody_waits(slot).await;
-    // It counts as stopped now. The slot moves for good while a request waits at its socket.
+    // It counts as stopped now. The slot changes its owner while a request waits in its socket.
     world.board.give(slot..=slot, 2).await;
     say(&mut client, &["SET", "k", "new"]).await;
     world.bad.process.signal(Signal::CONT);

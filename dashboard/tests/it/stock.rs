@@ -38,7 +38,7 @@ async fn stock_sentinels_are_followed_by_majority() {
     dashboard
         .put(&format!("sentinels/del/X/{}/0", sentinels[2].addr))
         .await;
-    // It may have been told once more in that moment, and is told to forget that too.
+    // A sync in flight may have added the monitor again; that one is removed too.
     until("the dropped sentinel monitors nothing", async || {
         let masters = sentinels[2].call(&["SENTINEL", "MASTERS"]).await;
         masters.unwrap() == redis::Value::Array(Vec::new())

@@ -46,7 +46,7 @@ async fn taken_out(bed: &Bed, binary: &Path) -> (Dashboard, Vec<Redis>, Vec<Redi
     (board, servers, sentinels)
 }
 
-/// The group fails over to its own replica; the unlisted one goes on as a replica with its data.
+/// The group fails over to its own replica. The unlisted one stays a replica and keeps its data.
 async fn is_not_promoted(binary: &Path) {
     let bed = Bed::new();
     let (board, mut servers, _sentinels) = taken_out(&bed, binary).await;
@@ -104,7 +104,7 @@ async fn its_priority_is_given_back_when_it_joins_or_leaves() {
     replica.call(&["REPLICAOF", "NO", "ONE"]).await.unwrap();
     until_priority(&bed, replica, "10", false).await;
 
-    // One that somebody attached by hand is no candidate either, as long as there are sentinels.
+    // A manually attached replica is no candidate either, as long as there are sentinels.
     let backup = bed.redis().await;
     let (host, port) = servers[0].addr.split_once(':').unwrap();
     backup.call(&["REPLICAOF", host, port]).await.unwrap();

@@ -1,4 +1,4 @@
-//! Sentinels that lose what they were told, and what puts them right.
+//! The dashboard repairs sentinels that have lost monitors or options.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -248,7 +248,7 @@ async fn two_products_share_a_sentinel() {
     assert_eq!(field(&sentinel, "demo-1", "port").await, port);
 }
 
-/// A replica that left its group and is gone could still be promoted by whoever lists it.
+/// A sentinel that still lists a removed replica could promote it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_that_left_its_group_is_forgotten() {
     let bed = Bed::new();

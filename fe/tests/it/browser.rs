@@ -230,7 +230,7 @@ fn chromium(bed: &Bed, orders: &Path, answers: &Path) -> Command {
     command
 }
 
-/// Reads messages until the browser ends or nobody wants them.
+/// Reads messages until the browser exits or the receiver is dropped.
 fn read(pipe: File, queue: &mpsc::Sender<Value>) {
     let mut pipe = BufReader::new(pipe);
     let mut bytes = Vec::new();

@@ -149,7 +149,7 @@ async fn a_dashboard_that_restarts_is_waited_for() {
     }
     sees(&ha, &format!("[ ] group-1 [0] {}", master.addr), 2).await;
     assert!(!ha.log().contains("done act"), "{}", ha.log());
-    // Every observer starts anew, the one on the other side too.
+    // Every observer restarts, including the one on the other side.
     master.process.kill();
     bed.restart_dashboard().await;
     until("the replica leads", async || {

@@ -130,7 +130,7 @@ fn daemons(dir: &Path) -> Vec<u32> {
     number.filter(is_ours).collect()
 }
 
-/// The command line as the watchdog of twemproxy has it: it returns, and goes on in the background.
+/// With the command line of twemproxy's watchdog, the program returns and continues as a daemon.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_old_command_line_starts_a_daemon() {
     let bed = Bed::new();
@@ -259,7 +259,7 @@ async fn a_master_that_restarts_empty_does_not_empty_its_replica() {
     bed.settles(&[&first]).await;
     let _of_second = bed.watchdog(&second);
     bed.settles(&[&first, &second]).await;
-    // The replica is entered in the record after it was seen in step.
+    // The replica is recorded after it was seen in sync.
     says_in_log(&bed, "record written", 2).await;
     first.process.kill();
     first.process.restart().unwrap();
@@ -298,7 +298,7 @@ async fn without_zookeeper_all_roles_stay() {
     // The nodes of the old sessions are there for a moment, and prove nothing.
     says_in_log(&bed, "registered", registered + 2).await;
     bed.settles(&[&first, &second]).await;
-    // One that hangs is as good as dead to its session, and finds a master when it goes on.
+    // A hung watchdog loses its session, and finds another master when it resumes.
     of_first.signal(Signal::STOP);
     bed.settles(&[&second]).await;
     of_first.signal(Signal::CONT);

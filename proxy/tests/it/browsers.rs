@@ -17,7 +17,7 @@ fn page(first: &str) -> Vec<u8> {
     .into_bytes()
 }
 
-/// Reads to the end, which must come, and gives how many replies there were.
+/// Reads until the connection closes, and returns the number of replies.
 fn replies(client: &mut Client) -> usize {
     let mut count = 0;
     while let Some(reply) = client.try_read() {

@@ -29,7 +29,7 @@ fn addresses(sentinels: &[Sentinel]) -> Vec<String> {
     sentinels.iter().map(addr).collect()
 }
 
-/// Whether a client is told that the proxy is not online.
+/// Returns true if a client gets the error that the proxy is not online.
 fn is_offline(place: &Place) -> bool {
     std::net::TcpStream::connect(&place.addr).is_ok() && {
         let mut client = place.client();
@@ -65,7 +65,7 @@ fn a_start_without_a_dashboard_serves_what_the_sentinels_confirm() {
         let role = client.try_read();
         role.is_some_and(|role| role.text().starts_with("master"))
     });
-    // Nobody listens at the dashboard's address.
+    // The dashboard's port is closed.
     let _proxy = place.start(&["--dashboard=127.0.0.1:1"]);
     place.wait_served();
     let mut client = place.client();
@@ -117,7 +117,7 @@ fn a_damaged_file_is_told_and_not_used() {
     });
     std::thread::sleep(Duration::from_secs(4));
     assert!(is_offline(&place));
-    // A dashboard that comes later is served as ever, and the file is written anew.
+    // A dashboard that appears later is obeyed as usual, and the file is rewritten.
     place.bring_online(&spread(&[&server], 0), &[]);
     place.wait_served();
 }

@@ -70,7 +70,7 @@ fn run(script: &str, password: &str) {
     assert!(status.success() && finished, "{script}: {status}");
 }
 
-/// It asks for RESP3 unless told otherwise.
+/// It asks for RESP3 by default.
 #[test]
 fn redis_py_works() {
     for password in ["", "secret"] {
@@ -84,7 +84,7 @@ fn locks_and_scripts_of_redis_py_work() {
     run("redis_py_scripts.py", "");
 }
 
-/// It asks for RESP3 unless told otherwise.
+/// It asks for RESP3 by default.
 #[test]
 fn node_redis_works() {
     for password in ["", "secret"] {
@@ -92,7 +92,7 @@ fn node_redis_works() {
     }
 }
 
-/// It asks for RESP3 unless told otherwise.
+/// It asks for RESP3 by default.
 #[test]
 fn ioredis_works() {
     for password in ["", "secret"] {

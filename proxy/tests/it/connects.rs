@@ -30,7 +30,7 @@ const LETTUCE: &[&str] = &[
     "PING",
 ];
 
-/// Jedis stays with RESP2 unless it is told otherwise.
+/// Jedis uses RESP2 by default.
 const JEDIS: &[&str] = &[
     "AUTH default secret",
     "CLIENT SETNAME app",

@@ -1,7 +1,6 @@
-//! Many at once: announcements of giants, giants, clients that do not read, connections.
+//! Many clients at once: announced and real giant values, clients that do not read, connections.
 //!
-//! Each test runs the program, looks at its memory from outside, and has one client that goes on
-//! working all the while.
+//! Each test runs the program, measures its memory, and has one client that keeps working.
 
 mod sizes;
 
@@ -17,7 +16,7 @@ use super::process::Process;
 
 const MIB: usize = 1024 * 1024;
 
-/// A proxy with two servers, and the client that must go on: on a server of its own.
+/// A proxy with two servers, and a client that must keep working, on a server of its own.
 struct Scene {
     servers: [Server; 2],
     process: Process,
@@ -155,7 +154,7 @@ fn check_flood(hangs: bool, requests: impl Fn(&str, &str) -> String) {
         !info.contains(&all)
     });
     drop(lazy);
-    // Nobody asks for anything meanwhile.
+    // No client sends a request meanwhile.
     wait_for("the memory is given back", || {
         scene.process.resident_mib() < 150
     });
@@ -262,8 +261,8 @@ impl Drop for Crowd {
     }
 }
 
-/// Twenty thousand come although a thousand may: the thousand are served, the others are told so
-/// and hold nothing, and when all have gone there is room again.
+/// Twenty thousand clients connect with a limit of one thousand. That many are served, and the
+/// others get an error and use no memory. When all have left, new clients are accepted.
 #[test]
 fn twenty_thousand_connections_against_a_lower_limit() {
     const ALL: usize = 20_000;

@@ -284,8 +284,8 @@ fn a_frozen_replica_is_read_around() {
     replica.signal(Signal::CONT);
 }
 
-/// Many busy clients, a killed master, a promoted replica: the only errors are unknown outcomes,
-/// not more of them than requests were in flight, and everybody goes on.
+/// The master of many busy clients is killed and its replica promoted. The only errors are unknown
+/// outcomes, at most one for each request in flight, and all clients continue.
 #[test]
 fn busy_clients_get_through_a_failover() {
     const CLIENTS: usize = 8;

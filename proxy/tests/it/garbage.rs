@@ -1,4 +1,4 @@
-//! Bytes that make no sense, from clients and from backends: nobody else notices.
+//! Invalid bytes from clients and from backends do not affect other clients.
 
 use std::io::Write as _;
 use std::net::Shutdown;

@@ -24,8 +24,8 @@ pub fn settings() -> Settings {
     }
 }
 
-/// The same for tests that do something while requests are held: however busy the machine is, the
-/// hold does not end meanwhile, and no fill gives up.
+/// Settings for tests that act while requests are held: neither the hold nor a fill times out
+/// meanwhile, even on a busy machine.
 pub fn patient() -> Settings {
     Settings {
         ha_hold: TimeSpan::from_secs(15).into(),

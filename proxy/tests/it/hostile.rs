@@ -105,8 +105,7 @@ fn a_deeply_nested_reply_costs_nobody_the_link() {
     assert_eq!(fixture.stats().ops.fails, 0);
 }
 
-/// Clients that are told to go away stay connected and come again: a place that gets free is
-/// nevertheless given to the next one.
+/// Refused clients stay connected and retry. A free place still goes to the next client.
 #[test]
 fn refused_clients_take_no_place() {
     let server = Server::start(&[]);
@@ -173,7 +172,7 @@ fn a_split_command_that_fails_breaks_the_session() {
     assert_eq!(fixture.stats().ops.fails, 1);
 }
 
-/// Neither becomes right by waiting for another master, so nobody waits.
+/// Another master would fix neither error, so requests are not held.
 #[test]
 fn a_backend_that_refuses_password_or_database_is_named_at_once() {
     let server = Server::start(&["--requirepass", "inside", "--databases", "2"]);
@@ -270,8 +269,8 @@ fn a_client_that_never_reads_is_cut_off() {
     assert_eq!(client.text(&["INCR", "n"]), "1");
 }
 
-/// A session ends with writes under way on a server that hangs: they run once, and the answers
-/// for nobody leave the answers of others in their places.
+/// A session ends with writes in flight to a hung server. They run once, and their discarded
+/// replies do not shift those of other clients.
 #[test]
 fn writes_of_a_client_that_left_run_once() {
     let server = Server::start(&[]);

@@ -39,7 +39,7 @@ fn a_value_between_quotes_is_stored_without_them() {
     assert!(client.try_read().is_none());
 }
 
-/// The script gives back its arguments, so every word is seen as the server sees it.
+/// The script returns its arguments, which shows how the server splits a line.
 #[test]
 fn random_lines_are_cut_as_the_server_cuts_them() {
     let server = Server::start(&[]);

@@ -13,7 +13,7 @@ use super::stores::{Kind, Store};
 
 /// How long anything may take: sessions of some seconds end meanwhile, on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// After this long a session of 3 s that nobody keeps is over.
+/// After this long, an abandoned session of 3 s has expired.
 const OVER: Duration = Duration::from_secs(4);
 
 /// A proxy of its own process that registers.
@@ -132,7 +132,7 @@ fn a_record_lives_as_long_as_its_proxy(kind: Kind) {
     let (path, token) = look.registered(&proxy);
     assert_eq!(path, format!("/jodis/t/proxy-{token}"));
 
-    // Somebody deletes it, or spoils it.
+    // Another client deletes or corrupts the record.
     look.runtime.block_on(look.store.delete(&path)).unwrap();
     look.registered(&proxy);
     let spoil = look.store.update(&path, b"spoiled");
@@ -159,7 +159,7 @@ fn a_record_lives_as_long_as_its_proxy(kind: Kind) {
     proxy.stop();
     assert!(look.is_missing(&path), "gone before the process is");
 
-    // It dies for good.
+    // It dies permanently.
     proxy.run();
     look.registered(&proxy);
     proxy.kill();

@@ -101,7 +101,7 @@ fn a_write_that_waits_for_its_lease_survives_a_change_of_the_table() {
     assert_eq!(writer.read().text(), "OK");
 }
 
-/// The master is up and is replaced by order: whoever writes all the time notices a short pause.
+/// A live master is replaced by order. A client that writes continuously sees only a short pause.
 #[test]
 fn a_planned_failover_costs_no_write_and_no_error() {
     let (master, replica) = (Server::start(&[]), Server::start(&[]));

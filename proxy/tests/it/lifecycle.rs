@@ -12,7 +12,7 @@ use super::daemon::{Daemon, Place};
 use super::harness::{Client, Server, Text, spread, wait_for};
 use codis_bed::process::Signal;
 
-/// Clients that connect, ask, and leave, all the time. Gives what went wrong.
+/// Runs clients that repeatedly connect, send a request and leave. Returns their errors.
 fn keep_connecting(
     ask: impl Fn() -> Result<(), String>,
     stop: &AtomicBool,
@@ -91,7 +91,7 @@ fn a_successor_takes_over_without_a_refused_client() {
     assert_eq!(again.status.code(), Some(1), "only with the flag");
     without_a_refused_client(&place.addr, |served| {
         for round in 0..10 {
-            // It gets the routes too: nobody fills its slots.
+            // It inherits the routes: no dashboard fills its slots.
             let successor = place.start(&["--takeover", &format!("--ncpu={}", 1 + round % 3)]);
             assert_eq!(running.wait(), Some(0), "{}", place.said());
             running = successor;

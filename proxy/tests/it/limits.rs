@@ -77,8 +77,8 @@ fn announcements_take_no_memory() {
     assert!(too_long.try_read().is_none());
 }
 
-/// When the queue of a server that hangs is full, a session that has little under way is still
-/// read: what it asks of other servers runs, and is answered as far as the order permits.
+/// When the queue of a hung server is full, a session with few requests in flight is still read.
+/// Its requests to other servers run, and are answered as far as the order permits.
 #[test]
 fn a_full_queue_does_not_keep_a_session_from_other_servers() {
     const FLOOD: usize = 20;

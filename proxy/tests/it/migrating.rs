@@ -200,7 +200,8 @@ fn a_write_of_a_key_that_is_being_moved_waits_and_a_read_does_not() {
     );
 }
 
-/// Orders the move of up to `count` keys, like the dashboard does. Gives what is said of the rest.
+/// Migrates up to `count` keys as the dashboard does, and returns the reply about the remaining
+/// ones.
 fn migrate_some(m: &Migration, db: u32, count: u32) -> String {
     let (host, port) = m.new.addr.rsplit_once(':').unwrap();
     let (slot, count) = (tagged().to_string(), count.to_string());

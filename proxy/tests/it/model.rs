@@ -1,8 +1,8 @@
 //! A proxy over three servers behaves as one Redis.
 //!
-//! Random clients send random pipelines in random pieces at the same time. Each has keys of its
-//! own, spread over all servers, so a model of one Redis tells every reply. The same traffic goes
-//! to a direct server, which shows that the model is right.
+//! Random clients concurrently send random pipelines in random pieces. Each has its own keys,
+//! spread over all servers, so a model of one Redis predicts every reply. The same traffic goes to
+//! a direct server, which validates the model.
 //!
 //! The seed is printed when a run fails; `CODIS_TEST_SEED=<seed>` runs it again.
 

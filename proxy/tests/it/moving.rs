@@ -1,8 +1,8 @@
-//! A whole slot moves from one server to another under load, and a checker counts.
+//! A whole slot migrates from one server to another under a checked load.
 //!
-//! Clients increment counters that they share, and write, read back and delete keys of their own,
-//! in two databases, with small and large values, one by one and in pipelines. Each increment that
-//! was answered is there once in the end, and nobody ever reads anything but what was written.
+//! Clients increment shared counters, and write, read back and delete their own keys, in two
+//! databases, with small and large values, singly and in pipelines. Each acknowledged increment
+//! counts exactly once, and every read returns the last write.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -89,7 +89,7 @@ impl Worker<'_> {
         }
     }
 
-    /// Nobody else writes these, so what is read is what was written last.
+    /// No other client writes these keys, so each read returns this client's last write.
     fn own_keys(&mut self, round: usize) {
         let key = self.own[round % self.own.len()].clone();
         let size = if round.is_multiple_of(13) {

@@ -94,8 +94,7 @@ fn write_in_background<'scope>(
     scope.spawn(move || stream.write_all(bytes).unwrap());
 }
 
-/// A session that has no business with the failing server goes on through all of its states: it
-/// gets answers between each two of them.
+/// A session that does not use the failing server gets replies in each of that server's states.
 #[test]
 fn a_server_that_hangs_dies_and_returns_hurts_only_its_own_requests() {
     let mut servers = [Server::start(&[]), Server::start(&[]), Server::start(&[])];

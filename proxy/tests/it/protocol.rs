@@ -1,8 +1,8 @@
-//! Every command of the table through the proxy, beside the same on a direct server.
+//! Compares every command of the table through the proxy and on a direct server.
 //!
-//! The scripts are in `protocol/*.txt`; `script.rs` tells their form. Each runs over three real
-//! masters in three manners: one request at a time, as one pipeline, and in pieces of a few bytes;
-//! each time with keys that belong to another master.
+//! The scripts are in `protocol/*.txt`, and `script.rs` describes their format. Each runs over
+//! three real masters in three ways: one request at a time, as one pipeline, and in pieces of a few
+//! bytes; each time with keys that belong to another master.
 
 mod script;
 

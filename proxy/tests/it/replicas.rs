@@ -1,7 +1,7 @@
-//! Reads from replicas: which one, when none, and how many connections.
+//! Reads from replicas: the choice of a replica, the fallback, and the number of connections.
 //!
-//! The replicas of these tests are servers of their own with data of their own, so that a reply
-//! tells where it came from.
+//! The replicas in these tests are independent servers with different data, so that a reply shows
+//! where it came from.
 
 use codis_core::api::Slot;
 use codis_core::slot::SlotId;

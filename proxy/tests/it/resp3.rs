@@ -173,8 +173,8 @@ fn servers_that_do_not_know_resp3_are_asked_first() {
     assert_nobody_dials(&old);
 }
 
-/// One old server among new ones: who meets it is told and loses the connection; everybody is
-/// told at once from then on.
+/// One server is too old. The first client that reaches it gets an error and is disconnected; later
+/// clients are refused immediately.
 #[test]
 fn one_server_that_does_not_know_resp3_ends_it() {
     let new = Server::start(&[]);
@@ -201,7 +201,7 @@ fn one_server_that_does_not_know_resp3_ends_it() {
     assert_nobody_dials(&old);
 }
 
-/// A server that cannot be asked keeps nobody from RESP3.
+/// An unreachable server does not prevent RESP3.
 #[test]
 fn hello_is_answered_while_the_servers_are_down() {
     let mut server = Server::start(&[]);

@@ -100,8 +100,8 @@ fn new_masters_get_the_scripts_at_once() {
     }
 }
 
-/// A server can lose its scripts behind the proxy's back. Nothing ran then, so the call is made
-/// again once the script is there; but not for a script that nobody has loaded.
+/// A server can lose its scripts without the proxy's knowledge. Nothing has run then, so the proxy
+/// loads the script and retries, unless no client has loaded that script.
 #[test]
 fn a_script_that_a_server_lost_is_loaded_for_its_call() {
     let server = Server::start(&[]);
@@ -170,7 +170,7 @@ fn a_server_gets_the_scripts_as_soon_as_it_takes_them() {
     wait_for("it has the script", || has(&next, &name));
 }
 
-/// Locks and job queues go on with the groups that work.
+/// Locks and job queues keep working on the healthy groups.
 #[test]
 fn a_dead_master_keeps_no_script_from_the_others() {
     let mut servers = [Server::start(&[]), Server::start(&[])];

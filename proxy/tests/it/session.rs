@@ -173,8 +173,8 @@ fn idle_sessions_end_and_failures_break_sessions_if_wanted() {
     assert!(client.try_read().is_none());
 }
 
-/// A flood towards a backend that hangs fills bounded queues and then stops the clients; when the
-/// backend goes on, every request is answered.
+/// A flood towards a hung backend fills bounded queues and then blocks the clients. When the
+/// backend resumes, every request is answered.
 #[test]
 fn a_hung_backend_stops_the_clients_that_feed_it() {
     const REQUESTS: usize = 1500;

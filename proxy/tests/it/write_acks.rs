@@ -381,9 +381,9 @@ fn behind_networks(with: Settings) -> (Fixture, Server, Vec<(Server, Relay)>) {
     (fixture, master, replicas)
 }
 
-/// The host of the master is lost: what has not arrived at the replicas by then never does. One of
-/// them, number `late`, is cut off earlier. Gives the one with the highest offset, promoted, and
-/// the other one, which follows it.
+/// The master's host is lost, with all writes that have not reached the replicas. Replica number
+/// `late` is cut off earlier. Promotes the replica with the highest offset, and returns it and the
+/// other one, which follows it.
 fn lose_master(
     fixture: &Fixture,
     mut master: Server,
@@ -410,8 +410,8 @@ fn lose_master(
     [best, other]
 }
 
-/// Writes from many clients, loses the host of the master, and goes on with the best replica. Gives
-/// how many writes were confirmed, and how many of these are lost.
+/// Writes from many clients, loses the master's host, and continues with the best replica. Returns
+/// the number of confirmed writes, and how many of them are lost.
 fn lost_writes(with: Settings, late: usize) -> (usize, usize) {
     let (fixture, master, replicas) = behind_networks(with);
     let answered = || {

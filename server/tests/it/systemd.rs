@@ -9,8 +9,8 @@ use codis_bed::wait::WAIT_MAX;
 
 use super::bed::Server;
 
-/// The start does not time out while sentinels are missing. Then the same process is the server,
-/// tells systemd that it is ready, and stops by a signal.
+/// The start does not time out while sentinels are missing. Then the same process becomes the
+/// server, notifies systemd that it is ready, and stops on a signal.
 #[tokio::test]
 async fn the_process_becomes_the_server() {
     let mut server = Server::new("");

@@ -2,7 +2,7 @@
 
 use super::bed::Server;
 
-/// Runs the program, which must fail; gives what it says.
+/// Runs the program, which must fail, and returns its error output.
 fn refused(server: &Server) -> String {
     let output = server.command().output().unwrap();
     assert_eq!(output.status.code(), Some(1));

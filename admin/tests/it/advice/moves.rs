@@ -1,4 +1,4 @@
-//! Advice about slot moves that cannot start.
+//! Advice about migrations that cannot start.
 
 use codis_bed::product::{Bed, Dashboard, Redis, redis_call};
 use codis_core::slot::SlotId;

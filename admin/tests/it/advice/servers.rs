@@ -1,4 +1,4 @@
-//! Advice about servers and slot moves, in a product that is set up as its findings say.
+//! Advice about servers and migrations, in a product that is set up by following its findings.
 
 use codis_bed::product::{Bed, Dashboard, Redis, figure, redis_call, until};
 use codis_core::slot::SlotId;

@@ -1,4 +1,4 @@
-//! Slot moves run the preflight of an import on their target.
+//! Migrations run the preflight of an import on their target.
 
 use std::process::Output;
 

@@ -98,7 +98,7 @@ async fn copies_of_keys_that_were_deleted_since_the_last_import_are_reported() {
     );
 }
 
-/// Slot moves write through the same connections, and would delete the only other copy.
+/// Migrations write through the same connections, and would delete the only other copy.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_that_a_client_flushes_is_repeated() {
     let bed = Bed::new();

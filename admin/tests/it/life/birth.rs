@@ -6,7 +6,7 @@ use serde_json::json;
 use super::bed::{Life, PRODUCT, call, info, parsed, until};
 use crate::tool::stdout;
 
-/// The dashboard is found, and tells of itself.
+/// The tool finds the dashboard and prints its details.
 pub async fn dashboard(life: &Life) {
     let list = parsed(&life.on_store(&["--dashboard-list"]));
     assert_eq!(
@@ -46,7 +46,7 @@ pub async fn groups(life: &Life) {
     assert_eq!(group.servers[1].datacenter, "east");
     assert_eq!(life.group(2).await.servers.len(), 1);
 
-    // The new server follows nobody until it is told to.
+    // The new server replicates no master until it is ordered to.
     let row = |mark: &str, index: usize, server: &str, link: &str| {
         format!("[{mark}] group-1 [{index}] {server} ==> {link}")
     };

@@ -8,7 +8,7 @@ use super::bed::{Life, PRODUCT, call, info, names_slow_proxy, parsed, until};
 use super::birth::{addr, status};
 use crate::tool::{refusal, stderr, stdout};
 
-/// A proxy is told what to do, by itself and through the dashboard.
+/// Commands for a proxy work directly and through the dashboard.
 pub async fn proxy(life: &Life) {
     let model = parsed(&life.on_proxy(0, &["model"]));
     assert_eq!(model["product_name"], PRODUCT);

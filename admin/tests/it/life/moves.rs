@@ -1,4 +1,4 @@
-//! Slots move from nobody to a group, and are spread evenly.
+//! Offline slots are assigned to a group, and then spread evenly.
 
 use super::bed::{Life, until};
 use crate::tool::stdout;

@@ -59,7 +59,7 @@ async fn shown(admin: &str) -> Value {
     })
 }
 
-/// Whether the proxies have a group's newest state is found out anew all the time.
+/// Removes the flag for proxies that lack a group's newest state: it is constantly recomputed.
 fn in_sync(groups: &mut Value) {
     for group in groups.as_array_mut().unwrap() {
         group["out_of_sync"] = Value::Bool(false);

@@ -32,7 +32,7 @@ async fn acts_outlive(boards: &Boards) {
     .await;
     leader.process.kill();
     until_leads(&standby).await;
-    // At the first look: whoever reads does not wait for luck.
+    // The first read must already have the entry.
     let calls = told(&standby, "group/create/1", "call").await;
     assert_eq!(calls.len(), 1);
     assert_eq!(calls[0]["outcome"], "done");
@@ -65,8 +65,7 @@ async fn acts_outlive_their_leader_in_zookeeper() {
     acts_outlive(&Boards::on(Kind::ZooKeeper)).await;
 }
 
-/// Records of ours are no part of what Codis reads, and a store that cannot take the acts stands in
-/// nobody's way.
+/// Codis does not read the audit records, and a store that cannot write them delays no call.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_shelf_that_cannot_be_written_delays_no_change() {
     let (boards, leader, _standby) = pair_on_directory().await;
@@ -96,7 +95,7 @@ async fn acts_and_steps_can_be_read_apart() {
     let steps: Vec<Value> = serde_json::from_str(&read("of=steps").await.body).unwrap();
     let is_step = |entry: &Value| entry["from"] == "dashboard" || entry["kind"] == "order";
     assert!(steps.iter().all(is_step));
-    // Whoever calls in vain pushes out nobody's acts.
+    // Refused calls do not evict other entries.
     leader.refused("group/create/X/1").await;
     let steps: Vec<Value> = serde_json::from_str(&read("of=steps").await.body).unwrap();
     assert_eq!(steps.last().unwrap()["outcome"], "refused");

@@ -1,5 +1,4 @@
-//! Orders to servers, sentinels and proxies are recorded, those too that nobody asked for and those
-//! that came to nothing.
+//! Orders to servers, sentinels and proxies are recorded, including automatic and failed ones.
 
 use std::path::Path;
 
@@ -16,7 +15,7 @@ async fn orders(dashboard: &Dashboard, is: impl Fn(&Value) -> bool) -> Vec<Value
     all
 }
 
-/// Waits for an order to `to` that begins so, and gives it.
+/// Waits for an order to `to` with this prefix, and returns it.
 async fn order(dashboard: &Dashboard, to: &str, begin: &str) -> Value {
     let found = async || {
         orders(dashboard, |entry| {
@@ -117,8 +116,8 @@ async fn what_proxies_were_told_is_recorded_with_their_answer() {
     assert_eq!(forced.unwrap()["outcome"], "done");
 }
 
-/// Sentinels are told what to watch by nobody's command, and to fail over by an operator's; what
-/// they decide by themselves is adopted in their name.
+/// Sentinels receive their monitors automatically, and a failover order from an operator. Their own
+/// decisions are recorded under their name.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_sentinels_were_told_and_what_they_decided_is_recorded() {
     let bed = Bed::new();
@@ -199,8 +198,8 @@ async fn forgotten_by(dashboard: &Dashboard, sentinel: &str) {
     dashboard
         .put(&format!("sentinels/del/X/{sentinel}/0"))
         .await;
-    // The call makes it forget, and so does what kept it in step: whoever is first. The other one
-    // finds it done, and may order nothing.
+    // Both the call and the background sync remove the monitor. The later one may find nothing left
+    // to order.
     let is_removal = |e: &Value| e["order"] == "SENTINEL REMOVE demo-1" && e["to"] == *sentinel;
     until("one of them has made it forget", async || {
         let removals = orders(dashboard, is_removal).await;

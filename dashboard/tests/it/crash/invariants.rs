@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use super::stage::Stage;
 use codis_bed::product::{Redis, call, redis_call};
 
-/// Slots below this one always belong to somebody.
+/// Slots below this one always have an owner.
 pub const SERVED: u16 = 70;
 
 /// The highest of each number that must not fall, by what it is of.
@@ -31,7 +31,7 @@ impl Heights {
 }
 
 impl Stage {
-    /// Checks everything, when nothing is under way.
+    /// Checks all invariants. No operation may be in progress.
     pub async fn check(&mut self) {
         let stats = self.now().await;
         self.one_owner_a_slot(&stats);
@@ -107,7 +107,7 @@ impl Stage {
         let groups: Vec<Group> = self.all(&paths::groups(product)).await;
         let proxies: Vec<codis_core::model::Proxy> = self.all(&paths::proxies(product)).await;
         let mut slots: Vec<codis_core::model::SlotMapping> = self.all(&paths::slots(product)).await;
-        // A slot without a record is nobody's.
+        // A slot without a record is offline.
         slots.retain(|slot| slot.group_id != 0);
         let told = stats.slots.iter().filter(|slot| slot.group_id != 0);
         let sentinel = self.records.read(&paths::sentinel(product)).await.unwrap();
@@ -258,7 +258,7 @@ fn is_same(one: &Slot, other: &Slot) -> bool {
     place(one) == place(other)
 }
 
-/// Whether a server follows `master`, or nobody when there is none to follow.
+/// Returns true if a server replicates `master`, or is a master when that is `None`.
 async fn follows(addr: &str, master: Option<&str>) -> bool {
     let Ok(info) = redis_call(addr, &["INFO", "replication"]).await else {
         return false;

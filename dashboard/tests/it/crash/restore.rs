@@ -1,5 +1,5 @@
-//! A restore that is killed at its writes: nobody leads on what it left, and the same command
-//! finishes it, beside a dashboard that waits for that.
+//! A restore is killed at each of its writes. No dashboard leads on the partial records, and the
+//! same command finishes the restore while a dashboard waits for it.
 
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::PathBuf;
@@ -18,7 +18,7 @@ use crate::leadership::leads;
 use codis_bed::product::neighbour;
 use codis_bed::stores::{Kind, Store};
 
-/// Slots that the dump gives to somebody: more than one commit takes, and not many more.
+/// The number of slots that the dump assigns: slightly more than fit into one commit.
 const GIVEN: usize = SERVED as usize;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -75,7 +75,7 @@ impl Restore {
         for slot in &mut wanted["slots"].as_array_mut().unwrap()[GIVEN..] {
             slot["group_id"] = 0.into();
         }
-        // Their slots are nobody's now.
+        // Their slots are offline now.
         stage.keys.clear();
         let file = stage.bed.path("dump");
         std::fs::write(&file, wanted.to_string()).unwrap();
@@ -88,10 +88,10 @@ impl Restore {
         admin(stage, &[&file, "--confirm"], fault)
     }
 
-    /// Gives whether the restore was killed.
+    /// Returns true if the restore was killed.
     async fn round(&self, stage: &mut Stage, point: &str, count: u32) -> bool {
         wipe(stage).await;
-        // Terms begin anew with the store.
+        // Terms restart with a new store.
         stage.heights = Heights::default();
         stage.arm(point, count);
         let fault = stage.bed.fault(stage.leader.port);

@@ -98,8 +98,8 @@ pub async fn promote(plan: Plan) {
     stage.at_each_write("promote by sentinels", Promote).await;
 }
 
-/// Stock sentinels choose for themselves, so the one that is to be chosen is made their favourite
-/// first; what its siblings had before is given back, whoever leads then.
+/// Stock sentinels choose the replica themselves, so the chosen one first gets the best priority.
+/// Any later leader restores the priorities of the other replicas.
 pub async fn promote_by_stock(plan: Plan) {
     let point = plan.points[0];
     let mut stage = Stage::new(plan, "").await;
@@ -120,7 +120,7 @@ pub async fn promote_by_stock(plan: Plan) {
     }
 }
 
-/// As [`Promote`], and nobody is left with a priority that was given for the occasion.
+/// Like [`Promote`], and no server keeps a temporary priority.
 struct PromoteByStock<'a> {
     third: &'a Redis,
 }
@@ -176,7 +176,7 @@ impl Operation for Promote {
         stage.ask(&path, "").await
     }
 
-    /// Sentinels go on without any dashboard; it is over when they all say the same.
+    /// Sentinels continue without a dashboard. The promotion has ended when they all agree.
     async fn has_ended(&self, stage: &Stage, stats: &Stats) -> bool {
         for sentinel in &stage.sentinels {
             let Ok(told) = sentinel.call(&["SENTINEL", "MASTERS"]).await else {

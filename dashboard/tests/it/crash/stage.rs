@@ -134,7 +134,7 @@ impl Stage {
         }
     }
 
-    /// Makes a call that may never be answered; gives the status of its answer otherwise.
+    /// Makes a call, and returns its status if there is a response.
     pub async fn ask(&self, path: &str, body: &str) -> Option<u16> {
         let answer = self.call(path, body).await;
         answer.map(|(status, _)| status)
@@ -147,9 +147,8 @@ impl Stage {
         answer.ok().map(|answer| (answer.status, answer.body))
     }
 
-    /// What the leader says, unless it is gone, or has lost the lead for a moment on a machine
-    /// that is busy: then it tells what it read as a standby, and says so. The other one may lead
-    /// then.
+    /// Returns the statistics of the dashboard that leads, if any. On a busy machine the leader may
+    /// lose its lock for a moment, and then marks its responses as stale.
     pub async fn stats(&self) -> Option<Stats> {
         for board in [Some(&self.leader), self.standby.as_ref()] {
             let answer = call(&board?.addr, "GET", "/topom/stats", "").await;
@@ -165,8 +164,8 @@ impl Stage {
         None
     }
 
-    /// The same from one that answers. Whoever met its fault already, at a write of its own, is
-    /// not waited for: what it said last must do.
+    /// Waits for the leader's statistics. If the leader has already hit its fault point, returns
+    /// the last ones that it sent.
     pub async fn now(&self) -> Stats {
         let told = RefCell::new(None);
         self.until("the leader answers", async || {
@@ -208,7 +207,7 @@ impl Stage {
         }
     }
 
-    /// Waits until nothing is under way, by the store as well, and `also` holds.
+    /// Waits until no operation is in progress, also according to the store, and `also` holds.
     pub async fn until_quiet(&self, what: &str, also: impl AsyncFn(&Stats) -> bool) {
         self.until(what, async || match self.stats().await {
             Some(stats) => self.is_at_rest(&stats).await && also(&stats).await,
@@ -264,7 +263,7 @@ impl Stage {
         .await;
     }
 
-    /// Gives these slots to a group, whatever keys they have.
+    /// Assigns these slots to a group without moving their keys.
     pub async fn assign(&self, slots: std::ops::RangeInclusive<u16>, group: u32) -> Option<u16> {
         let slots = slots.map(|id| serde_json::json!({ "id": id, "group_id": group }));
         let body = serde_json::Value::Array(slots.collect()).to_string();
@@ -303,7 +302,7 @@ impl Stage {
         self.due().exists()
     }
 
-    /// The leader dies; gives way to who comes next, whom nobody tells anything.
+    /// Waits until the leader has died and its successor leads, without any command.
     pub async fn succeed(&mut self) {
         self.leader.process.ended().await;
         let died = Instant::now();

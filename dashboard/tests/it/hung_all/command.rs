@@ -82,7 +82,7 @@ async fn the_commands_of_an_operator_answer_while_peers_hang() {
     for words in commands(&world) {
         succeeds(&world, &words).await;
     }
-    // It tells each sentinel.
+    // This command calls each sentinel.
     let (succeeded, text) = run(&world, "--sentinel-resync").await;
     let sentinel = world.sentinel.as_ref().unwrap().addr();
     assert!(!succeeded && text.contains(sentinel), "{text}");

@@ -27,7 +27,7 @@ pub struct World {
     pub bad_token: String,
     pub sentinels: Vec<Redis>,
     pub sentinel: Option<Remote>,
-    /// A sentinel that is in nobody's list.
+    /// A sentinel that is not part of the product.
     pub more: Redis,
     _sites: Vec<(Server, Double)>,
     /// Dropped last: it has the logs that the processes print when a test fails.
@@ -143,7 +143,7 @@ impl World {
         self.sentinels_are_ready(3).await;
     }
 
-    /// So many sentinels know each other and the replicas, and nothing else is to be told to them.
+    /// Waits until `count` sentinels know each other and the replicas, and are in sync.
     pub async fn sentinels_are_ready(&self, count: usize) {
         let has = |fields: &MasterFields, name: &str, value: &str| {
             fields.get(name).is_some_and(|held| held == value)
@@ -213,7 +213,7 @@ impl World {
         .await;
     }
 
-    /// What hung is told what it missed.
+    /// Waits until the peers that hung have caught up.
     pub async fn all_in_step(&self) {
         let wanted = self.board.get("/topom/slots").await;
         until("the proxy that hung holds what is wanted", async || {
@@ -236,7 +236,7 @@ impl World {
         .await;
     }
 
-    /// A dashboard that was told to stop waits for nobody that hangs.
+    /// Checks that a dashboard that is shutting down waits for no hung peer.
     pub async fn process_ends(&mut self) {
         let took = std::time::Instant::now();
         assert!(self.board.process.ended().await.success());

@@ -135,8 +135,7 @@ pub async fn pair_on_directory() -> (Boards, Dashboard, Dashboard) {
     (boards, leader, standby)
 }
 
-/// Creates groups through `board` as fast as they are acknowledged, until `done`. Gives those that
-/// were acknowledged, and when the last call before an error and the first after it were.
+/// Creates groups, and records which calls were acknowledged and which were refused.
 pub struct Writer {
     pub acknowledged: Vec<u32>,
     pub next: u32,
@@ -172,15 +171,15 @@ impl Writer {
         done
     }
 
-    /// Calls again and again until one is acknowledged; gives how long that took.
+    /// Repeats the call until it is acknowledged, and returns how long that took.
     pub async fn until_acknowledged(&mut self, board: &Dashboard) -> Duration {
         let begun = Instant::now();
         until("a call is carried out", async || self.write(board).await).await;
         begun.elapsed()
     }
 
-    /// Asserts that nothing that was acknowledged is lost. A standby whose leader is late tells its
-    /// own records, which are older than what was acknowledged last.
+    /// Asserts that no acknowledged group is lost. It reads from the leader, because a standby's
+    /// own records may be older.
     pub async fn check(&self, board: &Dashboard) {
         let answer = board.read_fresh("/topom/stats").await;
         let stats = Stats::decode(answer.body.as_bytes()).unwrap();

@@ -1,4 +1,4 @@
-//! A leader that is stopped for longer than its lease, and goes on: nothing that it does counts.
+//! A leader that resumes after a stop that outlasted its term can change nothing.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ async fn a_leader_that_was_stopped_stores_nothing_on_zookeeper() {
     stopped(Boards::on(Kind::ZooKeeper)).await;
 }
 
-/// Calls that wait in the sockets of a stopped process: it reads them as soon as it goes on.
+/// Queues calls in the sockets of a stopped process, which reads them as soon as it resumes.
 fn queue(board: &Dashboard, ids: std::ops::Range<u32>) -> JoinSet<(u16, String)> {
     let mut calls = JoinSet::new();
     for id in ids {
@@ -105,8 +105,7 @@ async fn stopped(boards: Boards) {
     assert_eq!(boards.last_leader().await.term, second.next());
 }
 
-/// Not between two changes but in the middle of one, where nobody else may be: before it is made,
-/// and after.
+/// The leader stops while it holds the directory exclusively, before and after it makes a change.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_was_stopped_inside_a_directory_is_replaced() {
     for point in ["store.directory.entered", "store.directory.journal"] {
@@ -156,8 +155,8 @@ async fn a_leader_that_was_stopped_inside_a_directory_is_replaced() {
     }
 }
 
-/// Somebody put back an older copy of the records: the proxies were told of a higher term than
-/// the next one. The leader goes above it by itself.
+/// An older copy of the records was restored, so the proxies know a higher term than the next one.
+/// The leader raises its term automatically.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_term_is_older_than_what_a_proxy_was_told_goes_above_it() {
     let boards = Boards::on_directory();
@@ -174,7 +173,7 @@ async fn a_leader_whose_term_is_older_than_what_a_proxy_was_told_goes_above_it()
     let line = "x-codis-term: 70\r\n";
     let told = codis_bed::product::call_with(&admin, "GET", &path, line, "").await;
     assert_eq!(told.unwrap().status, 200);
-    // Somebody who does not know the secret shuts nobody out.
+    // A caller without the secret cannot lock out the leader.
     let line = "x-codis-term: 900\r\n";
     let path = "/api/proxy/xping/wrong";
     let told = codis_bed::product::call_with(&admin, "GET", path, line, "").await;

@@ -58,7 +58,7 @@ async fn a_living_leader_whose_lock_is_removed_lets_go() {
     assert!(logs.matches("not leading any more").count() >= 5, "{logs}");
 }
 
-/// The flag in a unit file, from the days when a crash left a lock behind, deposes nobody.
+/// The flag, left over in a unit file, does not depose a live leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dashboard_that_starts_with_remove_lock_leaves_a_living_leader_alone() {
     for boards in [Boards::on_directory(), Boards::on(Kind::Etcd)] {

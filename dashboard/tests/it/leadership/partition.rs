@@ -1,4 +1,4 @@
-//! A leader that the network keeps from its coordinator, and from nobody else.
+//! A leader is cut off from its coordinator, and from nothing else.
 
 use std::time::{Duration, Instant};
 

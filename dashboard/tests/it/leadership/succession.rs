@@ -18,7 +18,7 @@ async fn last(records: &Shared) -> LeaderRecord {
     json::decode(&record.unwrap()).unwrap()
 }
 
-/// What takes the lead from a dashboard; gives whether it still runs.
+/// Takes the lead from a dashboard, and returns true if it still runs.
 async fn depose(boards: &Boards, records: &Shared, board: &mut Dashboard, how: u32) {
     match how {
         0 => {
@@ -31,8 +31,8 @@ async fn depose(boards: &Boards, records: &Shared, board: &mut Dashboard, how: u
     *board = boards.start_at(board.port, &[]);
 }
 
-/// The leader stops, is killed, or is robbed of its lock, again and again, while a client writes
-/// through whoever is there. Terms only rise, each has one leader, and what was acknowledged stays.
+/// The leader repeatedly stops, is killed, or loses its lock while a client writes through any
+/// dashboard. Terms only rise, each has one leader, and acknowledged changes are kept.
 #[tokio::test(flavor = "multi_thread")]
 async fn many_leaders_follow_each_other() {
     let boards = Boards::on_directory();

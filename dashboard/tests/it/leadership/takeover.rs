@@ -132,8 +132,8 @@ async fn leaders_change_under_writes_on_a_directory() {
     in_turn(&boards, 30, true).await;
 }
 
-/// The leader is told to stop, killed, or robbed of its lock, again and again, while clients write
-/// through all of them.
+/// The leader is repeatedly shut down, killed, or loses its lock while clients write through all
+/// dashboards.
 async fn in_turn(boards: &Boards, rounds: u32, removes: bool) {
     let mut all = vec![boards.start()];
     until_leads(&all[0]).await;
@@ -181,7 +181,7 @@ async fn in_turn(boards: &Boards, rounds: u32, removes: bool) {
     assert_eq!(leading, 1);
 }
 
-/// The record of an original outlives it. It is cleared by the flag; the term goes on.
+/// The lock of a Codis 3.2 dashboard outlives it. The flag removes it, and the terms continue.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_lock_of_an_original_is_removed_and_the_term_is_not() {
     let boards = Boards::on(Kind::ZooKeeper);

@@ -20,7 +20,7 @@ fn under_way(bed: &Bed) -> usize {
     slots.filter(begun).count()
 }
 
-/// The next dashboard goes on from the records, again and again, while clients write.
+/// Each new dashboard continues from the records while clients write.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_dashboard_is_followed_by_one_that_goes_on() {
     let mut stage = Stage::new("migration_async_numkeys = 1\n", 2).await;

@@ -15,9 +15,9 @@ async fn a_proxy_in_the_dark_that_serves_holds_slots_up_and_spoils_no_key() {
     serves_on(Mode::Dark).await;
 }
 
-/// Clients write through all three. The one that cannot be told anything serves by the routes that
-/// it has, so no slot goes on past a step that it must hold; all clients do. Every acknowledged
-/// write is counted once it is back.
+/// Clients write through all three proxies. The unreachable one serves by its old routes, so no
+/// slot passes a step that it must confirm, but all clients continue. Once it is back, every
+/// acknowledged write is counted.
 async fn serves_on(net: Mode) {
     // A relay that takes connections and passes nothing on looks like a stopped proxy in the end.
     let settings = "migration_async_numkeys = 2\nproxy_silent_max = \"1m\"\n";

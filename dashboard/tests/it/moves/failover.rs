@@ -13,7 +13,8 @@ async fn killed(group: u32) {
     let at = group as usize - 1;
     let heir = Site::new();
     heir.data.follow(&stage.sites[at].data);
-    // It follows the server behind the double of the master, whose address nobody knows.
+    // It replicates the server behind the master's double, whose address the dashboard does not
+    // know.
     let path = format!("group/add/X/{group}/{}?force=1", heir.double.addr);
     stage.dashboard.put(&path).await;
     let sentinel = SentinelDouble::start();
@@ -31,7 +32,7 @@ async fn killed(group: u32) {
         stage.sites[1].has(0, &keys) >= keys.len() / 3
     })
     .await;
-    // Nobody reaches the master any more, so the replica gets all that was ever answered.
+    // The master is unreachable from here on, so the replica gets every acknowledged write.
     stage.sites[at].double.die();
     let offset = |site: &Site, name: &str| {
         let info = site.data.run(&["INFO", "replication"]).text();

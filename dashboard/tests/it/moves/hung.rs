@@ -62,8 +62,8 @@ async fn a_hung_source_stops_no_other_pair() {
     .await;
 }
 
-/// A proxy that is stopped in the middle is not waited for. When it goes on it has the routes of
-/// the past, and its clients' requests wait until it was told the new ones.
+/// A migration does not wait for a stopped proxy. When the proxy resumes, it holds its clients'
+/// requests until it has received the new routes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stopped_proxy_stops_no_slot_and_spoils_no_key() {
     let stage = Stage::new("migration_async_numkeys = 2\n", 2).await;

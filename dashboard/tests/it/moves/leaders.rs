@@ -1,4 +1,4 @@
-//! The leader is killed in the middle, and a standby goes on.
+//! The leader is killed during a migration, and a standby continues it.
 
 use std::process::Command;
 

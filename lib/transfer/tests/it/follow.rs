@@ -194,7 +194,7 @@ async fn redis_8_gives_to_redis_7_by_commands() {
     }
 }
 
-/// The age of codis-server.
+/// Redis 3.2 is the base of codis-server 3.2.
 #[tokio::test(flavor = "multi_thread")]
 async fn redis_3_2_gives_to_redis_7_and_takes_all_but_streams() {
     let Some(old) = peer("redis-3.2") else {

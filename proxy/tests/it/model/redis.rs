@@ -68,7 +68,7 @@ enum Value {
 #[derive(Clone, Debug)]
 struct Entry {
     value: Value,
-    /// Seconds that it was told to live.
+    /// The time to live that was set, in seconds.
     lives: Option<i64>,
 }
 

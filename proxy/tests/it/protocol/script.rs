@@ -1,7 +1,7 @@
 //! Scripts: what to send, and what the reply must be.
 //!
 //! A script begins with the name of a command at the start of a line; an indented line is one
-//! request. What stands before the request tells how its reply is judged:
+//! request. A mark before the request selects how its reply is checked:
 //!
 //! | mark | the reply of the proxy |
 //! |---|---|
@@ -129,7 +129,7 @@ impl Step {
         out
     }
 
-    /// Judges a reply beside the direct server's; an error tells what was wanted.
+    /// Compares a reply with the direct server's. An error describes the expected reply.
     pub fn check(&self, server: Option<&[u8]>, got: &[u8]) -> Result<(), String> {
         let server = server.unwrap_or_default();
         let (fits, wanted) = match &self.compare {
