@@ -140,6 +140,10 @@ async fn blow(lab: &mut Lab, plan: &Plan, progress: &Progress) -> anyhow::Result
     progress.step("master killed, waiting for the failover");
     let (switches, write) = failover(&mut watch, begin).await?;
     listen(&mut watch, AFTER).await?;
+    while blowing.events.load(Ordering::Relaxed) < flood::EVENTS_MIN && begin.elapsed() < SWITCH_MAX
+    {
+        listen(&mut watch, AFTER).await?;
+    }
     blowing.stop.store(true, Ordering::Relaxed);
     while tasks.join_next().await.is_some() {}
     let cut_off = flood::cut_off(deaf).await;

@@ -41,16 +41,9 @@ pub fn options(net: Net, state: &Path) -> Options {
     }
 }
 
-/// Asks, again when a machine that is busy leaves that unanswered.
 async fn ask(addr: &Addr, words: &[&str]) -> redis::Value {
-    let deadline = Instant::now() + UP_MAX;
-    loop {
-        match query::ask(addr, words).await {
-            Ok(answer) => return answer,
-            Err(error) => assert!(Instant::now() < deadline, "{words:?}: {error}"),
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let reply = codis_bed::redis::call(&addr.to_string(), words).await;
+    reply.unwrap_or_else(|error| panic!("{words:?}: {error}"))
 }
 
 async fn keys_in(servers: impl Iterator<Item = &Addr>) -> Vec<i64> {

@@ -88,17 +88,12 @@ impl Cluster {
 
     /// A command that must succeed.
     fn admin(&self, flags: &[&str]) {
-        assert_eq!(self.try_admin(flags), Ok(()), "{flags:?}");
-    }
-
-    fn try_admin(&self, flags: &[&str]) -> Result<(), String> {
         let mut command = Command::new(neighbour("codis-admin"));
         command
             .arg(format!("--dashboard={}", self.admin))
             .args(flags);
         let done = command.output().unwrap();
-        let errors = String::from_utf8_lossy(&done.stderr).into_owned();
-        done.status.success().then_some(()).ok_or(errors)
+        assert!(done.status.success(), "{flags:?}: {done:?}");
     }
 
     async fn stats(&self) -> Stats {
@@ -188,17 +183,7 @@ impl Cluster {
             .find(|server| server.addr != master)
             .unwrap();
         let addr = format!("--addr={}", other.addr);
-        // The dashboard waits 0.7 s for the proxy. If the lock is late, nothing changes; if the new
-        // master is late, the promotion stands and the proxy gets it without another call.
-        wait::until("the dashboard promotes", async || {
-            match self.try_admin(&["--promote-server", "--gid=1", &addr]) {
-                Ok(()) => true,
-                Err(error) if error.ends_with("] resync slots failed\n") => true,
-                Err(error) if error.contains("try again when the proxy answers") => false,
-                Err(error) => panic!("{error}"),
-            }
-        })
-        .await;
+        self.admin(&["--promote-server", "--gid=1", &addr]);
         assert_eq!(self.master().await, other.addr);
         self.all_follow().await;
         wait::until("the proxy follows", async || self.writes().await).await;

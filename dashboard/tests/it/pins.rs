@@ -80,17 +80,10 @@ pub async fn ask<T: FromRedisValue>(peer: &mut Peer, words: &[&str]) -> Result<T
     peer.call(redis::cmd(words[0]).arg(&words[1..])).await
 }
 
-/// Changes pins, and returns the refusal if there is one. It retries if a process was late.
+/// Changes pins, and returns the refusal if there is one.
 pub async fn change(board: &Dashboard, path: &str) -> Option<String> {
-    let deadline = std::time::Instant::now() + ANSWER_MAX;
-    loop {
-        let answer = board.try_put(path, "").await;
-        let cause = (answer.status != 200).then(|| answer.cause());
-        let is_late = |it: &String| it.contains("in time") || it.contains("cannot be checked");
-        if !cause.as_ref().is_some_and(is_late) || std::time::Instant::now() > deadline {
-            return cause;
-        }
-    }
+    let answer = board.try_put(path, "").await;
+    (answer.status != 200).then(|| answer.cause())
 }
 
 fn keys() -> impl Iterator<Item = String> {

@@ -21,7 +21,7 @@ use codis_proxy::settings::Settings;
 use super::harness::{Fixture, Server, patient, spread};
 use player::Player;
 
-const SEEDS: RangeInclusive<u64> = 1..=5;
+const SEEDS: RangeInclusive<u64> = 1..=8;
 /// For each kind of database, with servers in an unusual state.
 const SEEDS_UNWELL: RangeInclusive<u64> = 1..=2;
 const GROUPS: usize = 3;

@@ -68,8 +68,13 @@ impl Fixture {
 
     /// A proxy that is online with all slots spread over `servers`, server n in group n + 1.
     pub fn online(settings: Settings, servers: &[&Server]) -> Self {
+        Self::serving(settings, &spread(servers, 0))
+    }
+
+    /// A proxy that is online with these slots.
+    pub fn serving(settings: Settings, slots: &[Slot]) -> Self {
         let fixture = Self::start(settings);
-        fixture.fill(&spread(servers, 0)).unwrap();
+        fixture.fill(slots).unwrap();
         fixture.put("start").unwrap();
         fixture
     }

@@ -1,11 +1,14 @@
 //! `MULTI`, `EXEC` and `WATCH` across groups, holds and failovers. `protocol` compares replies.
 
+use std::net::TcpListener;
+
 use codis_bed::process::Signal;
+use codis_bed::relay::{Mode, Relay};
 use codis_core::api::Slot;
 use codis_proxy::settings::{Multi, Settings};
 
 use super::harness::{
-    Client, Fixture, Server, Text, key_on, patient, pipeline, slot, spread, wait_for,
+    Client, Fixture, Server, Text, free_port, key_on, patient, pipeline, slot, spread, wait_for,
 };
 use super::write_acks::{MISSING, acked, group, quiet};
 
@@ -165,30 +168,32 @@ fn a_watch_whose_connection_was_lost_reports_a_conflict() {
     assert_eq!(exec(&mut client, &[&format!("INCR {a}")]), "1");
 }
 
-#[test]
-fn a_demoted_master_runs_nothing_and_its_successor_runs_it_once() {
-    assert!((0..5).any(|_| successor_runs_the_transaction()));
-}
-
-/// Returns false if the slots changed while a retry at the old master was in flight. The proxy then
-/// reports an unknown outcome.
-fn successor_runs_the_transaction() -> bool {
-    let (servers, fixture, [a, _]) = two_groups(patient());
+/// Sends a transaction to a demoted master, and returns when that server has refused it.
+fn refused_transaction(fixture: &Fixture, demoted: &Server, key: &str) -> Client {
     let mut client = fixture.client();
-    servers[0].run(&["REPLICAOF", "127.0.0.1", "1"]);
+    demoted.run(&["REPLICAOF", "127.0.0.1", &free_port().to_string()]);
     pipeline(
         &mut client,
-        &["MULTI", &format!("GET {a}"), &format!("INCR {a}")],
+        &["MULTI", &format!("GET {key}"), &format!("INCR {key}")],
     );
     client.send(&["EXEC"]);
+    wait_for("the server refuses the transaction", || {
+        let errors = demoted.run(&["INFO", "errorstats"]).text();
+        errors.contains("errorstat_READONLY")
+    });
     assert!(quiet(&mut client));
+    client
+}
+
+#[test]
+fn a_demoted_master_runs_nothing_and_its_successor_runs_it_once() {
+    let (servers, fixture, [a, _]) = two_groups(patient());
+    let mut client = refused_transaction(&fixture, &servers[0], &a);
+    // The hold returns when no retry is in flight, and prevents the next one.
+    fixture.route(&a, 1, &servers[0], 0, true);
     fixture.fill(&spread(&[&servers[1]], 1)).unwrap();
-    let reply = client.read().text();
-    if reply.ends_with("unknown: the slot has a new master") {
-        assert_eq!(client.text(&["EXISTS", &a]), "0");
-        return false;
-    }
-    assert_eq!(reply, "(nil) 1");
+    assert_eq!(client.read().text(), "(nil) 1");
+    assert_eq!(servers[0].run(&["EXISTS", &a]).text(), "0");
 
     servers[1].run(&["CONFIG", "SET", "maxmemory", "1"]);
     let full = exec(&mut client, &[&format!("INCR {a}")]);
@@ -196,7 +201,24 @@ fn successor_runs_the_transaction() -> bool {
         full.starts_with("-EXECABORT Transaction discarded because of: OOM"),
         "{full}"
     );
-    true
+}
+
+#[test]
+fn a_transaction_without_a_reply_is_not_repeated_at_the_successor() {
+    let servers = [Server::start(&[]), Server::start(&[])];
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let relay = Relay::over(listener, &servers[0].addr());
+    let slots: Vec<Slot> = (0..1024).map(|id| slot(id, 1, &relay.addr, 0)).collect();
+    let fixture = Fixture::serving(patient(), &slots);
+    relay.set(Mode::LoseAnswer(b"EXEC"));
+    let mut client = refused_transaction(&fixture, &servers[0], "k");
+    fixture.fill(&spread(&[&servers[1]], 1)).unwrap();
+    let reply = client.read().text();
+    assert!(
+        reply.ends_with("unknown: the slot has a new master"),
+        "{reply}"
+    );
+    assert_eq!(client.text(&["EXISTS", "k"]), "0");
 }
 
 #[test]

@@ -11,7 +11,7 @@ use codis_bed::product::{
 use codis_core::slot::SlotId;
 
 use super::operator::{
-    Alert, advised, attempt, commands, follow_alert, notes_with, refused, run, shown, until_figure,
+    Alert, advised, commands, follow_alert, notes_with, refused, run, shown, until_figure,
     until_gone, until_served_by, until_writes,
 };
 
@@ -199,10 +199,7 @@ async fn after_a_second_fault_only_force_promotes() {
 
     let values = [("{{ $labels.group }}", "1"), ("REPLICA", &replica.addr)];
     let command = Alert::new("CodisSecondFault").take("--force", &values);
-    // On a busy machine the promotion ends before the proxy has confirmed it, and says so.
-    let forced = attempt(board, &command, &values);
-    let is_promoted = String::from_utf8_lossy(&forced.stderr).contains("the server was promoted");
-    assert!(forced.status.success() || is_promoted, "{forced:?}");
+    run(board, &command, &values);
     until_writes(&product.data, "k").await;
     assert!(has(replica, "kept").await && !has(replica, "lost").await);
     notes_with(board, "Data was lost").await;

@@ -180,13 +180,9 @@ impl Life {
         assert_eq!(stdout(&self.on_board(words)), "", "{words:?}");
     }
 
-    /// A change of slots, which must reach the proxies. The dashboard waits for them for 0.7 s, and
-    /// fills one that is slower without another call.
+    /// A change of slots, which must reach the proxies.
     pub async fn filled(&self, words: &[&str]) {
-        let output = self.on_board(words);
-        if !names_slow_proxy(&output) {
-            assert_eq!(stdout(&output), "", "{words:?}");
-        }
+        self.done(words);
         self.proxies_in_step().await;
     }
 
@@ -257,11 +253,6 @@ impl Life {
 
 fn pattern(action: &Action) -> String {
     format!("{:?} {} {}", action.target, action.verb, action.form)
-}
-
-/// Whether a change was made, and the answer names a proxy that did not take its slots in time.
-pub fn names_slow_proxy(output: &Output) -> bool {
-    stderr(output).ends_with("] resync slots failed\n")
 }
 
 /// What a question printed.

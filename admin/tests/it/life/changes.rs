@@ -1,12 +1,11 @@
 //! What is done to a cluster that serves.
 
-use codis_bed::wait::eventually;
 use codis_core::{paths, xauth};
 use serde_json::json;
 
-use super::bed::{Life, PRODUCT, call, info, names_slow_proxy, parsed, until};
+use super::bed::{Life, PRODUCT, call, info, parsed, until};
 use super::birth::{addr, status};
-use crate::tool::{refusal, stderr, stdout};
+use crate::tool::{refusal, stdout};
 
 /// Commands for a proxy work directly and through the dashboard.
 pub async fn proxy(life: &Life) {
@@ -82,17 +81,8 @@ pub async fn promotion(life: &Life) {
         "group-[1] can't promote master",
     );
     let promote = ["--promote-server", "--gid=1", &addr(new)];
-    // When a proxy does not take the lock in time, nothing changes and the answer says when to call
-    // again.
-    let promoted = eventually("the dashboard promotes it", async || {
-        let output = life.on_board(&promote);
-        (!stderr(&output).contains("ry again when ")).then_some(output)
-    })
-    .await;
-    if !names_slow_proxy(&promoted) {
-        let table = stdout(&promoted);
-        assert!(table.contains("group-1 [0] "), "{table}");
-    }
+    let table = stdout(&life.on_board(&promote));
+    assert!(table.contains("group-1 [0] "), "{table}");
     assert_eq!(life.group(1).await.servers[0].addr, *new);
     assert_eq!(info(new, "role").await.as_deref(), Some("master"));
     until("the old master follows the new one", async || {

@@ -19,6 +19,8 @@ pub(super) const WRITERS: usize = 32;
 const EVENT_BYTES: usize = 900;
 /// Events of one request.
 const EVENTS: u64 = 50;
+/// Enough events to exceed both a subscriber's limit and the kernel's send buffer, 4 MiB each.
+pub(super) const EVENTS_MIN: u64 = (12 << 20) / EVENT_BYTES as u64;
 const RECEIVE_BYTES: usize = 4096;
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -68,7 +70,7 @@ pub(super) async fn cut_off(deaf: Vec<TcpStream>) -> usize {
     for mut stream in deaf {
         let mut rest = Vec::new();
         let read = stream.read_to_end(&mut rest);
-        let ended = tokio::time::timeout(Duration::from_secs(1), read).await;
+        let ended = tokio::time::timeout(PATIENCE, read).await;
         count += usize::from(ended.is_ok());
     }
     count

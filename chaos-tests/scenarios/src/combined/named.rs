@@ -59,6 +59,7 @@ fn planned_changes() -> Script {
     });
     let about = "switchovers and migrations under transactions, queues and subscribers";
     Script {
+        errors_only_in: Some(0),
         applications: vec![1],
         ..script("planned-changes", about, 0, &steps.concat())
     }
