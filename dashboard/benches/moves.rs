@@ -25,7 +25,7 @@ use codis_core::slot::SlotId;
 
 use figures::{Figure, Figures};
 use load::{Command, Load};
-use product::{MEMBERS, Product, SLOTS};
+use product::{MEMBERS, Migration, SLOTS};
 
 /// How long the latency is measured without a migration.
 const REST: Duration = Duration::from_secs(3);
@@ -62,7 +62,7 @@ async fn main() {
     let mut figures = Figures::default();
     for round in 1..=options.rounds {
         eprintln!("round {round} of {}", options.rounds);
-        let product = Product::start(&options.server, options.scan).await;
+        let product = Migration::start(&options.server, options.scan).await;
         let _replica = options.replica.then(|| product.replica_of(2));
         let any_key = any_key(product.fill(options.random_values));
         let took = move_range(&product, &any_key, &mut figures).await;
@@ -88,7 +88,7 @@ fn any_key(keys: Vec<String>) -> Command {
     })
 }
 
-async fn move_range(product: &Product, command: &Command, figures: &mut Figures) -> Duration {
+async fn move_range(product: &Migration, command: &Command, figures: &mut Figures) -> Duration {
     let load = Load::start(product.proxy_addr(), command);
     tokio::time::sleep(REST).await;
     let idle = load.stop();
@@ -117,7 +117,7 @@ async fn move_range(product: &Product, command: &Command, figures: &mut Figures)
     took
 }
 
-async fn move_one_slot(product: &Product, command: &Command, figures: &mut Figures) {
+async fn move_one_slot(product: &Migration, command: &Command, figures: &mut Figures) {
     let load = Load::start(product.proxy_addr(), command);
     let scanned = product.scan(2);
     drop(load.stop());
@@ -132,7 +132,7 @@ async fn move_one_slot(product: &Product, command: &Command, figures: &mut Figur
     figures.add("one slot", load.stop().figures());
 }
 
-fn sync_replica(product: &Product, command: &Command, moved: Duration, figures: &mut Figures) {
+fn sync_replica(product: &Migration, command: &Command, moved: Duration, figures: &mut Figures) {
     let load = Load::start(product.proxy_addr(), command);
     let (took, used) = product.sync_replica(2);
     let measured = [
@@ -145,7 +145,7 @@ fn sync_replica(product: &Product, command: &Command, moved: Duration, figures: 
 }
 
 /// Moves the slot of a large key there and back while clients write nothing but this key.
-async fn move_hot_key(product: &Product, figures: &mut Figures) {
+async fn move_hot_key(product: &Migration, figures: &mut Figures) {
     let slot_of = |key: &String| SlotId::of_key(key.as_bytes()).get();
     let mut names = (0..).map(|n| format!("hot:{n}"));
     let key = names.find(|key| slot_of(key) >= SLOTS).expect("a key");

@@ -20,7 +20,7 @@ mod write_ack;
 use std::path::Path;
 
 use codis_bed::process::Signal;
-use codis_bed::product::{Bed, figure, neighbour, until};
+use codis_bed::product::{Bed, Product, Proxy, figure, neighbour, until};
 
 use super::tool::{stderr, stdout};
 use operator::{
@@ -128,43 +128,40 @@ async fn advice_about_servers_and_slots_works() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removing_lost_sentinels_as_advised_restores_writes() {
-    let bed = Bed::new();
-    let board = bed.dashboard().await;
-    let servers = bed.replicated(1).await;
-    board.fill_group(1, &servers).await;
-    board.assign(0..=1023, 1).await;
-    let mut sentinels = bed.sentinels(&neighbour("codis-sentinel"), &board, 1).await;
-    let (_proxy, admin, data) = bed.proxy().await;
-    board.put(&format!("proxy/create/X/{admin}")).await;
+    // The test waits for the lease to end.
+    let builder = Product::groups(&[1]).settings("ha_lease = \"auto\"");
+    let mut product = builder.sentinels().proxies(1).start().await;
+    let (board, sentinels) = (&product.board, &mut product.sentinels);
+    let Proxy { admin, data, .. } = &product.proxies[0];
     until("the proxy has a lease", async || {
-        figure(&admin, "codis_proxy_group_lease{group=\"1\"}").await == Some(1.0)
+        figure(admin, "codis_proxy_group_lease{group=\"1\"}").await == Some(1.0)
     })
     .await;
     sentinels[1..].iter_mut().for_each(|it| it.process.kill());
-    until_figure(&admin, "codis_proxy_ready", 0.0).await;
-    notes_with(&board, "no lease: 1 of 3 sentinels answer").await;
+    until_figure(admin, "codis_proxy_ready", 0.0).await;
+    notes_with(board, "no lease: 1 of 3 sentinels answer").await;
     board.finding("proxy-fails").await;
-    let status = run(&board, "codis-admin --proxy-status", &[]);
+    let status = run(board, "codis-admin --proxy-status", &[]);
     assert!(stdout(&status).starts_with("[!]"), "{status:?}");
     assert!(stderr(&status).contains("Writes are failing"), "{status:?}");
     let port = sentinels[0].addr.rsplit(':').next().unwrap();
     let values = [("26379", port), ("{{ $labels.product }}", "demo")];
-    follow_alert(&board, "CodisNoQuorum", &values);
+    follow_alert(board, "CodisNoQuorum", &values);
     let ready = [("{{ $labels.node }}:11080", admin.as_str())];
     for alert in ["CodisRequestsFail", "CodisProxyNotReady"] {
         until("the proxy names the cause", async || {
-            follow_alert(&board, alert, &ready).contains("reaches 1 of 3 sentinels")
+            follow_alert(board, alert, &ready).contains("reaches 1 of 3 sentinels")
         })
         .await;
     }
-    until_figure(&admin, "codis_proxy_group_lease{group=\"1\"}", 0.0).await;
+    until_figure(admin, "codis_proxy_group_lease{group=\"1\"}", 0.0).await;
     let first = [("SENTINEL", sentinels[1].addr.as_str())];
-    follow_alert(&board, "CodisWritesStopped", &first);
-    let notes = notes_with(&board, "no lease: 1 of 2 sentinels answer").await;
+    follow_alert(board, "CodisWritesStopped", &first);
+    let notes = notes_with(board, "no lease: 1 of 2 sentinels answer").await;
     let line = notes.lines().find(|it| it.contains("no lease")).unwrap();
-    run(&board, commands(line, "codis-admin")[0], &[]);
-    until_writes(&data, "k").await;
-    until_gone(&board, "Writes are failing").await;
+    run(board, commands(line, "codis-admin")[0], &[]);
+    until_writes(data, "k").await;
+    until_gone(board, "Writes are failing").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

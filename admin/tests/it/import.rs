@@ -12,7 +12,7 @@ mod versions;
 use std::time::Duration;
 
 use codis_bed::plain::{Server, Text as _, free_port, wait_for};
-use codis_bed::product::{Bed, Dashboard, Redis};
+use codis_bed::product::{Dashboard, Product, Redis};
 
 use crate::terminal::Terminal;
 use crate::tool::{admin, refusal, stdout};
@@ -20,16 +20,10 @@ use crate::tool::{admin, refusal, stdout};
 /// After so long without an answer a server takes no writes any more.
 const SILENT: Duration = Duration::from_secs(1);
 
-/// A product of two groups.
-async fn product(bed: &Bed) -> (Dashboard, [Redis; 2]) {
-    let board = bed.dashboard().await;
-    let servers = [bed.redis().await, bed.redis().await];
-    for (group, server) in (1..).zip(&servers) {
-        board.fill_group(group, std::slice::from_ref(server)).await;
-    }
-    board.give(0..=511, 1).await;
-    board.give(512..=1023, 2).await;
-    (board, servers)
+/// Starts two groups of one server, with half of the slots each.
+async fn two_groups() -> Product {
+    let halves = [(0..=511, 1), (512..=1023, 2)];
+    Product::groups(&[0, 0]).slots(&halves).start().await
 }
 
 fn fill(server: &Server) {
@@ -47,8 +41,8 @@ fn fill(server: &Server) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_server_is_imported_and_compared() {
-    let bed = Bed::new();
-    let (board, servers) = product(&bed).await;
+    let product = two_groups().await;
+    let (board, servers) = (&product.board, product.masters::<2>());
     let source = Server::start(&[]);
     fill(&source);
     let client = std::thread::spawn({
@@ -108,8 +102,8 @@ async fn a_running_server_is_imported_and_compared() {
 /// The copy of the first one takes longer than a copy without slots would wait for some.
 #[tokio::test(flavor = "multi_thread")]
 async fn several_servers_are_imported_together() {
-    let bed = Bed::new();
-    let (board, _servers) = product(&bed).await;
+    let product = two_groups().await;
+    let board = &product.board;
     let (large, small) = (Server::start(&[]), Server::start(&[]));
     large.run(&["DEBUG", "POPULATE", "200000"]);
     small.run(&["SET", "one", "1"]);
@@ -125,8 +119,8 @@ async fn several_servers_are_imported_together() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_is_imported() {
-    let bed = Bed::new();
-    let (board, _servers) = product(&bed).await;
+    let product = two_groups().await;
+    let board = &product.board;
     let to = format!("--dashboard={}", board.addr);
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path().display().to_string();
@@ -174,7 +168,7 @@ fn attended(board: &Dashboard, source: &Server) -> Terminal {
     terminal
 }
 
-async fn count(servers: &[Redis], command: &[&str]) -> u64 {
+async fn count(servers: &[&Redis], command: &[&str]) -> u64 {
     let mut sum = 0;
     for server in servers {
         sum += redis::from_redis_value::<u64>(server.call(command).await.unwrap()).unwrap();
@@ -184,14 +178,14 @@ async fn count(servers: &[Redis], command: &[&str]) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_masters_of_a_cluster_are_imported() {
-    let bed = Bed::new();
-    let (board, servers) = product(&bed).await;
+    let product = two_groups().await;
+    let (board, servers) = (&product.board, product.masters::<2>());
     let nodes = cluster();
     // Each node takes the keys of its own slots.
     nodes.iter().for_each(fill);
     nodes[0].run(&["SET", "b", "kept"]);
     nodes[1].run(&["SETRANGE", "{a}large", "1000000", "end"]);
-    let mut import = attended(&board, &nodes[0]);
+    let mut import = attended(board, &nodes[0]);
     // Any argument of these commands may be a key, and some belong to the other node.
     for command in [
         "RPUSH {a}1 x y",
@@ -211,10 +205,10 @@ async fn all_masters_of_a_cluster_are_imported() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_whose_slots_move_is_not_cut_over() {
-    let bed = Bed::new();
-    let (board, _servers) = product(&bed).await;
+    let product = two_groups().await;
+    let board = &product.board;
     let nodes = cluster();
-    let mut import = attended(&board, &nodes[0]);
+    let mut import = attended(board, &nodes[0]);
     let other = nodes[1].run(&["CLUSTER", "MYID"]).text();
     nodes[0].run(&["CLUSTER", "SETSLOT", "0", "MIGRATING", &other]);
     import.enter();
@@ -225,11 +219,11 @@ async fn a_cluster_whose_slots_move_is_not_cut_over() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_that_is_deleted_between_two_tries_is_deleted_in_the_product() {
-    let bed = Bed::new();
-    let (board, servers) = product(&bed).await;
+    let product = two_groups().await;
+    let (board, servers) = (&product.board, product.masters::<2>());
     let source = Server::start(&[]);
     fill(&source);
-    let mut import = attended(&board, &source);
+    let mut import = attended(board, &source);
     let mut client = source.client();
     for command in ["MULTI", "CLIENT KILL TYPE replica", "DEL s:1 h:2", "EXEC"] {
         client.run(&command.split(' ').collect::<Vec<_>>());
@@ -243,14 +237,14 @@ async fn a_key_that_is_deleted_between_two_tries_is_deleted_in_the_product() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_of_the_product_is_not_deleted_because_a_command_names_it() {
-    let bed = Bed::new();
-    let (board, servers) = product(&bed).await;
+    let product = two_groups().await;
+    let (board, servers) = (&product.board, product.masters::<2>());
     let source = Server::start(&[]);
     fill(&source);
     for server in &servers {
         server.call(&["SET", "own", "1"]).await.unwrap();
     }
-    let mut import = attended(&board, &source);
+    let mut import = attended(board, &source);
     source.run(&["BITOP", "OR", "new", "s:1", "own"]);
     source.run(&["DEL", "s:2", "h:2"]);
     import.enter();
@@ -261,11 +255,11 @@ async fn a_key_of_the_product_is_not_deleted_because_a_command_names_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_that_restarts_empty_does_not_empty_the_product() {
-    let bed = Bed::new();
-    let (board, servers) = product(&bed).await;
+    let product = two_groups().await;
+    let (board, servers) = (&product.board, product.masters::<2>());
     let mut source = Server::start(&[]);
     fill(&source);
-    let mut import = attended(&board, &source);
+    let mut import = attended(board, &source);
     source.kill();
     let _empty = Server::start_at(source.port, &[]);
     import.prints("has restarted");
@@ -275,10 +269,10 @@ async fn a_source_that_restarts_empty_does_not_empty_the_product() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cut_over_that_failed_needs_another_enter() {
-    let bed = Bed::new();
-    let (board, _servers) = product(&bed).await;
+    let product = two_groups().await;
+    let board = &product.board;
     let source = Server::start(&[]);
-    let mut import = attended(&board, &source);
+    let mut import = attended(board, &source);
     let mut client = source.client();
     // The copy has its connections; the cut-over opens new ones.
     client.run(&["CONFIG", "SET", "maxclients", "1"]);

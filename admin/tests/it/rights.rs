@@ -9,8 +9,8 @@ use std::path::Path;
 use std::process::Command;
 
 use codis_bed::plain::{Client, Text as _};
-use codis_bed::process::{Process, free_port, neighbour, peer};
-use codis_bed::product::{Bed, Dashboard, Redis, call, until};
+use codis_bed::process::{free_port, neighbour, peer};
+use codis_bed::product::{Bed, Dashboard, Proxy, Redis, call, until};
 
 use crate::tool::{admin_with, refusal, stdout};
 use servers::{DEBIAN, SHIPPED, Server, bed, run};
@@ -36,11 +36,10 @@ async fn group(bed: &Bed, board: &Dashboard, id: u32, version: &str) -> [Server;
     servers
 }
 
-/// Returns a proxy that is online, its admin address and its client address.
-async fn proxy(bed: &Bed, board: &Dashboard) -> (Process, String, String) {
-    let proxy = bed.proxy().await;
-    board.put(&format!("proxy/create/X/{}", proxy.1)).await;
-    until_writes(&proxy.2).await;
+/// Returns a proxy that accepts writes.
+async fn proxy(bed: &Bed, board: &Dashboard) -> Proxy {
+    let proxy = bed.online_proxy(board).await;
+    until_writes(&proxy.data).await;
     proxy
 }
 
@@ -166,7 +165,11 @@ async fn operate(version: &str) -> BTreeSet<String> {
     let sentinels = bed.sentinels(&neighbour("codis-sentinel"), &board, 1).await;
     let check = ["SENTINEL", "SET", "demo-1", "master-write-check", "report"];
     sentinels[0].call(&check).await.unwrap();
-    let (process, proxy_admin, proxy) = proxy(&bed, &board).await;
+    let Proxy {
+        process,
+        admin: proxy_admin,
+        data: proxy,
+    } = proxy(&bed, &board).await;
     admin(&board, "db pin 1-2 --slot 700");
     clients::run_all(&proxy, version, [&first[0], &second[0]]).await;
     migrate(&board, &proxy, [&first[0], &second[0]]).await;
@@ -273,7 +276,11 @@ async fn a_missing_right_is_named_and_stops_what_would_be_unsafe() {
     let second = group(&bed, &board, 2, DEBIAN).await;
     board.give(0..=511, 1).await;
     board.give(512..=1023, 2).await;
-    let (process, _, proxy) = proxy(&bed, &board).await;
+    let Proxy {
+        process,
+        data: proxy,
+        ..
+    } = proxy(&bed, &board).await;
     let set = |user: &str, rule: &str| {
         for master in [&first[0], &second[0]] {
             assert_eq!(master.run(&format!("ACL SETUSER {user} {rule}")), "OK");

@@ -2,8 +2,10 @@
 //! ports.
 
 mod asking;
+mod builder;
 mod findings;
 mod leading;
+mod proxies;
 mod specs;
 mod variants;
 
@@ -12,7 +14,10 @@ pub use crate::process::{Probe, Process, Spec, free_port, neighbour, peer};
 pub use crate::redis::call as redis_call;
 pub use crate::remote::{Hang, Remote};
 pub use crate::wait::{until, until_within};
+pub use builder::{Builder, Product};
 pub use leading::{leads, until_leads, who};
+pub use proxies::Proxy;
+pub use specs::LEASE;
 
 use std::path::{Path, PathBuf};
 
@@ -20,6 +25,7 @@ use codis_core::api::{MasterFields, SentinelStats};
 use codis_core::model::Group;
 use codis_core::records::GroupTopology;
 use codis_core::{json, paths, xauth};
+use specs::overridden;
 use tempfile::TempDir;
 
 /// The product of all tests.
@@ -87,7 +93,7 @@ impl Bed {
 
     /// A dashboard that may have to wait for its lock.
     pub fn dashboard_offline(&self, ip: &str, port: u16, flags: &[&str]) -> Dashboard {
-        let spec = self.usual_dashboard(ip, port).lines(&self.settings);
+        let spec = overridden(self.usual_dashboard(ip, port), &self.settings);
         Dashboard::launch(&spec.args(flags), &self.product)
     }
 
@@ -96,9 +102,8 @@ impl Bed {
         let spec = self
             .usual_dashboard(ip, port)
             .unset("coordinator_name")
-            .unset("coordinator_addr")
-            .lines(lines)
-            .lines(&self.settings);
+            .unset("coordinator_addr");
+        let spec = overridden(overridden(spec, lines), &self.settings);
         Dashboard::launch(&spec.args(flags), &self.product)
     }
 
@@ -174,23 +179,6 @@ impl Bed {
         })
         .await;
         sentinels
-    }
-
-    /// A real proxy; returns its admin address and its client address.
-    pub async fn proxy(&self) -> (Process, String, String) {
-        let (admin, data) = (free_port(), free_port());
-        let process = self.proxy_at(admin, data, &[]).await;
-        (
-            process,
-            format!("127.0.0.1:{admin}"),
-            format!("127.0.0.1:{data}"),
-        )
-    }
-
-    /// A real proxy on these ports, answering.
-    pub async fn proxy_at(&self, admin: u16, data: u16, flags: &[&str]) -> Process {
-        let spec = self.proxy_spec(admin, data).args(flags);
-        spec.set("slot_wait_timeout", "60s").up().await
     }
 }
 

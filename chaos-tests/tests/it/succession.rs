@@ -6,10 +6,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use codis_bed::process::{Process, free_port, local, neighbour};
-use codis_bed::product::{Bed, Redis};
-use codis_bed::{http, redis as bed_redis, wait};
-use codis_core::api::Stats;
+use codis_bed::process::{Process, free_port, neighbour};
+use codis_bed::product::{Product, Redis};
+use codis_bed::{redis as bed_redis, wait};
 
 const DOWN_AFTER: Duration = Duration::from_secs(2);
 /// How long clients may wait for a new master: the time until it counts as down, an election, and
@@ -17,94 +16,63 @@ const DOWN_AFTER: Duration = Duration::from_secs(2);
 /// once a second and wants three failed polls.
 const FOLLOWED_MAX: Duration = Duration::from_secs(45);
 
-struct Cluster {
+struct Succession {
+    /// The codis-ha, while it decides.
+    watcher: Option<Process>,
     servers: Vec<Redis>,
-    admin: String,
-    proxy: String,
-    /// The dashboard, the proxy, and codis-ha while it decides.
-    running: Vec<Process>,
-    bed: Bed,
+    product: Product,
 }
 
 fn port(addr: &str) -> &str {
     addr.rsplit(':').next().unwrap()
 }
 
-impl Cluster {
+impl Succession {
+    /// Starts a proxy, and one group of three servers that owns all slots.
     async fn start() -> Self {
-        let bed = Bed::new();
-        let [admin, proxy, proxy_admin] = [free_port(), free_port(), free_port()];
-        let dashboard = bed
-            .dashboard_spec("127.0.0.1", admin)
-            .set_duration("sentinel_down_after", DOWN_AFTER)
-            .set("sentinel_failover_timeout", "10s");
-        let running = vec![
-            dashboard.up().await,
-            bed.proxy_spec(proxy_admin, proxy).up().await,
-        ];
-        let mut cluster = Self {
-            servers: Vec::new(),
-            admin: local(admin).to_string(),
-            proxy: local(proxy).to_string(),
-            running,
-            bed,
-        };
-        cluster.fill(&local(proxy_admin).to_string()).await;
-        cluster
-    }
-
-    /// One group of three servers that owns all slots.
-    async fn fill(&mut self, proxy_admin: &str) {
-        self.admin(&["--create-group", "--gid=1"]);
+        let down_after = format!("sentinel_down_after = \"{}s\"", DOWN_AFTER.as_secs());
+        let builder = Product::groups(&[]).slots(&[]).settings(&down_after);
+        let product = builder.proxies(1).start().await;
+        let (mut servers, board) = (Vec::new(), &product.board);
         for _ in 0..3 {
             // Without a config file, a server restarts as a master.
-            let spec = self.bed.redis_spec(free_port()).without_file();
+            let spec = product.bed.redis_spec(free_port()).without_file();
             let spec = spec.unset("save").set("appendonly", "yes").sync_at_once();
-            let server = Redis::up(&spec).await;
-            let addr = &server.addr;
-            self.admin(&["--group-add", "--gid=1", &format!("--addr={addr}")]);
-            if !self.servers.is_empty() {
-                self.admin(&["--sync-action", "--create", &format!("--addr={addr}")]);
-            }
-            self.servers.push(server);
+            servers.push(Redis::up(&spec).await);
         }
-        self.admin(&[
-            "--slots-assign",
-            "--beg=0",
-            "--end=1023",
-            "--gid=1",
-            "--confirm",
-        ]);
-        self.admin(&["--create-proxy", &format!("--addr={proxy_admin}")]);
-        self.all_follow().await;
+        board.fill_group(1, &servers).await;
+        for Redis { addr, .. } in &servers[1..] {
+            board.put(&format!("group/action/create/X/{addr}")).await;
+        }
+        board.give(0..=1023, 1).await;
+        let succession = Self {
+            watcher: None,
+            servers,
+            product,
+        };
+        succession.all_follow().await;
+        succession
     }
 
-    fn run(&mut self, program: &str, flags: &[&str]) {
-        let mut command = Command::new(neighbour(program));
-        command.args(flags);
-        let log = self.bed.path(&format!("{program}.log"));
-        self.running.push(Process::start(command, &log));
+    fn start_watcher(&mut self) {
+        let mut command = Command::new(neighbour("codis-ha"));
+        let dashboard = format!("--dashboard={}", self.product.board.addr);
+        command.args([&dashboard, "--interval=1"]);
+        self.watcher = Some(Process::start(command, &self.product.bed.path("ha.log")));
     }
 
     /// A command that must succeed.
     fn admin(&self, flags: &[&str]) {
         let mut command = Command::new(neighbour("codis-admin"));
         command
-            .arg(format!("--dashboard={}", self.admin))
+            .arg(format!("--dashboard={}", self.product.board.addr))
             .args(flags);
         let done = command.output().unwrap();
         assert!(done.status.success(), "{flags:?}: {done:?}");
     }
 
-    async fn stats(&self) -> Stats {
-        let answer = http::call(&self.admin, "GET", "/topom/stats", "")
-            .await
-            .unwrap();
-        Stats::decode(answer.body.as_bytes()).unwrap()
-    }
-
     async fn master(&self) -> String {
-        self.stats().await.group.models[0].servers[0].addr.clone()
+        self.product.board.order(1).await.remove(0)
     }
 
     /// Waits until every server but the master follows the master that is on record.
@@ -124,7 +92,7 @@ impl Cluster {
     }
 
     async fn writes(&self) -> bool {
-        let written = bed_redis::call(&self.proxy, &["SET", "key", "value"]).await;
+        let written = bed_redis::call(self.product.data(), &["SET", "key", "value"]).await;
         written.is_ok()
     }
 
@@ -153,7 +121,7 @@ impl Cluster {
     async fn sentinels(&mut self, program: &Path) -> Vec<(String, Process)> {
         let mut sentinels = Vec::new();
         for _ in 0..3 {
-            let Redis { addr, process } = self.bed.sentinel(program).await;
+            let Redis { addr, process } = self.product.bed.sentinel(program).await;
             self.admin(&["--sentinel-add", &format!("--addr={addr}")]);
             sentinels.push((addr, process));
         }
@@ -192,7 +160,7 @@ impl Cluster {
 
 #[tokio::test]
 async fn every_successor_is_followed_whoever_chose_it() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = Succession::start().await;
     cluster.promotes_by_hand().await;
     let ours = cluster.sentinels(&neighbour("codis-sentinel")).await;
     cluster.survives("our sentinels, after an operator").await;
@@ -203,10 +171,9 @@ async fn every_successor_is_followed_whoever_chose_it() {
     cluster.dismiss(stock);
 
     cluster.promotes_by_hand().await;
-    let dashboard = format!("--dashboard={}", cluster.admin);
-    cluster.run("codis-ha", &[&dashboard, "--interval=1"]);
+    cluster.start_watcher();
     cluster.survives("codis-ha, after stock sentinels").await;
-    let _ended = cluster.running.pop();
+    drop(cluster.watcher.take());
 
     let _stock = cluster.sentinels(Path::new("redis-sentinel")).await;
     cluster

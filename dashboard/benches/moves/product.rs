@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use codis_bed::plain::{Client, Server, Text as _, free_port, wait_for};
-use codis_bed::product::{Bed, Dashboard, Process};
+use codis_bed::product::{Process, Product};
 use codis_core::model::{ActionState, SlotMapping};
 use codis_core::rng::SplitMix64;
 use codis_core::slot::SlotId;
@@ -22,13 +22,10 @@ const BATCH: usize = 1_000;
 const POLL: Duration = Duration::from_millis(10);
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
-pub struct Product {
-    dashboard: Dashboard,
-    proxy: Process,
-    proxy_addr: String,
+pub struct Migration {
+    product: Product,
     program: PathBuf,
     servers: [Server; 2],
-    bed: Bed,
 }
 
 /// Processor time.
@@ -39,35 +36,24 @@ pub struct Cpu {
     pub proxy: Duration,
 }
 
-impl Product {
+impl Migration {
     /// Group 1 has all slots.
     pub async fn start(program: &Path, is_scanned: bool) -> Self {
-        let bed = match is_scanned {
-            true => Bed::with_settings("migration_snapshot_max_memory = \"0\""),
-            false => Bed::new(),
+        let settings = match is_scanned {
+            true => "migration_snapshot_max_memory = \"0\"",
+            false => "",
         };
-        let dashboard = bed.dashboard().await;
         let servers = [(); 2].map(|()| Server::start_program(program, free_port(), &[]));
-        for (group, server) in (1..).zip(&servers) {
-            dashboard.put(&format!("group/create/X/{group}")).await;
-            let path = format!("group/add/X/{group}/{}", server.addr());
-            dashboard.put(&path).await;
-        }
-        dashboard.give(0..=1023, 1).await;
-        let (proxy, admin, proxy_addr) = bed.proxy().await;
-        dashboard.put(&format!("proxy/create/X/{admin}")).await;
+        let builder = Product::groups(&[]).masters(servers.iter().map(Server::addr));
         Self {
-            dashboard,
-            proxy,
-            proxy_addr,
+            product: builder.settings(settings).proxies(1).start().await,
             program: program.to_owned(),
             servers,
-            bed,
         }
     }
 
     pub fn proxy_addr(&self) -> &str {
-        &self.proxy_addr
+        self.product.data()
     }
 
     /// Writes strings and sets to group 1, and returns the keys of the strings.
@@ -104,7 +90,7 @@ impl Product {
     pub async fn move_slots(&self, slots: RangeInclusive<u16>, group: u32) -> Duration {
         let (begun, first, last) = (Instant::now(), slots.start(), slots.end());
         let path = format!("slots/action/create-range/X/{first}/{last}/{group}");
-        self.dashboard.put(&path).await;
+        self.product.board.put(&path).await;
         for id in slots {
             let has_moved = |record: &str| {
                 let slot: SlotMapping = serde_json::from_str(record).expect("JSON");
@@ -124,7 +110,7 @@ impl Product {
     async fn wait(&self, path: &str, condition: impl Fn(&str) -> bool) {
         let deadline = Instant::now() + WAIT_MAX;
         loop {
-            let record = self.bed.record(&format!("/codis3/demo/{path}"));
+            let record = self.product.bed.record(&format!("/codis3/demo/{path}"));
             let record = record.expect("a record");
             if condition(&record) {
                 return;
@@ -169,8 +155,8 @@ impl Product {
     pub fn cpu(&self) -> Cpu {
         Cpu {
             servers: self.servers.each_ref().map(of_server),
-            dashboard: of_process(&self.dashboard.process),
-            proxy: of_process(&self.proxy),
+            dashboard: of_process(&self.product.board.process),
+            proxy: of_process(&self.product.proxies[0].process),
         }
     }
 }

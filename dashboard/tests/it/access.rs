@@ -51,7 +51,7 @@ fn write_list(bed: &Bed, dashboard: &str) -> std::path::PathBuf {
 async fn pages_of_strangers_are_not_obeyed() {
     let bed = Bed::new();
     let dashboard = bed.dashboard().await;
-    let (_proxy, proxy, _) = bed.proxy().await;
+    let proxy = &bed.proxy().await.admin;
     let (_fe, fe) = fe(&bed, &write_list(&bed, &dashboard.addr), "").await;
     let create = format!("/api/topom/group/create/{}/7", xauth::dashboard(PRODUCT));
     let forwarded = format!("{create}?forward={PRODUCT}");
@@ -60,7 +60,7 @@ async fn pages_of_strangers_are_not_obeyed() {
         (&dashboard.addr, "GET", "/topom"),
         (&fe, "PUT", &*forwarded),
         (&fe, "GET", "/list"),
-        (&proxy, "GET", "/proxy"),
+        (proxy, "GET", "/proxy"),
     ] {
         assert_eq!(
             rebound(addr, method, path, "another.example").await,

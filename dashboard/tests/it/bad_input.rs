@@ -9,7 +9,7 @@ use codis_core::xauth;
 use futures_util::future::join_all;
 
 use crate::doubles::ProxyDouble;
-use codis_bed::product::{Answer, Bed, Dashboard, PRODUCT, call};
+use codis_bed::product::{Answer, Bed, PRODUCT, Product, call};
 
 /// The time limit for the response to an invalid request.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
@@ -184,45 +184,24 @@ fn assert_error(answer: &Answer, path: &str) {
     );
 }
 
-struct Cluster {
-    bed: Bed,
-    dashboard: Dashboard,
-    proxy: ProxyDouble,
-}
-
 /// Creates records to damage: a group with a server and slots, an empty group, and a proxy.
-async fn cluster() -> Cluster {
-    let bed = Bed::new();
-    let dashboard = bed.dashboard().await;
-    let redis = bed.redis().await;
-    dashboard.fill_group(1, &[redis]).await;
-    dashboard.put("group/create/X/2").await;
-    let proxy = ProxyDouble::start("proxy").await;
-    dashboard
-        .put(&format!("proxy/create/X/{}", proxy.addr))
-        .await;
-    dashboard.give(0..=9, 1).await;
-    codis_bed::product::until("the marks are cleared", async || {
-        !dashboard.group(1).await.out_of_sync
-    })
-    .await;
-    Cluster {
-        bed,
-        dashboard,
-        proxy,
-    }
+async fn start() -> (Product, ProxyDouble) {
+    let product = Product::groups(&[0]).slots(&[(0..=9, 1)]).start().await;
+    let (board, proxy) = (&product.board, ProxyDouble::start("proxy").await);
+    board.put("group/create/X/2").await;
+    board.put(&format!("proxy/create/X/{}", proxy.addr)).await;
+    let is_in_sync = async || !board.group(1).await.out_of_sync;
+    codis_bed::product::until("the marks are cleared", is_in_sync).await;
+    (product, proxy)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_parameter_of_any_route_is_taken_for_another() {
-    let Cluster {
-        bed,
-        dashboard,
-        proxy,
-    } = cluster().await;
+    let (product, proxy) = start().await;
+    let (bed, dashboard) = (&product.bed, &product.board);
     let routes = routes();
     assert!(routes.len() > 40, "the source is read wrongly: {routes:?}");
-    let before = (records(&bed), proxy.slot(5));
+    let before = (records(bed), proxy.slot(5));
     let ask = async |route: &Route, path: &str| {
         let begun = Instant::now();
         let answer = call(&dashboard.addr, route.method, path, "").await;
@@ -256,7 +235,7 @@ async fn no_parameter_of_any_route_is_taken_for_another() {
             let answer = call(&dashboard.addr, method, &path, "").await.unwrap();
             assert_eq!(answer.status, 404, "{method} {path}");
         }
-        let after = (records(&bed), proxy.slot(5));
+        let after = (records(bed), proxy.slot(5));
         assert!(after == before, "{route:?} changed something");
     }
     assert_eq!(dashboard.stats().await.slots[5].group_id, 1);
@@ -264,8 +243,9 @@ async fn no_parameter_of_any_route_is_taken_for_another() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_body_is_taken_for_another() {
-    let Cluster { bed, dashboard, .. } = cluster().await;
-    let before = records(&bed);
+    let (product, _proxy) = start().await;
+    let (bed, dashboard) = (&product.bed, &product.board);
+    let before = records(bed);
     let nested = "[".repeat(100_000);
     let many: Vec<String> = (0..2000)
         .map(|n| format!("{{\"id\":{},\"group_id\":1}}", n % 1024))
@@ -307,13 +287,13 @@ async fn no_body_is_taken_for_another() {
             let shown = &body[..body.floor_char_boundary(100)];
             assert_error(&answer, &format!("{path} {shown}"));
         }
-        assert!(records(&bed) == before, "{body} changed something");
+        assert!(records(bed) == before, "{body} changed something");
     }
     for path in ["slots/assign/X/offline"] {
         let answer = dashboard.try_put(path, r#"[{"id":1,"group_id":1}]"#).await;
         assert_eq!(answer.cause(), "group of slot-[1] should be 0");
     }
-    assert!(records(&bed) == before);
+    assert!(records(bed) == before);
 }
 
 /// An oversized body is refused by its declared length before it is sent, or cut off if it declares
@@ -321,8 +301,9 @@ async fn no_body_is_taken_for_another() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_too_large_is_refused_on_every_route() {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    let Cluster { bed, dashboard, .. } = cluster().await;
-    let before = records(&bed);
+    let (product, _proxy) = start().await;
+    let (bed, dashboard) = (&product.bed, &product.board);
+    let before = records(bed);
     let large = codis_runtime::http::REQUEST_BYTES_MAX + 1;
     for route in routes() {
         let path = route.with("", "");
@@ -367,6 +348,6 @@ async fn what_is_too_large_is_refused_on_every_route() {
     if let Ok(answer) = answer {
         assert!((400..500).contains(&answer.status), "{}", answer.head);
     }
-    assert!(records(&bed) == before);
+    assert!(records(bed) == before);
     dashboard.stats().await;
 }

@@ -2,7 +2,7 @@
 
 use codis_core::epoch::Epoch;
 
-use codis_bed::product::{Bed, Dashboard, Redis, free_port, neighbour, redis_call, until};
+use codis_bed::product::{Bed, Dashboard, Proxy, Redis, free_port, neighbour, redis_call, until};
 
 /// Writes fifty keys through a proxy; whether all were taken.
 async fn written(proxy: &str) -> bool {
@@ -30,12 +30,11 @@ async fn a_cluster_comes_up_loses_a_master_and_goes_on() {
     let bed = Bed::new();
     let mut dashboard = bed.dashboard().await;
     let (mut one, two) = two_groups(&bed, &dashboard).await;
-    let (_proxy, admin, data) = bed.proxy().await;
-    dashboard.put(&format!("proxy/create/X/{admin}")).await;
+    let Proxy { data, .. } = &bed.online_proxy(&dashboard).await;
     let _sentinels = bed
         .sentinels(&neighbour("codis-sentinel"), &dashboard, 1)
         .await;
-    assert!(written(&data).await);
+    assert!(written(data).await);
     for master in [&one[0], &two[0]] {
         let size = master.call(&["DBSIZE"]).await.unwrap();
         let size: u64 = redis::from_redis_value(size).unwrap();
@@ -49,7 +48,7 @@ async fn a_cluster_comes_up_loses_a_master_and_goes_on() {
     .await;
     assert!(bed.held().epoch > Epoch::ZERO && bed.held().master == one[1].addr);
     until("every key can be written again", async || {
-        written(&data).await
+        written(data).await
     })
     .await;
     until("the mark is cleared", async || {
@@ -62,7 +61,7 @@ async fn a_cluster_comes_up_loses_a_master_and_goes_on() {
     dashboard = bed.dashboard().await;
     assert_eq!(dashboard.order(1).await[0], one[1].addr);
     assert_eq!(dashboard.stats().await.proxy.models.len(), 1);
-    assert!(written(&data).await);
+    assert!(written(data).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -71,7 +70,7 @@ async fn a_real_proxy_that_starts_anew_serves_again() {
     let dashboard = bed.dashboard().await;
     let _servers = two_groups(&bed, &dashboard).await;
     let (admin, data) = (free_port(), free_port());
-    let mut proxy = bed.proxy_at(admin, data, &[]).await;
+    let mut proxy = bed.proxy_at(admin, data, &[]).await.process;
     dashboard
         .put(&format!("proxy/create/X/127.0.0.1:{admin}"))
         .await;

@@ -25,7 +25,7 @@ use codis_core::api::Stats;
 use codis_core::model::{ActionState, Group};
 
 use codis_bed::stores::{Kind, Store};
-use stage::{Ground, Stage};
+use stage::{CrashRun, Ground};
 
 /// More writes than any operation makes.
 const WRITES_MAX: u32 = 200;
@@ -81,18 +81,18 @@ impl Plan {
 /// An operation that an operator requests.
 trait Operation {
     /// Prepares a round, with no crash point armed.
-    async fn prepare(&mut self, stage: &mut Stage);
+    async fn prepare(&mut self, stage: &mut CrashRun);
 
     /// Sends the request. Returns the status of the response, or `None` if none arrived.
-    async fn begin(&mut self, stage: &Stage) -> Option<u16>;
+    async fn begin(&mut self, stage: &CrashRun) -> Option<u16>;
 
     /// Checks whether the operation is finished or undone, once the cluster is idle.
-    async fn has_ended(&self, _stage: &Stage, _stats: &Stats) -> bool {
+    async fn has_ended(&self, _stage: &CrashRun, _stats: &Stats) -> bool {
         true
     }
 }
 
-impl Stage {
+impl CrashRun {
     /// Starts `operation` on a dashboard that dies at its first store write, then on one that dies
     /// at its second, until one survives; and repeats that for each crash point. Each time the next
     /// leader alone must bring the operation to an end.

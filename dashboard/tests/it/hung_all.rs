@@ -13,7 +13,7 @@ use codis_core::model::ActionState;
 use calls::Calls;
 use codis_bed::product::{Hang, until};
 use codis_bed::relay::Mode;
-use world::{HELD, World};
+use world::{HELD, HungPeers};
 
 /// A call that waited for a proxy, or for an order to a server or a sentinel, would take at least
 /// this long.
@@ -21,7 +21,7 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the ages of the hung peers' reports in milliseconds, if all other reports are fresh. On
 /// a busy machine a healthy peer may miss one poll.
-fn ages(world: &World, stats: &Stats) -> Option<Vec<u64>> {
+fn ages(world: &HungPeers, stats: &Stats) -> Option<Vec<u64>> {
     let servers = stats
         .group
         .stats
@@ -50,7 +50,7 @@ fn ages(world: &World, stats: &Stats) -> Option<Vec<u64>> {
 }
 
 /// Those that hang are marked wherever figures are shown, and get older.
-async fn are_stale_and_age(world: &World) {
+async fn are_stale_and_age(world: &HungPeers) {
     let mut before = Vec::new();
     until("all that hang are marked, and they alone", async || {
         let marked = ages(world, &world.board.stats().await);
@@ -79,7 +79,7 @@ async fn are_stale_and_age(world: &World) {
 }
 
 /// Slots between two groups that are well wait for the proxy, whose clients may reach it.
-async fn slots_wait(world: &World) {
+async fn slots_wait(world: &HungPeers) {
     world
         .board
         .put("slots/action/create-range/X/330/333/5")
@@ -111,7 +111,7 @@ async fn slots_wait(world: &World) {
 }
 
 /// Without sentinels a promotion needs all proxies that may serve.
-async fn promotion_is_refused(world: &World) {
+async fn promotion_is_refused(world: &HungPeers) {
     let before = world.board.order(2).await;
     let begun = Instant::now();
     let path = format!("group/promote/X/2/{}", before[1]);
@@ -136,7 +136,7 @@ async fn promotion_is_refused(world: &World) {
 /// The clients of a proxy that is out of reach may reach it, so changes of their slots wait for it.
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_waits_for_peers_whose_packets_are_dropped() {
-    let world = World::new().await;
+    let world = HungPeers::new().await;
     let term = world.term().await;
     world.hang(Hang::Behind(Mode::Dark)).await;
     // Before and after the proxy counts as unreachable.
@@ -154,7 +154,7 @@ async fn nothing_waits_for_peers_whose_packets_are_dropped() {
 /// A stopped proxy holds its clients' requests when it resumes, so nothing waits for it.
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_waits_for_peers_that_are_stopped() {
-    let mut world = World::new().await;
+    let mut world = HungPeers::new().await;
     world.add_sentinels().await;
     let term = world.term().await;
     world.hang(Hang::Stopped).await;

@@ -1,6 +1,6 @@
 //! Sentinels and servers that restart without their state.
 
-use codis_bed::product::{Bed, neighbour, redis_call, until};
+use codis_bed::product::{Bed, Proxy, neighbour, redis_call, until};
 use codis_core::api::Problem;
 use codis_core::json;
 use codis_core::model::GroupServer;
@@ -14,9 +14,8 @@ async fn a_failover_that_only_the_proxies_remember_is_kept() {
     board.fill_group(1, &servers).await;
     board.assign(0..=1023, 1).await;
     let mut sentinels = bed.sentinels(&binary, &board, 1).await;
-    let (_proxy, admin, data) = bed.proxy().await;
-    board.put(&format!("proxy/create/X/{admin}")).await;
-    let writes = async |key| redis_call(&data, &["SET", key, "v"]).await.is_ok();
+    let Proxy { data, .. } = &bed.online_proxy(&board).await;
+    let writes = async |key| redis_call(data, &["SET", key, "v"]).await.is_ok();
     until("writes succeed", async || writes("before").await).await;
 
     board.process.kill();
@@ -34,7 +33,7 @@ async fn a_failover_that_only_the_proxies_remember_is_kept() {
     })
     .await;
     until("writes resume", async || writes("after").await).await;
-    let found = redis_call(&data, &["EXISTS", "during"]).await.unwrap();
+    let found = redis_call(data, &["EXISTS", "during"]).await.unwrap();
     assert_eq!(found, Value::Int(1));
 }
 

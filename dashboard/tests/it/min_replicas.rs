@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use codis_bed::product::{Bed, Redis, neighbour, redis_call, until};
+use codis_bed::product::{Bed, Proxy, Redis, neighbour, redis_call, until};
 use redis::{Value, from_redis_value};
 
 const NAME: &str = "min-slaves-to-write";
@@ -61,23 +61,22 @@ async fn clients_see_no_refusal_when_the_master_is_replaced() {
     board.fill_group(1, &servers).await;
     board.assign(0..=1023, 1).await;
     let _sentinels = bed.sentinels(&neighbour("codis-sentinel"), &board, 2).await;
-    let (_proxy, admin, proxy) = bed.proxy().await;
-    board.put(&format!("proxy/create/X/{admin}")).await;
+    let Proxy { data: proxy, .. } = &bed.online_proxy(&board).await;
     until_set(&servers, &["1"; 3]).await;
     until("writes are confirmed", async || {
-        redis_call(&proxy, &["SET", "k", "0"]).await.is_ok()
+        redis_call(proxy, &["SET", "k", "0"]).await.is_ok()
     })
     .await;
     servers[0].process.kill();
     let master = servers[0].addr.clone();
     for number in 0..500 {
-        let written = redis_call(&proxy, &["SET", "k", &number.to_string()]).await;
+        let written = redis_call(proxy, &["SET", "k", &number.to_string()]).await;
         assert!(written.is_ok(), "{written:?}");
         if number > 10 && board.order(1).await[0] != master {
             break;
         }
     }
     assert_ne!(board.order(1).await[0], master);
-    let read = redis_call(&proxy, &["GET", "k"]).await.unwrap();
+    let read = redis_call(proxy, &["GET", "k"]).await.unwrap();
     assert!(matches!(read, Value::BulkString(_)), "{read:?}");
 }

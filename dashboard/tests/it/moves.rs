@@ -19,6 +19,7 @@ mod routes;
 mod stock;
 
 use std::net::TcpStream;
+use std::ops::{Deref, DerefMut};
 use std::sync::atomic::Ordering;
 
 use codis_core::api::{SlotActionSection, Stats};
@@ -26,7 +27,7 @@ use codis_core::model::{ActionState, SlotMapping};
 
 use codis_bed::double::Double;
 use codis_bed::plain::Server;
-use codis_bed::product::{Bed, Dashboard, Process, call, until};
+use codis_bed::product::{Bed, Builder, Dashboard, Product, Proxy, call, until};
 use load::{Load, keys_of};
 
 /// Slots that move in a test, and the keys of each.
@@ -35,12 +36,12 @@ const KEYS: usize = 6;
 const DATABASES: u32 = 2;
 
 /// A group of one server that knows its slots.
-struct Site {
+struct SlotServer {
     data: Server,
     double: Double,
 }
 
-impl Site {
+impl SlotServer {
     fn new() -> Self {
         let data = Server::start(&[]);
         let double = Double::before(&data);
@@ -65,65 +66,64 @@ enum Kind {
     Stock,
 }
 
-/// A dashboard, groups of one server each, and two proxies; group 1 has all slots.
-struct Stage {
-    bed: Bed,
-    dashboard: Dashboard,
-    sites: Vec<Site>,
-    proxies: Vec<(Process, String, String)>,
+/// Groups of one server each, and two proxies; group 1 has all slots.
+struct Migration {
+    product: Product,
+    sites: Vec<SlotServer>,
 }
 
-impl Stage {
-    async fn new(settings: &str, groups: u32) -> Self {
-        let bed = Bed::with_settings(settings);
-        let dashboard = bed.dashboard().await;
-        Self::around(bed, dashboard, groups).await
+impl Deref for Migration {
+    type Target = Product;
+
+    fn deref(&self) -> &Product {
+        &self.product
+    }
+}
+
+impl DerefMut for Migration {
+    fn deref_mut(&mut self) -> &mut Product {
+        &mut self.product
+    }
+}
+
+impl Migration {
+    async fn new(settings: &str, groups: usize) -> Self {
+        Self::of(settings, &vec![Kind::Codis; groups]).await
     }
 
-    /// The same with a dashboard that is there already.
-    async fn around(bed: Bed, dashboard: Dashboard, groups: u32) -> Self {
-        let kinds = vec![Kind::Codis; groups as usize];
-        Self::of(bed, dashboard, &kinds).await
+    async fn of(settings: &str, kinds: &[Kind]) -> Self {
+        let (builder, sites) = Self::describe(kinds);
+        let product = builder.settings(settings).start().await;
+        Self { product, sites }
     }
 
-    /// Groups of these servers.
-    async fn of(bed: Bed, dashboard: Dashboard, kinds: &[Kind]) -> Self {
-        let sites: Vec<Site> = kinds.iter().map(|_| Site::new()).collect();
-        for (group, (site, kind)) in (1..).zip(sites.iter().zip(kinds)) {
-            dashboard.put(&format!("group/create/X/{group}")).await;
-            let addr = match kind {
-                Kind::Codis => site.double.addr.clone(),
-                Kind::Stock => site.data.addr(),
-            };
-            dashboard.put(&format!("group/add/X/{group}/{addr}")).await;
-        }
-        dashboard.give(0..=1023, 1).await;
-        let mut proxies = Vec::new();
-        for _ in 0..2 {
-            let proxy = bed.proxy().await;
-            dashboard.put(&format!("proxy/create/X/{}", proxy.1)).await;
-            proxies.push(proxy);
-        }
-        Self {
-            bed,
-            dashboard,
-            sites,
-            proxies,
-        }
+    /// Two groups under a dashboard that already leads.
+    async fn around(bed: Bed, board: Dashboard) -> Self {
+        let (builder, sites) = Self::describe(&[Kind::Codis; 2]);
+        let product = builder.start_with(bed, board).await;
+        Self { product, sites }
+    }
+
+    fn describe(kinds: &[Kind]) -> (Builder, Vec<SlotServer>) {
+        let sites: Vec<SlotServer> = kinds.iter().map(|_| SlotServer::new()).collect();
+        let addrs = sites.iter().zip(kinds).map(|(site, kind)| match kind {
+            Kind::Codis => site.double.addr.clone(),
+            Kind::Stock => site.data.addr(),
+        });
+        (Product::groups(&[]).masters(addrs).proxies(2), sites)
     }
 
     /// Clients of both proxies.
     fn load(&self) -> Load {
-        let addrs = self.proxies.iter().map(|(_, _, data)| data.clone());
-        Load::start(addrs.collect(), keys_of(SLOTS, KEYS), DATABASES)
+        Load::start(self.data_addrs(), keys_of(SLOTS, KEYS), DATABASES)
     }
 
     async fn slots(&self) -> Vec<SlotMapping> {
-        self.dashboard.stats().await.slots
+        self.board.stats().await.slots
     }
 
     async fn slot_action(&self) -> SlotActionSection {
-        self.dashboard.stats().await.slot_action
+        self.board.stats().await.slot_action
     }
 
     /// Waits until the slots of the test belong to `group` and have no action.
@@ -172,14 +172,14 @@ impl Stage {
                 "{key} in db {db} of group {owner} is {at_owner}: {counted:?}"
             );
         }
-        self.proxies_are_told().await;
+        self.until_proxies_are_filled().await;
         late
     }
 
     /// Both proxies hold what the dashboard wants.
-    async fn proxies_are_told(&self) {
-        let wanted = self.dashboard.get("/topom/slots").await;
-        for (_, admin, _) in &self.proxies {
+    async fn until_proxies_are_filled(&self) {
+        let wanted = self.board.get("/topom/slots").await;
+        for Proxy { admin, .. } in &self.proxies {
             until("the proxy holds what is wanted", async || {
                 let held = call(admin, "GET", "/proxy/slots", "").await.unwrap();
                 let held: serde_json::Value = serde_json::from_str(&held.body).unwrap();
@@ -202,32 +202,32 @@ fn states(stats: &Stats) -> Vec<ActionState> {
 
 /// Migrates all slots of the test while clients write to them through two proxies.
 async fn slots_move_under_load(settings: &str) {
-    let stage = Stage::new(settings, 3).await;
+    let stage = Migration::new(settings, 3).await;
     // A replica of the group that the slots go to, which proxies may read from.
     let replica = stage.bed.redis().await;
     let (host, port) = stage.sites[1].double.addr.split_once(':').unwrap();
     replica.call(&["REPLICAOF", host, port]).await.unwrap();
     let path = format!("group/add/X/2/{}", replica.addr);
-    stage.dashboard.put(&path).await;
+    stage.board.put(&path).await;
     let path = format!("group/replica-groups/X/2/{}/1", replica.addr);
-    stage.dashboard.put(&path).await;
+    stage.board.put(&path).await;
     let load = stage.load();
     load.warm_up();
     let (first, last) = (SLOTS.start, SLOTS.end - 1);
     let path = format!("slots/action/create-range/X/{first}/{last}/2");
-    stage.dashboard.put("slots/action/disabled/X/1").await;
-    stage.dashboard.put(&path).await;
-    let refused = stage.dashboard.assign(first..=last, 3).await;
+    stage.board.put("slots/action/disabled/X/1").await;
+    stage.board.put(&path).await;
+    let refused = stage.board.assign(first..=last, 3).await;
     assert_eq!(
         (refused.status, refused.cause().as_str()),
         (800, "slot-[0] action already exists")
     );
-    stage.dashboard.put("slots/action/disabled/X/0").await;
+    stage.board.put("slots/action/disabled/X/0").await;
     stage.moved_to(2).await;
     load.go_on();
     stage.check(load, false).await;
     until("the replica may be read from again", async || {
-        let held = call(&stage.proxies[0].1, "GET", "/proxy/slots", "")
+        let held = call(&stage.proxies[0].admin, "GET", "/proxy/slots", "")
             .await
             .unwrap();
         let held: serde_json::Value = serde_json::from_str(&held.body).unwrap();

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use codis_bed::double::Double;
 use codis_bed::plain::Server;
-use codis_bed::product::{Bed, Dashboard, PRODUCT, Process, Redis, call, until};
+use codis_bed::product::{Dashboard, PRODUCT, Product, Proxy, Redis, call, until};
 use codis_core::model::SlotAction;
 use codis_core::records::GroupTopology;
 use codis_core::slot::SlotId;
@@ -17,57 +17,31 @@ use crate::doubles::ProxyDouble;
 
 const ANSWER_MAX: std::time::Duration = std::time::Duration::from_secs(60);
 
-/// Two groups with half of the slots each, and two proxies.
-struct Stage {
-    bed: Bed,
-    board: Dashboard,
-    servers: [Redis; 2],
-    /// Each with its admin address and its address for clients.
-    proxies: [(Process, String, String); 2],
+/// Starts two groups with half of the slots each, and two proxies.
+async fn start() -> Product {
+    let builder = Product::groups(&[0, 0]).slots(&[(0..=511, 1), (512..=1023, 2)]);
+    builder.proxies(2).start().await
 }
 
-impl Stage {
-    async fn new() -> Self {
-        let bed = Bed::new();
-        let board = bed.dashboard().await;
-        let servers = [bed.redis().await, bed.redis().await];
-        for (group, server) in (1..).zip(&servers) {
-            board.fill_group(group, std::slice::from_ref(server)).await;
-        }
-        board.give(0..=511, 1).await;
-        board.give(512..=1023, 2).await;
-        let proxies = [bed.proxy().await, bed.proxy().await];
-        for (_, admin, _) in &proxies {
-            board.put(&format!("proxy/create/X/{admin}")).await;
-        }
-        Self {
-            bed,
-            board,
-            servers,
-            proxies,
-        }
-    }
+/// Returns the number of keys in a database at each group.
+async fn sizes(product: &Product, db: u16) -> Vec<u64> {
+    let size = async |server: &Redis| {
+        let mut peer = connect(&server.addr, db).await;
+        ask(&mut peer, &["DBSIZE"]).await.unwrap()
+    };
+    join_all(product.groups.iter().flatten().map(size)).await
+}
 
-    /// Returns the number of keys in a database at each group.
-    async fn sizes(&self, db: u16) -> Vec<u64> {
-        let size = async |server: &Redis| {
-            let mut peer = connect(&server.addr, db).await;
-            ask(&mut peer, &["DBSIZE"]).await.unwrap()
-        };
-        join_all(self.servers.iter().map(size)).await
-    }
-
-    async fn migrate(&self, slot: u16, group: u32) {
-        let path = format!("slots/action/create/X/{slot}/{group}");
-        self.board.put(&path).await;
-        until("the slot has migrated and is swept", async || {
-            let held = &self.board.stats().await.slots[usize::from(slot)];
-            let actions = self.bed.record(&paths::ha_slot_action(PRODUCT));
-            (held.group_id, &held.action) == (group, &SlotAction::default())
-                && !actions.unwrap().contains("copies")
-        })
-        .await;
-    }
+async fn migrate(product: &Product, slot: u16, group: u32) {
+    let path = format!("slots/action/create/X/{slot}/{group}");
+    product.board.put(&path).await;
+    until("the slot has migrated and is swept", async || {
+        let held = &product.board.stats().await.slots[usize::from(slot)];
+        let actions = product.bed.record(&paths::ha_slot_action(PRODUCT));
+        (held.group_id, &held.action) == (group, &SlotAction::default())
+            && !actions.unwrap().contains("copies")
+    })
+    .await;
 }
 
 pub async fn connect(addr: &str, db: u16) -> Peer {
@@ -92,39 +66,39 @@ fn keys() -> impl Iterator<Item = String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pinned_database_stays_whole_through_migrations_and_a_new_leader() {
-    let mut stage = Stage::new().await;
-    assert_eq!(change(&stage.board, "db/pin/X/3,4?slot=7").await, None);
+    let mut product = start().await;
+    assert_eq!(change(&product.board, "db/pin/X/3,4?slot=7").await, None);
     for db in [0, 3] {
-        let mut client = connect(&stage.proxies[0].2, db).await;
+        let mut client = connect(&product.proxies[0].data, db).await;
         for key in keys() {
             let () = ask(&mut client, &["SET", &key, &key]).await.unwrap();
         }
     }
-    assert_eq!(stage.sizes(3).await, [100, 0]);
-    let refusal = change(&stage.board, "db/unpin/X/3,4").await.unwrap();
+    assert_eq!(sizes(&product, 3).await, [100, 0]);
+    let refusal = change(&product.board, "db/unpin/X/3,4").await.unwrap();
     assert!(refusal.contains("has 100 keys in database 3"), "{refusal}");
-    let refusal = change(&stage.board, "db/pin/X/0").await.unwrap();
+    let refusal = change(&product.board, "db/pin/X/0").await.unwrap();
     assert!(refusal.contains("keys in database 0"), "{refusal}");
-    let refusal = change(&stage.board, "db/pin/X/16").await.unwrap();
+    let refusal = change(&product.board, "db/pin/X/16").await.unwrap();
     assert!(refusal.contains("has no database 16"), "{refusal}");
 
-    stage.board.process.kill();
-    stage.board = stage.bed.dashboard().await;
+    product.board.process.kill();
+    product.board = product.bed.dashboard().await;
     // Some keys of the pinned database hash to this slot.
     let mut hashed = keys().map(|key| SlotId::of_key(key.as_bytes()).get());
     let other = hashed.find(|slot| (8..512).contains(slot)).unwrap();
-    stage.migrate(other, 2).await;
-    assert_eq!(stage.sizes(3).await, [100, 0]);
-    stage.migrate(7, 2).await;
-    assert_eq!(stage.sizes(3).await, [0, 100]);
+    migrate(&product, other, 2).await;
+    assert_eq!(sizes(&product, 3).await, [100, 0]);
+    migrate(&product, 7, 2).await;
+    assert_eq!(sizes(&product, 3).await, [0, 100]);
     for db in [0, 3] {
-        let mut client = connect(&stage.proxies[1].2, db).await;
+        let mut client = connect(&product.proxies[1].data, db).await;
         for key in keys() {
             let value: String = ask(&mut client, &["GET", &key]).await.unwrap();
             assert_eq!(value, key);
         }
     }
-    for (_, admin, _) in &stage.proxies {
+    for Proxy { admin, .. } in &product.proxies {
         let slots = call(admin, "GET", "/proxy/slots", "").await.unwrap().body;
         let slots: Vec<codis_core::api::Slot> = json::decode(slots.as_bytes()).unwrap();
         let order = [0, 512, other, 7].map(|id| &slots[usize::from(id)]);
@@ -137,7 +111,7 @@ async fn a_pinned_database_stays_whole_through_migrations_and_a_new_leader() {
 /// and not at the second. A key that its own DEL does not find was lost.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_write_is_lost_while_pins_change() {
-    let stage = Stage::new().await;
+    let product = start().await;
     // The clients pause longer after each refusal, so that the change succeeds on any machine.
     let (is_over, pause) = (AtomicBool::new(false), AtomicU64::new(0));
     let write = async |addr: &str| {
@@ -159,7 +133,7 @@ async fn no_write_is_lost_while_pins_change() {
         for path in ["pin/X/3?slot=7", "pin/X/3?slot=700", "unpin/X/3"].repeat(2) {
             pause.store(2, Ordering::Relaxed);
             until("the pin changes", async || {
-                let refusal = change(&stage.board, &format!("db/{path}")).await;
+                let refusal = change(&product.board, &format!("db/{path}")).await;
                 refusal.is_none_or(|refusal| {
                     assert!(refusal.contains("keys in database 3"), "{refusal}");
                     pause.store(2 * pause.load(Ordering::Relaxed), Ordering::Relaxed);
@@ -170,20 +144,16 @@ async fn no_write_is_lost_while_pins_change() {
         }
         is_over.store(true, Ordering::Relaxed);
     };
-    let clients = join_all(stage.proxies.iter().map(|proxy| write(&proxy.2)));
+    let clients = join_all(product.proxies.iter().map(|proxy| write(&proxy.data)));
     join(clients, operator).await;
-    assert_eq!(stage.sizes(3).await, [0, 0]);
-    assert_eq!(stage.bed.record(&paths::ha_pins(PRODUCT)), None);
+    assert_eq!(sizes(&product, 3).await, [0, 0]);
+    assert_eq!(product.bed.record(&paths::ha_pins(PRODUCT)), None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn programs_without_pins_are_refused_before_and_after_a_pin() {
-    let Stage {
-        bed,
-        board,
-        servers: _servers,
-        proxies,
-    } = Stage::new().await;
+    let product = start().await;
+    let (bed, board, proxies) = (&product.bed, &product.board, &product.proxies);
     let (old_proxy, data) = (ProxyDouble::start("old").await, Server::start(&[]));
     let old_server = Double::before(&data);
     board.put("group/create/X/3").await;
@@ -197,11 +167,11 @@ async fn programs_without_pins_are_refused_before_and_after_a_pin() {
     ];
     for (add, remove) in &additions {
         board.put(add).await;
-        let refusal = change(&board, "db/pin/X/1").await.unwrap();
+        let refusal = change(board, "db/pin/X/1").await.unwrap();
         assert!(refusal.contains("does not support"), "{refusal}");
         board.put(remove).await;
     }
-    assert_eq!(change(&board, "db/pin/X/1").await, None);
+    assert_eq!(change(board, "db/pin/X/1").await, None);
     for (add, _) in &additions {
         let refusal = board.refused(add).await;
         assert!(refusal.contains("does not support"), "{refusal}");
@@ -212,7 +182,7 @@ async fn programs_without_pins_are_refused_before_and_after_a_pin() {
     let error = json::decode::<GroupTopology>(record.as_bytes()).unwrap_err();
     assert!(error.to_string().contains("upgrade codis-dashboard"));
     // The dashboard of Codis 3.2 sends slots without a layout.
-    let admin = &proxies[0].1;
+    let admin = &proxies[0].admin;
     let models = board.stats().await.proxy.models;
     let model = models.iter().find(|it| it.admin_addr == *admin).unwrap();
     let path = format!(

@@ -115,10 +115,10 @@ async fn proxies_confirm_writes_as_the_product_says() {
         value.map(str::to_owned)
     };
     let mut dashboard = bed.dashboard_with("proxy_write_ack = 1").await;
-    let (_proxy, addr, _) = bed.proxy().await;
-    assert_eq!(needed(&addr).await.as_deref(), Some("0"));
+    let addr = &bed.proxy().await.admin;
+    assert_eq!(needed(addr).await.as_deref(), Some("0"));
     dashboard.put(&format!("proxy/create/X/{addr}")).await;
-    assert_eq!(needed(&addr).await.as_deref(), Some("1"));
+    assert_eq!(needed(addr).await.as_deref(), Some("1"));
     let original = ProxyDouble::start("p").await;
     let path = format!("proxy/create/X/{}", original.addr);
     dashboard.put(&path).await;
@@ -128,7 +128,7 @@ async fn proxies_confirm_writes_as_the_product_says() {
     dashboard.process.kill();
     let _dashboard = bed.dashboard_with("proxy_write_ack = 2").await;
     until("it has the new number", async || {
-        needed(&addr).await.as_deref() == Some("2")
+        needed(addr).await.as_deref() == Some("2")
     })
     .await;
 }

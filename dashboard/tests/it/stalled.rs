@@ -7,107 +7,69 @@ use rustix::process::Signal;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use codis_bed::product::{Answer, Bed, Dashboard, Process, Redis, figure, until};
+use codis_bed::product::{Answer, Builder, Product, Proxy, Redis, figure, until};
 
 /// A call that waited for a stopped proxy would take this long, the timeout of a fill.
 const FILL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Two groups of one server, all slots at the first, and two proxies that serve.
-struct World {
-    board: Dashboard,
-    servers: Vec<Redis>,
-    good: Proxy,
-    bad: Proxy,
+/// The proxy that keeps running, and the one that is stopped.
+const GOOD: usize = 0;
+const BAD: usize = 1;
+
+/// Two groups of one server, and two proxies.
+fn two_proxies() -> Builder {
+    Product::groups(&[0, 0]).proxies(2)
 }
 
-struct Proxy {
-    process: Process,
-    admin: String,
-    data: String,
+async fn connect(proxy: &Proxy) -> TcpStream {
+    TcpStream::connect(&proxy.data).await.unwrap()
 }
 
-impl Proxy {
-    async fn start(bed: &Bed, board: &Dashboard) -> Self {
-        let (process, admin, data) = bed.proxy().await;
-        board.put(&format!("proxy/create/X/{admin}")).await;
-        Self {
-            process,
-            admin,
-            data,
-        }
-    }
-
-    async fn client(&self) -> TcpStream {
-        TcpStream::connect(&self.data).await.unwrap()
-    }
-
-    /// Whether a request to the server has no answer yet.
-    async fn waits_for(&self, server: &Redis) -> bool {
-        let answer = codis_bed::product::call(&self.admin, "GET", "/metrics", "").await;
-        let metrics = answer.unwrap().body;
-        let mut lines = metrics.lines();
-        lines.any(|line| {
-            line.starts_with("codis_proxy_backend_in_flight_requests")
-                && line.contains(&server.addr)
-                && !line.ends_with(" 0")
-        })
-    }
-
-    async fn figures(&self) -> codis_core::api::ProxyStats {
-        let answer = codis_bed::product::call(&self.admin, "GET", "/proxy/stats", "").await;
-        codis_core::json::decode(answer.unwrap().body.as_bytes()).unwrap()
-    }
+/// Whether a request to the server has no answer yet.
+async fn waits_for(proxy: &Proxy, server: &Redis) -> bool {
+    let answer = codis_bed::product::call(&proxy.admin, "GET", "/metrics", "").await;
+    let metrics = answer.unwrap().body;
+    let mut lines = metrics.lines();
+    lines.any(|line| {
+        line.starts_with("codis_proxy_backend_in_flight_requests")
+            && line.contains(&server.addr)
+            && !line.ends_with(" 0")
+    })
 }
 
-impl World {
-    async fn new(bed: &Bed) -> Self {
-        let board = bed.dashboard().await;
-        let mut servers = Vec::new();
-        for group in 1..=2 {
-            let server = bed.redis().await;
-            board.fill_group(group, std::slice::from_ref(&server)).await;
-            servers.push(server);
-        }
-        board.give(0..=1023, 1).await;
-        let good = Proxy::start(bed, &board).await;
-        let bad = Proxy::start(bed, &board).await;
-        Self {
-            board,
-            servers,
-            good,
-            bad,
-        }
-    }
+async fn figures(proxy: &Proxy) -> codis_core::api::ProxyStats {
+    let answer = codis_bed::product::call(&proxy.admin, "GET", "/proxy/stats", "").await;
+    codis_core::json::decode(answer.unwrap().body.as_bytes()).unwrap()
+}
 
-    /// Assigns a slot, and returns the response and its latency.
-    async fn assign(&self, slot: u16, group: u32) -> (Answer, Duration) {
-        let begun = Instant::now();
-        let answer = self.board.assign(slot..=slot, group).await;
-        (answer, begun.elapsed())
-    }
+/// Assigns a slot, and returns the response and its latency.
+async fn assign(product: &Product, slot: u16, group: u32) -> (Answer, Duration) {
+    let begun = Instant::now();
+    let answer = product.board.assign(slot..=slot, group).await;
+    (answer, begun.elapsed())
+}
 
-    /// Assigns a slot back and forth until the dashboard no longer waits for the stopped proxy.
-    /// Returns how long that took.
-    async fn until_nobody_waits(&self, slot: u16) -> Duration {
-        let mut group = 1;
-        until("the stopped proxy is not waited for", async || {
-            group = 3 - group;
-            let (answer, took) = self.assign(slot, group).await;
-            assert!(took < FILL_TIMEOUT, "{took:?}");
-            answer.status == 200
-        })
-        .await
-    }
-
-    /// Stops a proxy. Right after that an edit is refused: the proxy may still serve.
-    async fn stop_bad(&self, slot: u16) {
-        self.bad.process.signal(Signal::STOP);
-        let (answer, took) = self.assign(slot, 2).await;
-        assert_eq!(answer.status, 800);
-        let cause = answer.cause();
-        assert!(cause.ends_with("resync slots failed"), "{cause}");
+/// Assigns a slot back and forth until the dashboard no longer waits for the stopped proxy.
+/// Returns how long that took.
+async fn until_not_waited_for(product: &Product, slot: u16) -> Duration {
+    let mut group = 1;
+    until("the stopped proxy is not waited for", async || {
+        group = 3 - group;
+        let (answer, took) = assign(product, slot, group).await;
         assert!(took < FILL_TIMEOUT, "{took:?}");
-    }
+        answer.status == 200
+    })
+    .await
+}
+
+/// Stops a proxy. Right after that an edit is refused: the proxy may still serve.
+async fn stop_bad(product: &Product, slot: u16) {
+    product.proxies[BAD].process.signal(Signal::STOP);
+    let (answer, took) = assign(product, slot, 2).await;
+    assert_eq!(answer.status, 800);
+    let cause = answer.cause();
+    assert!(cause.ends_with("resync slots failed"), "{cause}");
+    assert!(took < FILL_TIMEOUT, "{took:?}");
 }
 
 async fn say(client: &mut TcpStream, words: &[&str]) {
@@ -136,54 +98,63 @@ async fn holds(server: &Redis, key: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stopped_proxy_is_not_waited_for_and_goes_on_by_the_newest_routes() {
-    let bed = Bed::new();
-    let world = World::new(&bed).await;
+    let product = two_proxies().start().await;
     let slot = SlotId::of_key(b"k").get();
-    let (mut client, mut other) = (world.bad.client().await, world.good.client().await);
+    let (mut client, mut other) = (
+        connect(&product.proxies[BAD]).await,
+        connect(&product.proxies[GOOD]).await,
+    );
     for client in [&mut client, &mut other] {
         ask(client, &["SET", "k", "old"], "+OK\r\n").await;
     }
-    world.stop_bad(slot).await;
-    world.until_nobody_waits(slot).await;
+    stop_bad(&product, slot).await;
+    until_not_waited_for(&product, slot).await;
     // It counts as stopped now. The slot changes its owner while a request waits in its socket.
-    world.board.give(slot..=slot, 2).await;
+    product.board.give(slot..=slot, 2).await;
     say(&mut client, &["SET", "k", "new"]).await;
-    world.bad.process.signal(Signal::CONT);
+    product.proxies[BAD].process.signal(Signal::CONT);
     hear(&mut client, "+OK\r\n").await;
-    assert!(holds(&world.servers[1], "k").await, "by the newest routes");
-    let at_source = world.servers[0].call(&["GET", "k"]).await.unwrap();
+    assert!(
+        holds(&product.groups[1][0], "k").await,
+        "by the newest routes"
+    );
+    let at_source = product.groups[0][0].call(&["GET", "k"]).await.unwrap();
     assert_eq!(redis::from_redis_value::<String>(at_source).unwrap(), "old");
-    let figures = world.bad.figures().await;
+    let figures = figures(&product.proxies[BAD]).await;
     assert!(figures.stall_fence && figures.stalls > 0, "{figures:?}");
     // The word has come, and the next stop is fenced like the first.
     ask(&mut client, &["GET", "k"], "$3\r\nnew\r\n").await;
-    world.board.give(slot..=slot, 1).await;
+    product.board.give(slot..=slot, 1).await;
     ask(&mut client, &["GET", "k"], "$3\r\nold\r\n").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proxy_whose_dashboard_is_gone_serves_on_after_a_stop() {
-    let bed = Bed::new();
-    let world = World::new(&bed).await;
-    let mut client = world.bad.client().await;
+    let product = two_proxies().start().await;
+    let mut client = connect(&product.proxies[BAD]).await;
     ask(&mut client, &["SET", "k", "old"], "+OK\r\n").await;
     until("the fence is armed", async || {
-        world.bad.process.log().contains("stall fence enabled")
+        product.proxies[BAD]
+            .process
+            .log()
+            .contains("stall fence enabled")
     })
     .await;
-    world.board.process.signal(Signal::STOP);
-    world.bad.process.signal(Signal::STOP);
+    product.board.process.signal(Signal::STOP);
+    product.proxies[BAD].process.signal(Signal::STOP);
     // The stop is what is tested: it must last longer than what raises the fence.
     tokio::time::sleep(Duration::from_millis(2800)).await;
     let begun = Instant::now();
-    world.bad.process.signal(Signal::CONT);
+    product.proxies[BAD].process.signal(Signal::CONT);
     ask(&mut client, &["GET", "k"], "$3\r\nold\r\n").await;
     let held = begun.elapsed();
     assert!(
         held > Duration::from_millis(2500),
         "ha_hold is 3 s: {held:?}"
     );
-    let counted = async |name: &str| figure(&world.bad.admin, &format!("codis_proxy_{name}")).await;
+    let counted = async |name: &str| {
+        figure(&product.proxies[BAD].admin, &format!("codis_proxy_{name}")).await
+    };
     for name in ["stalls", "stall_fences", "stall_fences_expired"] {
         assert!(
             counted(&format!("{name}_total")).await >= Some(1.0),
@@ -192,27 +163,26 @@ async fn a_proxy_whose_dashboard_is_gone_serves_on_after_a_stop() {
     }
     let seconds = counted("stall_fence_held_seconds_total").await;
     assert!(seconds > Some(2.5), "{seconds:?}");
-    world.board.process.signal(Signal::CONT);
+    product.board.process.signal(Signal::CONT);
     let (stalls, leads) = (
         format!(
             "codis_dashboard_proxy_stalls{{proxy=\"{}\"}}",
-            world.bad.admin
+            product.proxies[BAD].admin
         ),
         "codis_dashboard_leader",
     );
     until("a dashboard that leads tells of the stalls", async || {
-        figure(&world.board.addr, leads).await == Some(1.0)
-            && figure(&world.board.addr, &stalls).await >= Some(1.0)
+        figure(&product.board.addr, leads).await == Some(1.0)
+            && figure(&product.board.addr, &stalls).await >= Some(1.0)
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proxy_that_is_gone_is_not_waited_for() {
-    let bed = Bed::new();
-    let mut world = World::new(&bed).await;
-    world.bad.process.kill();
-    let took = world.until_nobody_waits(7).await;
+    let mut product = two_proxies().start().await;
+    product.proxies[BAD].process.kill();
+    let took = until_not_waited_for(&product, 7).await;
     assert!(
         took < Duration::from_secs(10),
         "no silence to wait for: {took:?}"
@@ -221,34 +191,34 @@ async fn a_proxy_that_is_gone_is_not_waited_for() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_hangs_delays_no_fill_of_other_groups() {
-    let mut bed = Bed::new();
     // A proxy waits for half of it.
-    bed.proxy_settings = "ha_hold = \"20s\"\n".to_owned();
-    let world = World::new(&bed).await;
+    let builder = two_proxies().proxy_settings("ha_hold = \"20s\"");
+    let product = builder.start().await;
     let hung = SlotId::of_key(b"k").get();
     let other = (hung + 1) % 1024;
-    world.board.give(other..=other, 2).await;
-    let mut client = world.good.client().await;
+    product.board.give(other..=other, 2).await;
+    let mut client = connect(&product.proxies[GOOD]).await;
     ask(&mut client, &["SET", "k", "v"], "+OK\r\n").await;
     // A request is in flight to the server, so a proxy waits before it moves the slot away.
-    world.servers[0].process.signal(Signal::STOP);
+    product.groups[0][0].process.signal(Signal::STOP);
     say(&mut client, &["GET", "k"]).await;
     until("the request is on its way", async || {
-        world.good.waits_for(&world.servers[0]).await
+        waits_for(&product.proxies[GOOD], &product.groups[0][0]).await
     })
     .await;
     let at_group = async |slot: u16| {
-        let answer = codis_bed::product::call(&world.good.admin, "GET", "/proxy/slots", "").await;
+        let answer =
+            codis_bed::product::call(&product.proxies[GOOD].admin, "GET", "/proxy/slots", "").await;
         let slots: Vec<codis_core::api::Slot> =
             codis_core::json::decode(answer.unwrap().body.as_bytes()).unwrap();
         slots[usize::from(slot)].backend_addr_group_id
     };
-    let ((moved, _), (answer, took, meanwhile)) = tokio::join!(world.assign(hung, 2), async {
+    let ((moved, _), (answer, took, meanwhile)) = tokio::join!(assign(&product, hung, 2), async {
         until("the edit is stored", async || {
-            world.board.stats().await.slots[usize::from(hung)].group_id == 2
+            product.board.stats().await.slots[usize::from(hung)].group_id == 2
         })
         .await;
-        let (answer, took) = world.assign(other, 1).await;
+        let (answer, took) = assign(&product, other, 1).await;
         (answer, took, at_group(hung).await)
     });
     // The other slot still waits when this one is done, so this one did not wait for it.
@@ -263,5 +233,5 @@ async fn a_server_that_hangs_delays_no_fill_of_other_groups() {
         at_group(hung).await == 2
     })
     .await;
-    world.servers[0].process.signal(Signal::CONT);
+    product.groups[0][0].process.signal(Signal::CONT);
 }

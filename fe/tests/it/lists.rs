@@ -2,7 +2,7 @@
 
 use super::browser::Browser;
 use super::page::open;
-use codis_bed::product::{Bed, redis_call};
+use codis_bed::product::{Product, redis_call};
 
 async fn assert_page(page: &mut Browser, list: &str, range: &str, rows: u64) {
     page.shows(&format!("{list} .pager"), range).await;
@@ -12,22 +12,17 @@ async fn assert_page(page: &mut Browser, list: &str, range: &str, rows: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_requests_and_history_are_paged() {
-    let mut bed = Bed::new();
-    bed.proxy_settings = "slowlog_log_slower_than = \"0ms\"\n".to_owned();
-    let dashboard = bed.dashboard().await;
-    let servers = [bed.redis().await];
-    dashboard.fill_group(1, &servers).await;
-    dashboard.give(0..=1023, 1).await;
-    let (_proxy, admin, data) = bed.proxy().await;
-    dashboard.put(&format!("proxy/create/X/{admin}")).await;
+    let builder = Product::groups(&[0]).proxy_settings("slowlog_log_slower_than = \"0ms\"");
+    let product = builder.proxies(1).start().await;
+    let (bed, dashboard, data) = (&product.bed, &product.board, product.data());
     for n in 0..60 {
-        redis_call(&data, &["GET", &format!("slow-{n:02}")])
+        redis_call(data, &["GET", &format!("slow-{n:02}")])
             .await
             .unwrap();
         dashboard.put(&format!("group/create/X/{}", 100 + n)).await;
     }
 
-    let (_fe, mut page) = open(&bed, &dashboard, "demo/traffic?q=slow-").await;
+    let (_fe, mut page) = open(bed, dashboard, "demo/traffic?q=slow-").await;
     assert_page(&mut page, "#slowlog", "1–25 of 60", 25).await;
     page.shows("#slowlog tbody tr", "slow-59").await;
     page.click("#slowlog button", "Next").await;

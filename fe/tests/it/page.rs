@@ -6,7 +6,9 @@ use rustix::process::Signal;
 
 use super::browser::Browser;
 use super::{Fe, write_list};
-use codis_bed::product::{Bed, Dashboard, PRODUCT, Redis, free_port, neighbour, redis_call};
+use codis_bed::product::{
+    Bed, Dashboard, PRODUCT, Product, Redis, free_port, neighbour, redis_call,
+};
 use codis_bed::product::{until, until_leads};
 
 /// Opens the page at `hash`. It lists the product of `dashboard`, and one without a dashboard.
@@ -23,18 +25,13 @@ pub async fn open(bed: &Bed, dashboard: &Dashboard, hash: &str) -> (Fe, Browser)
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failover_is_shown_from_the_start_page_to_its_timeline() {
-    let mut bed = Bed::with_settings("proxy_write_ack = \"sync\"\n");
-    bed.proxy_settings = "slowlog_log_slower_than = \"0ms\"\n".to_owned();
-    let dashboard = bed.dashboard().await;
-    let mut servers = bed.replicated(1).await;
-    dashboard.fill_group(1, &servers).await;
-    dashboard.give(0..=1023, 1).await;
-    let _sentinels = bed
-        .sentinels(&neighbour("codis-sentinel"), &dashboard, 1)
-        .await;
-    let (_proxy, admin, data) = bed.proxy().await;
-    dashboard.put(&format!("proxy/create/X/{admin}")).await;
-    let (_fe, mut page) = open(&bed, &dashboard, "").await;
+    let builder = Product::groups(&[1])
+        .settings("proxy_write_ack = \"sync\"")
+        .proxy_settings("slowlog_log_slower_than = \"0ms\"");
+    let mut product = builder.sentinels().proxies(1).start().await;
+    let (bed, dashboard, servers) = (&product.bed, &product.board, &mut product.groups[0]);
+    let data = &product.proxies[0].data;
+    let (_fe, mut page) = open(bed, dashboard, "").await;
     page.shows("#products tbody tr:first-child", "No dashboard answers.")
         .await;
     page.shows("#products tbody tr:last-child", "There is only one proxy.")
@@ -62,7 +59,7 @@ async fn a_failover_is_shown_from_the_start_page_to_its_timeline() {
         .await;
 
     let markup = "<img src=x onerror=alert(1)>";
-    redis_call(&data, &["SET", markup, "v"]).await.unwrap();
+    redis_call(data, &["SET", markup, "v"]).await.unwrap();
     page.click("nav.tabs a", "Traffic").await;
     page.shows("#slowlog", markup).await;
     page.click("nav.tabs a", "Overview").await;

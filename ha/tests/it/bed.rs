@@ -3,56 +3,52 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use codis_bed::process::{Process, free_port, local, neighbour};
+use codis_bed::process::{Process, free_port, neighbour};
+use codis_bed::product::Product;
 pub use codis_bed::product::Redis;
-use codis_bed::product::{self, Dashboard, PRODUCT};
 use codis_bed::wait::eventually;
 pub use codis_bed::wait::until;
 use codis_core::api::Stats;
 
 /// Everything that a test starts.
-pub struct Bed {
-    pub dashboard: Dashboard,
-    files: product::Bed,
+pub struct Watched {
+    pub product: Product,
 }
 
-impl Bed {
+impl Watched {
     /// An empty product with a dashboard.
     pub async fn new() -> Self {
-        let files = product::Bed::new();
-        let spec = files.dashboard_spec("127.0.0.1", free_port());
-        let dashboard = Dashboard::launch(&spec, PRODUCT);
-        dashboard.online().await;
-        Self { dashboard, files }
+        let product = Product::groups(&[]).slots(&[]).start().await;
+        Self { product }
     }
 
     /// Kills the dashboard and starts it again.
     pub async fn restart_dashboard(&mut self) {
-        self.dashboard.process.restart().unwrap();
-        self.dashboard.online().await;
+        self.product.board.process.restart().unwrap();
+        self.product.board.online().await;
     }
 
     pub fn addr(&self) -> String {
-        self.dashboard.addr.clone()
+        self.product.board.addr.clone()
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
-        self.files.path(name)
+        self.product.bed.path(name)
     }
 
     /// A change that must succeed; `X` stands for the secret.
     pub async fn put(&self, path: &str) {
-        self.dashboard.put(path).await;
+        self.product.board.put(path).await;
     }
 
     pub async fn stats(&self) -> Stats {
-        self.dashboard.stats().await
+        self.product.board.stats().await
     }
 
     /// The entry of this call in the audit log, once the call has ended.
     pub async fn audited(&self, what: &str) -> serde_json::Value {
         eventually("the call is in the audit log", || async {
-            let calls = self.dashboard.audit("call").await;
+            let calls = self.product.board.audit("call").await;
             calls.into_iter().find(|entry| entry["what"] == what)
         })
         .await
@@ -60,13 +56,13 @@ impl Bed {
 
     /// The servers of group 1 in order.
     pub async fn order(&self) -> Vec<String> {
-        self.dashboard.order(1).await
+        self.product.board.order(1).await
     }
 
     /// Group 1 of a master with one replica that is in sync; both are known to the dashboard.
     pub async fn pair(&self) -> [Redis; 2] {
         let pair = [self.redis().await, self.redis().await];
-        self.dashboard.fill_group(1, &pair).await;
+        self.product.board.fill_group(1, &pair).await;
         let [master, replica] = pair;
         self.put(&format!("group/action/create/X/{}", replica.addr))
             .await;
@@ -90,20 +86,32 @@ impl Bed {
 
     /// The same with these lines in its file.
     pub async fn redis_with(&self, port: u16, lines: &str) -> Redis {
-        Redis::up(&self.files.redis_spec(port).sync_at_once().lines(lines)).await
+        Redis::up(
+            &self
+                .product
+                .bed
+                .redis_spec(port)
+                .sync_at_once()
+                .lines(lines),
+        )
+        .await
     }
 
     /// A sentinel of ours.
     pub async fn sentinel(&self) -> Redis {
-        self.files.sentinel(&neighbour("codis-sentinel")).await
+        self.product
+            .bed
+            .sentinel(&neighbour("codis-sentinel"))
+            .await
     }
 
     /// A real proxy that is online.
     pub async fn proxy(&self) -> Process {
-        let admin = free_port();
-        let process = self.files.proxy_spec(admin, free_port()).up().await;
-        self.put(&format!("proxy/create/X/{}", local(admin))).await;
-        process
+        self.product
+            .bed
+            .online_proxy(&self.product.board)
+            .await
+            .process
     }
 
     /// A codis-ha that polls each second.

@@ -4,7 +4,7 @@ use std::process::{Command, Output};
 
 use rustix::process::Signal;
 
-use crate::bed::{Bed, says, until};
+use crate::bed::{Watched, says, until};
 use codis_bed::http::call;
 use codis_bed::process::free_port;
 
@@ -44,7 +44,7 @@ fn what_cannot_run_says_why_and_exits_1() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_dashboard_that_answers_is_asked_and_figures_are_served() {
-    let bed = Bed::new().await;
+    let bed = Watched::new().await;
     let port = free_port();
     let (listen, nobody) = (format!("127.0.0.1:{port}"), free_port());
     let mut command = Command::new(env!("CARGO_BIN_EXE_codis-ha"));

@@ -2,12 +2,12 @@
 
 use rustix::process::Signal;
 
-use crate::bed::{Bed, says, sees, until};
+use crate::bed::{Watched, says, sees, until};
 use codis_bed::process::free_port;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_master_is_replaced_and_follows_when_it_returns() {
-    let bed = Bed::new().await;
+    let bed = Watched::new().await;
     let [mut master, replica] = bed.pair().await;
     master.call(&["SET", "k", "v"]).await.unwrap();
     until("the write is replicated", async || {
@@ -39,7 +39,7 @@ async fn a_killed_master_is_replaced_and_follows_when_it_returns() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_master_is_not_replaced_while_failover_is_paused() {
-    let bed = Bed::new().await;
+    let bed = Watched::new().await;
     let [mut master, replica] = bed.pair().await;
     let ha = bed.ha(&[]);
     sees(&ha, &format!("[ ] group-1 [0] {}", master.addr), 2).await;
@@ -57,7 +57,7 @@ async fn a_master_is_not_replaced_while_failover_is_paused() {
 /// A server whose SLAVEOF was renamed can be no master; the next best one can.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_that_cannot_be_ordered_is_passed_over() {
-    let bed = Bed::new().await;
+    let bed = Watched::new().await;
     let [mut master, replica] = bed.pair().await;
     let lines = format!(
         "replicaof 127.0.0.1 {}\nreplica-priority 1\nrename-command SLAVEOF \"\"\n\
@@ -79,7 +79,7 @@ async fn a_replica_that_cannot_be_ordered_is_passed_over() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_master_with_data_follows_because_it_was_seen_before() {
-    let bed = Bed::new().await;
+    let bed = Watched::new().await;
     let [master, replica] = bed.pair().await;
     master.call(&["SET", "k", "v"]).await.unwrap();
     let ha = bed.ha(&[]);
@@ -98,7 +98,7 @@ async fn an_old_master_with_data_follows_because_it_was_seen_before() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_done_for_a_product_with_sentinels() {
-    let bed = Bed::new().await;
+    let bed = Watched::new().await;
     let [mut master, replica] = bed.pair().await;
     let sentinel = bed.sentinel().await;
     // One of a quorum of two decides nothing: whatever happens would be our doing.
@@ -114,7 +114,7 @@ async fn nothing_is_done_for_a_product_with_sentinels() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proxy_and_a_replica_that_hang_stay() {
-    let bed = Bed::new().await;
+    let bed = Watched::new().await;
     let [master, replica] = bed.pair().await;
     let proxy = bed.proxy().await;
     let ha = bed.ha(&[]);
@@ -137,12 +137,12 @@ async fn a_proxy_and_a_replica_that_hang_stay() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dashboard_that_restarts_is_waited_for() {
-    let mut bed = Bed::new().await;
+    let mut bed = Watched::new().await;
     let [mut master, replica] = bed.pair().await;
-    bed.dashboard.process.signal(Signal::STOP);
+    bed.product.board.process.signal(Signal::STOP);
     let ha = bed.ha(&[]);
     says(&ha, "cannot read the dashboard").await;
-    bed.dashboard.process.signal(Signal::CONT);
+    bed.product.board.process.signal(Signal::CONT);
     for _ in 0..3 {
         sees(&ha, &format!("[ ] group-1 [0] {}", master.addr), 1).await;
         bed.restart_dashboard().await;
@@ -160,7 +160,7 @@ async fn a_dashboard_that_restarts_is_waited_for() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_maintenance_it_only_tells() {
-    let bed = Bed::new().await;
+    let bed = Watched::new().await;
     let [mut master, replica] = bed.pair().await;
     let ha = bed.ha(&["--no-maintains"]);
     sees(&ha, &format!("[ ] group-1 [0] {}", master.addr), 1).await;

@@ -17,12 +17,12 @@ const SET: &str = "/redis/cluster/icd/redis-0000";
 const SESSION_OVER: Duration = Duration::from_secs(3);
 
 /// A set in ZooKeeper, and the directory from which its watchdogs are started.
-struct Bed {
+struct ServerSet {
     files: product::Bed,
     store: Store,
 }
 
-impl Bed {
+impl ServerSet {
     fn new() -> Self {
         let (files, store) = (product::Bed::new(), Store::start(Kind::ZooKeeper));
         let settings = format!(
@@ -104,7 +104,7 @@ impl Bed {
     }
 }
 
-impl Drop for Bed {
+impl Drop for ServerSet {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("---- watchdogs\n{}", self.log());
@@ -133,7 +133,7 @@ fn daemons(dir: &Path) -> Vec<u32> {
 /// With the command line of twemproxy's watchdog, the program returns and continues as a daemon.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_old_command_line_starts_a_daemon() {
-    let bed = Bed::new();
+    let bed = ServerSet::new();
     let server = bed.redis("").await;
     let status = bed.command().args(["-dc", &server.addr, SET]).status();
     assert!(status.unwrap().success());
@@ -161,7 +161,7 @@ async fn the_old_command_line_starts_a_daemon() {
 /// The servers have the shipped users. The default user stays on for the test's own commands.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_rights_of_its_user_suffice_for_a_hand_over() {
-    let bed = Bed::new();
+    let bed = ServerSet::new();
     let users = include_str!("../../../conf/server-users.acl").lines();
     let users = users.filter(|line| !line.starts_with("user default "));
     let password = |line: &str| format!("{line} >of-{}\n", line.split(' ').nth(1).unwrap());
@@ -198,7 +198,7 @@ async fn the_rights_of_its_user_suffice_for_a_hand_over() {
 /// Everything that can end ends once, and comes back.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_next_server_leads_when_one_dies_and_the_old_one_follows() {
-    let bed = Bed::new();
+    let bed = ServerSet::new();
     let [mut first, second] = bed.pair().await;
     let client = Client::connect(&bed.store.addr()).await.unwrap();
     let mode = zookeeper_client::CreateMode::Persistent;
@@ -253,7 +253,7 @@ async fn the_next_server_leads_when_one_dies_and_the_old_one_follows() {
 /// A supervisor starts the server again before anybody can say that it is dead.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_master_that_restarts_empty_does_not_empty_its_replica() {
-    let bed = Bed::new();
+    let bed = ServerSet::new();
     let [mut first, second] = bed.pair().await;
     let _of_first = bed.watchdog(&first);
     bed.settles(&[&first]).await;
@@ -270,7 +270,7 @@ async fn a_master_that_restarts_empty_does_not_empty_its_replica() {
 /// The watchdog of the replica is started first: it leads, with all data.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_first_registered_server_leads_whatever_it_was() {
-    let bed = Bed::new();
+    let bed = ServerSet::new();
     let [master, replica] = bed.pair().await;
     let _of_replica = bed.watchdog(&replica);
     bed.settles(&[&replica]).await;
@@ -281,7 +281,7 @@ async fn the_first_registered_server_leads_whatever_it_was() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_zookeeper_all_roles_stay() {
-    let mut bed = Bed::new();
+    let mut bed = ServerSet::new();
     let [first, second] = bed.pair().await;
     let of_first = bed.watchdog(&first);
     bed.settles(&[&first]).await;
@@ -305,7 +305,7 @@ async fn without_zookeeper_all_roles_stay() {
     bed.settles(&[&second, &first]).await;
 }
 
-async fn says_in_log(bed: &Bed, text: &str, times: usize) {
+async fn says_in_log(bed: &ServerSet, text: &str, times: usize) {
     until(&format!("the log has `{text}`"), async || {
         bed.log().matches(text).count() >= times
     })

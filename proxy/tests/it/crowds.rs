@@ -17,14 +17,14 @@ use super::process::Process;
 const MIB: usize = 1024 * 1024;
 
 /// A proxy with two servers, and a client that must keep working, on a server of its own.
-struct Scene {
+struct Crowded {
     servers: [Server; 2],
     process: Process,
     bystander: Client,
     count: u64,
 }
 
-impl Scene {
+impl Crowded {
     fn start(more: &str) -> Self {
         let servers = [Server::start(&[]), Server::start(&[])];
         let slots = spread(&[&servers[0], &servers[1]], 0);
@@ -62,7 +62,7 @@ impl Scene {
 /// Memory is taken for what has come, not for what was announced.
 #[test]
 fn announcements_of_giants_cost_nothing() {
-    let mut scene = Scene::start("");
+    let mut scene = Crowded::start("");
     let mut clients = Vec::new();
     for n in 0..400 {
         let mut client = scene.client();
@@ -98,7 +98,7 @@ fn announcements_of_giants_cost_nothing() {
 #[test]
 fn an_array_of_a_million_is_served() {
     const KEYS: usize = 1_000_000;
-    let mut scene = Scene::start("ha_hold = \"1s\"");
+    let mut scene = Crowded::start("ha_hold = \"1s\"");
     assert_eq!(scene.bystander.text(&["SET", "k", "v"]), "OK");
     let mut request = Vec::from(format!("*{}\r\n$6\r\nEXISTS\r\n", KEYS + 1));
     request.extend(b"$1\r\nk\r\n".repeat(KEYS));
@@ -129,7 +129,7 @@ fn an_array_of_a_million_is_served() {
 fn check_flood(hangs: bool, requests: impl Fn(&str, &str) -> String) {
     const CLIENTS: usize = 10;
     const PEAK_MIB: u64 = 256;
-    let mut scene = Scene::start("session_max_buffered = \"48mb\"");
+    let mut scene = Crowded::start("session_max_buffered = \"48mb\"");
     let (hung, big) = (key_on(0, 2, 0), key_on(1, 2, 1));
     let set = scene.bystander.text(&["SET", &big, &"x".repeat(MIB)]);
     assert_eq!(set, "OK");
@@ -185,7 +185,7 @@ fn parts_of_commands_whose_other_parts_do_not_come_are_limited() {
 /// A flood ends, and nothing comes after it: the memory is free all the same.
 #[test]
 fn a_proxy_that_idles_keeps_nothing_of_a_flood() {
-    let scene = Scene::start("");
+    let scene = Crowded::start("");
     let mut clients: Vec<Client> = (0..10).map(|_| scene.client()).collect();
     let part = vec![b'x'; 30 * MIB];
     for client in &mut clients {
@@ -202,7 +202,7 @@ fn a_proxy_that_idles_keeps_nothing_of_a_flood() {
 /// Bytes that come one at a time are requests like any others.
 #[test]
 fn requests_may_come_byte_by_byte() {
-    let mut scene = Scene::start("");
+    let mut scene = Crowded::start("");
     let mut request = Vec::new();
     encode_command(&mut request, &["APPEND", "k", "0123456789"]);
     let mut clients: Vec<Client> = (0..20).map(|_| scene.client()).collect();
@@ -268,7 +268,7 @@ fn twenty_thousand_connections_against_a_lower_limit() {
     const ALL: usize = 20_000;
     const PLACES: usize = 1_000;
     const PARTS: usize = 4;
-    let mut scene = Scene::start(&format!("proxy_max_clients = {PLACES}"));
+    let mut scene = Crowded::start(&format!("proxy_max_clients = {PLACES}"));
     let to: SocketAddr = scene.process.addr.parse().unwrap();
     let start = |n| Crowd::start(n, ALL / PARTS, to);
     let mut crowds: Vec<Crowd> = (0..PARTS).map(start).collect();

@@ -62,12 +62,11 @@ impl Sides {
         // Not at the owner of slot 0, which gets the requests that have no keys.
         slots[1].pinned = vec![1, 2];
         let proxies = [(); 2].map(|()| {
-            let proxy = Fixture::start(Settings {
+            let settings = Settings {
                 proxy_allow_flush: true,
                 ..patient()
-            });
-            proxy.fill(&slots).unwrap();
-            proxy.put("start").unwrap();
+            };
+            let proxy = Fixture::serving(settings, &slots);
             // A proxy connects to the channel between proxies in the background, when it first
             // needs it. The confirmation of a subscription shows that it has.
             let mut client = proxy.client();

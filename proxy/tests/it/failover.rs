@@ -258,13 +258,11 @@ fn a_frozen_master_swallows_only_the_first_moments() {
 fn a_frozen_replica_is_read_around() {
     let (master, replica) = (Server::start(&[]), Server::start(&[]));
     replica.follow(&master);
-    let fixture = Fixture::start(settings());
     let mut slots = spread(&[&master], 0);
     for slot in &mut slots {
         slot.replica_groups = vec![vec![replica.addr()]];
     }
-    fixture.fill(&slots).unwrap();
-    fixture.put("start").unwrap();
+    let fixture = Fixture::serving(settings(), &slots);
     let mut client = fixture.client();
     client.text(&["SET", "k", "v"]);
     wait_for("the replica is read", || {

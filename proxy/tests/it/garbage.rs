@@ -162,13 +162,11 @@ fn beside(liar: &Fake, server: &Server) -> (Fixture, String, String) {
     let mut with = settings();
     with.ha_hold = TimeSpan::from_millis(200).into();
     with.backend_recv_timeout = TimeSpan::from_millis(500);
-    let fixture = Fixture::start(with);
     let mut slots = spread(&[server, server], 0);
     for place in slots.iter_mut().filter(|place| place.id % 2 == 0) {
         *place = slot(place.id, 9, &liar.addr, 0);
     }
-    fixture.fill(&slots).unwrap();
-    fixture.put("start").unwrap();
+    let fixture = Fixture::serving(with, &slots);
     (fixture, key_on(0, 2, 0), key_on(1, 2, 0))
 }
 

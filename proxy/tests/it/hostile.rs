@@ -154,13 +154,11 @@ fn a_split_command_that_fails_breaks_the_session() {
     let mut with = settings();
     with.session_break_on_failure = true;
     with.ha_hold = TimeSpan::from_millis(200).into();
-    let fixture = Fixture::start(with);
     let mut slots = spread(&[&servers[0], &servers[1]], 0);
     for slot in slots.iter_mut().filter(|slot| slot.id % 2 == 0) {
         slot.backend_addr.clear();
     }
-    fixture.fill(&slots).unwrap();
-    fixture.put("start").unwrap();
+    let fixture = Fixture::serving(with, &slots);
     let (offline, fine) = (
         super::harness::key_on(0, 2, 0),
         super::harness::key_on(1, 2, 0),

@@ -211,13 +211,11 @@ fn config_get_shows_only_listed_parameters() {
 fn no_reply_about_the_product_names_a_replica() {
     let (master, replica) = (Server::start(&[]), Server::start(&[]));
     replica.follow(&master);
-    let fixture = Fixture::start(settings());
     let mut slots = spread(&[&master], 0);
     for slot in &mut slots {
         slot.replica_groups = vec![vec![replica.addr()]];
     }
-    fixture.fill(&slots).unwrap();
-    fixture.put("start").unwrap();
+    let fixture = Fixture::serving(settings(), &slots);
     let mut client = fixture.client();
     for protocol in ["2", "3"] {
         client.run(&["HELLO", protocol]);

@@ -18,7 +18,7 @@ const KEYS: usize = 600;
 const PIN: usize = 4;
 
 /// Three groups behind two proxies, with [`KEYS`] keys in database 0.
-struct Product {
+struct Keyspace {
     servers: [Server; 3],
     proxies: [Fixture; 2],
     slots: Vec<Slot>,
@@ -26,21 +26,18 @@ struct Product {
     arrival: u32,
 }
 
-impl Product {
+impl Keyspace {
     fn start(settings: &Settings, arrival: u32) -> Self {
         let servers = [(); 3].map(|()| Server::start(&[]));
         let mut slots = spread(&servers.each_ref(), 1);
         slots[PIN].pinned = vec![1];
+        let slots: Vec<Slot> = slots.into_iter().map(|it| numbered(it, arrival)).collect();
         let product = Self {
             servers,
-            proxies: [(); 2].map(|()| Fixture::start(settings.clone())),
-            slots: slots.into_iter().map(|it| numbered(it, arrival)).collect(),
+            proxies: [(); 2].map(|()| Fixture::serving(settings.clone(), &slots)),
+            slots,
             arrival,
         };
-        product.fill();
-        for proxy in &product.proxies {
-            proxy.put("start").unwrap();
-        }
         write_keys(&mut product.client(0));
         product
     }
@@ -174,7 +171,7 @@ fn flushing() -> Settings {
 
 #[test]
 fn the_keys_of_all_groups_are_listed_once_and_copies_are_hidden() {
-    let mut product = Product::start(&patient(), 1);
+    let mut product = Keyspace::start(&patient(), 1);
     let mut client = product.client(0);
     assert_eq!(client.text(&["DBSIZE"]), KEYS.to_string());
     product.servers[0].run(&["SET", &key_on(1, 3, 0), "a copy"]);
@@ -212,7 +209,7 @@ fn the_keys_of_all_groups_are_listed_once_and_copies_are_hidden() {
 #[test]
 fn a_scan_misses_no_key_when_slots_migrate_behind_it_and_a_master_changes() {
     for arrival in [1, 0] {
-        let (mut product, replica) = (Product::start(&patient(), arrival), Server::start(&[]));
+        let (mut product, replica) = (Keyspace::start(&patient(), arrival), Server::start(&[]));
         let mut is_done = false;
         let mut keys = product.scan("0", |product, found| {
             if found > KEYS / 2 && !std::mem::replace(&mut is_done, true) {
@@ -237,7 +234,7 @@ fn a_scan_misses_no_key_when_slots_migrate_behind_it_and_a_master_changes() {
 
 #[test]
 fn keys_and_scan_wait_for_a_change_of_owner() {
-    let mut product = Product::start(&patient(), 1);
+    let mut product = Keyspace::start(&patient(), 1);
     product.hold(&half_of(2), 0);
     let (mut keys, mut scan) = (product.client(0), product.client(0));
     keys.send(&["KEYS", "*"]);
@@ -254,7 +251,7 @@ fn a_slot_that_cannot_be_read_fails_the_command() {
         slot_wait_timeout: TimeSpan::from_secs(1),
         ..flushing()
     };
-    let mut product = Product::start(&settings, 1);
+    let mut product = Keyspace::start(&settings, 1);
     product.slots[0].migrate_from = product.servers[2].addr();
     product.fill();
     let commands = [&["SCAN", "0"][..], &["KEYS", "*"], &["FLUSHDB"]];
@@ -283,7 +280,7 @@ fn a_slot_that_cannot_be_read_fails_the_command() {
 
 #[test]
 fn a_pinned_database_is_that_of_its_owner() {
-    let product = Product::start(&flushing(), 1);
+    let product = Keyspace::start(&flushing(), 1);
     let (mut client, mut other) = (product.client(1), product.servers[0].client());
     other.run(&["SELECT", "1"]);
     other.run(&["SET", "a copy", "v"]);
@@ -302,7 +299,7 @@ fn a_pinned_database_is_that_of_its_owner() {
 
 #[test]
 fn a_random_key_comes_from_any_group_and_is_never_a_copy() {
-    let product = Product::start(&patient(), 1);
+    let product = Keyspace::start(&patient(), 1);
     let mut client = product.client(0);
     let mut groups = BTreeSet::new();
     wait_for("keys of all groups", || {
@@ -340,7 +337,7 @@ fn a_flush_needs_its_setting() {
 
 #[test]
 fn a_flush_reaches_every_group_and_follows_a_held_slot() {
-    let mut product = Product::start(&flushing(), 1);
+    let mut product = Keyspace::start(&flushing(), 1);
     let (mut client, mut pinned) = (product.client(0), product.client(1));
     pinned.run(&["SET", "k", "v"]);
     assert_eq!(client.text(&["FLUSHDB", "x"]), "-ERR syntax error");

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use codis_bed::fake::Fake;
 use codis_bed::process::Signal;
+use codis_bed::product::LEASE;
 use codis_core::model;
 use codis_core::units::TimeSpan;
 
@@ -16,7 +17,16 @@ const NAME: &str = "codis-demo-1";
 
 /// Three sentinels that know each other and `replicas` of the master.
 pub fn sentinels(master: &Server, replicas: usize) -> Vec<Sentinel> {
-    let lease = format!("sentinel lease-milliseconds {NAME} 500");
+    sentinels_with(master, replicas, LEASE)
+}
+
+/// The same with the product's default lease, for tests that wait until a lease ends.
+pub fn sentinels_with_short_lease(master: &Server) -> Vec<Sentinel> {
+    sentinels_with(master, 0, Duration::from_millis(500))
+}
+
+fn sentinels_with(master: &Server, replicas: usize, lease: Duration) -> Vec<Sentinel> {
+    let lease = format!("sentinel lease-milliseconds {NAME} {}", lease.as_millis());
     let sentinels: Vec<_> = (0..3)
         .map(|_| Sentinel::start_ours(NAME, master, &lease))
         .collect();
@@ -50,7 +60,7 @@ fn lease_is(fixture: &Fixture, word: &str) -> bool {
 #[test]
 fn without_a_majority_reads_go_on_and_writes_wait_and_fail() {
     let server = Server::start(&[]);
-    let sentinels = sentinels(&server, 0);
+    let sentinels = sentinels_with_short_lease(&server);
     let mut settings = settings();
     settings.ha_hold = TimeSpan::from_millis(800).into();
     let fixture = Fixture::online(settings, &[&server]);
@@ -78,7 +88,7 @@ fn without_a_majority_reads_go_on_and_writes_wait_and_fail() {
 #[test]
 fn a_write_that_waits_for_its_lease_survives_a_change_of_the_table() {
     let server = Server::start(&[]);
-    let sentinels = sentinels(&server, 0);
+    let sentinels = sentinels_with_short_lease(&server);
     let mut settings = patient();
     // No probe of an idle link sends the write along.
     settings.backend_ping_period = TimeSpan::from_millis(0);

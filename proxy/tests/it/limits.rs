@@ -154,13 +154,11 @@ fn parallel_connections_come_on_demand() {
     with.backend_primary_parallel = 3;
     with.backend_replica_parallel = 1;
     with.backend_ping_period = codis_core::units::TimeSpan::from_secs(0);
-    let fixture = Fixture::start(with);
     let mut all = spread(&[&master], 0);
     for slot in &mut all {
         slot.replica_groups = vec![vec![replica.addr()]];
     }
-    fixture.fill(&all).unwrap();
-    fixture.put("start").unwrap();
+    let fixture = Fixture::serving(with, &all);
     let connections = |server: &Server| {
         let listed = server.run(&["CLIENT", "LIST", "TYPE", "normal"]).text();
         // One of them is the connection that asks.

@@ -29,10 +29,8 @@ impl Migration {
     pub fn begin(method: u8, with: Settings) -> Self {
         let (old_data, new_data) = (Server::start(&[]), Server::start(&[]));
         let (old, new) = (Double::before(&old_data), Double::before(&new_data));
-        let fixture = Fixture::start(with);
         let all: Vec<Slot> = (0..1024).map(|id| slot(id, 1, &old.addr, 0)).collect();
-        fixture.fill(&all).unwrap();
-        fixture.put("start").unwrap();
+        let fixture = Fixture::serving(with, &all);
         let migration = Self {
             old,
             new,

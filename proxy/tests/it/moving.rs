@@ -126,7 +126,7 @@ impl Worker<'_> {
 }
 
 /// Two servers, one proxy, and the slot that goes from the first to the second.
-struct Stage {
+struct MovingSlot {
     old_data: Server,
     new_data: Server,
     old: Double,
@@ -136,14 +136,12 @@ struct Stage {
     method: u8,
 }
 
-impl Stage {
+impl MovingSlot {
     fn new(method: u8) -> Self {
         let (old_data, new_data) = (Server::start(&[]), Server::start(&[]));
         let (old, new) = (Double::before(&old_data), Double::before(&new_data));
-        let fixture = Fixture::start(settings());
         let all: Vec<Slot> = (0..1024).map(|id| slot(id, 1, &old.addr, 1)).collect();
-        fixture.fill(&all).unwrap();
-        fixture.put("start").unwrap();
+        let fixture = Fixture::serving(settings(), &all);
         old.knobs().batch_millis.store(3, Ordering::Relaxed);
         Self {
             old_data,
@@ -260,7 +258,7 @@ impl Drop for StopAll<'_> {
 }
 
 fn a_slot_moves_under_load(method: u8) {
-    let stage = Stage::new(method);
+    let stage = MovingSlot::new(method);
     let from = stage.old.addr.clone();
     stage.run(false, |ledger| {
         stage.fixture.fill(&[stage.form(&from, true)]).unwrap();
@@ -288,7 +286,7 @@ fn a_slot_moves_under_load_by_the_semi_async_method() {
 
 /// The old owner dies in the middle, and its successor (with the same data) finishes the move.
 fn an_old_owner_dies_under_load(method: u8) {
-    let stage = Stage::new(method);
+    let stage = MovingSlot::new(method);
     let from = stage.old.addr.clone();
     let began = Instant::now();
     let next = Double::before(&stage.old_data);
@@ -323,7 +321,7 @@ fn an_old_owner_dies_under_load_by_the_semi_async_method() {
 
 /// The new owner dies in the middle, and its successor (with the same data) takes the rest.
 fn a_new_owner_dies_under_load(method: u8) {
-    let stage = Stage::new(method);
+    let stage = MovingSlot::new(method);
     let from = stage.old.addr.clone();
     let began = Instant::now();
     let next = Double::before(&stage.new_data);

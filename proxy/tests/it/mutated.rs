@@ -63,7 +63,7 @@ fn valkey_reads_requests_as_the_proxy_does() {
 
 fn run(program: &Path) {
     let folder = tempfile::tempdir().unwrap();
-    let mut bed = Bed::start(program, folder.path().join("users.acl"));
+    let mut bed = Observed::start(program, folder.path().join("users.acl"));
     // In this order, since an abandoned blocking command may take effect during a later step.
     for user in ["limited", "default"] {
         bed.user = user;
@@ -114,7 +114,7 @@ impl Group {
     }
 }
 
-struct Bed {
+struct Observed {
     fixture: Fixture,
     groups: [Group; 2],
     bystanders: Vec<Client>,
@@ -126,7 +126,7 @@ fn group_of(key: &str) -> usize {
     SlotId::of_key(key.as_bytes()).index() % 2
 }
 
-impl Bed {
+impl Observed {
     fn start(program: &Path, users: PathBuf) -> Self {
         let rules = format!("user default on nopass +@all ~* &*\nuser limited {LIMITED}\n");
         std::fs::write(&users, rules).unwrap();

@@ -8,7 +8,7 @@ use codis_bed::process::Signal;
 
 use super::harness::{Fixture, Server, Text, elected, patient, settings, spread, wait_for};
 use super::http::get;
-use super::leases::{follow, sentinels};
+use super::leases::{follow, sentinels, sentinels_with_short_lease};
 
 fn says(fixture: &Fixture, path: &str, status: u16, text: &str) -> bool {
     let answer = get(fixture, path);
@@ -18,7 +18,7 @@ fn says(fixture: &Fixture, path: &str, status: u16, text: &str) -> bool {
 #[test]
 fn without_a_lease_only_reads_are_ready() {
     let server = Server::start(&[]);
-    let sentinels = sentinels(&server, 0);
+    let sentinels = sentinels_with_short_lease(&server);
     let fixture = Fixture::online(settings(), &[&server]);
     follow(&fixture, &sentinels, "held");
     sentinels[1..].iter().for_each(|it| it.signal(Signal::STOP));
@@ -40,13 +40,11 @@ fn without_a_lease_only_reads_are_ready() {
 fn an_idle_proxy_is_not_ready_while_only_the_sentinels_reach_a_master() {
     let server = Server::start(&[]);
     let (sentinels, front) = (sentinels(&server, 0), Double::before(&server));
-    let fixture = Fixture::start(settings());
     let mut slots = spread(&[&server], 0);
     for slot in &mut slots {
         slot.backend_addr.clone_from(&front.addr);
     }
-    fixture.fill(&slots).unwrap();
-    fixture.put("start").unwrap();
+    let fixture = Fixture::serving(settings(), &slots);
     follow(&fixture, &sentinels, "held");
     front.knobs().hang.store(true, Ordering::Relaxed);
     wait_for("it is not ready", || {

@@ -259,13 +259,11 @@ fn passwords_of_clients_and_of_backends_are_two_things() {
 fn reads_go_to_replicas_and_back_to_the_master_when_they_are_gone() {
     let (master, mut replica) = (Server::start(&[]), Server::start(&[]));
     replica.follow(&master);
-    let fixture = Fixture::start(settings());
     let mut slots = spread(&[&master], 0);
     for slot in &mut slots {
         slot.replica_groups = vec![vec![replica.addr()]];
     }
-    fixture.fill(&slots).unwrap();
-    fixture.put("start").unwrap();
+    let fixture = Fixture::serving(settings(), &slots);
     let mut client = fixture.client();
     client.text(&["SET", "k", "v"]);
     let reads = |server: &Server| {

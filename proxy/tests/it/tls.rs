@@ -24,7 +24,7 @@ use super::http::ask;
 const HOST: &[&str] = &["127.0.0.1"];
 
 /// The files and addresses of a proxy with a TLS port.
-struct Site {
+struct TlsProxy {
     place: Place,
     authority: Authority,
     /// The TLS port.
@@ -35,7 +35,7 @@ struct Site {
     trusting: Arc<ClientConfig>,
 }
 
-impl Site {
+impl TlsProxy {
     fn new(more: &str) -> Self {
         let authority = Authority::new();
         let Issued { cert, key } = authority.issue("proxy", HOST);

@@ -77,10 +77,8 @@ fn a_half_open_connection_is_noticed_without_a_timeout() {
         let mut with = settings();
         with.backend_recv_timeout = TimeSpan::from_millis(0);
         with.proxy_write_ack = write_ack;
-        let fixture = Fixture::start(with);
         let slots: Vec<_> = (0..1024).map(|id| slot(id, 1, &server.addr, 0)).collect();
-        fixture.fill(&slots).unwrap();
-        fixture.put("start").unwrap();
+        let fixture = Fixture::serving(with, &slots);
         let reply = fixture.client().text(&["SET", "k", "v"]);
         assert!(reply.starts_with('-'), "{reply}");
         has_closed.recv_timeout(Duration::from_secs(30)).unwrap();

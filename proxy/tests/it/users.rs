@@ -20,13 +20,13 @@ const NO_CHANNEL: &str = "-NOPERM No permissions to access a channel";
 const NO_DATABASE: &str = "-NOPERM No permissions to access database";
 
 /// A proxy with users in front of two groups.
-struct Product {
+struct WithUsers {
     proxy: Fixture,
     servers: [Server; 2],
     dir: TempDir,
 }
 
-impl Product {
+impl WithUsers {
     fn start(users: &str) -> Self {
         Self::with(settings(), users)
     }
@@ -37,11 +37,9 @@ impl Product {
         std::fs::write(&file, format!("{ADMIN}{users}")).unwrap();
         settings.proxy_acl_file = file.display().to_string();
         let servers = [(); 2].map(|()| Server::start(&[]));
-        let proxy = Fixture::start(settings);
         let mut slots = spread(&servers.each_ref(), 0);
         slots[0].pinned = vec![PINNED];
-        proxy.fill(&slots).unwrap();
-        proxy.put("start").unwrap();
+        let proxy = Fixture::serving(settings, &slots);
         Self {
             proxy,
             servers,

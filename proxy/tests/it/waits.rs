@@ -16,9 +16,7 @@ fn start() -> ([Server; 2], [Server; 2], Vec<Slot>, Fixture) {
     }
     let mut slots = spread(&masters.each_ref(), 1);
     slots[0].pinned = vec![1];
-    let fixture = Fixture::start(patient());
-    fixture.fill(&slots).unwrap();
-    fixture.put("start").unwrap();
+    let fixture = Fixture::serving(patient(), &slots);
     (masters, replicas, slots, fixture)
 }
 

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use codis_bed::process::Signal;
-use codis_bed::product::{Bed, Dashboard, Process, Redis, free_port, neighbour, redis_call};
+use codis_bed::product::{Bed, Dashboard, Product, free_port, neighbour, redis_call};
 use codis_bed::product::{until, until_leads};
 use codis_core::api::Status;
 use codis_core::findings::Code;
@@ -46,53 +46,26 @@ fn each_finding_is_caused_by_a_test_and_has_an_entry_in_the_docs() {
     }
 }
 
-/// A group with a replica, three sentinels and two proxies, once all is well.
-struct Product {
-    servers: Vec<Redis>,
-    board: Dashboard,
-    data: String,
-    sentinels: Vec<Redis>,
-    _proxies: Vec<Process>,
-    bed: Bed,
+/// Starts a group with a replica, three sentinels and two proxies, and waits until all is well.
+async fn healthy() -> Product {
+    let product = Product::groups(&[1])
+        .settings("proxy_write_ack = \"sync\"")
+        .proxy_settings("slowlog_log_slower_than = \"0ms\"");
+    let product = product.sentinels().proxies(2).start().await;
+    let is_well = async || product.board.printed_status().await.ok;
+    until("all is well", is_well).await;
+    product
 }
 
-impl Product {
-    async fn start() -> Self {
-        let mut bed = Bed::with_settings("proxy_write_ack = \"sync\"\n");
-        bed.proxy_settings = "slowlog_log_slower_than = \"0ms\"\n".to_owned();
-        let board = bed.dashboard().await;
-        let servers = bed.replicated(1).await;
-        board.fill_group(1, &servers).await;
-        board.give(0..=1023, 1).await;
-        let sentinels = bed.sentinels(&neighbour("codis-sentinel"), &board, 1).await;
-        let (mut proxies, mut data) = (Vec::new(), String::new());
-        for _ in 0..2 {
-            let (proxy, admin, addr) = bed.proxy().await;
-            run(&board, &format!("codis-admin proxy add {admin}"), &[]);
-            proxies.push(proxy);
-            data = addr;
-        }
-        until("all is well", async || board.printed_status().await.ok).await;
-        Self {
-            servers,
-            board,
-            data,
-            sentinels,
-            _proxies: proxies,
-            bed,
-        }
-    }
-
-    fn admin(&self, words: &str) -> String {
-        shown(&self.board, &format!("codis-admin {words}"), &[])
-    }
+fn admin(product: &Product, words: &str) -> String {
+    shown(&product.board, &format!("codis-admin {words}"), &[])
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_promotion_raises_no_alarm_and_shows_in_all_lists() {
-    let product = Product::start().await;
-    let (board, [old, new]) = (&product.board, [0, 1].map(|i| &product.servers[i].addr));
-    redis_call(&product.data, &["SET", "\x1b[2J", "v"])
+    let product = healthy().await;
+    let (board, [old, new]) = (&product.board, [0, 1].map(|i| &product.groups[0][i].addr));
+    redis_call(product.data(), &["SET", "\x1b[2J", "v"])
         .await
         .unwrap();
     let words = ["--dashboard", &board.addr, "group", "promote", "1", new];
@@ -110,36 +83,34 @@ async fn a_promotion_raises_no_alarm_and_shows_in_all_lists() {
     })
     .await;
 
-    let status = product.admin("status");
+    let status = admin(&product, "status");
     assert!(status.starts_with("demo: all is well\n"), "{status}");
     assert!(status.contains(&format!("{old} ==> {new}")), "{status}");
-    let groups = product.admin("group list");
+    let groups = admin(&product, "group list");
     let row = |addr: &str| groups.lines().find(|line| line.contains(addr)).unwrap();
     assert!(
         row(new).contains("master") && row(old).contains("in-sync"),
         "{groups}"
     );
-    assert!(product.admin("slots list").contains("0-1023"));
-    assert!(product.admin("proxy list").contains(&product.data));
-    assert_eq!(product.admin("sentinel list").matches(" up ").count(), 3);
-    assert!(
-        product
-            .admin("failovers 1")
-            .contains(&format!("{new} is the master"))
-    );
+    assert!(admin(&product, "slots list").contains("0-1023"));
+    assert!(admin(&product, "proxy list").contains(product.data()));
+    assert_eq!(admin(&product, "sentinel list").matches(" up ").count(), 3);
+    assert!(admin(&product, "failovers 1").contains(&format!("{new} is the master")));
     // If a busy proxy confirmed only the resync, the promotion is listed only as a step.
-    let is_late = product.admin("audit --who 张伟").contains("resync");
-    let audit =
-        product.admin(["audit --who 张伟", "audit --who 张伟 --steps"][usize::from(is_late)]);
+    let is_late = admin(&product, "audit --who 张伟").contains("resync");
+    let audit = admin(
+        &product,
+        ["audit --who 张伟", "audit --who 张伟 --steps"][usize::from(is_late)],
+    );
     assert!(
         is_late || audit.lines().count() == 2,
         "one row per action: {audit}"
     );
     assert!(audit.contains(&format!("group promote 1 {new}")), "{audit}");
-    let slow = product.admin("slowlog --limit 200");
+    let slow = admin(&product, "slowlog --limit 200");
     assert!(slow.contains("SET \\u{1b}[2J v"), "{slow}");
     until("the charts have the requests", async || {
-        redis_call(&product.data, &["GET", "k"]).await.unwrap();
+        redis_call(product.data(), &["GET", "k"]).await.unwrap();
         let series = board.read("/topom/series").await.body;
         let points: Vec<codis_core::api::Point> = serde_json::from_str(&series).unwrap();
         points
@@ -151,20 +122,20 @@ async fn a_promotion_raises_no_alarm_and_shows_in_all_lists() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pause_outlasts_restarts_and_ends_on_request() {
-    let mut product = Product::start().await;
+    let mut product = healthy().await;
     refused(
         &product.board,
         "codis-admin group pause 1 --for 25h",
         "1 s to 24 h",
     );
-    product.admin("group pause 1 --for 10m --note switch");
+    admin(&product, "group pause 1 --for 10m --note switch");
     assert_eq!(
         product.board.finding("failover-paused").await.detail,
         "switch"
     );
 
     product.board.process.kill();
-    product.servers[0].process.kill();
+    product.groups[0][0].process.kill();
     for sentinel in &mut product.sentinels {
         sentinel.process.kill();
         product
@@ -181,34 +152,34 @@ async fn a_pause_outlasts_restarts_and_ends_on_request() {
     })
     .await;
     tokio::time::sleep(Duration::from_secs(2)).await;
-    assert_eq!(product.servers[1].info("role").await.unwrap(), "slave");
+    assert_eq!(product.groups[0][1].info("role").await.unwrap(), "slave");
 
     product.board = product.bed.dashboard().await;
     let resume = product.board.finding_with("master-down", "resume").await;
     run(&product.board, &resume.command, &[]);
-    until_writes(&product.data, "k").await;
+    until_writes(product.data(), "k").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pause_does_not_let_a_restarted_master_overwrite_its_replica() {
-    let mut product = Product::start().await;
-    until_writes(&product.data, "saved").await;
-    product.servers[0].call(&["SAVE"]).await.unwrap();
-    until_writes(&product.data, "unsaved").await;
-    product.admin("group pause 1 --for 10m");
-    product.servers[0].process.kill();
+    let mut product = healthy().await;
+    until_writes(product.data(), "saved").await;
+    product.groups[0][0].call(&["SAVE"]).await.unwrap();
+    until_writes(product.data(), "unsaved").await;
+    admin(&product, "group pause 1 --for 10m");
+    product.groups[0][0].process.kill();
     // Without codis-server-start or Redis's default delay, the replica may sync before a sentinel
     // has seen the restart.
-    let config = product.bed.redis_dir(&product.servers[0]);
+    let config = product.bed.redis_dir(&product.groups[0][0]);
     let config = File::options().append(true).open(config.join("redis.conf"));
     writeln!(config.unwrap(), "repl-diskless-sync-delay 5").unwrap();
-    product.bed.redis_again(&mut product.servers[0]).await;
+    product.bed.redis_again(&mut product.groups[0][0]).await;
     until("the replica is the master", async || {
-        product.board.order(1).await[0] == product.servers[1].addr
+        product.board.order(1).await[0] == product.groups[0][1].addr
     })
     .await;
-    until_writes(&product.data, "later").await;
-    let stored = product.servers[1].info("db0").await.unwrap();
+    until_writes(product.data(), "later").await;
+    let stored = product.groups[0][1].info("db0").await.unwrap();
     assert!(stored.starts_with("keys=3,"), "{stored}");
     let findings = product.board.status().await.findings;
     assert!(findings.iter().all(|it| it.code != "data-lost"));
@@ -216,7 +187,7 @@ async fn a_pause_does_not_let_a_restarted_master_overwrite_its_replica() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pause_ends_by_itself_without_a_dashboard() {
-    let mut product = Product::start().await;
+    let mut product = healthy().await;
     product.sentinels[2].process.kill();
     let unconfirmed = format!("have not confirmed it: {}", product.sentinels[2].addr);
     refused(
@@ -225,19 +196,15 @@ async fn a_pause_ends_by_itself_without_a_dashboard() {
         &unconfirmed,
     );
     product.board.process.kill();
-    product.servers[0].process.kill();
-    until_writes(&product.data, "k").await;
+    product.groups[0][0].process.kill();
+    until_writes(product.data(), "k").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stock_sentinel_prevents_a_pause() {
-    let bed = Bed::new();
-    let board = bed.dashboard().await;
-    let servers = [bed.redis().await];
-    board.fill_group(1, &servers).await;
-    let _sentinels = bed.sentinels(Path::new("redis-sentinel"), &board, 0).await;
+    let Product { board, .. } = &Product::groups(&[0]).stock_sentinels().start().await;
     refused(
-        &board,
+        board,
         "codis-admin group pause 1 --for 1m",
         "cannot pause failovers",
     );

@@ -3,7 +3,9 @@
 use std::io::Write as _;
 
 use codis_bed::process::Signal;
-use codis_bed::product::{Bed, Dashboard, Process, Redis, figure, neighbour, redis_call, until};
+use codis_bed::product::{
+    Bed, Dashboard, Process, Proxy, Redis, figure, neighbour, redis_call, until,
+};
 use codis_bed::relay::Mode;
 use codis_core::slot::SlotId;
 
@@ -57,20 +59,20 @@ async fn assert_promoted(board: &Dashboard, group: u32, old: &Redis, replica: &R
 #[tokio::test(flavor = "multi_thread")]
 async fn force_promotes_a_replica_that_lacks_an_acknowledged_write() {
     let mut bed = Bed::with_settings("proxy_write_ack = 1\n");
-    bed.proxy_settings = "proxy_write_ack = 1\n".to_owned();
+    // A write without a replica waits for this timeout.
+    bed.proxy_settings = "proxy_write_ack = 1\nproxy_write_ack_timeout = \"1s\"\n".to_owned();
     let board = bed.dashboard().await;
     let mut servers = bed.replicated(2).await;
     until_replicated(&servers).await;
     board.fill_group(1, &servers).await;
     board.give(0..=1023, 1).await;
     let _sentinels = bed.sentinels(&neighbour("codis-sentinel"), &board, 2).await;
-    let (_proxy, admin, data) = bed.proxy().await;
-    board.put(&format!("proxy/create/X/{admin}")).await;
+    let Proxy { data, .. } = &bed.online_proxy(&board).await;
     disconnect(&board, &servers[0], &servers[1]).await;
-    until_writes(&data, "acknowledged").await;
+    until_writes(data, "acknowledged").await;
 
     servers[2].process.kill();
-    let refused = redis_call(&data, &["SET", "k", "v"]).await.unwrap_err();
+    let refused = redis_call(data, &["SET", "k", "v"]).await.unwrap_err();
     assert_eq!(refused.code(), Some("NOREPLICAS"), "{refused}");
     notes_with(&board, "has 0 replicas in sync").await;
     board.finding("too-few-replicas").await;
@@ -95,7 +97,7 @@ async fn force_promotes_a_replica_that_lacks_an_acknowledged_write() {
     let spare = bed.redis().await;
     let values = [("{{ $labels.group }}", "1"), ("SERVER", &spare.addr)];
     follow_alert(&board, "CodisNoReplica", &values);
-    until_writes(&data, "k").await;
+    until_writes(data, "k").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -113,8 +115,7 @@ async fn force_promotes_an_empty_replica_and_ends_the_wait_for_a_master() {
     board.give(0..=1023, 1).await;
     board.give(slot..=slot, 2).await;
     let _sentinels = sentinels_with_password(&bed, &board).await;
-    let (_proxy, admin, data) = bed.proxy().await;
-    board.put(&format!("proxy/create/X/{admin}")).await;
+    let Proxy { data, .. } = &bed.online_proxy(&board).await;
     let [behind, empty] = &mut groups;
     disconnect(&board, &behind[0], &behind[1]).await;
 
@@ -132,7 +133,7 @@ async fn force_promotes_an_empty_replica_and_ends_the_wait_for_a_master() {
     let reason = format!("server-[{}] is not promoted", empty[1].addr);
     run(&board, &advised(&board, &reason).await[0], &[]);
     assert_promoted(&board, 2, &empty[0], &empty[1]).await;
-    until_writes(&data, "second").await;
+    until_writes(data, "second").await;
 
     let command = &advised(&board, "is promoted after sentinel_master_wait").await[0];
     let arguments = command.strip_prefix("codis-admin ").unwrap();
@@ -144,7 +145,7 @@ async fn force_promotes_an_empty_replica_and_ends_the_wait_for_a_master() {
     let warning = refusal(&attempt(&board, &advised_too, &[]));
     assert!(warning.contains("the server was promoted"), "{warning}");
     assert_promoted(&board, 1, &behind[0], &behind[1]).await;
-    until_writes(&data, "first").await;
+    until_writes(data, "first").await;
     old_master(&board, &cut_off, commands(&warning, "codis-admin ")[0]).await;
 }
 

@@ -1,6 +1,6 @@
 //! Advice about sentinels that are lost, reject a password, or disagree with the dashboard.
 
-use codis_bed::product::{Bed, Redis, free_port, neighbour, until};
+use codis_bed::product::{Bed, Product, Proxy, Redis, free_port, neighbour, until};
 
 use super::operator::{
     attempt, commands, follow_finding, notes_with, refused, run, shown, until_figure, until_writes,
@@ -18,8 +18,7 @@ async fn adding_the_master_of_the_sentinels_to_its_group_restores_writes() {
     board.fill_group(1, &servers[..1]).await;
     board.give(0..=1023, 1).await;
     let sentinels = bed.sentinels(&neighbour("codis-sentinel"), &board, 1).await;
-    let (_proxy, admin, data) = bed.proxy().await;
-    board.put(&format!("proxy/create/X/{admin}")).await;
+    let Proxy { data, .. } = &bed.online_proxy(&board).await;
     until("the failover starts", async || {
         let order = ["SENTINEL", "FAILOVER", "demo-1"];
         sentinels[0].call(&order).await.is_ok()
@@ -31,39 +30,34 @@ async fn adding_the_master_of_the_sentinels_to_its_group_restores_writes() {
         board.order(1).await[0] == servers[1].addr
     })
     .await;
-    until_writes(&data, "k").await;
+    until_writes(data, "k").await;
     let found = servers[1].call(&["EXISTS", "k"]).await.unwrap();
     assert_eq!(found, redis::Value::Int(1));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn advice_about_replacing_lost_sentinels_works() {
-    let bed = Bed::new();
-    let board = bed.dashboard().await;
-    let servers = [bed.redis().await];
-    board.fill_group(1, &servers).await;
-    board.give(0..=1023, 1).await;
+    let mut product = Product::groups(&[0]).sentinels().proxies(1).start().await;
+    let (bed, board, sentinels) = (&product.bed, &product.board, &mut product.sentinels);
+    let Proxy { admin, data, .. } = &product.proxies[0];
     let binary = neighbour("codis-sentinel");
-    let mut sentinels = bed.sentinels(&binary, &board, 0).await;
-    let (_proxy, admin, data) = bed.proxy().await;
-    board.put(&format!("proxy/create/X/{admin}")).await;
-    until_writes(&data, "k").await;
+    until_writes(data, "k").await;
 
     sentinels[2].process.kill();
     let ping = board.finding("sentinel-down").await.command;
-    assert!(!attempt(&board, &ping, &[]).status.success());
+    assert!(!attempt(board, &ping, &[]).status.success());
     bed.restart_sentinel(&mut sentinels[2], &binary).await;
-    assert_eq!(shown(&board, &ping, &[]), "PONG\n");
+    assert_eq!(shown(board, &ping, &[]), "PONG\n");
 
     sentinels[1..].iter_mut().for_each(|it| it.process.kill());
-    notes_with(&board, "but only 1 answer").await;
+    notes_with(board, "but only 1 answer").await;
     let spare = bed.sentinel(&binary).await;
     let add = format!("codis-admin --sentinel-add --addr={}", spare.addr);
-    let message = refused(&board, &add, "may still grant leases");
-    run(&board, commands(&message, "codis-admin ")[0], &[]);
-    run(&board, &add, &[]);
-    until_figure(&admin, "codis_proxy_sentinels_followed", 2.0).await;
-    until_writes(&data, "k").await;
+    let message = refused(board, &add, "may still grant leases");
+    run(board, commands(&message, "codis-admin ")[0], &[]);
+    run(board, &add, &[]);
+    until_figure(admin, "codis_proxy_sentinels_followed", 2.0).await;
+    until_writes(data, "k").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -110,7 +104,7 @@ async fn the_settings_that_are_advised_for_a_rejected_password_work() {
 
     let ports = (free_port(), free_port());
     let admin = format!("127.0.0.1:{}", ports.0);
-    let mut proxy = bed.proxy_at(ports.0, ports.1, &[]).await;
+    let mut proxy = bed.proxy_at(ports.0, ports.1, &[]).await.process;
     board.put(&format!("proxy/create/X/{admin}")).await;
     let advice = board
         .finding_with("proxy-unfollowing", "proxy.toml")

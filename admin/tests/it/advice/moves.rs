@@ -1,6 +1,6 @@
 //! Advice about migrations that cannot start.
 
-use codis_bed::product::{Bed, Dashboard, Redis, redis_call};
+use codis_bed::product::{Dashboard, Product, Redis, redis_call};
 use codis_core::slot::SlotId;
 use redis::Value;
 
@@ -8,17 +8,10 @@ use super::operator::{commands, refused, run, until_served_by};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn advice_about_keys_and_memory_of_a_move_works() {
-    let bed = Bed::new();
-    let board = bed.dashboard().await;
-    let (source, target) = ([bed.redis().await], [bed.redis().await]);
-    board.fill_group(1, &source).await;
-    board.fill_group(2, &target).await;
-    board.give(0..=1023, 1).await;
-    let (_proxy, admin, data) = bed.proxy().await;
-    board.put(&format!("proxy/create/X/{admin}")).await;
-
-    unreachable_keys(&board, &target[0], &data).await;
-    full_target(&board, &target[0], &data).await;
+    let product = Product::groups(&[0, 0]).proxies(1).start().await;
+    let (board, target, data) = (&product.board, &product.groups[1], product.data());
+    unreachable_keys(board, &target[0], data).await;
+    full_target(board, &target[0], data).await;
 }
 
 async fn unreachable_keys(board: &Dashboard, target: &Redis, data: &str) {

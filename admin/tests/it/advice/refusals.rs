@@ -1,7 +1,7 @@
 //! Advice in the refusals of additions, promotions and removals.
 
 use codis_bed::process::Signal;
-use codis_bed::product::{Bed, Dashboard, Redis, neighbour, until};
+use codis_bed::product::{Bed, Dashboard, Product, Redis, neighbour, until};
 use codis_core::slot::SlotId;
 
 use super::operator::{
@@ -161,22 +161,18 @@ async fn force_completes_an_interrupted_removal_of_a_proxy() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_status_shows_why_a_promotion_by_the_sentinels_timed_out() {
-    let bed = Bed::new();
-    let board = bed.dashboard().await;
-    let servers = bed.replicated(1).await;
-    board.fill_group(1, &servers).await;
-    board.give(0..=1023, 1).await;
-    let _sentinels = bed.sentinels(&neighbour("codis-sentinel"), &board, 1).await;
+    let product = Product::groups(&[1]).sentinels().start().await;
+    let (board, servers) = (&product.board, &product.groups[0]);
     // It accepts no order, although the sentinels have just seen it in sync.
     servers[1].process.signal(Signal::STOP);
     let command = promote(1, &servers[1]);
-    let message = refused(&board, &command, "did not become master");
-    let status = shown(&board, commands(&message, "codis-admin ")[0], &[]);
+    let message = refused(board, &command, "did not become master");
+    let status = shown(board, commands(&message, "codis-admin ")[0], &[]);
     let cause = format!("server-[{}] does not answer", servers[1].addr);
     assert!(status.contains(&cause), "{status}");
     servers[1].process.signal(Signal::CONT);
     until("the replica is promoted", async || {
-        attempt(&board, &command, &[]);
+        attempt(board, &command, &[]);
         board.order(1).await[0] == servers[1].addr
     })
     .await;

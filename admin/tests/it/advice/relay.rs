@@ -1,7 +1,7 @@
 //! A relay that rejects some requests. The dashboard repairs most differences within a second; the
 //! relay keeps one in place while the dashboard's polls are still answered.
 
-use codis_bed::product::{Bed, Process, free_port};
+use codis_bed::product::{Bed, Process};
 pub use codis_bed::relay::Relay;
 
 /// A proxy that the dashboard reaches through a relay.
@@ -15,15 +15,12 @@ pub struct RelayedProxy {
 
 impl RelayedProxy {
     pub async fn start(bed: &Bed) -> Self {
-        let ports = (free_port(), free_port());
-        let admin = format!("127.0.0.1:{}", ports.0);
-        let relay = Relay::before(&admin).await;
-        let flag = format!("--host-admin={}", relay.addr);
+        let (proxy, relay) = bed.relayed_proxy().await;
         Self {
-            process: bed.proxy_at(ports.0, ports.1, &[&flag]).await,
+            process: proxy.process,
             relay,
-            admin,
-            data: format!("127.0.0.1:{}", ports.1),
+            admin: proxy.admin,
+            data: proxy.data,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Advice about servers and migrations, in a product that is set up by following its findings.
 
-use codis_bed::product::{Bed, Dashboard, Redis, figure, redis_call, until};
+use codis_bed::product::{Bed, Dashboard, Proxy, Redis, figure, redis_call, until};
 use codis_core::slot::SlotId;
 
 use super::operator::{
@@ -16,9 +16,8 @@ async fn advice_of_findings_works() {
     follow_finding(&board, "no-group", &[]).await;
     board.put(&format!("group/add/X/1/{}", master.addr)).await;
     follow_finding(&board, "slots-offline", &[]).await;
-    let (_proxy, admin, data) = bed.proxy().await;
-    board.put(&format!("proxy/create/X/{admin}")).await;
-    until_writes(&data, "k").await;
+    let Proxy { admin, data, .. } = &bed.online_proxy(&board).await;
+    until_writes(data, "k").await;
     follow_finding(&board, "no-replica", &[("HOST:PORT", &replica.addr)]).await;
     follow_finding(&board, "replica-strays", &[]).await;
     until("the replica has the data", async || {
@@ -33,7 +32,7 @@ async fn advice_of_findings_works() {
         .unwrap();
     let writes = async {
         loop {
-            redis_call(&data, &["SET", "k", "v"]).await.unwrap_err();
+            redis_call(data, &["SET", "k", "v"]).await.unwrap_err();
             tokio::time::sleep(std::time::Duration::from_millis(100)).await;
         }
     };
@@ -47,7 +46,7 @@ async fn advice_of_findings_works() {
     let status = follow_alert(&board, "CodisRequestsFail", &ready);
     assert!(status.contains("is at maxmemory"), "{status}");
     run(&board, &raise, &[("BYTES", "1gb")]);
-    until_writes(&data, "k").await;
+    until_writes(data, "k").await;
 
     // A directory in its place keeps the snapshot from being saved.
     let snapshot = bed.redis_dir(&master).join("dump.rdb");
@@ -62,7 +61,7 @@ async fn advice_of_findings_works() {
 
     master.call(&["REPLICAOF", "127.0.0.1", "0"]).await.unwrap();
     follow_finding(&board, "master-follows", &[]).await;
-    until_writes(&data, "k").await;
+    until_writes(data, "k").await;
     until("the replica follows again", async || {
         let id = master.info("master_replid").await;
         replica.info("master_replid").await == id
@@ -73,7 +72,7 @@ async fn advice_of_findings_works() {
     master.process.kill();
     let promote = board.finding_with("master-down", "group promote").await;
     run(&board, &promote.command, &[]);
-    until_writes(&data, "k").await;
+    until_writes(data, "k").await;
     assert_eq!(board.order(1).await[0], replica.addr);
 }
 

@@ -5,9 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use codis_bed::process::Signal;
-use codis_bed::product::{
-    Bed, Dashboard, PRODUCT, Process, Redis, figure, neighbour, redis_call, until,
-};
+use codis_bed::product::{Builder, PRODUCT, Product, Redis, figure, redis_call, until};
 use codis_core::slot::SlotId;
 
 use super::operator::{
@@ -15,86 +13,58 @@ use super::operator::{
     until_gone, until_served_by, until_writes,
 };
 
-/// Groups with their replicas, three sentinels and a proxy. Group 1 has all slots.
-struct Product {
-    groups: Vec<Vec<Redis>>,
-    board: Dashboard,
-    data: String,
-    proxy_admin: String,
-    sentinels: Vec<Redis>,
-    _proxy: Process,
-    bed: Bed,
+/// Starts a product with three sentinels and a proxy.
+async fn start(builder: Builder) -> Product {
+    builder.sentinels().proxies(1).start().await
 }
 
-impl Product {
-    async fn start(settings: &str, replicas: &[usize]) -> Self {
-        let bed = Bed::with_settings(settings);
-        let board = bed.dashboard().await;
-        let mut groups = Vec::new();
-        for (id, count) in (1..).zip(replicas) {
-            let servers = bed.replicated(*count).await;
-            board.fill_group(id, &servers).await;
-            groups.push(servers);
-        }
-        board.give(0..=1023, 1).await;
-        let sentinels = bed
-            .sentinels(&neighbour("codis-sentinel"), &board, replicas[0])
-            .await;
-        let (proxy, proxy_admin, data) = bed.proxy().await;
-        board.put(&format!("proxy/create/X/{proxy_admin}")).await;
-        Self {
-            groups,
-            board,
-            data,
-            proxy_admin,
-            sentinels,
-            _proxy: proxy,
-            bed,
-        }
-    }
+/// The same in sync mode, once all replicas are members.
+async fn in_sync(builder: Builder) -> Product {
+    let product = start(builder.settings("proxy_write_ack = \"sync\"")).await;
+    let replicas = product.groups.iter().map(|servers| servers.len() - 1);
+    until_members(&product, replicas.sum()).await;
+    product
+}
 
-    async fn in_sync(settings: &str, replicas: &[usize]) -> Self {
-        let product =
-            Self::start(&format!("proxy_write_ack = \"sync\"\n{settings}"), replicas).await;
-        product.until_members(replicas.iter().sum()).await;
-        product
-    }
+fn admin(product: &Product, flags: &str) -> String {
+    shown(&product.board, &format!("codis-admin {flags}"), &[])
+}
 
-    fn admin(&self, flags: &str) -> String {
-        shown(&self.board, &format!("codis-admin {flags}"), &[])
-    }
+async fn until_members(product: &Product, count: usize) {
+    until(&format!("{count} members"), async || {
+        admin(product, "--group-status")
+            .matches("[in sync]")
+            .count()
+            == count
+    })
+    .await;
+}
 
-    async fn until_members(&self, count: usize) {
-        until(&format!("{count} members"), async || {
-            self.admin("--group-status").matches("[in sync]").count() == count
-        })
-        .await;
-    }
+async fn set(product: &Product, key: &str) {
+    redis_call(product.data(), &["SET", key, "v"])
+        .await
+        .unwrap();
+}
 
-    async fn set(&self, key: &str) {
-        redis_call(&self.data, &["SET", key, "v"]).await.unwrap();
-    }
-
-    /// A replica hangs and misses a write; then its master dies, and the replica returns.
-    async fn second_fault(&mut self) {
-        self.set("kept").await;
-        let servers = &self.groups[0];
-        servers[1].process.signal(Signal::STOP);
-        self.set("waits for the removal").await;
-        servers[0]
-            .call(&["CLIENT", "KILL", "TYPE", "replica"])
-            .await
-            .unwrap();
-        self.set("lost").await;
-        notes_with(&self.board, "has the writes of the last").await;
-        until(
-            "the sentinels have seen the replica fall behind",
-            async || self.board.stats().await.write_ack.sets["1"].single_copy_ms > Some(2000),
-        )
-        .await;
-        self.groups[0][0].process.kill();
-        self.groups[0][1].process.signal(Signal::CONT);
-    }
+/// A replica hangs and misses a write; then its master dies, and the replica returns.
+async fn second_fault(product: &mut Product) {
+    set(product, "kept").await;
+    let servers = &product.groups[0];
+    servers[1].process.signal(Signal::STOP);
+    set(product, "waits for the removal").await;
+    servers[0]
+        .call(&["CLIENT", "KILL", "TYPE", "replica"])
+        .await
+        .unwrap();
+    set(product, "lost").await;
+    notes_with(&product.board, "has the writes of the last").await;
+    until(
+        "the sentinels have seen the replica fall behind",
+        async || product.board.stats().await.write_ack.sets["1"].single_copy_ms > Some(2000),
+    )
+    .await;
+    product.groups[0][0].process.kill();
+    product.groups[0][1].process.signal(Signal::CONT);
 }
 
 async fn has(server: &Redis, key: &str) -> bool {
@@ -103,7 +73,7 @@ async fn has(server: &Redis, key: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_mode_changes_without_a_restart_and_is_stored() {
-    let mut product = Product::start("", &[1]).await;
+    let mut product = start(Product::groups(&[1])).await;
     let required = "codis_proxy_write_ack_replicas";
     refused(
         &product.board,
@@ -115,19 +85,15 @@ async fn the_mode_changes_without_a_restart_and_is_stored() {
         "codis-admin --write-ack=all",
         "invalid mode",
     );
-    assert_eq!(product.admin("--write-ack=1"), "proxy_write_ack = 1\n");
-    assert_eq!(figure(&product.proxy_admin, required).await, Some(1.0));
-    product.set("a").await;
+    assert_eq!(admin(&product, "--write-ack=1"), "proxy_write_ack = 1\n");
+    assert_eq!(figure(&product.proxies[0].admin, required).await, Some(1.0));
+    set(&product, "a").await;
 
-    assert!(
-        product
-            .admin("--write-ack=sync")
-            .starts_with("proxy_write_ack = sync\n")
-    );
-    assert_eq!(figure(&product.proxy_admin, required).await, Some(0.0));
+    assert!(admin(&product, "--write-ack=sync").starts_with("proxy_write_ack = sync\n"));
+    assert_eq!(figure(&product.proxies[0].admin, required).await, Some(0.0));
     product.board.process.stop();
     product.board = product.bed.dashboard().await;
-    product.until_members(1).await;
+    until_members(&product, 1).await;
     until_figure(
         &product.board.addr,
         "codis_dashboard_write_ack{mode=\"sync\"}",
@@ -135,15 +101,15 @@ async fn the_mode_changes_without_a_restart_and_is_stored() {
     )
     .await;
 
-    assert_eq!(product.admin("--write-ack=file"), "proxy_write_ack = 0\n");
-    assert!(!product.admin("--group-status").contains("[in sync]"));
+    assert_eq!(admin(&product, "--write-ack=file"), "proxy_write_ack = 0\n");
+    assert!(!admin(&product, "--group-status").contains("[in sync]"));
     product.groups[0][1].process.signal(Signal::STOP);
-    product.set("b").await;
+    set(&product, "b").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stock_sentinel_and_the_mode_exclude_each_other() {
-    let mut product = Product::in_sync("", &[1]).await;
+    let mut product = in_sync(Product::groups(&[1])).await;
     let stock = product.bed.sentinel(Path::new("redis-sentinel")).await;
     let add = format!("codis-admin --sentinel-add --addr={}", stock.addr);
     let cause = format!("sentinel-[{}] is redis-sentinel", stock.addr);
@@ -162,8 +128,8 @@ async fn a_stock_sentinel_and_the_mode_exclude_each_other() {
     })
     .await;
     refused(&product.board, "codis-admin --write-ack=sync", &cause);
-    product.admin(&format!("--sentinel-del --addr={}", stock.addr));
-    product.admin("--write-ack=sync");
+    admin(&product, &format!("--sentinel-del --addr={}", stock.addr));
+    admin(&product, "--write-ack=sync");
 
     // It takes the place of one of ours without asking the dashboard.
     let replaced = &mut product.sentinels[0];
@@ -176,19 +142,20 @@ async fn a_stock_sentinel_and_the_mode_exclude_each_other() {
     notes_with(&product.board, &cause).await;
     product.board.finding("sync-pending").await;
     assert!(follow_alert(&product.board, "CodisSyncNotInForce", &[]).contains(&cause));
-    product.until_members(1).await;
-    product.set("k").await;
+    until_members(&product, 1).await;
+    set(&product, "k").await;
     product.groups[0][0].process.kill();
-    until_writes(&product.data, "after").await;
-    assert!(product.admin("--failovers").contains("in sync: 127."));
+    until_writes(product.data(), "after").await;
+    assert!(admin(&product, "--failovers").contains("in sync: 127."));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_second_fault_only_force_promotes() {
-    let mut product = Product::in_sync("sentinel_master_wait = \"100ms\"\n", &[1, 0]).await;
-    product.second_fault().await;
+    let builder = Product::groups(&[1, 0]).settings("sentinel_master_wait = \"100ms\"");
+    let mut product = in_sync(builder).await;
+    second_fault(&mut product).await;
     // A move that waits for the master does not prevent its replacement.
-    product.admin("--slot-action --create --sid=0 --gid=2");
+    admin(&product, "--slot-action --create --sid=0 --gid=2");
     let (board, replica) = (&product.board, &product.groups[0][1]);
     // The command appears once a poll has seen the replica answer again.
     let advice = advised(board, "Or accept their loss").await;
@@ -200,10 +167,10 @@ async fn after_a_second_fault_only_force_promotes() {
     let values = [("{{ $labels.group }}", "1"), ("REPLICA", &replica.addr)];
     let command = Alert::new("CodisSecondFault").take("--force", &values);
     run(board, &command, &values);
-    until_writes(&product.data, "k").await;
+    until_writes(product.data(), "k").await;
     assert!(has(replica, "kept").await && !has(replica, "lost").await);
     notes_with(board, "Data was lost").await;
-    let failovers = product.admin("--failovers");
+    let failovers = admin(&product, "--failovers");
     assert!(
         failovers.contains("in sync: none; data lost"),
         "{failovers}"
@@ -212,55 +179,66 @@ async fn after_a_second_fault_only_force_promotes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ha_unclean_after_accepts_the_loss_and_reports_it() {
-    let mut product = Product::in_sync("ha_unclean_after = \"2s\"\n", &[1]).await;
-    product.second_fault().await;
-    until_writes(&product.data, "k").await;
+    let mut product = in_sync(Product::groups(&[1]).settings("ha_unclean_after = \"2s\"")).await;
+    second_fault(&mut product).await;
+    until_writes(product.data(), "k").await;
     notes_with(&product.board, "Data was lost").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ha_min_sync_refuses_writes_until_a_replica_has_joined() {
-    let mut product = Product::in_sync("ha_min_sync = 1\n", &[1]).await;
+    // The first write waits for this timeout.
+    let builder = Product::groups(&[1]).proxy_settings("proxy_write_ack_timeout = \"1s\"");
+    let mut product = in_sync(builder.settings("ha_min_sync = 1")).await;
     product.groups[0][1].process.kill();
     // Its outcome is unknown; it makes the proxy report the member.
-    drop(redis_call(&product.data, &["SET", "first", "v"]).await);
+    drop(redis_call(product.data(), &["SET", "first", "v"]).await);
     notes_with(&product.board, "ha_min_sync is 1").await;
-    let error = redis_call(&product.data, &["SET", "k", "v"])
+    let error = redis_call(product.data(), &["SET", "k", "v"])
         .await
         .unwrap_err();
     assert_eq!(error.code(), Some("NOREPLICAS"), "{error}");
     assert!(!has(&product.groups[0][0], "k").await);
-    redis_call(&product.data, &["GET", "k"]).await.unwrap();
+    redis_call(product.data(), &["GET", "k"]).await.unwrap();
 
     let spare = product.bed.redis().await;
     let values = [("{{ $labels.group }}", "1"), ("SERVER", &spare.addr)];
     follow_alert(&product.board, "CodisNoReplica", &values);
     until_gone(&product.board, "Writes are failing").await;
-    product.set("k").await;
+    set(&product, "k").await;
     assert!(has(&spare, "k").await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn moves_imports_and_switchovers_use_the_members() {
-    let mut product = Product::in_sync("", &[1, 2]).await;
+    let mut product = in_sync(Product::groups(&[1, 2])).await;
     product.groups[1][2].process.kill();
     let slot = SlotId::of_key(b"moved").get();
-    product.set("moved").await;
-    product.set("{moved}2").await;
-    product.admin(&format!("--slot-action --create --sid={slot} --gid=2"));
+    set(&product, "moved").await;
+    set(&product, "{moved}2").await;
+    admin(
+        &product,
+        &format!("--slot-action --create --sid={slot} --gid=2"),
+    );
     until_served_by(&product.board, slot, 2).await;
     let member = &product.groups[1][1];
     assert!(has(member, "moved").await);
 
     let source = product.bed.redis().await;
     source.call(&["SET", "{moved}imported", "v"]).await.unwrap();
-    product.admin(&format!("--import --from={} --cut-over", source.addr));
+    admin(
+        &product,
+        &format!("--import --from={} --cut-over", source.addr),
+    );
     assert!(has(member, "{moved}imported").await);
 
-    product.admin(&format!("--promote-server --gid=2 --addr={}", member.addr));
-    product.set("moved").await;
-    product.until_members(2).await;
-    let failovers = product.admin("--failovers");
+    admin(
+        &product,
+        &format!("--promote-server --gid=2 --addr={}", member.addr),
+    );
+    set(&product, "moved").await;
+    until_members(&product, 2).await;
+    let failovers = admin(&product, "--failovers");
     assert!(
         failovers.contains(&format!("in sync: {}", member.addr)),
         "{failovers}"
@@ -269,14 +247,17 @@ async fn moves_imports_and_switchovers_use_the_members() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_member_is_not_promoted() {
-    let mut product = Product::in_sync("", &[2]).await;
+    let mut product = in_sync(Product::groups(&[2])).await;
     let removed = &product.groups[0][1];
     removed
         .call(&["CONFIG", "SET", "replica-priority", "1"])
         .await
         .unwrap();
-    product.set("k").await;
-    product.admin(&format!("--group-del --gid=1 --addr={}", removed.addr));
+    set(&product, "k").await;
+    admin(
+        &product,
+        &format!("--group-del --gid=1 --addr={}", removed.addr),
+    );
     until("the sentinels have the record", async || {
         let asked = ["SENTINEL", "MASTER", &format!("{PRODUCT}-1")];
         let shown = product.sentinels[0].call(&asked).await.unwrap();
@@ -285,13 +266,13 @@ async fn a_removed_member_is_not_promoted() {
     })
     .await;
     product.groups[0][0].process.kill();
-    until_writes(&product.data, "after").await;
+    until_writes(product.data(), "after").await;
     assert!(has(&product.groups[0][2], "after").await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_restart_of_all_servers_the_whole_file_wins() {
-    let mut product = Product::in_sync("", &[1]).await;
+    let mut product = in_sync(Product::groups(&[1])).await;
     // After its restart the replica would copy the master within a second, perhaps before it is
     // promoted. A password that the master rejects keeps it from that.
     let wrong = ["CONFIG", "SET", "masterauth", "wrong"];
@@ -309,7 +290,7 @@ async fn after_a_restart_of_all_servers_the_whole_file_wins() {
         .await;
     }
     for value in ["old", "new"] {
-        redis_call(&product.data, &["SET", "k", value])
+        redis_call(product.data(), &["SET", "k", value])
             .await
             .unwrap();
     }
@@ -337,19 +318,19 @@ async fn after_a_restart_of_all_servers_the_whole_file_wins() {
     std::fs::write(&file, &text[..text.rfind("*3").unwrap()]).unwrap();
     product.bed.redis_again(&mut product.groups[0][1]).await;
     product.bed.redis_again(&mut product.groups[0][0]).await;
-    until_writes(&product.data, "after").await;
-    let value = redis_call(&product.data, &["GET", "k"]).await.unwrap();
+    until_writes(product.data(), "after").await;
+    let value = redis_call(product.data(), &["GET", "k"]).await.unwrap();
     assert_eq!(value, redis::Value::BulkString(b"new".to_vec()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restarted_master_serves_once_its_dead_member_is_removed() {
-    let mut product = Product::in_sync("", &[1]).await;
+    let mut product = in_sync(Product::groups(&[1])).await;
     product.groups[0][1].process.kill();
     product.groups[0][0].process.kill();
     let advice = advised(&product.board, "no member of its in-sync set answers").await;
     product.bed.redis_again(&mut product.groups[0][0]).await;
     run(&product.board, &advice[0], &[]);
-    until_writes(&product.data, "k").await;
+    until_writes(product.data(), "k").await;
     notes_with(&product.board, "Data was lost").await;
 }

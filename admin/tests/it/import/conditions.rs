@@ -18,8 +18,8 @@ fn filled() -> Server {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_is_imported_if_it_serves_reads_as_a_master() {
-    let bed = Bed::new();
-    let (board, servers) = super::product(&bed).await;
+    let product = super::two_groups().await;
+    let (board, servers) = (&product.board, product.masters::<2>());
     for condition in Condition::ALL {
         let source = filled();
         let entered = condition.enter(&source.addr());
@@ -30,13 +30,13 @@ async fn a_source_is_imported_if_it_serves_reads_as_a_master() {
             Condition::Stale | Condition::ReadOnly => Some("is a replica: name its master"),
         };
         if let Some(expected) = expected {
-            let message = refused(&board, &source.addr());
+            let message = refused(board, &source.addr());
             assert!(message.contains(expected), "{message}");
             assert_eq!(count(&servers, &["DBSIZE"]).await, 0, "{message}");
             entered.leave();
             continue;
         }
-        let output = import(&board, &source.addr(), &["--cut-over"]);
+        let output = import(board, &source.addr(), &["--cut-over"]);
         assert!(stdout(&output).contains(&format!("{KEYS} of {KEYS} keys")));
         assert!(!stderr(&output).contains("retrying"), "{output:?}");
         for server in &servers {
@@ -64,7 +64,11 @@ async fn a_master_that_refuses_writes_fails_the_preflight() {
         assert!(message.contains(&servers[1].addr), "{message}");
         assert!(!message.contains("incomplete"), "{message}");
         entered.leave();
-        assert_eq!(count(&servers, &["DBSIZE"]).await, 0, "{message}");
+        assert_eq!(
+            count(&servers.each_ref(), &["DBSIZE"]).await,
+            0,
+            "{message}"
+        );
     }
     stdout(&import(&board, &source.addr(), &["--cut-over"]));
 }

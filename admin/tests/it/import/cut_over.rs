@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use codis_bed::plain::{Server, Text as _};
 use codis_bed::process::{Signal, signal};
-use codis_bed::product::{Bed, Dashboard};
+use codis_bed::product::Dashboard;
 use codis_bed::relay::{Mode, Relay};
 use codis_bed::wait::until;
 
-use super::product;
 use super::safety::import;
+use super::two_groups;
 use crate::tool::{refusal, stdout};
 
 /// Starts an import over a slow network, and returns while it compares values.
@@ -41,11 +41,11 @@ fn serves_within(source: &Server, span: Duration) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_comparison_ends_the_pause() {
-    let bed = Bed::new();
-    let (board, _servers) = product(&bed).await;
+    let product = two_groups().await;
+    let board = &product.board;
     for stop in [Signal::INT, Signal::TERM] {
         let source = Server::start(&[]);
-        let (child, _relay) = comparing(&board, &source).await;
+        let (child, _relay) = comparing(board, &source).await;
         signal(&child, stop);
         let message = refusal(&child.wait_with_output().unwrap());
         assert!(message.contains("interrupted"), "{message}");
@@ -55,10 +55,10 @@ async fn an_interrupted_comparison_ends_the_pause() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_pause_of_a_killed_import_expires_soon() {
-    let bed = Bed::new();
-    let (board, _servers) = product(&bed).await;
+    let product = two_groups().await;
+    let board = &product.board;
     let source = Server::start(&[]);
-    let (mut child, _relay) = comparing(&board, &source).await;
+    let (mut child, _relay) = comparing(board, &source).await;
     child.kill().unwrap();
     child.wait().unwrap();
     assert!(serves_within(&source, Duration::from_secs(30)));
@@ -67,10 +67,10 @@ async fn the_pause_of_a_killed_import_expires_soon() {
 /// The write changes a value that the comparison does not read.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_that_gets_through_the_pause_fails_the_import() {
-    let bed = Bed::new();
-    let (board, _servers) = product(&bed).await;
+    let product = two_groups().await;
+    let board = &product.board;
     let source = Server::start(&[]);
-    let (child, _relay) = comparing(&board, &source).await;
+    let (child, _relay) = comparing(board, &source).await;
     let mut client = source.client();
     client.send_raw(b"CLIENT UNPAUSE\r\nSET key:1 late\r\n");
     let message = refusal(&child.wait_with_output().unwrap());
@@ -80,21 +80,21 @@ async fn a_write_that_gets_through_the_pause_fails_the_import() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sentinels_are_found_by_their_hellos_and_no_answer_is_no_permission() {
-    let bed = Bed::new();
-    let (board, _servers) = product(&bed).await;
+    let product = two_groups().await;
+    let board = &product.board;
     let source = Server::start(&[]);
     let user = "ACL SETUSER me on >pw ~* &* +@all -pubsub -client|list";
     source.run(&user.split(' ').collect::<Vec<_>>());
     let from = format!("redis://me:pw@{}", source.addr());
-    stdout(&import(&board, &from, &["--dry-run"]));
-    let sentinel = bed.sentinel(Path::new("redis-sentinel")).await;
+    stdout(&import(board, &from, &["--dry-run"]));
+    let sentinel = product.bed.sentinel(Path::new("redis-sentinel")).await;
     let port = source.port.to_string();
     let monitor = ["SENTINEL", "MONITOR", "old", "127.0.0.1", &port, "1"];
     sentinel.call(&monitor).await.unwrap();
-    let message = refusal(&import(&board, &from, &["--cut-over"]));
+    let message = refusal(&import(board, &from, &["--cut-over"]));
     assert!(message.contains(&sentinel.addr), "{message}");
     source.run(&["ACL", "SETUSER", "me", "-subscribe"]);
-    let message = refusal(&import(&board, &from, &["--cut-over"]));
+    let message = refusal(&import(board, &from, &["--cut-over"]));
     assert!(message.contains("unknown whether sentinels"), "{message}");
     assert!(serves_within(&source, Duration::from_secs(5)));
 }

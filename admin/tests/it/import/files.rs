@@ -5,18 +5,17 @@ use std::io::Write as _;
 use std::process::{Command, Stdio};
 
 use codis_bed::plain::{Server, Text as _, wait_for};
-use codis_bed::product::Bed;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
 use super::safety::import;
-use super::{count, product};
+use super::{count, two_groups};
 use crate::tool::{refusal, stdout};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn append_only_files_are_imported_with_the_writes_after_their_snapshot() {
-    let bed = Bed::new();
-    let (board, servers) = product(&bed).await;
+    let product = two_groups().await;
+    let (board, servers) = (&product.board, product.masters::<2>());
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path().display().to_string();
     let source = Server::start(&["--dir", &dir, "--appendonly", "yes"]);
@@ -42,7 +41,7 @@ async fn append_only_files_are_imported_with_the_writes_after_their_snapshot() {
         (format!("{dir}/appendonlydir"), 2),
         (part("manifest"), 2),
     ] {
-        stdout(&import(&board, &from, &[]));
+        stdout(&import(board, &from, &[]));
         assert_eq!(
             count(&servers, &["DEL", "old", "new"]).await,
             keys,
@@ -54,7 +53,7 @@ async fn append_only_files_are_imported_with_the_writes_after_their_snapshot() {
         (file("cut.aof", &whole[..whole.len() - 3]), "Unexpected end"),
         (part("2.base.rdb"), "only one part"),
     ] {
-        let message = refusal(&import(&board, &from, &[]));
+        let message = refusal(&import(board, &from, &[]));
         assert!(message.contains(cause), "{message}");
     }
     assert_eq!(count(&servers, &["DBSIZE"]).await, 0);
@@ -62,8 +61,8 @@ async fn append_only_files_are_imported_with_the_writes_after_their_snapshot() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn compressed_and_piped_dumps_are_read_or_the_cause_is_named() {
-    let bed = Bed::new();
-    let (board, servers) = product(&bed).await;
+    let product = two_groups().await;
+    let (board, servers) = (&product.board, product.masters::<2>());
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path().display().to_string();
     let source = Server::start(&["--dir", &dir]);
@@ -75,7 +74,7 @@ async fn compressed_and_piped_dumps_are_read_or_the_cause_is_named() {
     let path = format!("{dir}/backup");
     for bytes in [packed.finish().unwrap(), [&dump[..], &[b'a'; 40]].concat()] {
         fs::write(&path, bytes).unwrap();
-        stdout(&import(&board, &path, &["--from-auth=unused"]));
+        stdout(&import(board, &path, &["--from-auth=unused"]));
         assert_eq!(count(&servers, &["DEL", "k"]).await, 1);
     }
 
@@ -90,9 +89,9 @@ async fn compressed_and_piped_dumps_are_read_or_the_cause_is_named() {
 
     for (bytes, cause) in [(&b"\x28\xb5\x2f\xfd.."[..], "zstd"), (b"", "is empty")] {
         fs::write(&path, bytes).unwrap();
-        let message = refusal(&import(&board, &path, &[]));
+        let message = refusal(&import(board, &path, &[]));
         assert!(message.contains(cause), "{message}");
     }
-    let message = refusal(&import(&board, &format!("{dir}/missing.rdb"), &[]));
+    let message = refusal(&import(board, &format!("{dir}/missing.rdb"), &[]));
     assert!(message.contains("existing file"), "{message}");
 }

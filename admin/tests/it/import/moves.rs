@@ -4,22 +4,15 @@ use std::process::Output;
 
 use codis_bed::double::Double;
 use codis_bed::plain::{Server, Text as _};
-use codis_bed::product::{Bed, Dashboard};
+use codis_bed::product::{Bed, Builder, Dashboard, Product};
 use codis_bed::wait::until;
 use codis_core::slot::SlotId;
 
 use crate::tool::{admin, refusal, stdout};
 
 /// A product with one group for each server. The first has all slots.
-pub async fn product_of(bed: &Bed, servers: &[&Server]) -> Dashboard {
-    let board = bed.dashboard().await;
-    for (group, server) in (1..).zip(servers) {
-        board.put(&format!("group/create/X/{group}")).await;
-        let addr = server.addr();
-        board.put(&format!("group/add/X/{group}/{addr}")).await;
-    }
-    board.give(0..=1023, 1).await;
-    board
+pub fn groups_of(servers: &[&Server]) -> Builder {
+    Product::groups(&[]).masters(servers.iter().map(|server| server.addr()))
 }
 
 /// Moves the slot of the tag `{a}` to group 2, and waits.
@@ -58,21 +51,23 @@ async fn until_moved(board: &Dashboard) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slot_that_does_not_fit_waits_for_room_and_evicts_nothing() {
-    let (bed, source, target) = (Bed::new(), Server::start(&[]), cache());
-    let board = product_of(&bed, &[&source, &target]).await;
+    let (source, target) = (Server::start(&[]), cache());
+    let product = groups_of(&[&source, &target]).start().await;
+    let board = &product.board;
     populate(&source, "450");
-    let message = refusal(&move_slot(&board));
+    let message = refusal(&move_slot(board));
     assert!(message.contains("too little room"), "{message}");
     target.run(&["CONFIG", "SET", "maxmemory", "100mb"]);
-    until_moved(&board).await;
+    until_moved(board).await;
     assert_eq!(target.run(&["DBSIZE"]).text(), "750");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_move_stays_stopped_after_an_eviction_under_any_leader() {
-    let bed = Bed::with_settings("migration_keys_per_second = 200");
     let (source, target) = (Server::start(&[]), cache());
-    let board = product_of(&bed, &[&source, &target]).await;
+    let builder = groups_of(&[&source, &target]).settings("migration_keys_per_second = 200");
+    let mut product = builder.start().await;
+    let board = &product.board;
     source.run(&["DEBUG", "POPULATE", "1000", "{a}"]);
     let slot = SlotId::of_key(b"a").get();
     board.put(&format!("slots/action/create/X/{slot}/2")).await;
@@ -84,14 +79,14 @@ async fn a_move_stays_stopped_after_an_eviction_under_any_leader() {
     until("it evicts", async || evicted(&target)).await;
     target.run(&["DEL", "{b}burst"]);
     board.put("slots/action/disabled/X/0").await;
-    until_stopped(&board).await;
-    drop(board);
-    let board = bed.dashboard().await;
-    until_stopped(&board).await;
+    until_stopped(board).await;
+    product.board.process.kill();
+    let board = &product.bed.dashboard().await;
+    until_stopped(board).await;
     source.run(&["FLUSHALL"]);
     target.run(&["CONFIG", "SET", "maxmemory", "100mb"]);
-    until_moved(&board).await;
-    assert_eq!(bed.record("/codis3/demo/ha/stopped-moves"), None);
+    until_moved(board).await;
+    assert_eq!(product.bed.record("/codis3/demo/ha/stopped-moves"), None);
 }
 
 async fn until_stopped(board: &Dashboard) {
@@ -142,24 +137,25 @@ async fn a_move_between_codis_servers_waits_for_room_and_databases() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_cache_takes_slots_on_request() {
-    let bed = Bed::with_settings("migration_allow_eviction = true");
     let (source, target) = (Server::start(&[]), cache());
     target.run(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
-    let board = product_of(&bed, &[&source, &target]).await;
+    let builder = groups_of(&[&source, &target]).settings("migration_allow_eviction = true");
+    let product = builder.start().await;
+    let board = &product.board;
     populate(&source, "450");
-    stdout(&move_slot(&board));
+    stdout(&move_slot(board));
     assert!(evicted(&target));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slot_does_not_move_to_a_server_without_its_database() {
     let (source, target) = (Server::start(&[]), Server::start(&["--databases", "2"]));
-    let bed = Bed::new();
-    let board = product_of(&bed, &[&source, &target]).await;
+    let product = groups_of(&[&source, &target]).start().await;
+    let board = &product.board;
     let mut client = source.client();
     client.run(&["SELECT", "2"]);
     client.run(&["SET", "a", "1"]);
-    let message = refusal(&move_slot(&board));
+    let message = refusal(&move_slot(board));
     assert!(message.contains("has no database 2"), "{message}");
     assert_eq!(target.run(&["DBSIZE"]).text(), "0");
 }

@@ -1,9 +1,9 @@
 //! Imports into a product with pinned databases.
 
 use codis_bed::plain::{Client, Server};
-use codis_bed::product::{Bed, Redis};
+use codis_bed::product::Redis;
 
-use super::{attended, fill, product};
+use super::{attended, fill, two_groups};
 use crate::tool::{admin, refusal, stdout};
 
 fn client(server: &Redis, db: &str) -> Client {
@@ -14,8 +14,8 @@ fn client(server: &Redis, db: &str) -> Client {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_keys_of_a_pinned_database_go_to_the_owner_of_its_slot() {
-    let bed = Bed::new();
-    let (board, servers) = product(&bed).await;
+    let product = two_groups().await;
+    let (board, servers) = (&product.board, product.masters::<2>());
     board.put("db/pin/X/3?slot=700").await;
     let source = Server::start(&[]);
     fill(&source);
@@ -37,21 +37,21 @@ async fn all_keys_of_a_pinned_database_go_to_the_owner_of_its_slot() {
     assert_eq!(sizes("3"), ["0", "200"]);
     assert!(!sizes("0").contains(&"0".to_owned()));
 
-    client(&servers[1], "3").run(&["DEL", "key:7"]);
-    client(&servers[0], "3").run(&["SET", "key:7", "value:7"]);
+    client(servers[1], "3").run(&["DEL", "key:7"]);
+    client(servers[0], "3").run(&["SET", "key:7", "value:7"]);
     let message = refusal(&admin(&[&to, "--verify", &from]));
     assert!(message.contains("key:7 is missing"), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_fails_if_the_pins_change() {
-    let bed = Bed::new();
-    let (board, servers) = product(&bed).await;
+    let product = two_groups().await;
+    let (board, servers) = (&product.board, product.masters::<2>());
     let source = Server::start(&[]);
     fill(&source);
-    let mut import = attended(&board, &source);
+    let mut import = attended(board, &source);
     // The dashboard refuses a pin while it sees the import's claim.
-    let mut master = client(&servers[0], "0");
+    let mut master = client(servers[0], "0");
     let list = master.text(&["CLIENT", "LIST"]);
     for claim in list.lines().filter(|it| it.contains("name=codis-import:")) {
         let id = claim.split(['=', ' ']).nth(1).unwrap();

@@ -5,10 +5,10 @@ use std::process::Output;
 
 use codis_bed::plain::{Server, Text as _, free_port, wait_for};
 use codis_bed::process::peer;
-use codis_bed::product::{Bed, Dashboard, Redis};
+use codis_bed::product::{Dashboard, Redis};
 use codis_bed::wait::until;
 
-use super::{attended, count, product};
+use super::{attended, count, two_groups};
 use crate::terminal::Terminal;
 use crate::tool::{admin, refusal, stdout};
 
@@ -31,7 +31,7 @@ fn assert_serves(source: &Server) {
     assert_eq!(source.run(&["SET", "probe", "1"]).text(), "OK");
 }
 
-async fn assert_empty(servers: &[Redis]) {
+async fn assert_empty(servers: &[&Redis]) {
     assert_eq!(count(servers, &["DBSIZE"]).await, 0);
 }
 
@@ -43,11 +43,11 @@ pub fn server_of(name: &str) -> Option<Server> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_that_sentinels_watch_is_refused_until_they_forget_it() {
-    let bed = Bed::new();
-    let (board, servers) = product(&bed).await;
+    let product = two_groups().await;
+    let (board, servers) = (&product.board, product.masters::<2>());
     let source = Server::start(&[]);
     source.run(&["SET", "k", "v"]);
-    let sentinel = bed.sentinel(Path::new("redis-sentinel")).await;
+    let sentinel = product.bed.sentinel(Path::new("redis-sentinel")).await;
     let port = source.port.to_string();
     let monitor = ["SENTINEL", "MONITOR", "old", "127.0.0.1", &port, "1"];
     sentinel.call(&monitor).await.unwrap();
@@ -57,26 +57,26 @@ async fn a_source_that_sentinels_watch_is_refused_until_they_forget_it() {
             .text()
     };
     until("it watches", async || watchers().ends_with(" 1")).await;
-    let message = refused(&board, &source.addr());
+    let message = refused(board, &source.addr());
     assert!(message.contains(&sentinel.addr), "{message}");
     assert_empty(&servers).await;
     assert_serves(&source);
     sentinel.call(&["SENTINEL", "REMOVE", "old"]).await.unwrap();
     until("it has left", async || watchers().ends_with(" 0")).await;
-    stdout(&import(&board, &source.addr(), &["--cut-over"]));
+    stdout(&import(board, &source.addr(), &["--cut-over"]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_flag_or_an_answer_to_the_question_cuts_over() {
-    let bed = Bed::new();
-    let (board, servers) = product(&bed).await;
+    let product = two_groups().await;
+    let (board, servers) = (&product.board, product.masters::<2>());
     let source = Server::start(&[]);
     source.run(&["SET", "k", "v"]);
-    let message = refusal(&import(&board, &source.addr(), &[]));
+    let message = refusal(&import(board, &source.addr(), &[]));
     assert!(message.contains("add --cut-over"), "{message}");
     assert_empty(&servers).await;
 
-    let mut terminal = Terminal::run(&board, &format!("--import --from={}", source.addr()));
+    let mut terminal = Terminal::run(board, &format!("--import --from={}", source.addr()));
     terminal.enter();
     terminal.prints("Press Enter");
     // Ctrl-D.
@@ -89,10 +89,10 @@ async fn only_a_flag_or_an_answer_to_the_question_cuts_over() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_of_a_database_that_the_product_lacks_reach_no_other_database() {
-    let bed = Bed::new();
-    let (board, servers) = product(&bed).await;
+    let product = two_groups().await;
+    let (board, servers) = (&product.board, product.masters::<2>());
     let source = Server::start(&["--databases", "64"]);
-    let mut running = attended(&board, &source);
+    let mut running = attended(board, &source);
     let mut client = source.client();
     client.run(&["SELECT", "20"]);
     client.run(&["SET", "cart", "other"]);
@@ -101,7 +101,7 @@ async fn keys_of_a_database_that_the_product_lacks_reach_no_other_database() {
     assert!(rest.contains("has no database 20"), "{rest}");
     assert_eq!(status.code(), Some(1));
     source.run(&["SET", "first", "1"]);
-    let message = refused(&board, &source.addr());
+    let message = refused(board, &source.addr());
     assert!(message.contains("has no database 20"), "{message}");
     let marker = format!("codis-import-unfinished:{}", source.addr());
     assert_eq!(count(&servers, &["DEL", &marker]).await, 1);
@@ -110,11 +110,11 @@ async fn keys_of_a_database_that_the_product_lacks_reach_no_other_database() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_preflight_reports_and_changes_nothing() {
-    let bed = Bed::new();
-    let (board, servers) = product(&bed).await;
+    let product = two_groups().await;
+    let (board, servers) = (&product.board, product.masters::<2>());
     let source = Server::start(&[]);
     source.run(&["DEBUG", "POPULATE", "2000", "key", "10000"]);
-    let report = stdout(&import(&board, &source.addr(), &["--dry-run"]));
+    let report = stdout(&import(board, &source.addr(), &["--dry-run"]));
     let facts = [
         "Redis ",
         "2000 keys in db0",
@@ -126,10 +126,10 @@ async fn the_preflight_reports_and_changes_nothing() {
     }
     let limit = ["CONFIG", "SET", "maxmemory", "5mb"];
     servers[0].call(&limit).await.unwrap();
-    let message = refused(&board, &source.addr());
+    let message = refused(board, &source.addr());
     assert!(message.contains("too little room"), "{message}");
     source.run(&["ACL", "SETUSER", "default", "-dump"]);
-    let message = refused(&board, &source.addr());
+    let message = refused(board, &source.addr());
     assert!(message.contains("needs (DUMP)"), "{message}");
     assert_empty(&servers).await;
     assert_serves(&source);
@@ -137,11 +137,11 @@ async fn the_preflight_reports_and_changes_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_comparison_ends_the_pause_and_a_pause_is_named() {
-    let bed = Bed::new();
-    let (board, servers) = product(&bed).await;
+    let product = two_groups().await;
+    let (board, servers) = (&product.board, product.masters::<2>());
     let source = Server::start(&[]);
     source.run(&["SET", "k", "v"]);
-    let mut running = attended(&board, &source);
+    let mut running = attended(board, &source);
     until("it is copied", async || {
         count(&servers, &["DEL", "k"]).await == 1
     })
@@ -154,8 +154,8 @@ async fn a_failed_comparison_ends_the_pause_and_a_pause_is_named() {
     );
     assert_eq!(status.code(), Some(1));
     assert_serves(&source);
-    stdout(&import(&board, &source.addr(), &["--cut-over"]));
-    let message = refused(&board, &source.addr());
+    stdout(&import(board, &source.addr(), &["--cut-over"]));
+    let message = refused(board, &source.addr());
     assert!(message.contains("CLIENT UNPAUSE"), "{message}");
 }
 
@@ -164,19 +164,19 @@ async fn scores_are_compared_as_numbers() {
     let Some(target) = server_of("redis-8") else {
         return;
     };
-    let bed = Bed::new();
-    let board = super::moves::product_of(&bed, &[&target]).await;
+    let product = super::moves::groups_of(&[&target]).start().await;
+    let board = &product.board;
     let source = Server::start(&[]);
     let script = "for i = 1, 200 do redis.call('ZADD', i, '0.1', 'a', 'inf', 'b') end";
     source.run(&["EVAL", script, "0"]);
-    let report = stdout(&import(&board, &source.addr(), &["--cut-over"]));
+    let report = stdout(&import(board, &source.addr(), &["--cut-over"]));
     assert!(report.contains("2 values compared, 0 differ"), "{report}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_that_two_sources_have_are_counted_and_named() {
-    let bed = Bed::new();
-    let (board, servers) = product(&bed).await;
+    let product = two_groups().await;
+    let (board, servers) = (&product.board, product.masters::<2>());
     let sources = [Server::start(&[]), Server::start(&[])];
     for source in &sources {
         source.run(&[
@@ -189,7 +189,7 @@ async fn keys_that_two_sources_have_are_counted_and_named() {
             "3",
         ]);
     }
-    let message = refused(&board, &sources.each_ref().map(Server::addr).join(","));
+    let message = refused(board, &sources.each_ref().map(Server::addr).join(","));
     for part in ["2 keys are in more than one", "one (database 0)"] {
         assert!(message.contains(part), "{message}");
     }
@@ -198,46 +198,46 @@ async fn keys_that_two_sources_have_are_counted_and_named() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_without_replication_commands_is_copied_if_it_is_idle() {
-    let bed = Bed::new();
-    let (board, _servers) = product(&bed).await;
+    let product = two_groups().await;
+    let board = &product.board;
     let renamed = ["PSYNC", "SYNC", "REPLCONF"].map(|name| ["--rename-command", name, ""]);
     let source = Server::start(renamed.as_flattened());
     source.run(&["DEBUG", "POPULATE", "300", "s"]);
     source.run(&["HSET", "h", "field", "value"]);
-    let mut running = attended(&board, &source);
+    let mut running = attended(board, &source);
     source.run(&["SET", "s:1", "late"]);
     running.enter();
     let (status, rest) = running.finish();
     assert!(rest.contains("took writes"), "{rest}");
     assert_eq!(status.code(), Some(1));
-    let report = stdout(&import(&board, &source.addr(), &["--cut-over"]));
+    let report = stdout(&import(board, &source.addr(), &["--cut-over"]));
     assert!(report.contains("301 of 301 keys"), "{report}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_is_read_as_an_acl_user() {
-    let bed = Bed::new();
-    let (board, _servers) = product(&bed).await;
+    let product = two_groups().await;
+    let board = &product.board;
     let source = Server::start(&[]);
     let mut client = source.client();
     client.run(&["SET", "k", "v"]);
     client.run(&["ACL", "SETUSER", "me", "on", ">p@ss", "~*", "&*", "+@all"]);
     client.run(&["CONFIG", "SET", "requirepass", "a:b"]);
     let addr = source.addr();
-    let message = refused(&board, &addr);
+    let message = refused(board, &addr);
     assert!(message.contains("USER:PASSWORD"), "{message}");
     for auth in ["--from-auth=me:p@ss", "--from-auth=a:b"] {
-        stdout(&import(&board, &addr, &["--dry-run", auth]));
+        stdout(&import(board, &addr, &["--dry-run", auth]));
     }
     let url = format!("redis://me:p%40ss@{addr}/0");
-    let report = stdout(&import(&board, &url, &["--cut-over"]));
+    let report = stdout(&import(board, &url, &["--cut-over"]));
     assert!(report.contains("1 of 1 keys"), "{report}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn limits_of_a_target_are_not_retried_and_a_read_only_user_can_import() {
-    let bed = Bed::new();
-    let (board, servers) = product(&bed).await;
+    let product = two_groups().await;
+    let (board, servers) = (&product.board, product.masters::<2>());
     let source = Server::start(&[]);
     super::fill(&source);
     source.run(&["SET", "long", &"x".repeat(3 << 20)]);
@@ -247,17 +247,17 @@ async fn limits_of_a_target_are_not_retried_and_a_read_only_user_can_import() {
         }
     };
     set("min-replicas-to-write", "1").await;
-    assert!(refused(&board, &source.addr()).contains("NOREPLICAS"));
+    assert!(refused(board, &source.addr()).contains("NOREPLICAS"));
     assert_empty(&servers).await;
     set("min-replicas-to-write", "0").await;
     set("proto-max-bulk-len", "1mb").await;
-    assert!(refused(&board, &source.addr()).contains("proto-max-bulk-len"));
+    assert!(refused(board, &source.addr()).contains("proto-max-bulk-len"));
     assert_serves(&source);
     set("proto-max-bulk-len", "512mb").await;
 
     let user = "ACL SETUSER me on >pw ~* +@read +@connection +info";
     source.run(&user.split(' ').collect::<Vec<_>>());
     let from = format!("redis://me:pw@{}", source.addr());
-    stdout(&import(&board, &from, &["--cut-over"]));
+    stdout(&import(board, &from, &["--cut-over"]));
     assert_eq!(count(&servers, &["STRLEN", "long"]).await, 3 << 20);
 }

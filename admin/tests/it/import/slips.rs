@@ -4,24 +4,23 @@ use std::fs::File;
 use std::process::Command;
 
 use codis_bed::plain::{Server, Text as _};
-use codis_bed::product::Bed;
 
 use super::safety::import;
-use super::{attended, count, fill, product};
+use super::{attended, count, fill, two_groups};
 use crate::tool::{refusal, stderr, stdout};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_that_another_import_follows_is_refused() {
-    let bed = Bed::new();
-    let (board, servers) = product(&bed).await;
+    let product = two_groups().await;
+    let (board, servers) = (&product.board, product.masters::<2>());
     let (source, other) = (Server::start(&[]), Server::start(&[]));
     fill(&source);
-    let mut first = attended(&board, &source);
+    let mut first = attended(board, &source);
     let alias = format!("localhost:{}", source.port);
-    let message = refusal(&import(&board, &alias, &["--cut-over"]));
+    let message = refusal(&import(board, &alias, &["--cut-over"]));
     assert!(message.contains("another import"), "{message}");
     other.run(&["SET", "other", "1"]);
-    stdout(&import(&board, &other.addr(), &["--cut-over"]));
+    stdout(&import(board, &other.addr(), &["--cut-over"]));
     source.run(&["RPUSH", "queue", "once"]);
     first.enter();
     assert!(first.finish().0.success());
@@ -30,16 +29,16 @@ async fn a_source_that_another_import_follows_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_fails_if_keys_were_deleted_since_an_unfinished_one() {
-    let bed = Bed::new();
-    let (board, servers) = product(&bed).await;
+    let product = two_groups().await;
+    let (board, servers) = (&product.board, product.masters::<2>());
     let source = Server::start(&[]);
     fill(&source);
     let abandon = || {
-        let mut import = attended(&board, &source);
+        let mut import = attended(board, &source);
         import.press(b"no\n");
         assert_eq!(import.finish().0.code(), Some(1));
     };
-    let cut_over = || import(&board, &source.addr(), &["--cut-over"]);
+    let cut_over = || import(board, &source.addr(), &["--cut-over"]);
     let marker = format!("codis-import-unfinished:{}", source.addr());
 
     // The product's own keys do not count.
@@ -71,12 +70,12 @@ async fn an_import_fails_if_keys_were_deleted_since_an_unfinished_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn copies_of_keys_that_were_deleted_since_the_last_import_are_reported() {
-    let bed = Bed::new();
-    let (board, servers) = product(&bed).await;
+    let product = two_groups().await;
+    let (board, servers) = (&product.board, product.masters::<2>());
     let source = Server::start(&[]);
     fill(&source);
     let warnings = || {
-        let output = import(&board, &source.addr(), &["--cut-over"]);
+        let output = import(board, &source.addr(), &["--cut-over"]);
         assert!(output.status.success(), "{output:?}");
         source.run(&["CLIENT", "UNPAUSE"]);
         stderr(&output)
@@ -91,7 +90,7 @@ async fn copies_of_keys_that_were_deleted_since_the_last_import_are_reported() {
     assert!(!warnings().contains("no source has"));
     assert_eq!(count(&servers, &["EXISTS", "s:1", "h:2"]).await, 0);
 
-    let message = refusal(&import(&board, "redis://me:se@cr/et,x@127.0.0.1:1", &[]));
+    let message = refusal(&import(board, "redis://me:se@cr/et,x@127.0.0.1:1", &[]));
     assert!(
         message.contains("%2C") && !message.contains("/et"),
         "{message}"
@@ -101,11 +100,11 @@ async fn copies_of_keys_that_were_deleted_since_the_last_import_are_reported() {
 /// Migrations write through the same connections, and would delete the only other copy.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_that_a_client_flushes_is_repeated() {
-    let bed = Bed::new();
-    let (board, servers) = product(&bed).await;
+    let product = two_groups().await;
+    let (board, servers) = (&product.board, product.masters::<2>());
     let source = Server::start(&[]);
     fill(&source);
-    let mut import = attended(&board, &source);
+    let mut import = attended(board, &source);
     servers[0].call(&["FLUSHDB"]).await.unwrap();
     import.enter();
     import.prints("flushed or swapped a database");
@@ -121,8 +120,8 @@ async fn a_copy_that_a_client_flushes_is_repeated() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_result_that_cannot_be_printed_leaves_the_source_serving() {
-    let bed = Bed::new();
-    let (board, servers) = product(&bed).await;
+    let product = two_groups().await;
+    let (board, servers) = (&product.board, product.masters::<2>());
     let source = Server::start(&[]);
     fill(&source);
     let full = || File::create("/dev/full").unwrap();

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use codis_bed::plain::{Server, Text as _, free_port, wait_for};
 use codis_bed::process::{neighbour, peer};
-use codis_bed::product::{Bed, Dashboard};
+use codis_bed::product::Dashboard;
 use codis_bed::wait::until;
 
-use super::moves::product_of;
+use super::moves::groups_of;
 use crate::tool::{refusal, stdout};
 use data::run;
 
@@ -66,8 +66,9 @@ fn import(board: &Dashboard, source: &Server) -> Output {
 
 /// Imports all types while a client writes, until the cut-over pauses it.
 async fn imports(from: &str, to: &str) {
-    let (bed, source, target) = (Bed::new(), start(from), start(to));
-    let board = product_of(&bed, &[&target]).await;
+    let (source, target) = (start(from), start(to));
+    let product = groups_of(&[&target]).start().await;
+    let board = &product.board;
     let field_ttls = has_field_ttls(from) && has_field_ttls(to);
     data::fill(&source, field_ttls);
     let is_done = AtomicBool::new(false);
@@ -89,7 +90,7 @@ async fn imports(from: &str, to: &str) {
                 }
             }
         });
-        let imported = import(&board, &source);
+        let imported = import(board, &source);
         is_done.store(true, Ordering::Relaxed);
         imported
     });
@@ -102,12 +103,13 @@ async fn imports(from: &str, to: &str) {
 
 /// Migrates all types, from a snapshot if the source can make one.
 async fn moves(from: &str, to: &str) {
-    let (bed, source, target) = (Bed::new(), start(from), start(to));
-    let board = product_of(&bed, &[&source, &target]).await;
+    let (source, target) = (start(from), start(to));
+    let product = groups_of(&[&source, &target]).start().await;
+    let board = &product.board;
     data::fill(&source, has_field_ttls(from) && has_field_ttls(to));
     run(&source, "SETRANGE ballast 8000000 x");
     let before = state::read(&source);
-    stdout(&admin(&board, &MOVE_ALL));
+    stdout(&admin(board, &MOVE_ALL));
     state::assert_equal(&before, &state::read(&target));
     assert_method(from, to, &target);
 }
@@ -182,8 +184,9 @@ async fn a_key_that_the_target_cannot_store_is_named() {
     if is_missing(&["redis-8", "redis-6.2"]) {
         return;
     }
-    let (bed, source, target) = (Bed::new(), start("redis-8"), start("redis-6.2"));
-    let board = product_of(&bed, &[&target]).await;
+    let (source, target) = (start("redis-8"), start("redis-6.2"));
+    let product = groups_of(&[&target]).start().await;
+    let board = &product.board;
     let expire = "HEXPIRE odd 9000 FIELDS 1 1";
     let large = "EVAL for\ti=1,20000\tdo\tredis.call('HSET','odd',i,i)\tend 0";
     let library = "FUNCTION LOAD #!lua\tname=lib\nredis.register_function('f',function()end)";
@@ -208,7 +211,7 @@ async fn a_key_that_the_target_cannot_store_is_named() {
         (&[library], "function library `lib`".to_owned()),
     ] {
         commands.iter().for_each(|command| run(&source, command));
-        let message = refusal(&import(&board, &source));
+        let message = refusal(&import(board, &source));
         assert!(message.contains(&reason), "{reason}: {message}");
         assert!(!message.contains("; retrying"), "{message}");
         run(&source, "DEL odd");
@@ -220,24 +223,25 @@ async fn a_move_stops_at_a_key_that_the_target_cannot_store() {
     if is_missing(&["valkey-9"]) {
         return;
     }
-    let (bed, source, target) = (Bed::new(), start("valkey-9"), start(DEBIAN));
-    let board = product_of(&bed, &[&source, &target]).await;
+    let (source, target) = (start("valkey-9"), start(DEBIAN));
+    let product = groups_of(&[&source, &target]).start().await;
+    let board = &product.board;
     run(&source, "HSETEX odd EX 9000 FIELDS 1 f v");
-    let message = refusal(&admin(&board, &MOVE_ALL));
+    let message = refusal(&admin(board, &MOVE_ALL));
     assert!(message.contains("the key odd of database 0"), "{message}");
     assert_eq!(source.run(&["HGET", "odd", "f"]).text(), "v");
     run(&source, "HPERSIST odd FIELDS 1 f");
     stdout(&admin(
-        &board,
+        board,
         &["--slot-action", "--cancel-range", "--beg=0", "--end=1023"],
     ));
     until("the target is clean", async || {
-        let record = bed.record("/codis3/demo/ha/slot-action");
+        let record = product.bed.record("/codis3/demo/ha/slot-action");
         record.is_none_or(|it| !it.contains("copies"))
     })
     .await;
     tokio::time::sleep(Duration::from_secs(1)).await;
-    stdout(&admin(&board, &MOVE_ALL));
+    stdout(&admin(board, &MOVE_ALL));
     assert_eq!(target.run(&["HGET", "odd", "f"]).text(), "v");
 }
 
@@ -247,12 +251,13 @@ async fn a_file_of_a_newer_version_is_imported_into_an_older_server() {
     let Some(program) = peer("valkey-9") else {
         return;
     };
-    let (bed, source, target) = (Bed::new(), start("valkey-9"), start(DEBIAN));
-    let board = product_of(&bed, &[&target]).await;
+    let (source, target) = (start("valkey-9"), start(DEBIAN));
+    let product = groups_of(&[&target]).start().await;
+    let board = &product.board;
     data::fill(&source, false);
     run(&source, "SAVE");
     let folder = source.run(&["CONFIG", "GET", "dir"]).as_array().unwrap()[1].text();
-    let mut import = command(&board, &["--import", &format!("--from={folder}/dump.rdb")]);
+    let mut import = command(board, &["--import", &format!("--from={folder}/dump.rdb")]);
     let path = std::env::var("PATH").unwrap();
     let path = format!("{path}:{}", program.parent().unwrap().display());
     stdout(&import.env("PATH", path).output().unwrap());

@@ -6,9 +6,9 @@ use std::process::Output;
 
 use codis_admin::actions::{ACTIONS, Action};
 use codis_admin::cli;
-use codis_bed::process::{Process, free_port, local, neighbour};
+use codis_bed::process::{free_port, neighbour};
 pub use codis_bed::product::PRODUCT;
-use codis_bed::product::{Bed, Dashboard, Redis};
+use codis_bed::product::{Bed, Dashboard, Proxy, Redis};
 pub use codis_bed::redis::{call, info};
 pub use codis_bed::wait::until;
 use codis_coordinator::Shared;
@@ -17,15 +17,6 @@ use codis_core::{json, paths};
 use serde_json::Value;
 
 use crate::tool::{admin, admin_with, refusal, stderr, stdout};
-
-/// A proxy.
-pub struct ProxyPeer {
-    pub process: Process,
-    /// Its admin address.
-    pub admin: String,
-    /// Where clients connect.
-    pub data: String,
-}
 
 /// A cluster under test.
 pub struct Life {
@@ -42,7 +33,7 @@ pub struct Life {
     /// Servers: three for the groups, and one that joins later.
     pub servers: Vec<Redis>,
     /// Proxies, in the order in which they joined.
-    pub proxies: Vec<ProxyPeer>,
+    pub proxies: Vec<Proxy>,
     /// Sentinels.
     pub sentinels: Vec<Redis>,
     /// Which patterns were used.
@@ -113,12 +104,7 @@ impl Life {
 
     /// Starts a proxy that knows of no dashboard.
     pub async fn proxy(&mut self) {
-        let (admin, data) = (free_port(), free_port());
-        self.proxies.push(ProxyPeer {
-            process: self.bed.proxy_spec(admin, data).up().await,
-            admin: local(admin).to_string(),
-            data: local(data).to_string(),
-        });
+        self.proxies.push(self.bed.proxy().await);
     }
 
     /// Starts a sentinel.

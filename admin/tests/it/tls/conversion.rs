@@ -9,7 +9,7 @@ use tokio::sync::Mutex;
 
 use super::{Daemon, HOST, Secure};
 
-struct Product {
+struct Conversion {
     secure: Secure,
     board: Daemon,
     /// Each with its plaintext settings.
@@ -20,7 +20,7 @@ struct Product {
     target: Arc<Mutex<String>>,
 }
 
-impl Product {
+impl Conversion {
     /// Restarts all daemons in `mode`, one after the other.
     async fn restart_in(&mut self, mode: &str) {
         let secure = &self.secure;
@@ -108,7 +108,7 @@ async fn no_write_fails_during_a_conversion() {
     admin.finds_only(&[]).await;
     let target = Arc::new(Mutex::new(proxies[0].1.clone()));
     let client = tokio::spawn(write(target.clone()));
-    let mut product = Product {
+    let mut product = Conversion {
         secure,
         board,
         sentinels,

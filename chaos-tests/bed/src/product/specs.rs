@@ -1,9 +1,28 @@
 //! The daemons of a bed with default settings, for tests to adjust and start.
+//!
+//! Leases and timeouts are longer than the product's defaults, so that a process that waits for
+//! the processor fails no test. A test about one of these times sets its own.
 
 use std::path::Path;
+use std::time::Duration;
 
 use super::{Bed, Spec, neighbour};
 use crate::process::local;
+
+/// `ha_lease`. A proxy renews it after a third, so it survives a stall of two seconds. A failover
+/// or a fence waits this long only for a proxy that does not answer.
+pub const LEASE: Duration = Duration::from_secs(3);
+/// `proxy_write_ack_timeout`.
+const WRITE_ACK_TIMEOUT: &str = "20s";
+/// `slot_wait_timeout`.
+const SLOT_WAIT_TIMEOUT: &str = "60s";
+
+/// Appends TOML lines, which replace earlier settings of their keys.
+pub(super) fn overridden(spec: Spec, lines: &str) -> Spec {
+    let settings = lines.lines().filter_map(|line| line.split_once('='));
+    let spec = settings.fold(spec, |spec, (key, _)| spec.unset(key.trim()));
+    spec.lines(lines)
+}
 
 impl Bed {
     /// A server that stores nothing on disk.
@@ -24,8 +43,10 @@ impl Bed {
             neighbour("codis-proxy"),
             self.path(&format!("proxy-{admin}")),
         );
-        Spec::proxy(program, dir, &self.product, local(data), local(admin))
-            .lines(&self.proxy_settings)
+        let spec = Spec::proxy(program, dir, &self.product, local(data), local(admin))
+            .set("proxy_write_ack_timeout", WRITE_ACK_TIMEOUT)
+            .set("slot_wait_timeout", SLOT_WAIT_TIMEOUT);
+        overridden(spec, &self.proxy_settings)
     }
 
     /// A dashboard on the bed's store.
@@ -36,6 +57,7 @@ impl Bed {
         );
         Spec::dashboard(program, dir, &self.product, format!("{ip}:{port}"))
             .coordinator("filesystem", self.path("store").display())
+            .set_duration("ha_lease", LEASE)
     }
 
     /// A web front end.

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{Bed, Dashboard, PRODUCT, Probe, Redis, free_port, neighbour};
+use super::{Bed, Dashboard, PRODUCT, Probe, Redis, free_port, neighbour, overridden};
 
 impl Bed {
     /// A Redis server with these lines in its file.
@@ -57,7 +57,7 @@ impl Bed {
 
     async fn dashboard_as(&self, product: &str, settings: &str) -> Dashboard {
         let spec = self.usual_dashboard("127.0.0.1", free_port());
-        let spec = spec.set("product_name", product).lines(settings);
+        let spec = overridden(spec.set("product_name", product), settings);
         let dashboard = Dashboard::launch(&spec, product);
         dashboard.online().await;
         dashboard

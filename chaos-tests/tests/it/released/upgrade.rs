@@ -27,7 +27,7 @@ fn load(proxy: &str) -> Workload {
 }
 
 /// Two groups of three servers, three sentinels, a dashboard and two proxies.
-struct Product {
+struct Upgrade {
     /// By name: the process, its address for clients, and its settings.
     daemons: BTreeMap<String, (Option<Process>, String, Spec)>,
     servers: Vec<Redis>,
@@ -35,7 +35,7 @@ struct Product {
     bed: Bed,
 }
 
-impl Product {
+impl Upgrade {
     async fn start(programs: &Path) -> Self {
         let mut product = Self {
             daemons: BTreeMap::new(),
@@ -75,7 +75,6 @@ impl Product {
                 .bed
                 .proxy_spec(admin, port)
                 .set("ha_cache", "proxy.routes")
-                .set("proxy_write_ack_timeout", "20s")
                 .arg(format!("--dashboard={}", product.daemons["dashboard-1"].1));
             product.add(name, port, spec, programs).await;
         }
@@ -190,7 +189,7 @@ impl Product {
 async fn a_rolling_upgrade_loses_no_write() {
     let old = PathBuf::from(std::env::var_os("CODIS_RELEASED_BIN").expect("CODIS_RELEASED_BIN"));
     let new = neighbour("codis-proxy").with_file_name("");
-    let mut product = Product::start(&old).await;
+    let mut product = Upgrade::start(&old).await;
     product.settle().await;
     for name in ["proxy-1", "proxy-2"] {
         product.loads.push(load(&product.daemons[name].1));

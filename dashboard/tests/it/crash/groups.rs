@@ -2,16 +2,16 @@
 
 use codis_core::api::Stats;
 
-use super::stage::{KEPT, Stage};
+use super::stage::{CrashRun, KEPT};
 use super::{Operation, Plan};
 
 pub async fn assign(plan: Plan) {
-    let mut stage = Stage::new(plan, "").await;
+    let mut stage = CrashRun::new(plan, "").await;
     stage.at_each_write("assign slots", Assign).await;
 }
 
 /// The replica of group 1 has all that its master has.
-pub async fn in_step(stage: &Stage) {
+pub async fn in_step(stage: &CrashRun) {
     stage
         .until("the replica is in step", async || {
             let (mut up, mut offsets) = (0, Vec::new());
@@ -32,15 +32,15 @@ const ASSIGNED: usize = 80;
 const _: () = assert!(ASSIGNED <= KEPT as usize);
 
 impl Operation for Assign {
-    async fn prepare(&mut self, _: &mut Stage) {}
+    async fn prepare(&mut self, _: &mut CrashRun) {}
 
-    async fn begin(&mut self, stage: &Stage) -> Option<u16> {
+    async fn begin(&mut self, stage: &CrashRun) -> Option<u16> {
         let stats = stage.stats().await?;
         let group = 3 - stats.slots[0].group_id;
         stage.assign(0..=ASSIGNED as u16 - 1, group).await
     }
 
-    async fn has_ended(&self, _: &Stage, stats: &Stats) -> bool {
+    async fn has_ended(&self, _: &CrashRun, stats: &Stats) -> bool {
         let slots = &stats.slots[..ASSIGNED];
         slots.iter().all(|slot| slot.group_id == slots[0].group_id)
     }

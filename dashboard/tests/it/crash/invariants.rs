@@ -9,7 +9,7 @@ use codis_core::slot::SlotId;
 use codis_core::{json, paths};
 use serde::de::DeserializeOwned;
 
-use super::stage::Stage;
+use super::stage::CrashRun;
 use codis_bed::product::{Redis, call, redis_call};
 
 /// Slots below this one always have an owner.
@@ -30,7 +30,7 @@ impl Heights {
     }
 }
 
-impl Stage {
+impl CrashRun {
     /// Checks all invariants. No operation may be in progress.
     pub async fn check(&mut self) {
         let stats = self.now().await;
@@ -46,7 +46,7 @@ impl Stage {
         let key = (0..).map(|number| format!("probe-{number}")).find(served);
         let key = key.unwrap();
         self.until("the proxy writes", async || {
-            let written = redis_call(&self.proxy.2, &["SET", &key, "value"]).await;
+            let written = redis_call(&self.proxy.data, &["SET", &key, "value"]).await;
             written.is_ok()
         })
         .await;
@@ -150,7 +150,7 @@ impl Stage {
     async fn proxy_holds_what_is_wanted(&self) {
         self.until("the proxy holds what is wanted", async || {
             let wanted = self.slots_at(&self.leader.addr, "/topom/slots").await;
-            let held = self.slots_at(&self.proxy.1, "/proxy/slots").await;
+            let held = self.slots_at(&self.proxy.admin, "/proxy/slots").await;
             wanted.len() == 1024
                 && wanted
                     .iter()
@@ -158,7 +158,7 @@ impl Stage {
                     .all(|(one, other)| is_same(one, other))
         })
         .await;
-        for slot in self.slots_at(&self.proxy.1, "/proxy/slots").await {
+        for slot in self.slots_at(&self.proxy.admin, "/proxy/slots").await {
             let open = !slot.locked && slot.migrate_from.is_empty();
             assert!(open, "{}: slot {} is held or moves", self.at, slot.id);
         }
@@ -226,7 +226,7 @@ impl Stage {
             assert_eq!(held.master, first, "{}: {path}", self.at);
             seen.push((path, held.epoch.0));
         }
-        for slot in self.slots_at(&self.proxy.1, "/proxy/slots").await {
+        for slot in self.slots_at(&self.proxy.admin, "/proxy/slots").await {
             let of = format!("group {} at the proxy", slot.backend_addr_group_id);
             seen.push((of, slot.backend_addr_epoch.0));
         }

@@ -3,7 +3,7 @@
 use codis_core::api::Stats;
 use codis_core::slot::SlotId;
 
-use super::stage::Stage;
+use super::stage::CrashRun;
 use super::{Operation, Plan};
 use codis_bed::double::Double;
 use codis_bed::plain::Server;
@@ -15,10 +15,10 @@ const SECOND: u32 = 4;
 const SLOT: u16 = 1000;
 
 /// A server with data behind one that knows its slots. It ends with the stage.
-type Site = (Server, Double);
+type SlotServer = (Server, Double);
 
 /// Groups 3 and 4, of which the first has [`SLOT`].
-async fn sites(stage: &mut Stage) -> [Site; 2] {
+async fn sites(stage: &mut CrashRun) -> [SlotServer; 2] {
     let sites = [FIRST, SECOND].map(|_| {
         let data = Server::start(&[]);
         // A port that no other product of the store has: its records outlive its servers.
@@ -36,7 +36,7 @@ async fn sites(stage: &mut Stage) -> [Site; 2] {
 }
 
 /// Puts keys of a slot where the slot is, and has the stage look after them.
-fn fill(stage: &mut Stage, slot: u16, count: usize, site: &Site) {
+fn fill(stage: &mut CrashRun, slot: u16, count: usize, site: &SlotServer) {
     let of_slot = |key: &String| SlotId::of_key(key.as_bytes()).get() == slot;
     let keys = (0_u32..).map(|number| format!("key-{number}"));
     for key in keys.filter(of_slot).take(count) {
@@ -54,7 +54,7 @@ fn owner(stats: &Stats) -> u32 {
 }
 
 pub async fn one_slot(plan: Plan) {
-    let mut stage = Stage::new(plan, "").await;
+    let mut stage = CrashRun::new(plan, "").await;
     let sites = sites(&mut stage).await;
     fill(&mut stage, SLOT, 5, &sites[0]);
     stage.at_each_write("move a slot", OneSlot).await;
@@ -64,9 +64,9 @@ pub async fn one_slot(plan: Plan) {
 struct OneSlot;
 
 impl Operation for OneSlot {
-    async fn prepare(&mut self, _: &mut Stage) {}
+    async fn prepare(&mut self, _: &mut CrashRun) {}
 
-    async fn begin(&mut self, stage: &Stage) -> Option<u16> {
+    async fn begin(&mut self, stage: &CrashRun) -> Option<u16> {
         // It may be gone: what was armed may meet a write of its own.
         let to = other(owner(&stage.stats().await?));
         let path = format!("slots/action/create/X/{SLOT}/{to}");

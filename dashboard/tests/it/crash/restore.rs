@@ -12,7 +12,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use super::invariants::{Heights, SERVED};
-use super::stage::{Ground, Stage};
+use super::stage::{CrashRun, Ground};
 use super::{AFTER, BEFORE, Plan, WRITES_MAX};
 use crate::leadership::leads;
 use codis_bed::product::neighbour;
@@ -42,7 +42,7 @@ async fn a_restore_that_was_killed_is_finished_on_etcd() {
 }
 
 async fn killed(plan: Plan) {
-    let mut stage = Stage::new(plan, "").await;
+    let mut stage = CrashRun::new(plan, "").await;
     let restore = Restore::of(&mut stage).await;
     for point in stage.plan.points {
         let mut hits = 0;
@@ -68,7 +68,7 @@ struct Restore {
 
 impl Restore {
     /// Dumps the product and ends its dashboard.
-    async fn of(stage: &mut Stage) -> Self {
+    async fn of(stage: &mut CrashRun) -> Self {
         let dumped = admin(stage, &["--config-dump"], None);
         assert!(dumped.status.success(), "{dumped:?}");
         let mut wanted: Value = serde_json::from_slice(&dumped.stdout).unwrap();
@@ -83,13 +83,13 @@ impl Restore {
         Self { file, wanted }
     }
 
-    fn run(&self, stage: &Stage, fault: Option<PathBuf>) -> Output {
+    fn run(&self, stage: &CrashRun, fault: Option<PathBuf>) -> Output {
         let file = format!("--config-restore={}", self.file.display());
         admin(stage, &[&file, "--confirm"], fault)
     }
 
     /// Returns true if the restore was killed.
-    async fn round(&self, stage: &mut Stage, point: &str, count: u32) -> bool {
+    async fn round(&self, stage: &mut CrashRun, point: &str, count: u32) -> bool {
         wipe(stage).await;
         // Terms restart with a new store.
         stage.heights = Heights::default();
@@ -126,13 +126,13 @@ impl Restore {
         hit
     }
 
-    fn finish(&self, stage: &Stage) {
+    fn finish(&self, stage: &CrashRun) {
         let again = self.run(stage, None);
         assert!(again.status.success(), "{}: {again:?}", stage.at);
     }
 
     /// The dashboard says what it waits for, and changes nothing meanwhile.
-    async fn is_waited_for(&self, stage: &Stage) {
+    async fn is_waited_for(&self, stage: &CrashRun) {
         let next_step = "--config-restore` with the same file";
         stage
             .until("the dashboard says how to go on", async || {
@@ -145,7 +145,7 @@ impl Restore {
     }
 
     /// The dashboard leads by itself, under a term of its own.
-    async fn is_led(&self, stage: &Stage) {
+    async fn is_led(&self, stage: &CrashRun) {
         let path = paths::ha_leader(&stage.bed.product);
         stage
             .until("the dashboard leads", async || {
@@ -157,7 +157,7 @@ impl Restore {
             .await;
     }
 
-    fn is_whole(&self, stage: &Stage) {
+    fn is_whole(&self, stage: &CrashRun) {
         let dumped = admin(stage, &["--config-dump"], None);
         let held: Value = serde_json::from_slice(&dumped.stdout).unwrap();
         for part in ["slots", "group", "proxy"] {
@@ -166,7 +166,7 @@ impl Restore {
     }
 }
 
-fn admin(stage: &Stage, words: &[&str], fault: Option<PathBuf>) -> Output {
+fn admin(stage: &CrashRun, words: &[&str], fault: Option<PathBuf>) -> Output {
     let (name, addr) = stage.place();
     let mut command = Command::new(neighbour("codis-admin"));
     command.arg(format!("--{name}={addr}"));
@@ -178,13 +178,13 @@ fn admin(stage: &Stage, words: &[&str], fault: Option<PathBuf>) -> Output {
 }
 
 /// Ends the dashboard in order, so that its lock is free.
-async fn end(stage: &mut Stage) {
+async fn end(stage: &mut CrashRun) {
     stage.leader.process.signal(Signal::TERM);
     stage.leader.process.ended().await;
 }
 
 /// Deletes all records of the product, as on a new store.
-async fn wipe(stage: &Stage) {
+async fn wipe(stage: &CrashRun) {
     let product = &stage.bed.product;
     for dir in [
         paths::slots(product),

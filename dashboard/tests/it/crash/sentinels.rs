@@ -7,19 +7,19 @@ use codis_core::paths;
 
 use super::groups::in_step;
 use super::invariants::{Fields, masters, monitors};
-use super::stage::Stage;
+use super::stage::CrashRun;
 use super::{Operation, Plan};
 use codis_bed::product::{Redis, neighbour, until};
 
 /// Three sentinels of ours that watch the product and know the replica of group 1.
-async fn watched(stage: &mut Stage) {
+async fn watched(stage: &mut CrashRun) {
     in_step(stage).await;
     let binary = neighbour("codis-sentinel");
     stage.sentinels = stage.bed.sentinels(&binary, &stage.leader, 1).await;
 }
 
 pub async fn come_and_go(plan: Plan) {
-    let mut stage = Stage::new(plan, "").await;
+    let mut stage = CrashRun::new(plan, "").await;
     watched(&mut stage).await;
     let spare = stage.bed.sentinel(&neighbour("codis-sentinel")).await;
     let addr = spare.addr.clone();
@@ -32,7 +32,7 @@ pub async fn come_and_go(plan: Plan) {
     stage.at_each_write("resync the sentinels", Resync).await;
 }
 
-async fn is_known(stage: &Stage, addr: &str) -> bool {
+async fn is_known(stage: &CrashRun, addr: &str) -> bool {
     let stats = stage.now().await;
     stats
         .sentinels
@@ -48,14 +48,14 @@ struct Joins {
 }
 
 impl Operation for Joins {
-    async fn prepare(&mut self, stage: &mut Stage) {
+    async fn prepare(&mut self, stage: &mut CrashRun) {
         if is_known(stage, &self.addr).await {
             stage.put(&format!("sentinels/del/X/{}/0", self.addr)).await;
         }
         stage.until_quiet("it is gone", async |_| true).await;
     }
 
-    async fn begin(&mut self, stage: &Stage) -> Option<u16> {
+    async fn begin(&mut self, stage: &CrashRun) -> Option<u16> {
         stage
             .ask(&format!("sentinels/add/X/{}", self.addr), "")
             .await
@@ -67,14 +67,14 @@ struct Leaves {
 }
 
 impl Operation for Leaves {
-    async fn prepare(&mut self, stage: &mut Stage) {
+    async fn prepare(&mut self, stage: &mut CrashRun) {
         if !is_known(stage, &self.addr).await {
             stage.put(&format!("sentinels/add/X/{}", self.addr)).await;
         }
         stage.until_quiet("it is there", async |_| true).await;
     }
 
-    async fn begin(&mut self, stage: &Stage) -> Option<u16> {
+    async fn begin(&mut self, stage: &CrashRun) -> Option<u16> {
         stage
             .ask(&format!("sentinels/del/X/{}/0", self.addr), "")
             .await
@@ -85,15 +85,15 @@ impl Operation for Leaves {
 struct Resync;
 
 impl Operation for Resync {
-    async fn prepare(&mut self, _: &mut Stage) {}
+    async fn prepare(&mut self, _: &mut CrashRun) {}
 
-    async fn begin(&mut self, stage: &Stage) -> Option<u16> {
+    async fn begin(&mut self, stage: &CrashRun) -> Option<u16> {
         stage.ask("sentinels/resync-all/X", "").await
     }
 }
 
 pub async fn promote(plan: Plan) {
-    let mut stage = Stage::new(plan, "").await;
+    let mut stage = CrashRun::new(plan, "").await;
     watched(&mut stage).await;
     stage.at_each_write("promote by sentinels", Promote).await;
 }
@@ -102,7 +102,7 @@ pub async fn promote(plan: Plan) {
 /// Any later leader restores the priorities of the other replicas.
 pub async fn promote_by_stock(plan: Plan) {
     let point = plan.points[0];
-    let mut stage = Stage::new(plan, "").await;
+    let mut stage = CrashRun::new(plan, "").await;
     in_step(&stage).await;
     let third = stage.bed.redis().await;
     let (host, port) = stage.servers[0].addr.split_once(':').unwrap();
@@ -126,7 +126,7 @@ struct PromoteByStock<'a> {
 }
 
 impl Operation for PromoteByStock<'_> {
-    async fn prepare(&mut self, stage: &mut Stage) {
+    async fn prepare(&mut self, stage: &mut CrashRun) {
         let name = paths::monitor_name(&stage.bed.product, 1);
         for sentinel in &stage.sentinels {
             stage
@@ -137,14 +137,14 @@ impl Operation for PromoteByStock<'_> {
         }
     }
 
-    async fn begin(&mut self, stage: &Stage) -> Option<u16> {
+    async fn begin(&mut self, stage: &CrashRun) -> Option<u16> {
         let order = stage.order(1).await;
         let next = order.iter().skip(1).find(|addr| **addr != self.third.addr);
         let path = format!("group/promote/X/1/{}", next.unwrap());
         stage.ask(&path, "").await
     }
 
-    async fn has_ended(&self, stage: &Stage, stats: &Stats) -> bool {
+    async fn has_ended(&self, stage: &CrashRun, stats: &Stats) -> bool {
         let mut given_back = true;
         for server in stage.servers[..2].iter().chain([self.third]) {
             let told = server.call(&["CONFIG", "GET", "replica-priority"]).await;
@@ -159,7 +159,7 @@ impl Operation for PromoteByStock<'_> {
 struct Promote;
 
 impl Operation for Promote {
-    async fn prepare(&mut self, stage: &mut Stage) {
+    async fn prepare(&mut self, stage: &mut CrashRun) {
         in_step(stage).await;
         let name = paths::monitor_name(&stage.bed.product, 1);
         for sentinel in &stage.sentinels {
@@ -170,14 +170,14 @@ impl Operation for Promote {
         }
     }
 
-    async fn begin(&mut self, stage: &Stage) -> Option<u16> {
+    async fn begin(&mut self, stage: &CrashRun) -> Option<u16> {
         let order = stage.order(1).await;
         let path = format!("group/promote/X/1/{}", order[1]);
         stage.ask(&path, "").await
     }
 
     /// Sentinels continue without a dashboard. The promotion has ended when they all agree.
-    async fn has_ended(&self, stage: &Stage, stats: &Stats) -> bool {
+    async fn has_ended(&self, stage: &CrashRun, stats: &Stats) -> bool {
         for sentinel in &stage.sentinels {
             let Ok(told) = sentinel.call(&["SENTINEL", "MASTERS"]).await else {
                 return false;

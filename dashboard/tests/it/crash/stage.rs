@@ -17,7 +17,7 @@ use codis_core::xauth;
 use super::invariants::Heights;
 use super::{Heir, Plan, is_quiet};
 use crate::leadership::{leads, until_leads, who};
-use codis_bed::product::{Answer, Bed, Dashboard, Process, Redis, call, free_port};
+use codis_bed::product::{Answer, Bed, Dashboard, Proxy, Redis, call, free_port};
 use codis_bed::stores::Store;
 
 /// The lease of leaders.
@@ -57,7 +57,7 @@ impl Ground {
 }
 
 /// A leader with two groups, of two servers and of one, and a proxy.
-pub struct Stage {
+pub struct CrashRun {
     pub plan: Plan,
     /// Where the records are.
     addr: String,
@@ -67,8 +67,7 @@ pub struct Stage {
     standby: Option<Dashboard>,
     pub servers: Vec<Redis>,
     pub sentinels: Vec<Redis>,
-    /// Its admin address and that of clients.
-    pub proxy: (Process, String, String),
+    pub proxy: Proxy,
     /// Keys that are where their slot is, and nowhere else.
     pub keys: Vec<String>,
     pub heights: Heights,
@@ -80,7 +79,7 @@ pub struct Stage {
     pub bed: Bed,
 }
 
-impl Stage {
+impl CrashRun {
     pub async fn new(plan: Plan, settings: &str) -> Self {
         static STAGES: AtomicU32 = AtomicU32::new(1);
         let mut bed = Bed::with_settings(settings);
@@ -115,7 +114,7 @@ impl Stage {
             last: RefCell::default(),
             at: "at the beginning".to_owned(),
         };
-        stage.create_proxy(&stage.proxy.1).await;
+        stage.create_proxy(&stage.proxy.admin).await;
         stage.keep_keys(4).await;
         if stage.plan.heir == Heir::Standby {
             stage.start_standby().await;

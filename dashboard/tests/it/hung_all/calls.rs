@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use codis_core::xauth;
 
 use super::PEER_TIMEOUT;
-use super::world::World;
+use super::world::HungPeers;
 use crate::bad_input::{Route, routes};
 use crate::doubles::ProxyDouble;
 use codis_bed::product::{Answer, PRODUCT, call};
@@ -27,7 +27,7 @@ enum End {
 
 /// Calls to one dashboard.
 pub struct Calls<'a> {
-    world: &'a World,
+    world: &'a HungPeers,
     routes: Vec<Route>,
     called: BTreeSet<(&'static str, String)>,
     limit: Duration,
@@ -35,7 +35,7 @@ pub struct Calls<'a> {
 }
 
 impl<'a> Calls<'a> {
-    pub fn new(world: &'a World) -> Self {
+    pub fn new(world: &'a HungPeers) -> Self {
         Self {
             world,
             routes: routes(),
@@ -100,8 +100,10 @@ impl<'a> Calls<'a> {
 
     async fn groups(&mut self) {
         let world = self.world;
-        let (replica, [spare, other]) =
-            (&world.first[1].addr, [0, 1].map(|i| &world.spare[i].addr));
+        let (replica, [spare, other]) = (
+            &world.groups[0][1].addr,
+            [0, 1].map(|i| &world.spare[i].addr),
+        );
         let changes = [
             "group/create/X/9".to_owned(),
             format!("group/add/X/9/{spare}"),
@@ -130,7 +132,7 @@ impl<'a> Calls<'a> {
     }
 
     async fn proxies(&mut self) {
-        let (token, addr) = (&self.world.good_token, &self.world.good.1);
+        let (token, addr) = (&self.world.good_token, &self.world.proxies[0].admin);
         let third = ProxyDouble::start("third").await;
         let changes = [
             format!("proxy/online/X/{addr}"),

@@ -4,14 +4,14 @@ use std::time::{Duration, Instant};
 
 use codis_bed::product::{Hang, neighbour, until};
 
-use super::world::World;
+use super::world::HungPeers;
 
 /// What a command is allowed: some calls, each of which is timed elsewhere, and the start of a
 /// process on a busy machine.
 const COMMAND_MAX: Duration = Duration::from_secs(15);
 
 /// What a command printed, and whether it succeeded.
-async fn run(world: &World, words: &str) -> (bool, String) {
+async fn run(world: &HungPeers, words: &str) -> (bool, String) {
     let mut command = tokio::process::Command::new(neighbour("codis-admin"));
     command.arg(format!("--dashboard={}", world.board.addr));
     command.args(words.split(' ')).kill_on_drop(true);
@@ -24,15 +24,15 @@ async fn run(world: &World, words: &str) -> (bool, String) {
     (output.status.success(), text)
 }
 
-async fn succeeds(world: &World, words: &str) {
+async fn succeeds(world: &HungPeers, words: &str) {
     let (succeeded, text) = run(world, words).await;
     assert!(succeeded, "{words}: {text}");
 }
 
 /// Commands that succeed, whatever hangs.
-fn commands(world: &World) -> Vec<String> {
-    let (replica, spare) = (&world.first[1].addr, &world.spare[0].addr);
-    let (good, good_token) = (&world.good.1, &world.good_token);
+fn commands(world: &HungPeers) -> Vec<String> {
+    let (replica, spare) = (&world.groups[0][1].addr, &world.spare[0].addr);
+    let (good, good_token) = (&world.proxies[0].admin, &world.good_token);
     [
         "config",
         "model",
@@ -75,7 +75,7 @@ fn commands(world: &World) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_commands_of_an_operator_answer_while_peers_hang() {
-    let mut world = World::new().await;
+    let mut world = HungPeers::new().await;
     world.add_sentinels().await;
     world.hang(Hang::Stopped).await;
     world.until_the_proxy_is_not_waited_for().await;

@@ -1,13 +1,12 @@
 //! A product of which one server, one proxy and one sentinel will hang.
 
+use std::ops::{Deref, DerefMut, RangeInclusive};
+
 use codis_core::api::{MasterFields, SentinelStats, Slot};
 
 use codis_bed::double::Double;
 use codis_bed::plain::Server;
-use codis_bed::product::until;
-use codis_bed::product::{
-    Bed, Dashboard, Hang, Process, Redis, Remote, call, free_port, neighbour,
-};
+use codis_bed::product::{Bed, Hang, Product, Proxy, Redis, Remote, call, neighbour, until};
 use codis_bed::relay::Relay;
 
 /// Some slots of group 2.
@@ -15,23 +14,17 @@ pub const HELD: [u16; 3] = [200, 250, 299];
 
 /// Groups 1 and 2 have a master and a replica each, group 3 the server that hangs; 4 and 5 have one
 /// server each that knows its slots.
-pub struct World {
-    pub board: Dashboard,
-    pub first: Vec<Redis>,
-    _second: Vec<Redis>,
+pub struct HungPeers {
     pub server: Remote,
     pub spare: Vec<Redis>,
-    pub good: (Process, String),
     pub good_token: String,
     pub bad: Remote,
     pub bad_token: String,
-    pub sentinels: Vec<Redis>,
     pub sentinel: Option<Remote>,
     /// A sentinel that is not part of the product.
     pub more: Redis,
-    _sites: Vec<(Server, Double)>,
-    /// Dropped last: it has the logs that the processes print when a test fails.
-    pub bed: Bed,
+    _doubles: [(Server, Double); 2],
+    product: Product,
 }
 
 async fn behind_a_relay(redis: Redis) -> Remote {
@@ -48,83 +41,74 @@ async fn token(admin: &str) -> String {
     model["token"].as_str().unwrap().to_owned()
 }
 
-/// Each group gets its share, so that a plan moves few slots: how long a store takes is not what
-/// is tested.
-async fn give_slots(board: &Dashboard) {
-    let given = [
-        (0..=99, 1),
-        (100..=199, 3),
-        (200..=299, 2),
-        (300..=399, 4),
-        (400..=504, 1),
-        (505..=609, 2),
-        (610..=714, 3),
-        (715..=819, 4),
-        (820..=1023, 5),
-    ];
-    for (slots, group) in given {
-        board.give(slots, group).await;
+/// Each group gets its share, so that a rebalance changes few records.
+const SLOTS: [(RangeInclusive<u16>, u32); 9] = [
+    (0..=99, 1),
+    (100..=199, 3),
+    (200..=299, 2),
+    (300..=399, 4),
+    (400..=504, 1),
+    (505..=609, 2),
+    (610..=714, 3),
+    (715..=819, 4),
+    (820..=1023, 5),
+];
+
+impl Deref for HungPeers {
+    type Target = Product;
+
+    fn deref(&self) -> &Product {
+        &self.product
     }
 }
 
-impl World {
+impl DerefMut for HungPeers {
+    fn deref_mut(&mut self) -> &mut Product {
+        &mut self.product
+    }
+}
+
+impl HungPeers {
     pub async fn new() -> Self {
-        // Shorter than the test, so that it must be renewed meanwhile, and longer than a machine
-        // that is busy stands still.
+        // The lock must be renewed during the test, and outlast a stall of a busy machine.
         let bed = Bed::with_settings("leader_lease = \"8s\"\n");
-        let board = bed.dashboard().await;
-        let (first, second) = (bed.replicated(1).await, bed.replicated(1).await);
-        board.fill_group(1, &first).await;
-        board.fill_group(2, &second).await;
-        let third = bed.redis().await;
-        let limit = ["CONFIG", "SET", "maxmemory", "100mb"];
-        for server in first.iter().chain(&second).chain([&third]) {
-            server.call(&limit).await.unwrap();
-        }
-        let server = behind_a_relay(third).await;
-        board.put("group/create/X/3").await;
-        board.put(&format!("group/add/X/3/{}", server.addr())).await;
-        let mut sites = Vec::new();
-        for group in [4, 5] {
+        let server = behind_a_relay(bed.redis_with("maxmemory 100mb").await).await;
+        let doubles = [(); 2].map(|()| {
             let data = Server::start(&["--maxmemory", "100mb"]);
             let double = Double::before(&data);
-            board.put(&format!("group/create/X/{group}")).await;
-            board
-                .put(&format!("group/add/X/{group}/{}", double.addr))
-                .await;
-            sites.push((data, double));
+            (data, double)
+        });
+        let builder = Product::groups(&[1, 1])
+            .masters([server.addr().to_owned()])
+            .masters(doubles.iter().map(|(_, double)| double.addr.clone()));
+        let board = bed.dashboard().await;
+        let product = builder
+            .slots(&SLOTS)
+            .proxies(1)
+            .start_with(bed, board)
+            .await;
+        let limit = ["CONFIG", "SET", "maxmemory", "100mb"];
+        for server in product.groups.iter().flatten() {
+            server.call(&limit).await.unwrap();
         }
-        give_slots(&board).await;
-        let (process, admin, _) = bed.proxy().await;
-        let (port, data) = (free_port(), free_port());
-        let net = Relay::before(&format!("127.0.0.1:{port}")).await;
-        let flag = format!("--host-admin={}", net.addr);
-        let bad = Remote {
-            process: bed.proxy_at(port, data, &[&flag]).await,
-            net,
-        };
-        for addr in [&admin, bad.addr()] {
-            board.put(&format!("proxy/create/X/{addr}")).await;
-        }
+        let (bed, board) = (&product.bed, &product.board);
+        let (Proxy { process, .. }, net) = bed.relayed_proxy().await;
+        let bad = Remote { process, net };
+        board.put(&format!("proxy/create/X/{}", bad.addr())).await;
         until("the fence is armed", async || {
             bad.process.log().contains("stall fence enabled")
         })
         .await;
         Self {
-            good_token: token(&admin).await,
+            good_token: token(&product.proxies[0].admin).await,
             bad_token: token(bad.addr()).await,
             spare: vec![bed.redis().await, bed.redis().await],
-            good: (process, admin),
             more: bed.sentinel(&neighbour("codis-sentinel")).await,
-            bed,
-            board,
-            first,
-            _second: second,
             server,
             bad,
-            sentinels: Vec::new(),
             sentinel: None,
-            _sites: sites,
+            _doubles: doubles,
+            product,
         }
     }
 
@@ -132,7 +116,8 @@ impl World {
     pub async fn add_sentinels(&mut self) {
         let binary = neighbour("codis-sentinel");
         for _ in 0..2 {
-            self.sentinels.push(self.bed.sentinel(&binary).await);
+            let sentinel = self.bed.sentinel(&binary).await;
+            self.sentinels.push(sentinel);
         }
         let third = behind_a_relay(self.bed.sentinel(&binary).await).await;
         let addrs = self.sentinels.iter().map(|sentinel| sentinel.addr.as_str());
@@ -199,7 +184,9 @@ impl World {
 
     /// The slots as the proxy that is well has them.
     pub async fn held_by_good(&self) -> Vec<Slot> {
-        let answer = call(&self.good.1, "GET", "/proxy/slots", "").await.unwrap();
+        let answer = call(&self.proxies[0].admin, "GET", "/proxy/slots", "")
+            .await
+            .unwrap();
         codis_core::json::decode(answer.body.as_bytes()).unwrap()
     }
 

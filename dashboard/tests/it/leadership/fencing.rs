@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 
 use super::bed::{Boards, Writer, pair, until_leads, until_stands_by, who};
 use crate::doubles::ProxyDouble;
-use codis_bed::product::{Dashboard, PRODUCT, call, figure, until};
+use codis_bed::product::{Dashboard, PRODUCT, Proxy, call, figure, until};
 use codis_bed::stores::Kind;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -162,8 +162,7 @@ async fn a_leader_whose_term_is_older_than_what_a_proxy_was_told_goes_above_it()
     let boards = Boards::on_directory();
     let leader = boards.start();
     until_leads(&leader).await;
-    let (proxy, admin, _) = boards.bed.proxy().await;
-    leader.put(&format!("proxy/create/X/{admin}")).await;
+    let Proxy { process, admin, .. } = boards.bed.online_proxy(&leader).await;
     let model: codis_core::model::Proxy = {
         let answer = call(&admin, "GET", "/api/proxy/model", "").await.unwrap();
         codis_core::json::decode(answer.body.as_bytes()).unwrap()
@@ -184,7 +183,7 @@ async fn a_leader_whose_term_is_older_than_what_a_proxy_was_told_goes_above_it()
         .try_put(&format!("proxy/reinit/X/{}", model.token), "")
         .await;
     until("the proxy refused a call of the old term", async || {
-        proxy.log().contains("stale dashboard, term 1 < 70")
+        process.log().contains("stale dashboard, term 1 < 70")
     })
     .await;
     let refusals = "codis_dashboard_stale_leader_refusals_total{by=\"proxy\"}";

@@ -1,23 +1,21 @@
 //! Slots of servers without commands for them, which move as whole copies.
 
 use codis_bed::plain::{Client, Text as _};
-use codis_bed::product::{Bed, redis_call, until};
+use codis_bed::product::{redis_call, until};
 use codis_core::model::{SlotAction, SlotMapping};
 
 use super::oracle::Oracle;
-use super::{Kind, SLOTS, Stage, keys_of};
+use super::{Kind, Migration, SLOTS, keys_of};
 
-async fn stage(kinds: &[Kind]) -> Stage {
-    let bed = Bed::new();
-    let dashboard = bed.dashboard().await;
-    Stage::of(bed, dashboard, kinds).await
+async fn stage(kinds: &[Kind]) -> Migration {
+    Migration::of("", kinds).await
 }
 
-impl Stage {
+impl Migration {
     async fn send_to(&self, group: u32) {
         let (first, last) = (SLOTS.start, SLOTS.end - 1);
         let path = format!("slots/action/create-range/X/{first}/{last}/{group}");
-        self.dashboard.put(&path).await;
+        self.board.put(&path).await;
         self.moved_to(group).await;
     }
 
@@ -40,7 +38,7 @@ async fn slots_move_there_and_back_under_load() {
     let (host, port) = stage.sites[1].data.addr().split_once(':').map(own).unwrap();
     replica.call(&["REPLICAOF", &host, &port]).await.unwrap();
     let path = format!("group/add/X/2/{}", replica.addr);
-    stage.dashboard.put(&path).await;
+    stage.board.put(&path).await;
     let load = stage.load();
     load.warm_up();
     for group in [2, 1, 2] {
@@ -62,11 +60,11 @@ async fn no_answer_shows_that_slots_move() {
     let prefix = format!("{{{}}}", keys_of(SLOTS, 1)[0]);
     let fill = ["DEBUG", "POPULATE", "4096", &prefix, "2048"];
     stage.sites[0].data.run(&fill);
-    let proxies = stage.proxies.iter().map(|(_, _, data)| data.clone());
+    let proxies = stage.proxies.iter().map(|proxy| proxy.data.clone());
     let oracle = Oracle::start(&proxies.collect::<Vec<_>>(), 7);
     for group in [2, 1] {
         let path = format!("slots/action/create-range/X/0/{}/{group}", count - 1);
-        stage.dashboard.put(&path).await;
+        stage.board.put(&path).await;
         until("all slots have moved", async || {
             let slots = stage.slots().await;
             let is_there =
@@ -80,7 +78,7 @@ async fn no_answer_shows_that_slots_move() {
         tally.answers > 1000 && tally.failures.is_empty(),
         "{tally:?}"
     );
-    assert!(stage.dashboard.process.log().contains("from a snapshot"));
+    assert!(stage.board.process.log().contains("from a snapshot"));
 }
 
 /// The error names the full server.
@@ -95,20 +93,17 @@ async fn a_target_that_is_full_stops_a_move_with_the_reason() {
     for policy in ["noeviction", "allkeys-lru"] {
         target.run(&["CONFIG", "SET", "maxmemory-policy", policy]);
         target.run(&["CONFIG", "SET", "maxmemory", "1mb"]);
-        stage
-            .dashboard
-            .put("slots/action/create-range/X/0/11/2")
-            .await;
+        stage.board.put("slots/action/create-range/X/0/11/2").await;
         let message = until_refused(&stage).await;
         let is_named = message.contains("OOM") || message.contains("evicts keys");
         assert!(is_named, "{policy}: {message}");
         until("the reason is logged", async || {
-            stage.dashboard.process.log().contains(&message)
+            stage.board.process.log().contains(&message)
         })
         .await;
         for slot in SLOTS {
             let path = format!("slots/action/cancel/X/{slot}");
-            stage.dashboard.put(&path).await;
+            stage.board.put(&path).await;
         }
         target.run(&["CONFIG", "SET", "maxmemory", "0"]);
         stage.is_clean().await;
@@ -143,10 +138,7 @@ async fn keys_that_no_client_can_reach_are_not_deleted() {
     redis_call(&target, &["SET", key, "precious"])
         .await
         .unwrap();
-    stage
-        .dashboard
-        .put("slots/action/create-range/X/0/11/2")
-        .await;
+    stage.board.put("slots/action/create-range/X/0/11/2").await;
     let message = until_refused(&stage).await;
     assert!(
         message.contains("1 keys of slot") && message.contains("slots-assign"),
@@ -158,7 +150,7 @@ async fn keys_that_no_client_can_reach_are_not_deleted() {
     stage.moved_to(2).await;
 }
 
-async fn until_refused(stage: &Stage) -> String {
+async fn until_refused(stage: &Migration) -> String {
     let mut message = String::new();
     until("it says what is in the way", async || {
         let shown = stage.slot_action().await.slots;
@@ -177,15 +169,12 @@ async fn a_copy_that_is_cancelled_leaves_nothing() {
     let load = stage.load();
     load.warm_up();
     for round in 0..5 {
-        stage
-            .dashboard
-            .put("slots/action/create-range/X/0/11/2")
-            .await;
+        stage.board.put("slots/action/create-range/X/0/11/2").await;
         tokio::time::sleep(std::time::Duration::from_millis(round * 25)).await;
         for slot in SLOTS {
             // One that has moved already has no action, or is about to have none.
             let path = format!("slots/action/cancel/X/{slot}");
-            let answer = stage.dashboard.try_put(&path, "").await;
+            let answer = stage.board.try_put(&path, "").await;
             if answer.status != 800 {
                 let path = format!("/codis3/demo/slots/slot-{slot:04}");
                 let record = stage.bed.record(&path).unwrap();
@@ -209,29 +198,28 @@ async fn a_copy_that_is_cancelled_leaves_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_call_cancels_a_range_whose_copy_is_paused() {
-    let bed = Bed::with_settings("migration_keys_per_second = 100");
-    let dashboard = bed.dashboard().await;
-    let stage = Stage::of(bed, dashboard, &[Kind::Stock, Kind::Stock]).await;
+    let stage = Migration::of(
+        "migration_keys_per_second = 100",
+        &[Kind::Stock, Kind::Stock],
+    )
+    .await;
     let (source, target) = (&stage.sites[0].data, &stage.sites[1].data);
     // So the copy would take minutes.
     let prefix = format!("{{{}}}", keys_of(SLOTS, 1)[0]);
     source.run(&["DEBUG", "POPULATE", "20000", &prefix]);
     let (keys, owners) = (source.run(&["DBSIZE"]), stage.slots().await);
     let size = || target.run(&["DBSIZE"]).as_int().unwrap();
-    stage
-        .dashboard
-        .put("slots/action/create-range/X/0/11/2")
-        .await;
+    stage.board.put("slots/action/create-range/X/0/11/2").await;
     until("keys arrive", async || size() > 0).await;
     for order in ["disabled/X/1", "cancel-range/X/0/1023"] {
-        stage.dashboard.put(&format!("slots/action/{order}")).await;
+        stage.board.put(&format!("slots/action/{order}")).await;
     }
     until("the statistics show no copy", async || {
         let shown = stage.slot_action().await;
         shown.copies.is_empty() && shown.progress.status.is_empty()
     })
     .await;
-    stage.dashboard.put("slots/action/disabled/X/0").await;
+    stage.board.put("slots/action/disabled/X/0").await;
     stage.is_clean().await;
     assert_eq!(stage.slots().await, owners);
     assert_eq!((source.run(&["DBSIZE"]), size()), (keys, 0));
@@ -255,7 +243,10 @@ async fn the_log_of_a_busy_source_is_not_followed_after_the_move() {
 #[tokio::test(flavor = "multi_thread")]
 async fn scripts_and_functions_run_at_a_group_that_joined_after_they_were_loaded() {
     let stage = stage(&[Kind::Stock]).await;
-    let (key, mut client) = (&keys_of(SLOTS, 1)[0], Client::connect(&stage.proxies[0].2));
+    let (key, mut client) = (
+        &keys_of(SLOTS, 1)[0],
+        Client::connect(&stage.proxies[0].data),
+    );
     let sha = client.text(&["SCRIPT", "LOAD", "return redis.call('INCR', KEYS[1])"]);
     let code = "#!lua name=lib\n\
                 redis.register_function('up', function(k) return redis.call('INCR', k[1]) end)";
@@ -263,7 +254,7 @@ async fn scripts_and_functions_run_at_a_group_that_joined_after_they_were_loaded
     client.run(&["SET", key, "0"]);
     let server = stage.bed.redis().await;
     stage
-        .dashboard
+        .board
         .fill_group(2, std::slice::from_ref(&server))
         .await;
     stage.send_to(2).await;
@@ -274,8 +265,8 @@ async fn scripts_and_functions_run_at_a_group_that_joined_after_they_were_loaded
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pinned_database_migrates_with_its_slot_and_with_no_other() {
     let stage = stage(&[Kind::Stock, Kind::Stock]).await;
-    stage.dashboard.put("db/pin/X/5?slot=700").await;
-    let mut client = Client::connect(&stage.proxies[0].2);
+    stage.board.put("db/pin/X/5?slot=700").await;
+    let mut client = Client::connect(&stage.proxies[0].data);
     client.run(&["SELECT", "5"]);
     let keys = keys_of(SLOTS, 3);
     for key in &keys {
@@ -285,7 +276,7 @@ async fn a_pinned_database_migrates_with_its_slot_and_with_no_other() {
     stage.send_to(2).await;
     stage.is_clean().await;
     assert_eq!(found(), [keys.len(), 0]);
-    stage.dashboard.put("slots/action/create/X/700/2").await;
+    stage.board.put("slots/action/create/X/700/2").await;
     until("the old keys are deleted", async || found()[0] == 0).await;
     assert_eq!(found(), [0, keys.len()]);
     assert_eq!(client.text(&["INCR", &keys[0]]), "2");
@@ -302,16 +293,16 @@ async fn a_group_gets_the_libraries_with_slots_that_are_empty_or_assigned() {
     let has_it = |site: usize| stage.sites[site].data.run(&["FCALL", "one", "0"]).text() == "1";
     stage.send_to(2).await;
     assert!(has_it(1));
-    stage.dashboard.give(700..=700, 3).await;
+    stage.board.give(700..=700, 3).await;
     until("the assigned group has it", async || has_it(2)).await;
 }
 
-impl Stage {
+impl Migration {
     /// Moves all slots to a group, if they are not there.
     async fn send_to_or_stay(&self, group: u32) {
         for slot in SLOTS {
             let path = format!("slots/action/create/X/{slot}/{group}");
-            self.dashboard.try_put(&path, "").await;
+            self.board.try_put(&path, "").await;
         }
         self.moved_to(group).await;
     }

@@ -3,7 +3,7 @@
 use codis_core::model::{ActionState, SlotMapping};
 use codis_core::{json, paths};
 
-use super::{KEYS, SLOTS, Stage, keys_of};
+use super::{KEYS, Migration, SLOTS, keys_of};
 use codis_bed::product::{Bed, PRODUCT, until};
 
 /// How many slots are on their way by the records, which is what the next dashboard finds.
@@ -23,13 +23,13 @@ fn under_way(bed: &Bed) -> usize {
 /// Each new dashboard continues from the records while clients write.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_dashboard_is_followed_by_one_that_goes_on() {
-    let mut stage = Stage::new("migration_async_numkeys = 1\n", 2).await;
+    let mut stage = Migration::new("migration_async_numkeys = 1\n", 2).await;
     let load = stage.load();
     load.warm_up();
-    stage.dashboard.put("slots/action/interval/X/3000").await;
+    stage.board.put("slots/action/interval/X/3000").await;
     let (first, last) = (SLOTS.start, SLOTS.end - 1);
     let path = format!("slots/action/create-range/X/{first}/{last}/2");
-    stage.dashboard.put(&path).await;
+    stage.board.put(&path).await;
     let mut killed_at = Vec::new();
     for part in 1..=3 {
         let keys = keys_of(SLOTS, KEYS);
@@ -38,9 +38,9 @@ async fn a_killed_dashboard_is_followed_by_one_that_goes_on() {
         })
         .await;
         // A slot may be locked by then, so clients may have to wait for the next one.
-        stage.dashboard.process.kill();
+        stage.board.process.kill();
         killed_at.push(under_way(&stage.bed));
-        stage.dashboard = stage.bed.dashboard().await;
+        stage.board = stage.bed.dashboard().await;
         load.go_on();
     }
     assert!(killed_at.iter().any(|slots| *slots > 0), "{killed_at:?}");

@@ -1,7 +1,7 @@
 //! A proxy whose clients reach it, and whose dashboard does not, while slots move.
 
 use super::load::Load;
-use super::{DATABASES, KEYS, SLOTS, Stage, keys_of};
+use super::{DATABASES, KEYS, Migration, SLOTS, keys_of};
 use codis_bed::product::{free_port, until};
 use codis_bed::relay::{Mode, Relay};
 
@@ -21,23 +21,23 @@ async fn a_proxy_in_the_dark_that_serves_holds_slots_up_and_spoils_no_key() {
 async fn serves_on(net: Mode) {
     // A relay that takes connections and passes nothing on looks like a stopped proxy in the end.
     let settings = "migration_async_numkeys = 2\nproxy_silent_max = \"1m\"\n";
-    let stage = Stage::new(settings, 2).await;
+    let stage = Migration::new(settings, 2).await;
     let (admin, data) = (free_port(), free_port());
     let relay = Relay::before(&format!("127.0.0.1:{admin}")).await;
     let flag = format!("--host-admin={}", relay.addr);
-    let third = stage.bed.proxy_at(admin, data, &[&flag]).await;
+    let third = stage.bed.proxy_at(admin, data, &[&flag]).await.process;
     let path = format!("proxy/create/X/{}", relay.addr);
-    stage.dashboard.put(&path).await;
+    stage.board.put(&path).await;
 
-    let addrs = stage.proxies.iter().map(|(_, _, data)| data.clone());
+    let addrs = stage.proxies.iter().map(|proxy| proxy.data.clone());
     let addrs = addrs.chain([format!("127.0.0.1:{data}")]);
     let keys = keys_of(SLOTS, KEYS);
     let load = Load::start(addrs.collect(), keys.clone(), DATABASES);
     load.warm_up();
-    stage.dashboard.put("slots/action/interval/X/5000").await;
+    stage.board.put("slots/action/interval/X/5000").await;
     let (first, last) = (SLOTS.start, SLOTS.end - 1);
     let path = format!("slots/action/create-range/X/{first}/{last}/2");
-    stage.dashboard.put(&path).await;
+    stage.board.put(&path).await;
     until("a part of the keys has moved", async || {
         stage.sites[1].has(0, &keys) >= keys.len() / 4
     })

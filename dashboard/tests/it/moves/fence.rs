@@ -1,7 +1,9 @@
 //! The slot fence, with real sentinels and a proxy that the dashboard cannot reach.
 
+use std::ops::{Deref, DerefMut};
+
 use codis_bed::process::{Signal, neighbour};
-use codis_bed::product::{Bed, Dashboard, Process, Redis, free_port, redis_call, until};
+use codis_bed::product::{Bed, Product, redis_call, until};
 use codis_bed::relay::{Mode, Relay};
 use codis_core::model::SlotAction;
 use codis_core::slot::SlotId;
@@ -9,36 +11,38 @@ use codis_core::slot::SlotId;
 use crate::pins;
 
 /// Two groups and a covered proxy; the key `k` is in group 1.
-struct Stage {
-    bed: Bed,
-    board: Dashboard,
-    servers: [Redis; 2],
-    sentinels: Vec<Redis>,
+struct Fenced {
+    product: Product,
+    /// The dashboard's way to the proxy.
     relay: Relay,
-    proxy: Process,
-    ports: (u16, u16),
 }
 
-impl Stage {
+impl Deref for Fenced {
+    type Target = Product;
+
+    fn deref(&self) -> &Product {
+        &self.product
+    }
+}
+
+impl DerefMut for Fenced {
+    fn deref_mut(&mut self) -> &mut Product {
+        &mut self.product
+    }
+}
+
+impl Fenced {
     async fn new(proxy_settings: &str) -> Self {
-        let mut bed = Bed::new();
-        let cache = bed.path("proxy.routes");
-        bed.proxy_settings = format!(
-            "ha_cache = \"{}\"\nha_cache_alone = true\nha_hold = \"2s\"\n{proxy_settings}",
-            cache.display()
-        );
-        let board = bed.dashboard().await;
-        let servers = [bed.redis().await, bed.redis().await];
-        for (group, server) in (1..).zip(&servers) {
-            board.fill_group(group, std::slice::from_ref(server)).await;
-        }
-        board.give(0..=1022, 1).await;
-        board.give(1023..=1023, 2).await;
-        let sentinels = bed.sentinels(&neighbour("codis-sentinel"), &board, 0).await;
-        let ports = (free_port(), free_port());
-        let relay = Relay::before(&format!("127.0.0.1:{}", ports.0)).await;
-        let flag = format!("--host-admin={}", relay.addr);
-        let proxy = bed.proxy_at(ports.0, ports.1, &[&flag]).await;
+        // These tests wait for leases and holds to end. The cache is in the proxy's directory.
+        let builder = Product::groups(&[0, 0])
+            .slots(&[(0..=1022, 1), (1023..=1023, 2)])
+            .settings("ha_lease = \"auto\"")
+            .proxy_settings("ha_cache = \"routes\"\nha_cache_alone = true\nha_hold = \"2s\"")
+            .proxy_settings(proxy_settings);
+        let mut product = builder.sentinels().start().await;
+        let (proxy, relay) = product.bed.relayed_proxy().await;
+        product.proxies.push(proxy);
+        let board = &product.board;
         board.put(&format!("proxy/create/X/{}", relay.addr)).await;
         until("the fence covers the proxy", async || {
             let changes = board.audit("change").await;
@@ -50,22 +54,14 @@ impl Stage {
                 .any(|it| is_fence(&it))
         })
         .await;
-        let stage = Self {
-            bed,
-            board,
-            servers,
-            sentinels,
-            relay,
-            proxy,
-            ports,
-        };
+        let stage = Self { product, relay };
         stage.answers(&["SET", "k", "1"], "ok").await;
         stage
     }
 
     /// Returns the reply or the error of a request through the proxy, as text.
     async fn ask(&self, words: &[&str]) -> String {
-        match redis_call(&format!("127.0.0.1:{}", self.ports.1), words).await {
+        match redis_call(self.data(), words).await {
             Ok(value) => format!("{value:?}"),
             Err(error) => error.to_string(),
         }
@@ -97,7 +93,7 @@ impl Stage {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proxy_that_misses_a_move_serves_nothing_from_the_old_owner() {
-    let mut stage = Stage::new("").await;
+    let mut stage = Fenced::new("").await;
     stage.relay.make(Mode::Dark).await;
     // The next dashboard has never reached the proxy.
     stage.board.process.kill();
@@ -110,14 +106,14 @@ async fn a_proxy_that_misses_a_move_serves_nothing_from_the_old_owner() {
     }
     stage.relay.make(Mode::Pass).await;
     stage.answers(&["APPEND", "k", "3"], "int(2)").await;
-    let value = stage.servers[1].call(&["GET", "k"]).await.unwrap();
+    let value = stage.groups[1][0].call(&["GET", "k"]).await.unwrap();
     assert_eq!(value, redis::Value::BulkString(b"13".to_vec()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proxy_that_misses_a_pin_writes_nothing_by_the_hash() {
-    let stage = Stage::new("").await;
-    let mut client = pins::connect(&format!("127.0.0.1:{}", stage.ports.1), 3).await;
+    let stage = Fenced::new("").await;
+    let mut client = pins::connect(stage.data(), 3).await;
     stage.relay.make(Mode::Dark).await;
     assert_eq!(pins::change(&stage.board, "db/pin/X/3?group=2").await, None);
     let reply = pins::ask::<()>(&mut client, &["SET", "k", "2"]).await;
@@ -126,7 +122,7 @@ async fn a_proxy_that_misses_a_pin_writes_nothing_by_the_hash() {
     stage.relay.make(Mode::Pass).await;
     stage.answers(&["SET", "k", "3"], "ok").await;
     let () = pins::ask(&mut client, &["SET", "k", "4"]).await.unwrap();
-    for (server, expected) in stage.servers.iter().zip([None, Some(4_u8)]) {
+    for (server, expected) in stage.masters::<2>().iter().zip([None, Some(4_u8)]) {
         let mut direct = pins::connect(&server.addr, 3).await;
         let value: Option<u8> = pins::ask(&mut direct, &["GET", "k"]).await.unwrap();
         assert_eq!(value, expected);
@@ -135,7 +131,7 @@ async fn a_proxy_that_misses_a_pin_writes_nothing_by_the_hash() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proxy_that_misses_two_new_sentinels_gets_no_lease() {
-    let stage = Stage::new("").await;
+    let stage = Fenced::new("").await;
     stage.relay.make(Mode::Dark).await;
     let mut added = Vec::new();
     for _ in 0..2 {
@@ -151,7 +147,7 @@ async fn a_proxy_that_misses_two_new_sentinels_gets_no_lease() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_sentinel_is_added_while_a_silent_majority_is_on_record() {
-    let mut stage = Stage::new("").await;
+    let mut stage = Fenced::new("").await;
     for sentinel in &mut stage.sentinels[1..] {
         sentinel.process.kill();
     }
@@ -194,7 +190,7 @@ async fn a_master_that_is_lost_with_two_sentinels_is_replaced_after_they_are() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slots_assign_ends_the_leases_of_a_proxy_that_misses_it() {
-    let stage = Stage::new("").await;
+    let stage = Fenced::new("").await;
     stage.relay.make(Mode::Dark).await;
     let slot = SlotId::of_key(b"k").get();
     stage.board.assign(slot..=slot, 2).await;
@@ -204,7 +200,7 @@ async fn slots_assign_ends_the_leases_of_a_proxy_that_misses_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_move_waits_for_a_majority_of_the_sentinels() {
-    let stage = Stage::new("ha_read_lease = true\n").await;
+    let stage = Fenced::new("ha_read_lease = true\n").await;
     stage.signal_majority(Signal::STOP);
     stage.answers(&["GET", "k"], "no lease").await;
     stage.start_move().await;
@@ -220,11 +216,12 @@ async fn a_move_waits_for_a_majority_of_the_sentinels() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proxy_that_starts_from_its_cache_needs_a_lease() {
-    let mut stage = Stage::new("").await;
+    let mut stage = Fenced::new("").await;
     stage.board.process.kill();
     stage.signal_majority(Signal::STOP);
-    stage.proxy.kill();
-    stage.proxy = stage.bed.proxy_at(stage.ports.0, stage.ports.1, &[]).await;
+    stage.proxies[0].process.kill();
+    let (admin, data) = stage.proxies[0].ports();
+    stage.proxies[0] = stage.bed.proxy_at(admin, data, &[]).await;
     stage.answers(&["STRLEN", "k"], "int(1)").await;
     let reply = stage.ask(&["SET", "k", "2"]).await;
     assert!(reply.contains("no lease"), "{reply}");

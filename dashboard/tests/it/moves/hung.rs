@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use codis_core::model::ActionState;
 
-use super::{DATABASES, KEYS, SLOTS, Stage, keys_of, states};
+use super::{DATABASES, KEYS, Migration, SLOTS, keys_of, states};
 use crate::doubles::ProxyDouble;
 use codis_bed::product::until;
 use rustix::process::Signal;
@@ -12,8 +12,8 @@ use rustix::process::Signal;
 /// A source that does not answer keeps its own slot, and no other.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hung_source_stops_no_other_pair() {
-    let stage = Stage::new("migration_timeout = \"500ms\"\n", 4).await;
-    let moved = stage.dashboard.assign(100..=199, 3).await;
+    let stage = Migration::new("migration_timeout = \"500ms\"\n", 4).await;
+    let moved = stage.board.assign(100..=199, 3).await;
     assert_eq!(moved.status, 200, "{}", moved.body);
     let hang = |hangs| {
         stage.sites[0]
@@ -23,16 +23,13 @@ async fn a_hung_source_stops_no_other_pair() {
             .store(hangs, Ordering::Relaxed)
     };
     hang(true);
+    stage.board.put("slots/action/create-range/X/0/3/2").await;
     stage
-        .dashboard
-        .put("slots/action/create-range/X/0/3/2")
-        .await;
-    stage
-        .dashboard
+        .board
         .put("slots/action/create-range/X/100/107/4")
         .await;
     stage
-        .dashboard
+        .board
         .put("slots/action/create-range/X/108/111/2")
         .await;
     let is_at = |slots: &[codis_core::model::SlotMapping], id: usize, group| {
@@ -66,21 +63,21 @@ async fn a_hung_source_stops_no_other_pair() {
 /// requests until it has received the new routes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stopped_proxy_stops_no_slot_and_spoils_no_key() {
-    let stage = Stage::new("migration_async_numkeys = 2\n", 2).await;
+    let stage = Migration::new("migration_async_numkeys = 2\n", 2).await;
     let load = stage.load();
     load.warm_up();
     let (first, last) = (SLOTS.start, SLOTS.end - 1);
-    stage.dashboard.put("slots/action/interval/X/5000").await;
+    stage.board.put("slots/action/interval/X/5000").await;
     let path = format!("slots/action/create-range/X/{first}/{last}/2");
-    stage.dashboard.put(&path).await;
+    stage.board.put(&path).await;
     let keys = keys_of(SLOTS, KEYS);
     until("a part of the keys has moved", async || {
         stage.sites[1].has(0, &keys) >= keys.len() / 4
     })
     .await;
-    stage.proxies[0].0.signal(Signal::STOP);
+    stage.proxies[0].process.signal(Signal::STOP);
     stage.moved_to(2).await;
-    stage.proxies[0].0.signal(Signal::CONT);
+    stage.proxies[0].process.signal(Signal::CONT);
     load.go_on();
     // What the proxy had collected for a write before it was stopped leaves afterwards, to the old
     // master (docs/design/0007): at most the one request of each of its clients.
@@ -92,10 +89,10 @@ async fn a_stopped_proxy_stops_no_slot_and_spoils_no_key() {
 /// statistics say what to do.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proxy_that_may_serve_ends_the_hold() {
-    let stage = Stage::new("", 2).await;
+    let stage = Migration::new("", 2).await;
     let proxy = ProxyDouble::start("p").await;
     stage
-        .dashboard
+        .board
         .put(&format!("proxy/create/X/{}", proxy.addr))
         .await;
     let load = stage.load();
@@ -103,7 +100,7 @@ async fn a_proxy_that_may_serve_ends_the_hold() {
     proxy.hang(true);
     let (first, last) = (SLOTS.start, SLOTS.end - 1);
     let path = format!("slots/action/create-range/X/{first}/{last}/2");
-    stage.dashboard.put(&path).await;
+    stage.board.put(&path).await;
     until(
         "both places are taken by slots that failed twice",
         async || {
@@ -117,10 +114,10 @@ async fn a_proxy_that_may_serve_ends_the_hold() {
     )
     .await;
     load.go_on();
-    let states = states(&stage.dashboard.stats().await);
+    let states = states(&stage.board.stats().await);
     let kept = |state: &ActionState| matches!(state, ActionState::Pending | ActionState::Preparing);
     assert!(states.iter().all(kept), "{states:?}");
-    stage.dashboard.put("proxy/remove/X/p/1").await;
+    stage.board.put("proxy/remove/X/p/1").await;
     stage.moved_to(2).await;
     stage.check(load, false).await;
 }

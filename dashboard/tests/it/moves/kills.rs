@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use codis_bed::plain::{Client, Text as _};
-use codis_bed::product::{Bed, Dashboard, Process, Redis, neighbour, until};
+use codis_bed::product::{Product, Redis, until};
 use codis_core::model::{ActionState, SlotMapping};
 use codis_core::rng::SplitMix64;
 
@@ -61,162 +61,136 @@ impl Moment {
     }
 }
 
-/// Two groups of three servers, three sentinels and two proxies; group 1 has all slots.
-struct Product {
-    dashboard: Dashboard,
-    /// The servers that live, by group. Before a kill the first one is the master.
-    groups: Vec<Vec<Redis>>,
-    sentinels: Vec<Redis>,
-    proxies: Vec<(Process, String, String)>,
-    bed: Bed,
-}
-
-impl Product {
-    async fn start(has_snapshots: bool) -> Self {
-        let memory = if has_snapshots { "1gb" } else { "0" };
-        let mut bed = Bed::with_settings(&format!(
-            "proxy_write_ack = 1\nmigration_snapshot_max_memory = \"{memory}\"\n"
-        ));
-        bed.proxy_settings = "ha_hold = \"1m\"\nproxy_write_ack_timeout = \"20s\"\n".to_owned();
-        let dashboard = bed.dashboard().await;
-        let groups = vec![bed.replicated(2).await, bed.replicated(2).await];
-        for (id, servers) in (1..).zip(&groups) {
-            dashboard.fill_group(id, servers).await;
-        }
-        // A server that is busy with this would answer too late to be added to a group.
-        let mut source = Client::connect(&groups[0][0].addr);
-        let fill = "for n = 1, ARGV[1] do redis.call('SET', n, string.rep(n, 100)) end";
+/// Starts two groups of three servers, three sentinels and two proxies; group 1 has all slots.
+async fn start(has_snapshots: bool) -> Product {
+    let memory = if has_snapshots { "1gb" } else { "0" };
+    let builder = Product::groups(&[2, 2])
+        .settings("proxy_write_ack = 1")
+        .settings(&format!("migration_snapshot_max_memory = \"{memory}\""))
+        .proxy_settings("ha_hold = \"1m\"");
+    let product = builder.sentinels().proxies(2).start().await;
+    // In small scripts, so that the sentinels do not take the master for dead.
+    let mut source = Client::connect(&product.groups[0][0].addr);
+    let fill = "for n = ARGV[1] + 1, ARGV[1] + 1000 do \
+                redis.call('SET', n, string.rep(n, 100)) end";
+    for first in (0..FILLER).step_by(1000) {
         assert_eq!(
-            source.text(&["EVAL", fill, "0", &FILLER.to_string()]),
+            source.text(&["EVAL", fill, "0", &first.to_string()]),
             "(nil)"
         );
-        dashboard.give(0..=1023, 1).await;
-        let sentinels = bed
-            .sentinels(&neighbour("codis-sentinel"), &dashboard, 2)
-            .await;
-        let proxies = vec![bed.proxy().await, bed.proxy().await];
-        for (_, admin, _) in &proxies {
-            dashboard.put(&format!("proxy/create/X/{admin}")).await;
+    }
+    until_size(&product, 1, FILLER).await;
+    product
+}
+
+fn has_moved(product: &Product, slot: u64, group: usize) -> bool {
+    let record = product
+        .bed
+        .record(&format!("/codis3/demo/slots/slot-{slot:04}"));
+    let slot: SlotMapping = serde_json::from_str(&record.unwrap()).unwrap();
+    slot.group_id as usize == group && slot.action.state == ActionState::Nothing
+}
+
+async fn reach(product: &Product, moment: Moment, (from, to): (usize, usize)) {
+    let mut masters = [from, to].map(|group| Client::connect(&product.groups[group - 1][0].addr));
+    let mut is_reached = || match moment {
+        Moment::Copy(keys) => size(&mut masters[1]) >= keys,
+        Moment::Flip(slot) => has_moved(product, slot, to),
+        Moment::Sweep(keys) => size(&mut masters[0]) <= keys,
+    };
+    let reached = async {
+        while !is_reached() {
+            tokio::time::sleep(POLL).await;
         }
-        Self {
-            dashboard,
-            groups,
-            sentinels,
-            proxies,
-            bed,
+    };
+    let reached = tokio::time::timeout(codis_bed::wait::WAIT_MAX, reached).await;
+    reached.expect("the move reaches the moment");
+}
+
+async fn kill(product: &mut Product, victim: Victim, (from, to): (usize, usize)) {
+    match victim {
+        Victim::None => {}
+        Victim::Source | Victim::Target => {
+            let group = if matches!(victim, Victim::Source) {
+                from
+            } else {
+                to
+            };
+            let mut master = product.groups[group - 1].remove(0);
+            master.process.kill();
+            remove(product, group, &master).await;
         }
-    }
-
-    fn has_moved(&self, slot: u64, group: usize) -> bool {
-        let record = self
-            .bed
-            .record(&format!("/codis3/demo/slots/slot-{slot:04}"));
-        let slot: SlotMapping = serde_json::from_str(&record.unwrap()).unwrap();
-        slot.group_id as usize == group && slot.action.state == ActionState::Nothing
-    }
-
-    async fn reach(&self, moment: Moment, (from, to): (usize, usize)) {
-        let mut masters = [from, to].map(|group| Client::connect(&self.groups[group - 1][0].addr));
-        let mut is_reached = || match moment {
-            Moment::Copy(keys) => size(&mut masters[1]) >= keys,
-            Moment::Flip(slot) => self.has_moved(slot, to),
-            Moment::Sweep(keys) => size(&mut masters[0]) <= keys,
-        };
-        let reached = async {
-            while !is_reached() {
-                tokio::time::sleep(POLL).await;
-            }
-        };
-        let reached = tokio::time::timeout(codis_bed::wait::WAIT_MAX, reached).await;
-        reached.expect("the move reaches the moment");
-    }
-
-    async fn kill(&mut self, victim: Victim, (from, to): (usize, usize)) {
-        match victim {
-            Victim::None => {}
-            Victim::Source | Victim::Target => {
-                let group = if matches!(victim, Victim::Source) {
-                    from
-                } else {
-                    to
-                };
-                let mut master = self.groups[group - 1].remove(0);
-                master.process.kill();
-                self.remove(group, &master).await;
-            }
-            Victim::Proxy => self.proxies[0].0.kill(),
-            Victim::Dashboard => {
-                self.dashboard.process.kill();
-                self.dashboard = self
-                    .bed
-                    .dashboard_offline("127.0.0.1", self.dashboard.port, &[]);
-                self.dashboard.online().await;
-            }
-            Victim::SentinelLeader => {
-                let elected = self.next_leader();
-                let mut master = self.groups[from - 1].remove(0);
-                master.process.kill();
-                self.sentinels[elected.recv().unwrap()].process.kill();
-                self.remove(from, &master).await;
-            }
+        Victim::Proxy => product.proxies[0].process.kill(),
+        Victim::Dashboard => {
+            product.board.process.kill();
+            product.board = product
+                .bed
+                .dashboard_offline("127.0.0.1", product.board.port, &[]);
+            product.board.online().await;
+        }
+        Victim::SentinelLeader => {
+            let elected = next_leader(product);
+            let mut master = product.groups[from - 1].remove(0);
+            master.process.kill();
+            product.sentinels[elected.recv().unwrap()].process.kill();
+            remove(product, from, &master).await;
         }
     }
+}
 
-    /// Removes a dead master after the failover: migrations to its group would wait for it.
-    async fn remove(&self, group: usize, dead: &Redis) {
-        let path = format!("group/del/X/{group}/{}", dead.addr);
-        until("the dead server is removed", async || {
-            self.dashboard.try_put(&path, "").await.status == 200
+/// Removes a dead master after the failover: migrations to its group would wait for it.
+async fn remove(product: &Product, group: usize, dead: &Redis) {
+    let path = format!("group/del/X/{group}/{}", dead.addr);
+    until("the dead server is removed", async || {
+        product.board.try_put(&path, "").await.status == 200
+    })
+    .await;
+}
+
+/// Returns a channel that receives the index of each sentinel that wins an election.
+fn next_leader(product: &Product) -> std::sync::mpsc::Receiver<usize> {
+    let (sender, elected) = std::sync::mpsc::sync_channel(product.sentinels.len());
+    for (index, sentinel) in product.sentinels.iter().enumerate() {
+        let (mut client, sender) = (Client::connect(&sentinel.addr), sender.clone());
+        client.run(&["SUBSCRIBE", "+elected-leader"]);
+        std::thread::spawn(move || {
+            if client.stream.peek(&mut [0]).is_ok_and(|len| len > 0) {
+                let _late = sender.send(index);
+            }
+        });
+    }
+    elected
+}
+
+/// Waits until a group has all slots, and no server of the other one has a key.
+async fn settle(product: &Product, (from, to): (usize, usize)) {
+    until(
+        "all slots have moved, and old keys are deleted",
+        async || {
+            let actions = product.bed.record("/codis3/demo/ha/slot-action");
+            actions.is_some_and(|it| !it.contains("copies"))
+                && (0..1024).all(|slot| has_moved(product, slot, to))
+        },
+    )
+    .await;
+    until_size(product, from, 0).await;
+}
+
+async fn until_size(product: &Product, group: usize, keys: u64) {
+    for server in &product.groups[group - 1] {
+        until(&format!("{} has {keys} keys", server.addr), async || {
+            server.call(&["DBSIZE"]).await == Ok(redis::Value::Int(keys.cast_signed()))
         })
         .await;
     }
+}
 
-    /// Returns a channel that receives the index of each sentinel that wins an election.
-    fn next_leader(&self) -> std::sync::mpsc::Receiver<usize> {
-        let (sender, elected) = std::sync::mpsc::sync_channel(self.sentinels.len());
-        for (index, sentinel) in self.sentinels.iter().enumerate() {
-            let (mut client, sender) = (Client::connect(&sentinel.addr), sender.clone());
-            client.run(&["SUBSCRIBE", "+elected-leader"]);
-            std::thread::spawn(move || {
-                if client.stream.peek(&mut [0]).is_ok_and(|len| len > 0) {
-                    let _late = sender.send(index);
-                }
-            });
-        }
-        elected
-    }
-
-    /// Waits until a group has all slots, and no server of the other one has a key.
-    async fn settle(&self, (from, to): (usize, usize)) {
-        until(
-            "all slots have moved, and old keys are deleted",
-            async || {
-                let actions = self.bed.record("/codis3/demo/ha/slot-action");
-                actions.is_some_and(|it| !it.contains("copies"))
-                    && (0..1024).all(|slot| self.has_moved(slot, to))
-            },
-        )
-        .await;
-        self.until_size(from, 0).await;
-    }
-
-    async fn until_size(&self, group: usize, keys: u64) {
-        for server in &self.groups[group - 1] {
-            until(&format!("{} has {keys} keys", server.addr), async || {
-                server.call(&["DBSIZE"]).await == Ok(redis::Value::Int(keys.cast_signed()))
-            })
-            .await;
-        }
-    }
-
-    fn check_filler(&self) {
-        let wrong = "for n = 1, ARGV[1] do \
-                     if redis.call('GET', n) ~= string.rep(n, 100) then return n end end";
-        for server in &self.groups[0] {
-            let wrong =
-                Client::connect(&server.addr).run(&["EVAL", wrong, "0", &FILLER.to_string()]);
-            assert_eq!(wrong.text(), "(nil)", "a wrong key at {}", server.addr);
-        }
+fn check_filler(product: &Product) {
+    let wrong = "for n = 1, ARGV[1] do \
+                 if redis.call('GET', n) ~= string.rep(n, 100) then return n end end";
+    for server in &product.groups[0] {
+        let wrong = Client::connect(&server.addr).run(&["EVAL", wrong, "0", &FILLER.to_string()]);
+        assert_eq!(wrong.text(), "(nil)", "a wrong key at {}", server.addr);
     }
 }
 
@@ -229,28 +203,25 @@ async fn there_and_back(victim: Victim) {
     let moment = Moment::random(&mut SplitMix64::new(seed * 10 + victim as u64));
     let (has_snapshots, fatal) = (seed.is_multiple_of(2), 1 + usize::from(seed % 4 < 2));
     println!("seed {seed}: {victim:?} at {moment:?} on the way to group {fatal}");
-    let mut product = Product::start(has_snapshots).await;
-    let proxies = product.proxies.iter().map(|(_, _, data)| data.clone());
-    let oracle = Oracle::start(&proxies.collect::<Vec<_>>(), seed);
+    let mut product = start(has_snapshots).await;
+    let oracle = Oracle::start(&product.data_addrs(), seed);
     for way @ (_, to) in [(1, 2), (2, 1)] {
         let path = format!("slots/action/create-range/X/0/1023/{to}");
-        product.dashboard.put(&path).await;
+        product.board.put(&path).await;
         if to == fatal {
-            product.reach(moment, way).await;
-            product.kill(victim, way).await;
+            reach(&product, moment, way).await;
+            kill(&mut product, victim, way).await;
         }
-        product.settle(way).await;
+        settle(&product, way).await;
     }
     let tally = oracle.stop();
     println!("{tally:?}");
     // Each client has one request in flight.
     assert!(tally.answers > 1000 && tally.failures.len() <= 4);
     assert!(tally.failures.iter().all(|it| victim.explains(it)));
-    product
-        .until_size(1, FILLER + tally.keys.unsigned_abs())
-        .await;
-    product.check_filler();
-    let log = product.dashboard.process.log();
+    until_size(&product, 1, FILLER + tally.keys.unsigned_abs()).await;
+    check_filler(&product);
+    let log = product.board.process.log();
     assert_eq!(log.contains("from a snapshot"), has_snapshots);
 }
 

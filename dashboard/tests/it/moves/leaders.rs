@@ -5,7 +5,7 @@ use std::process::Command;
 use codis_core::model::ActionState;
 
 use super::load::Load;
-use super::{KEYS, SLOTS, Stage, keys_of};
+use super::{KEYS, Migration, SLOTS, keys_of};
 use crate::leadership::{Boards, pair};
 use codis_bed::product::{neighbour, until};
 use codis_bed::stores::Kind;
@@ -18,10 +18,10 @@ async fn slots_move_on_under_the_next_leader() {
     let boards = Boards::with_settings(Some(Kind::Etcd), settings);
     let (leader, standby) = pair(&boards).await;
     let (bed, store) = boards.into_parts();
-    let mut stage = Stage::around(bed, leader, 2).await;
+    let mut stage = Migration::around(bed, leader).await;
     let load = stage.load();
     load.warm_up();
-    stage.dashboard.put("slots/action/interval/X/3000").await;
+    stage.board.put("slots/action/interval/X/3000").await;
     let (first, last) = (SLOTS.start, SLOTS.end - 1);
     // Through the one that does not lead.
     let path = format!("slots/action/create-range/X/{first}/{last}/2");
@@ -31,8 +31,8 @@ async fn slots_move_on_under_the_next_leader() {
         stage.sites[1].has(0, &keys) >= keys.len() / 4
     })
     .await;
-    stage.dashboard.process.kill();
-    stage.dashboard = standby;
+    stage.board.process.kill();
+    stage.board = standby;
     stage.moved_to(2).await;
     load.go_on();
     assert_eq!(stage.slot_action().await.interval, 3000);
@@ -55,14 +55,14 @@ async fn by_one_command(count: usize) {
     let boards = Boards::with_settings(None, settings);
     let (leader, standby) = pair(&boards).await;
     let (bed, _) = boards.into_parts();
-    let mut stage = Stage::around(bed, leader, 2).await;
-    let addrs = stage.proxies.iter().map(|(_, _, data)| data.clone());
+    let mut stage = Migration::around(bed, leader).await;
+    let addrs = stage.proxies.iter().map(|proxy| proxy.data.clone());
     let keys = keys_of(0..count as u16, 1);
     let keys: Vec<_> = keys.into_iter().step_by(ONE_OF).collect();
     let load = Load::start(addrs.collect(), keys.clone(), 1);
     load.warm_up();
 
-    let both = format!("{},{}", standby.addr, stage.dashboard.addr);
+    let both = format!("{},{}", standby.addr, stage.board.addr);
     let last = format!("--end={}", count - 1);
     let mut admin = Command::new(neighbour("codis-admin"));
     admin
@@ -75,8 +75,8 @@ async fn by_one_command(count: usize) {
     })
     .await;
     assert!(!moving.is_finished(), "{:?}", moving.await);
-    stage.dashboard.process.kill();
-    stage.dashboard = standby;
+    stage.board.process.kill();
+    stage.board = standby;
     let done = moving.await.unwrap();
     assert!(done.status.success(), "{done:?}");
     let slots = stage.slots().await;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use codis_bed::plain::{Client, Text};
-use codis_bed::product::{Bed, PRODUCT, until};
+use codis_bed::product::{PRODUCT, Product, until};
 use codis_core::model::SlotAction;
 use codis_core::paths;
 use codis_core::slot::SlotId;
@@ -22,22 +22,14 @@ fn write(proxy: &str, is_over: &AtomicBool) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_write_is_one_event_while_its_slot_migrates_to_a_new_group_and_back() {
-    let mut bed = Bed::new();
-    bed.proxy_settings += "\nbackend_notify_keyspace_events = \"KA\"\n";
-    let board = bed.dashboard().await;
-    let servers = [bed.redis().await, bed.redis().await];
-    for (group, server) in (1..).zip(&servers) {
-        board.fill_group(group, std::slice::from_ref(server)).await;
-    }
-    board.give(0..=1023, 1).await;
-    let proxies = [bed.proxy().await, bed.proxy().await];
-    for (_, admin, _) in &proxies {
-        board.put(&format!("proxy/create/X/{admin}")).await;
-    }
-    let mut events = Client::connect(&proxies[1].2);
+    let builder =
+        Product::groups(&[0, 0]).proxy_settings("backend_notify_keyspace_events = \"KA\"");
+    let product = builder.proxies(2).start().await;
+    let (bed, board, proxies) = (&product.bed, &product.board, &product.proxies);
+    let mut events = Client::connect(&proxies[1].data);
     events.run(&["PSUBSCRIBE", "*"]);
     let is_over = Arc::new(AtomicBool::new(false));
-    let (proxy, flag) = (proxies[0].2.clone(), is_over.clone());
+    let (proxy, flag) = (proxies[0].data.clone(), is_over.clone());
     let writer = std::thread::spawn(move || write(&proxy, &flag));
     let slot = SlotId::of_key(b"k").get();
     for group in [2, 1] {

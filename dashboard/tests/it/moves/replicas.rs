@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use codis_bed::plain::{Server, Text as _};
 use codis_bed::process::Signal;
-use codis_bed::product::{Bed, neighbour, until};
+use codis_bed::product::{neighbour, until};
 use codis_core::api::ServerStats;
 
-use super::{Kind, SLOTS, Stage, keys_of};
+use super::{Kind, Migration, SLOTS, keys_of};
 
 const MOVE: &str = "slots/action/create-range/X/0/11";
 const KEYS: i64 = 24;
@@ -18,21 +18,19 @@ fn size(server: &Server) -> i64 {
 }
 
 /// Group 1 has keys. The replica of group 2 is on record under another name than its master lists.
-async fn stage() -> (Stage, Server) {
-    let bed = Bed::new();
-    let dashboard = bed.dashboard().await;
-    let stage = Stage::of(bed, dashboard, &[Kind::Stock, Kind::Stock]).await;
+async fn stage() -> (Migration, Server) {
+    let stage = Migration::of("", &[Kind::Stock, Kind::Stock]).await;
     for key in keys_of(SLOTS, 2) {
         stage.sites[0].data.run(&["SET", &key, "value"]);
     }
     let replica = Server::start(&["--replica-announce-ip", "127.0.0.9"]);
     replica.follow(&stage.sites[1].data);
     let path = format!("group/add/X/2/{}", replica.addr());
-    stage.dashboard.put(&path).await;
+    stage.board.put(&path).await;
     (stage, replica)
 }
 
-impl Stage {
+impl Migration {
     /// Waits until the error of the first slot has all these words, and returns it.
     async fn until_error(&self, words: &[&str]) -> String {
         let mut error = String::new();
@@ -52,7 +50,7 @@ impl Stage {
         let mut commands = text.split('`').skip(1).step_by(2);
         let mut words = commands.find(|it| it.contains(word)).unwrap().split(' ');
         let mut command = Command::new(neighbour(words.next().unwrap()));
-        command.arg(format!("--dashboard=127.0.0.1:{}", self.dashboard.port));
+        command.arg(format!("--dashboard=127.0.0.1:{}", self.board.port));
         let done = command.args(words).output().unwrap();
         assert!(done.status.success(), "{done:?}");
     }
@@ -61,7 +59,7 @@ impl Stage {
     async fn flip(&self) {
         let source = &self.sites[0].data;
         source.run(&["ACL", "SETUSER", "default", "-unlink"]);
-        self.dashboard.put(&format!("{MOVE}/2")).await;
+        self.board.put(&format!("{MOVE}/2")).await;
         self.moved_to(2).await;
     }
 
@@ -89,10 +87,10 @@ async fn a_stranger_does_not_stand_in_for_a_detached_replica() {
     let stranger = Server::start(&[]);
     stranger.follow(&stage.sites[1].data);
     replica.run(&["REPLICAOF", "127.0.0.1", "1"]);
-    stage.dashboard.put(&format!("{MOVE}/2")).await;
+    stage.board.put(&format!("{MOVE}/2")).await;
     let error = stage.until_error(&[&replica.addr(), "not in sync"]).await;
     assert!(stage.slots().await.iter().all(|slot| slot.group_id == 1));
-    let forms = stage.dashboard.get("/topom/slots").await;
+    let forms = stage.board.get("/topom/slots").await;
     assert!(SLOTS.map(usize::from).all(|id| forms[id]["locked"] != true));
     stage.run_advice(&error, "group replicate");
     stage.moved_to(2).await;
@@ -104,7 +102,7 @@ async fn a_stranger_does_not_stand_in_for_a_detached_replica() {
 async fn a_move_continues_when_its_dead_replica_is_removed() {
     let (stage, replica) = stage().await;
     replica.signal(Signal::KILL);
-    stage.dashboard.put(&format!("{MOVE}/2")).await;
+    stage.board.put(&format!("{MOVE}/2")).await;
     let error = stage.until_error(&[&replica.addr(), "not answer"]).await;
     stage.run_advice(&error, "group remove-server");
     stage.moved_to(2).await;
@@ -122,7 +120,7 @@ async fn a_sweep_waits_for_a_replica_and_continues_after_a_promotion() {
     replica.signal(Signal::CONT);
     let promote = format!("group/promote/X/2/{}", replica.addr());
     until("the replica is promoted", async || {
-        stage.dashboard.try_put(&promote, "").await.status == 200
+        stage.board.try_put(&promote, "").await.status == 200
     })
     .await;
     stage.sites[1].data.follow(&replica);
@@ -134,17 +132,17 @@ async fn a_sweep_waits_for_a_replica_and_continues_after_a_promotion() {
 async fn old_keys_are_served_again_after_the_target_restarts_empty() {
     let (mut stage, _replica) = stage().await;
     stage.flip().await;
-    stage.dashboard.process.kill();
+    stage.board.process.kill();
     let _empty = stage.restart_target_empty();
     stage.allow_sweep();
-    let port = stage.dashboard.port;
-    stage.dashboard = stage.bed.dashboard_offline("127.0.0.1", port, &[]);
-    stage.dashboard.online().await;
-    stage.dashboard.put(&format!("{MOVE}/1")).await;
+    let port = stage.board.port;
+    stage.board = stage.bed.dashboard_offline("127.0.0.1", port, &[]);
+    stage.board.online().await;
+    stage.board.put(&format!("{MOVE}/1")).await;
     let error = stage.until_error(&["restarted", "slots assign 0-11"]).await;
     stage.run_advice(&error, "--to 1");
     stage.moved_to(1).await;
-    let mut client = codis_bed::plain::Client::connect(&stage.proxies[0].2);
+    let mut client = codis_bed::plain::Client::connect(&stage.proxies[0].data);
     for key in keys_of(SLOTS, 2) {
         assert_eq!(client.run(&["GET", &key]).text(), "value");
     }
@@ -168,7 +166,7 @@ async fn a_flip_waits_for_the_disk_and_a_lost_copy_is_a_problem() {
     let target = &stage.sites[1].data;
     target.run(&["CONFIG", "SET", "appendonly", "yes"]);
     until("the dashboard knows of the file", async || {
-        let polled = stage.dashboard.stats().await.group.stats;
+        let polled = stage.board.stats().await.group.stats;
         let appends = |it: &ServerStats| it.stats.get("aof_enabled").is_some_and(|it| it == "1");
         polled.values().any(appends)
     })
@@ -178,18 +176,18 @@ async fn a_flip_waits_for_the_disk_and_a_lost_copy_is_a_problem() {
     assert!(began.elapsed() >= Duration::from_secs(2));
     let _empty = stage.restart_target_empty();
     until("the status reports it", async || {
-        let problems = stage.dashboard.stats().await.problems;
+        let problems = stage.board.stats().await.problems;
         problems.iter().any(|it| it.reason == "copy-in-doubt")
     })
     .await;
-    let finding = stage.dashboard.finding("copy-in-doubt").await;
+    let finding = stage.board.finding("copy-in-doubt").await;
     stage.run_advice(&format!("`{}`", finding.command), "stats");
     let error = stage
         .until_error(&["restarted", "wait for the failover"])
         .await;
     stage.run_advice(&error, "--to 1");
     until("the finding has ended", async || {
-        let problems = stage.dashboard.stats().await.problems;
+        let problems = stage.board.stats().await.problems;
         problems.iter().all(|it| it.reason != "copy-in-doubt")
     })
     .await;

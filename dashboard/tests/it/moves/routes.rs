@@ -2,14 +2,14 @@
 
 use codis_core::model::ActionState;
 
-use super::Site;
+use super::SlotServer;
 use codis_bed::product::{Bed, call, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn actions_are_queued_listed_and_removed() {
     let mut bed = Bed::new();
     let dashboard = bed.dashboard().await;
-    let sites = [Site::new(), Site::new()];
+    let sites = [SlotServer::new(), SlotServer::new()];
     for (group, site) in (1..).zip(&sites) {
         dashboard.put(&format!("group/create/X/{group}")).await;
         let addr = &site.double.addr;

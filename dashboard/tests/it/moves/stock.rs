@@ -4,7 +4,7 @@ use codis_core::json;
 use codis_core::model::{ActionState, SlotAction, SlotMapping};
 use codis_core::slot::SlotId;
 
-use codis_bed::product::{Bed, Dashboard, redis_call, until};
+use codis_bed::product::{Bed, Dashboard, Proxy, redis_call, until};
 
 /// Two groups of one stock server each; the first has all slots.
 async fn stage(bed: &Bed) -> (Dashboard, [codis_bed::product::Redis; 2]) {
@@ -46,8 +46,7 @@ async fn a_slot_that_is_stuck_comes_free_by_cancel() {
         })
         .await;
     }
-    let (_proxy, admin, data) = bed.proxy().await;
-    board.put(&format!("proxy/create/X/{admin}")).await;
-    let kept = redis_call(&data, &["GET", "k"]).await.unwrap();
+    let Proxy { data, .. } = &bed.online_proxy(&board).await;
+    let kept = redis_call(data, &["GET", "k"]).await.unwrap();
     assert_eq!(kept, redis::Value::BulkString(b"v".to_vec()));
 }

@@ -15,11 +15,11 @@ use crate::follow::Running;
 
 /// A product whose groups have no replicas.
 #[derive(Debug)]
-struct Product {
+struct NoReplicas {
     target_serves_slots: bool,
 }
 
-impl Records for Product {
+impl Records for NoReplicas {
     fn replicas(&self, _master: &str) -> Vec<String> {
         Vec::new()
     }
@@ -52,7 +52,7 @@ pub async fn migrate(source: &Server) -> Running {
 async fn migrate_to(source: &Server, target_serves_slots: bool) -> Running {
     let prepare = |copier: &mut Copier| {
         copier.use_pins(pins);
-        copier.confirm_by(Arc::new(Product {
+        copier.confirm_by(Arc::new(NoReplicas {
             target_serves_slots,
         }));
     };

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use codis_core::resp::{Value, encode_command};
 
-use super::{MIB, Scene};
+use super::{Crowded, MIB};
 use crate::harness::{Client, Text, key_on, pipeline};
 
 const TOO_LARGE: &str = "-ERR the reply is too large for session_max_buffered: request less";
@@ -18,7 +18,7 @@ fn queue(client: &mut Client, words: &[&str], count: usize) {
 }
 
 /// Reads the refusal of a large reply, while another client of the same server is served.
-fn expect_too_large(scene: &mut Scene, client: &mut Client, peak_mib: u64) {
+fn expect_too_large(scene: &mut Crowded, client: &mut Client, peak_mib: u64) {
     scene.check(peak_mib);
     let reply = client.read().text();
     assert!(reply.starts_with(TOO_LARGE), "{reply:.100}");
@@ -29,7 +29,7 @@ fn expect_too_large(scene: &mut Scene, client: &mut Client, peak_mib: u64) {
 }
 
 fn transaction_with_large_reply(limit_mib: usize, gets: usize) {
-    let mut scene = Scene::start(&format!("session_max_buffered = \"{limit_mib}mb\""));
+    let mut scene = Crowded::start(&format!("session_max_buffered = \"{limit_mib}mb\""));
     let (mut client, big) = (scene.client(), key_on(1, 2, 1));
     assert_eq!(client.text(&["SET", &big, &"x".repeat(MIB)]), "OK");
     queue(&mut client, &["GET", &big], gets);
@@ -54,7 +54,7 @@ fn a_giant_reply_of_six_gib_takes_no_more_memory() {
 
 #[test]
 fn every_kind_of_command_has_the_limit_of_a_reply() {
-    let mut scene = Scene::start("session_max_buffered = \"4mb\"\nproxy_multi = \"split\"");
+    let mut scene = Crowded::start("session_max_buffered = \"4mb\"\nproxy_multi = \"split\"");
     let (mut client, other, big) = (scene.client(), key_on(0, 2, 1), key_on(1, 2, 1));
     let (value, list) = ("x".repeat(MIB), format!("{{{big}}}list"));
     for words in [["SET", &big, &value], ["SET", &other, &value]] {
@@ -103,7 +103,7 @@ fn every_kind_of_command_has_the_limit_of_a_reply() {
 
 /// A client that is idle holds nearly all memory: a transaction, and the start of a request.
 fn largest_holder_is_ended(scale: usize) {
-    let mut scene = Scene::start(&format!("session_max_buffered = \"{}mb\"", 64 * scale));
+    let mut scene = Crowded::start(&format!("session_max_buffered = \"{}mb\"", 64 * scale));
     let (mut holder, key) = (scene.client(), key_on(1, 2, 1));
     let (value, queued) = ("x".repeat(MIB), (63 * scale).min(500));
     queue(&mut holder, &["SET", &key, &value], queued);
@@ -139,7 +139,7 @@ fn a_giant_holder_of_630_mib_is_ended() {
 
 #[test]
 fn an_idle_holder_yields_to_a_large_reply() {
-    let mut scene = Scene::start("session_max_buffered = \"16mb\"");
+    let mut scene = Crowded::start("session_max_buffered = \"16mb\"");
     let (mut holder, mut reader, key) = (scene.client(), scene.client(), key_on(1, 2, 1));
     assert_eq!(reader.text(&["SET", &key, &"y".repeat(8 * MIB)]), "OK");
     queue(&mut holder, &["SET", &key, &"x".repeat(MIB)], 15);
@@ -152,7 +152,7 @@ fn an_idle_holder_yields_to_a_large_reply() {
 #[test]
 fn the_proxy_answers_a_limited_part_of_a_transaction() {
     const LIMIT: &str = "ERR the commands that the proxy answers exceed 1024, or 4 MiB of replies";
-    let mut scene = Scene::start("");
+    let mut scene = Crowded::start("");
     let mut client = scene.client();
     queue(&mut client, &["COMMAND"], 1000);
     let replies = pipeline(&mut client, &["SET k v", "EXEC", "GET k"]);

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use super::{HOST, Site};
+use super::{HOST, TlsProxy};
 use crate::clients::libraries;
 use crate::harness::{Server, Text};
 
@@ -12,7 +12,7 @@ const USERS: &str = "user app on >secret ~app:* &app:* +@all\n";
 /// Runs the command that `client` builds from port, CA, certificate and key. Returns its output.
 fn run(client: impl FnOnce([&str; 4]) -> Command) -> String {
     let more = "proxy_tls_auth_clients = \"yes\"\nproxy_acl_file = \"users.acl\"";
-    let (server, site) = (Server::start(&[]), Site::new(more));
+    let (server, site) = (Server::start(&[]), TlsProxy::new(more));
     std::fs::write(site.place.path("users.acl"), USERS).unwrap();
     let _proxy = site.start(&server.addr());
     let (own, ca) = (site.authority.issue("app", HOST), site.authority.ca_file());

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use codis_bed::certs::Authority;
 
-use super::{Site, TlsClient, config};
+use super::{TlsClient, TlsProxy, config};
 use crate::daemon::Daemon;
 use crate::harness::{Client, SOON, Server, wait_for};
 
@@ -15,7 +15,7 @@ const PARTIAL_HELLO: &[u8] = b"\x16\x03\x01\x02\x00\x01";
 
 #[test]
 fn each_failure_is_counted_and_logged_with_its_cause() {
-    let (server, site) = (Server::start(&[]), Site::new(""));
+    let (server, site) = (Server::start(&[]), TlsProxy::new(""));
     let _proxy = site.start(&server.addr());
     drop(TcpStream::connect(&site.addr).unwrap());
     let reply = Client::connect(&site.addr).text(&["PING"]);
@@ -44,7 +44,7 @@ fn each_failure_is_counted_and_logged_with_its_cause() {
 fn stalled_handshakes_are_bounded_and_lock_out_no_client() {
     const FILES: u64 = 256;
     const STALLED: u64 = 300;
-    let (server, site) = (Server::start(&[]), Site::new("proxy_max_clients = 10"));
+    let (server, site) = (Server::start(&[]), TlsProxy::new("proxy_max_clients = 10"));
     site.write_slots(&server.addr());
     let binary = env!("CARGO_BIN_EXE_codis-proxy");
     let flags = "--config=proxy.toml --fillslots=slots.json --ncpu=2";

@@ -4,13 +4,13 @@ use std::net::{TcpListener, TcpStream};
 
 use codis_bed::process::Signal;
 
-use super::{Site, TlsClient};
+use super::{TlsClient, TlsProxy};
 use crate::harness::{Client, Server, wait_for};
 use crate::lifecycle::{activated, without_a_failure};
 
 const HANDOVER: &str = "proxy_handover = \"handover.sock\"";
 
-fn ask_once(site: &Site) -> Result<(), String> {
+fn ask_once(site: &TlsProxy) -> Result<(), String> {
     let client = TlsClient::connect(&site.addr, &site.trusting);
     match client.and_then(|mut client| client.try_text(&["SET", "k", "v"])) {
         Ok(reply) if reply == "OK" => Ok(()),
@@ -20,7 +20,7 @@ fn ask_once(site: &Site) -> Result<(), String> {
 
 #[test]
 fn a_successor_opens_takes_over_and_closes_the_port() {
-    let (server, site) = (Server::start(&[]), Site::new(""));
+    let (server, site) = (Server::start(&[]), TlsProxy::new(""));
     let place = &site.place;
     place.write_settings(HANDOVER);
     let mut running = site.start(&server.addr());
@@ -49,7 +49,7 @@ fn a_successor_opens_takes_over_and_closes_the_port() {
 
 #[test]
 fn the_socket_unit_and_the_setting_work_with_and_without_each_other() {
-    let (server, mut site) = (Server::start(&[]), Site::new(""));
+    let (server, mut site) = (Server::start(&[]), TlsProxy::new(""));
     let [clients, admin, tls] = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let addr = |socket: &TcpListener| socket.local_addr().unwrap().to_string();
     (site.place.addr, site.place.admin) = (addr(&clients), addr(&admin));
@@ -86,7 +86,7 @@ fn the_socket_unit_and_the_setting_work_with_and_without_each_other() {
 
 #[test]
 fn a_stop_answers_requests_in_flight_and_does_not_wait_for_a_stalled_handshake() {
-    let (server, site) = (Server::start(&[]), Site::new("drain_timeout = \"1h\""));
+    let (server, site) = (Server::start(&[]), TlsProxy::new("drain_timeout = \"1h\""));
     let mut proxy = site.start(&server.addr());
     let (mut busy, mut idle) = (site.client(), site.client());
     assert_eq!(busy.text(&["SET", "k", "v"]), "OK");

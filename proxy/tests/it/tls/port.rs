@@ -5,7 +5,7 @@ use std::net::Shutdown;
 
 use codis_bed::certs::Authority;
 
-use super::{HOST, Site, TlsClient, config, value};
+use super::{HOST, TlsClient, TlsProxy, config, value};
 use crate::harness::{Client, Server, Text, free_port, wait_for};
 use crate::http::ask;
 
@@ -13,7 +13,7 @@ use crate::http::ask;
 fn blocked_and_subscribed_clients_are_served_beside_plaintext_ones() {
     let (server, site) = (
         Server::start(&[]),
-        Site::new("proxy_cluster_commands = true"),
+        TlsProxy::new("proxy_cluster_commands = true"),
     );
     let _proxy = site.start(&server.addr());
     let (mut blocked, mut subscriber) = (site.client(), site.client());
@@ -40,7 +40,7 @@ fn blocked_and_subscribed_clients_are_served_beside_plaintext_ones() {
 /// The client writes everything before it reads, so every buffer on the way fills up.
 #[test]
 fn large_pipelines_and_values_reach_a_slow_reader_before_the_close() {
-    let site = Site::new("tls_redis = \"on\"");
+    let site = TlsProxy::new("tls_redis = \"on\"");
     let (_server, backend) = site.server(&site.authority.issue("server", HOST));
     let _proxy = site.start(&backend);
     let (mut client, large) = (site.client(), value(8_000_000));
@@ -66,7 +66,7 @@ fn large_pipelines_and_values_reach_a_slow_reader_before_the_close() {
 
 #[test]
 fn a_client_that_shuts_down_its_side_gets_its_replies() {
-    let (server, site) = (Server::start(&[]), Site::new(""));
+    let (server, site) = (Server::start(&[]), TlsProxy::new(""));
     let _proxy = site.start(&server.addr());
     for notifies in [false, true] {
         let (mut client, large) = (site.client(), value(5_000_000));
@@ -84,7 +84,7 @@ fn a_client_that_shuts_down_its_side_gets_its_replies() {
 
 #[test]
 fn both_ports_share_the_client_limit() {
-    let (server, site) = (Server::start(&[]), Site::new("proxy_max_clients = 2"));
+    let (server, site) = (Server::start(&[]), TlsProxy::new("proxy_max_clients = 2"));
     let _proxy = site.start(&server.addr());
     let (mut first, mut second) = (site.client(), site.place.client());
     assert_eq!(first.text(&["PING"]), "PONG");
@@ -95,7 +95,7 @@ fn both_ports_share_the_client_limit() {
 
 #[test]
 fn client_certificates_are_verified() {
-    let (server, site, clients) = (Server::start(&[]), Site::new(""), Authority::new());
+    let (server, site, clients) = (Server::start(&[]), TlsProxy::new(""), Authority::new());
     let ca = format!("proxy_tls_ca_file = {:?}", clients.ca_file());
     let good = clients.issue("good", HOST);
     let expired = clients.issue_until("old", HOST, -1);
@@ -122,7 +122,7 @@ fn client_certificates_are_verified() {
 
 #[test]
 fn a_new_certificate_is_loaded_without_closing_connections() {
-    let (server, site, other) = (Server::start(&[]), Site::new(""), Authority::new());
+    let (server, site, other) = (Server::start(&[]), TlsProxy::new(""), Authority::new());
     let own = site.authority.issue("port", HOST);
     let (cert, key) = (&own.cert, &own.key);
     let files = format!("proxy_tls_cert_file = {cert:?}\nproxy_tls_key_file = {key:?}");
@@ -147,7 +147,7 @@ fn a_new_certificate_is_loaded_without_closing_connections() {
 fn tls_only_serves_no_plaintext_and_publishes_the_tls_port() {
     let pinned = format!("127.0.0.1:{}", free_port());
     let more = format!("proxy_tls_only = true\nproxy_pinned_addr = {pinned:?}");
-    let (server, site) = (Server::start(&[]), Site::new(&more));
+    let (server, site) = (Server::start(&[]), TlsProxy::new(&more));
     let _proxy = site.start(&server.addr());
     let mut plain = site.place.client();
     let refusal = plain.text(&["SET", "k", "plain"]);
@@ -178,7 +178,7 @@ fn tls_only_serves_no_plaintext_and_publishes_the_tls_port() {
 fn the_password_of_the_key_is_not_shown() {
     let (server, site) = (
         Server::start(&[]),
-        Site::new("tls_key_file_pass = \"sesame\""),
+        TlsProxy::new("tls_key_file_pass = \"sesame\""),
     );
     let _proxy = site.start(&server.addr());
     let overview = ask(&site.place.admin, "GET", "/proxy", "", b"").text();
@@ -188,7 +188,7 @@ fn the_password_of_the_key_is_not_shown() {
 
 #[test]
 fn check_config_finds_wrong_settings_and_files() {
-    let site = Site::new("");
+    let site = TlsProxy::new("");
     let check = || site.place.command(&["--check-config"]).output().unwrap();
     assert!(check().status.success());
     let expired = site.authority.issue_until("old", HOST, -1);

@@ -3,7 +3,7 @@
 use codis_bed::certs::Authority;
 use codis_bed::process::Signal;
 
-use super::{HOST, Site, value};
+use super::{HOST, TlsProxy, value};
 use crate::harness::{Server, Text, wait_for};
 
 const ON: &str = "tls_redis = \"on\"";
@@ -11,7 +11,7 @@ const FAILURE: &str = "-ERR handle response, backend conn failure, ";
 
 #[test]
 fn every_kind_of_connection_uses_tls() {
-    let site = Site::new(ON);
+    let site = TlsProxy::new(ON);
     let (server, backend) = site.server(&site.authority.issue("server", HOST));
     let _proxy = site.start(&backend);
     let [mut client, mut blocked, mut subscriber, mut cache] =
@@ -40,7 +40,7 @@ fn every_kind_of_connection_uses_tls() {
 /// While the server is stopped, the end of the request waits in the proxy as ciphertext.
 #[test]
 fn a_write_to_a_server_that_does_not_read_is_completed_or_unknown() {
-    let site = Site::new(ON);
+    let site = TlsProxy::new(ON);
     let (mut server, backend) = site.server(&site.authority.issue("server", HOST));
     let _proxy = site.start(&backend);
     let (mut client, large) = (site.place.client(), value(10_000_000));
@@ -68,7 +68,7 @@ fn a_bad_certificate_is_named_in_the_reply_and_in_the_log() {
         ("mixed", "wrong name"),
         ("on", "unknown CA"),
     ] {
-        let site = Site::new(&format!("tls_redis = {mode:?}\nha_hold = \"1s\""));
+        let site = TlsProxy::new(&format!("tls_redis = {mode:?}\nha_hold = \"1s\""));
         let (good, foreign) = (site.authority.issue("server", HOST), Authority::new());
         let bad = match cause {
             "expired" => site.authority.issue_until("bad", HOST, -1),
@@ -100,7 +100,7 @@ fn a_bad_certificate_is_named_in_the_reply_and_in_the_log() {
 
 #[test]
 fn a_missing_client_certificate_and_a_plaintext_server_are_named() {
-    let site = Site::new("");
+    let site = TlsProxy::new("");
     let (server, backend) = site.server(&site.authority.issue("server", HOST));
     let ca = site.authority.ca_file();
     let lines = format!("{ON}\nha_hold = \"1s\"\ntls_ca_file = {ca:?}");
@@ -123,7 +123,7 @@ fn a_missing_client_certificate_and_a_plaintext_server_are_named() {
 #[test]
 fn mixed_follows_a_server_that_switches_without_a_client_error() {
     let more = "tls_redis = \"mixed\"\nha_hold = \"30s\"\nproduct_auth = \"secret\"";
-    let site = Site::new(more);
+    let site = TlsProxy::new(more);
     let (server, _) = site.server(&site.authority.issue("server", HOST));
     let mut control = server.client();
     let set = ["CONFIG", "SET", "requirepass", "secret", "tls-port", "0"];
@@ -144,7 +144,7 @@ fn mixed_follows_a_server_that_switches_without_a_client_error() {
 
 #[test]
 fn a_unix_socket_stays_plaintext() {
-    let site = Site::new(ON);
+    let site = TlsProxy::new(ON);
     let path = site.place.path("redis.sock").display().to_string();
     let server = Server::start(&["--unixsocket", &path]);
     assert_eq!(server.run(&["SET", "k", "v"]).text(), "OK");

@@ -10,7 +10,7 @@ const WRONG: &str = "-WRONGPASS invalid username-password pair or user is disabl
 
 #[test]
 fn clients_log_in_as_in_redis() {
-    let product = Product::start("user app on >pw ~* +@all\nuser gone off >pw +@all");
+    let product = WithUsers::start("user app on >pw ~* +@all\nuser gone off >pw +@all");
     let mut client = product.proxy.client();
     let steps = [
         ("GET k", NO_AUTH),
@@ -40,7 +40,7 @@ fn session_auth_is_the_password_of_the_default_user() {
         session_auth_previous: "old".to_owned(),
         ..settings()
     };
-    let product = Product::with(settings, "");
+    let product = WithUsers::with(settings, "");
     let mut client = product.proxy.client();
     expect(&mut client, &[("AUTH old", "OK"), ("SET k v", "OK")]);
     product.load("user default on nopass %R~* +@all");
@@ -56,7 +56,7 @@ fn session_auth_is_the_password_of_the_default_user() {
 
 #[test]
 fn an_open_default_user_has_its_rules_and_no_login_limits() {
-    let product = Product::start("user default on nopass ~open +@all");
+    let product = WithUsers::start("user default on nopass ~open +@all");
     let mut client = product.proxy.client();
     assert_eq!(client.text(&["SET", "open", &"v".repeat(200_000)]), "OK");
     let steps = [
@@ -72,7 +72,7 @@ fn an_open_default_user_has_its_rules_and_no_login_limits() {
 
 #[test]
 fn acl_describes_users_and_changes_none() {
-    let product = Product::start("user app on >pw ~app:* +get");
+    let product = WithUsers::start("user app on >pw ~app:* +get");
     let mut admin = product.login("admin");
     let refusal = "-ERR the users of a proxy cannot be changed or saved by a command: edit...";
     let steps = [
@@ -103,7 +103,7 @@ fn acl_describes_users_and_changes_none() {
 
 #[test]
 fn the_log_has_refusals_without_passwords_and_is_bounded() {
-    let product = Product::start("user app on >pw ~app:* +@all");
+    let product = WithUsers::start("user app on >pw ~app:* +@all");
     let (mut admin, mut app) = (product.login("admin"), product.login("app"));
     for line in ["AUTH s3cret", "GET k", "GET k", "MULTI", "GET j", "DISCARD"] {
         run(&mut app, line);
@@ -135,7 +135,7 @@ fn the_log_has_refusals_without_passwords_and_is_bounded() {
 
 #[test]
 fn requests_before_the_login_are_small() {
-    let product = Product::start("");
+    let product = WithUsers::start("");
     for (request, reason) in [
         ("*11\r\n", "unauthenticated multibulk length"),
         (
@@ -157,7 +157,7 @@ fn requests_before_the_login_are_small() {
 
 #[test]
 fn replies_before_the_login_do_not_pile_up() {
-    let product = Product::start("");
+    let product = WithUsers::start("");
     let mut client = product.proxy.client();
     // One read takes all of it, and the replies exceed 256 KiB.
     client.send_raw("A\n".repeat(8100).as_bytes());
@@ -168,7 +168,7 @@ fn replies_before_the_login_do_not_pile_up() {
 
 #[test]
 fn a_connection_is_closed_after_16_failed_logins() {
-    let product = Product::start("");
+    let product = WithUsers::start("");
     let mut client = product.proxy.client();
     let guesses = "AUTH admin guess\r\n".repeat(16) + "AUTH admin pw\r\n";
     client.send_raw(guesses.as_bytes());
@@ -185,7 +185,7 @@ fn a_connection_that_does_not_log_in_is_closed() {
         session_auth_timeout: TimeSpan::from_millis(300),
         ..settings()
     };
-    let with_users = Product::with(impatient.clone(), "user default on >pw +@all");
+    let with_users = WithUsers::with(impatient.clone(), "user default on >pw +@all");
     let password = Settings {
         session_auth: "pw".to_owned(),
         ..impatient

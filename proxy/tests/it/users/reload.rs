@@ -8,7 +8,7 @@ const APP: &str = "user app on >pw ~k:* +@all";
 
 #[test]
 fn a_changed_file_is_loaded_and_a_bad_one_is_not() {
-    let product = Product::start(APP);
+    let product = WithUsers::start(APP);
     let (mut admin, mut app) = (product.login("admin"), product.login("app"));
     let is_stale = || product.metric("acl_file_stale") == 1;
     std::fs::write(product.file(), "").unwrap();
@@ -36,7 +36,7 @@ fn a_changed_file_is_loaded_and_a_bad_one_is_not() {
 fn connections_that_lose_what_they_use_are_closed() {
     let line = |name: &str, rules: &str| format!("user {name} on >pw +@all {rules}\n");
     let all = ["deleted", "disabled", "narrowed"].map(|name| line(name, "~a ~b &a &b"));
-    let product = Product::start(&all.concat());
+    let product = WithUsers::start(&all.concat());
     let start = |user: &str, line: &str| {
         let mut client = product.login(user);
         send(&mut client, line);
@@ -75,7 +75,7 @@ fn connections_that_lose_what_they_use_are_closed() {
 #[test]
 fn consumers_that_are_disabled_lose_no_element() {
     const ELEMENTS: usize = 60;
-    let product = Product::start(APP);
+    let product = WithUsers::start(APP);
     let mut admin = product.login("admin");
     let blocked = &product.proxy.proxy().control.shared.blocked;
     let count = || blocked.load(std::sync::atomic::Ordering::Relaxed);

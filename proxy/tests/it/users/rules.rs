@@ -7,7 +7,7 @@ const APP: &str = "user app on >pw ~k:* &news:* +@all -incr";
 
 #[test]
 fn no_part_of_a_refused_request_runs() {
-    let product = Product::start(APP);
+    let product = WithUsers::start(APP);
     let (mut admin, mut app) = (product.login("admin"), product.login("app"));
     let (a, b) = (key_on(0, 2, 0), key_on(1, 2, 0));
     expect(&mut admin, &[("SET other secret", "OK")]);
@@ -61,7 +61,7 @@ fn no_part_of_a_refused_request_runs() {
 
 #[test]
 fn a_transaction_is_checked_when_queued_and_after_a_reload() {
-    let product = Product::start(APP);
+    let product = WithUsers::start(APP);
     let mut app = product.login("app");
     let begin = [("MULTI", "OK"), ("SET k:{1} v", "QUEUED")];
     expect(&mut app, &begin);
@@ -93,7 +93,7 @@ fn a_user_stays_in_its_databases() {
         ..settings()
     };
     let users = "user app on >pw ~* +@all db=1,3\nuser zero on >pw ~* +@all db=0";
-    let product = Product::with(settings, users);
+    let product = WithUsers::with(settings, users);
     let steps = [
         ("GET k", NO_DATABASE),
         ("KEYS *", NO_DATABASE),
@@ -132,7 +132,7 @@ fn scripts_need_all_rights_or_trust() {
         ..settings()
     };
     let users = format!("{APP}\nuser worker on >pw ~k:* +@all -fcall");
-    let product = Product::with(settings, &users);
+    let product = WithUsers::with(settings, &users);
     let script = "return(redis.call('set',KEYS[1],1))";
     let mut app = product.login("app");
     for name in ["EVAL", "EVAL_RO", "EVALSHA", "FCALL", "FCALL_RO"] {

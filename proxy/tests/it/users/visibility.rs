@@ -15,7 +15,7 @@ fn sorted(text: &str) -> Vec<&str> {
 
 #[test]
 fn listings_have_only_the_keys_of_the_user() {
-    let product = Product::start(APP);
+    let product = WithUsers::start(APP);
     let (mut admin, mut app) = (product.login("admin"), product.login("app"));
     for db in [0, PINNED] {
         let select = format!("SELECT {db}");
@@ -48,7 +48,7 @@ fn listings_have_only_the_keys_of_the_user() {
 /// its cursor, and slot 0 starts a scan.
 #[test]
 fn slotsscan_has_only_the_keys_of_the_user() {
-    let product = Product::start(APP);
+    let product = WithUsers::start(APP);
     let server = Server::start(&["--rename-command", "SCAN", "SLOTSSCAN"]);
     server.run(&["MSET", "app:1", "v", "other", "v"]);
     let slot = Slot {
@@ -64,7 +64,7 @@ fn slotsscan_has_only_the_keys_of_the_user() {
 
 #[test]
 fn notifications_and_broadcasts_name_only_the_keys_of_the_user() {
-    let product = Product::start(&format!("{APP}\nuser one on >pw ~* +@all db=0"));
+    let product = WithUsers::start(&format!("{APP}\nuser one on >pw ~* +@all db=0"));
     for server in &product.servers {
         server.run(&["CONFIG", "SET", "notify-keyspace-events", "EA"]);
     }
@@ -87,7 +87,7 @@ fn notifications_and_broadcasts_name_only_the_keys_of_the_user() {
 
 #[test]
 fn pubsub_shows_only_the_channels_of_the_user() {
-    let product = Product::start(APP);
+    let product = WithUsers::start(APP);
     let mut subscriber = product.login("admin");
     for name in ["app:1", "other"] {
         run(&mut subscriber, &format!("SUBSCRIBE {name}"));
@@ -107,7 +107,7 @@ fn the_slow_log_hides_the_arguments_of_others_and_all_passwords() {
         slowlog_log_slower_than: TimeSpan::from_nanos(0),
         ..settings()
     };
-    let product = Product::with(settings, APP);
+    let product = WithUsers::with(settings, APP);
     let mut admin = product.login("admin");
     run(&mut admin, "SET other value");
     run(&mut admin, "ACL SETUSER new >s3cret");
