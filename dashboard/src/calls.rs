@@ -3,22 +3,28 @@
 mod fence;
 mod migrate;
 mod proxies;
+mod queries;
+mod sentinels;
+mod servers;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use codis_topom::adopt::Seen;
-use codis_topom::dashboard::{Answer, Call, StoreFailure};
+use codis_topom::dashboard::{Answer, Call, Reading, StoreFailure};
 use codis_topom::mover::{Command, Outcome};
 use codis_topom::{Change, Records};
+use futures_util::future::BoxFuture;
 
 use crate::context::Context;
 use crate::copies::Copies;
 use crate::counters::RefusedBy;
 use crate::failure::Failure;
 use crate::promote::Inspected;
+use crate::sentinels::{Reconciler, forget};
+use crate::servers::{info, knock};
 use crate::state::Audit;
-use crate::{mover, orders, pins, sentinels, servers, store};
+use crate::{mover, orders, pins, store};
 
 /// How long a call may exceed its limit: its own error is more informative than a timeout.
 const GRACE: Duration = Duration::from_millis(100);
@@ -32,6 +38,7 @@ pub struct Caller {
     sentinels: fence::Connections,
     copies: Copies,
     inspected: Inspected,
+    reconciler: Reconciler,
 }
 
 impl Caller {
@@ -43,13 +50,16 @@ impl Caller {
             sentinels: fence::Connections::default(),
             copies: Copies::new(context.clone()),
             inspected: Inspected::default(),
+            reconciler: Reconciler::default(),
             context,
         }
     }
 
     /// Makes a call, and passes its answer to the machine.
     pub async fn make(self: Arc<Self>, id: u64, limit: Duration, call: Call) {
-        let answered = tokio::time::timeout(limit + GRACE, self.answer((id, limit), call)).await;
+        // Boxed, so that the futures that contain this one stay small and quick to compile.
+        let answer: BoxFuture<'_, Answer> = Box::pin(self.answer((id, limit), call));
+        let answered = tokio::time::timeout(limit + GRACE, answer).await;
         let answer = answered.unwrap_or(Answer::Nothing);
         self.context.state.handle_answer(id, answer).await;
     }
@@ -74,10 +84,7 @@ impl Caller {
                 databases,
                 is_pinning,
                 is_held,
-            } => {
-                let checked = pins::check(context, &databases, is_pinning, is_held).await;
-                Answer::Done(checked.map_err(|error| error.to_string()))
-            }
+            } => done(pins::check(context, &databases, is_pinning, is_held).await),
             Call::Fence {
                 sentinel,
                 group,
@@ -89,25 +96,34 @@ impl Caller {
             }
             Call::Migrate(command) => Answer::Slot(self.migrate(&command).await),
             Call::Quiesce { slot, source } => Answer::Slot(self.quiesce(slot, &source).await),
-            Call::Knock { server } => Answer::Server(servers::knock(&server).await),
+            Call::Knock { server } => Answer::Server(knock(&server).await),
             Call::Inspect { server, master } => {
                 Answer::Server(self.inspected.inspect(context, &server, &master).await)
             }
             Call::Role { server } => Answer::Role(role(context, &server).await),
             Call::Forget { sentinel } => {
                 let audit = Audit::own(format!("sentinels/del {sentinel}"));
-                let forgotten = sentinels::forget(context, &audit, &sentinel).await;
-                Answer::Done(forgotten.map_err(|error| error.to_string()))
+                done(forget(context, &audit, &sentinel).await)
             }
             Call::Follow {
                 audit,
                 server,
                 master,
+            } => done(orders::follow(context, &audit, &server, master.as_deref(), limit).await),
+            Call::Server {
+                audit,
+                server,
+                call,
+            } => read(servers::call(context, &audit, &server, call).await),
+            Call::Sentinel {
+                audit,
+                sentinel,
+                call,
             } => {
-                let master = master.as_deref();
-                let followed = orders::follow(context, &audit, &server, master, limit).await;
-                Answer::Done(followed.map_err(|error| error.to_string()))
+                let to = (&audit, sentinel.as_str());
+                read(sentinels::call(context, &self.reconciler, to, limit, call).await)
             }
+            Call::Query(query) => read(Ok(queries::answer(context, query).await)),
         }
     }
 
@@ -134,6 +150,14 @@ impl Caller {
         })
         .await
     }
+}
+
+fn read(reading: Result<Reading, codis_runtime::peer::Error>) -> Answer {
+    Answer::Read(reading.map(Box::new).map_err(|error| error.to_string()))
+}
+
+fn done<E: ToString>(outcome: Result<(), E>) -> Answer {
+    Answer::Done(outcome.map_err(|error| error.to_string()))
 }
 
 async fn commit(context: &Context, changes: &[Change]) -> Result<(), StoreFailure> {
@@ -166,7 +190,7 @@ fn failure(context: &Context, error: store::Error) -> StoreFailure {
 }
 
 async fn role(context: &Context, server: &str) -> Seen {
-    match servers::info(context, server).await {
+    match info(context, server).await {
         Ok(info) if info.get("role").is_some_and(|role| role == "master") => Seen::Leads,
         Ok(_) => Seen::Follows,
         Err(_) => Seen::Silent,

@@ -1,9 +1,6 @@
 //! Groups: adding a server, and sending a group's slots again.
 
 mod probe;
-mod reattach;
-
-pub use reattach::reattach;
 
 use std::time::Duration;
 
@@ -17,7 +14,7 @@ use crate::state::{Audit, Behind};
 
 /// How long an API call waits for proxies that may serve clients. An operator's call ends within a
 /// second, whatever hangs.
-pub const WAIT_MAX: Duration = Duration::from_millis(700);
+pub const WAIT_MAX: Duration = codis_topom::dashboard::PUSH_MAX;
 
 /// A server and where it goes.
 #[derive(Clone, Debug)]
@@ -48,7 +45,7 @@ pub async fn add_server(
     }
     let probe = probe::probe(context, group, &addr).await?;
     edit::check_add_server(&context.state.cluster(), group, &addr)?;
-    let warnings = probe.judge(&addr, group, force)?;
+    let warnings = probe.judge(&addr, group, force).map_err(Failure::new)?;
     for warning in &warnings {
         tracing::warn!(who = %audit.who, group, force, "{warning}");
     }

@@ -1,21 +1,13 @@
-//! Keeps the findings and the charts current while nobody reads them.
+//! The state behind the findings and the charts.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use codis_core::findings::Judge;
-use codis_core::model::{ActionState, SlotMapping};
-use codis_core::series::{STEP, Series};
-use tokio::time::MissedTickBehavior;
+use codis_core::model::SlotMapping;
+use codis_core::series::Series;
+use codis_topom::tally::Tally;
 
-use crate::context::Context;
-use crate::mover::Tally;
 use crate::polls::unixtime;
-use crate::stats;
-
-/// How often the product is judged without a reader, in seconds. It bounds the error of `since`.
-const JUDGE_EVERY: u64 = 15;
 
 /// What findings and charts remember during one term.
 #[derive(Debug)]
@@ -52,41 +44,4 @@ impl Health {
         let mut tally = self.tally.lock().unwrap_or_else(PoisonError::into_inner);
         tally.count(slots)
     }
-}
-
-/// Runs until the task is aborted.
-pub async fn watch(context: Arc<Context>) {
-    let mut seconds = tokio::time::interval(Duration::from_secs(1));
-    seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    for second in 0_u64.. {
-        seconds.tick().await;
-        let held = context.polls.held_requests();
-        context.health.series().note_held(held);
-        if second.is_multiple_of(STEP.as_secs()) {
-            record(&context);
-        }
-        if second.is_multiple_of(JUDGE_EVERY) {
-            stats::with_servers(&context, context.polls.figures());
-        }
-    }
-}
-
-fn record(context: &Context) {
-    let mut judge = context.health.judge();
-    let mut proxies = BTreeMap::new();
-    for (token, report) in context.polls.proxies() {
-        if let Some(stats) = report.stats {
-            let traffic = stats.traffic(report.unixtime).into_owned();
-            judge.note_traffic(&token, &traffic);
-            proxies.insert(token, traffic);
-        }
-    }
-    let cluster = context.state.cluster();
-    context.health.count_migrated(cluster.slots());
-    let slots = cluster.slots().iter();
-    let moving = slots.filter(|slot| slot.action.state != ActionState::Nothing);
-    let commands = context.polls.commands();
-    let mut series = context.health.series();
-    series.record_commands(commands);
-    series.record(unixtime(), proxies, moving.count());
 }

@@ -1,7 +1,6 @@
 //! Slots on their way: the statistics, and whether the servers can move them.
 
-mod able;
-mod tally;
+mod capabilities;
 
 use codis_core::api::{CopyProgress, Progress, SlotActionSection, SlotProgress};
 use codis_core::model::ActionState;
@@ -11,8 +10,8 @@ use codis_transfer::OVERTAKEN;
 
 use crate::context::Context;
 
-pub use able::{stranded, way};
-pub use tally::Tally;
+pub use capabilities::{stranded, way};
+pub use codis_topom::tally::Tally;
 
 /// The section of the statistics, with the settings that are on record.
 pub fn section(context: &Context, cluster: &Cluster) -> SlotActionSection {

@@ -104,7 +104,8 @@ impl Owner {
     pub fn new(parts: Parts, app: App, leads: watch::Sender<bool>) -> Self {
         let (sender, messages) = mpsc::channel(QUEUE_MAX);
         Self {
-            machine: Dashboard::new(Time::ZERO, machine_settings(&parts.settings)),
+            machine: Dashboard::new(Time::ZERO, machine_settings(&parts.settings))
+                .with_write_ack(parts.settings.write_ack()),
             parts,
             app,
             leads,

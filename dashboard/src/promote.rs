@@ -1,17 +1,14 @@
 //! Promotions by hand: through the sentinels when there are any, else by the dashboard itself.
 
-mod data;
-mod handover;
-mod inquire;
-mod stock;
+mod inspect;
 
-pub use inquire::Inspected;
+pub use inspect::Inspected;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use codis_core::model::{ActionState, Group};
-use codis_topom::edit::{self, Lent};
+use codis_core::model::ActionState;
+use codis_topom::dashboard::Task;
 use codis_topom::inquiry::Silent;
 use codis_topom::promote::Promotion;
 use tokio::time::Instant;
@@ -26,9 +23,6 @@ use crate::state::Audit;
 const SETTLED_MAX: Duration = Duration::from_millis(850);
 /// How long the servers are asked at least.
 const SETTLE_MIN: Duration = Duration::from_millis(100);
-
-/// How often it is looked whether priorities are to be given back.
-const GIVE_BACK_EVERY: Duration = Duration::from_secs(5);
 
 /// Makes `candidate` the master of `group`. The work goes on when the caller goes away. It depends
 /// on `silent` whether a master that does not answer may be replaced at the price of data.
@@ -76,7 +70,12 @@ async fn through(
     candidate: &str,
     silent: Silent,
 ) -> Result<(), Failure> {
-    let outcome = handover::run(context, audit, (group, candidate), silent).await;
+    let task = Task::HandOver {
+        group,
+        server: candidate.to_owned(),
+        silent,
+    };
+    let outcome = context.state.run(audit.clone(), task).await;
     match &outcome {
         Ok(()) => {
             context.counters.promotions.inc();
@@ -98,23 +97,11 @@ async fn alone(
     silent: Silent,
 ) -> Result<(), Failure> {
     Promotion::start(&context.state.cluster(), group, &candidate)?;
-    data::check(context, group, &candidate, silent).await?;
+    if silent != Silent::IsDead {
+        let server = candidate.clone();
+        let check = Task::CheckCandidate { group, server };
+        context.state.run(audit.clone(), check).await?;
+    }
     let whom = (group, candidate);
     context.state.promote(audit.clone(), whom, silent).await
-}
-
-/// Gives back, again and again, replica priorities that a promotion through stock sentinels had
-/// changed when it was cut short.
-pub async fn give_back_all(context: Arc<Context>) {
-    loop {
-        let cluster = context.state.cluster();
-        let lent = |group: &&Group| !edit::lent(&cluster, group.id, Lent::Promotion).is_empty();
-        for group in cluster.groups().filter(lent) {
-            if let Ok(_guard) = context.promoting.claim(group.id) {
-                let audit = Audit::own(format!("group/promote {} given back", group.id));
-                stock::give_back(&context, &audit, group.id).await;
-            }
-        }
-        tokio::time::sleep(GIVE_BACK_EVERY).await;
-    }
 }

@@ -4,18 +4,14 @@ mod control;
 mod ensure;
 mod epoch;
 mod failovers;
-mod forget;
 mod listen;
 mod sync;
-mod unlisted;
-mod witnesses;
 
 pub use control::{add, quiet, remove, resync_all};
 pub use ensure::forget;
 pub use failovers::failovers;
-pub use forget::forget_who_left;
 pub use listen::listen_all;
-pub use sync::keep_in_sync;
+pub use sync::Reconciler;
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};

@@ -35,24 +35,6 @@ pub async fn knock(addr: &str) -> ServerState {
     }
 }
 
-/// The replica priority of a server.
-pub fn priority(info: &Fields) -> Option<u32> {
-    info.get("slave_priority")?.parse().ok()
-}
-
-/// Sets it.
-///
-/// # Errors
-/// As for [`configure`].
-pub async fn set_priority(
-    context: &Context,
-    audit: &Audit,
-    addr: &str,
-    priority: u32,
-) -> Result<(), Error> {
-    configure(context, audit, addr, ("slave-priority", priority)).await
-}
-
 /// Changes a setting, in the configuration file of the server too. Its name is the old one, which
 /// all versions know.
 ///

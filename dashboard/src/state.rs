@@ -10,6 +10,7 @@ use std::time::Duration;
 use codis_topom::Cluster;
 use codis_topom::dashboard::{
     Answer, EditError, Input, ProxyState, Push, Reply, Request, Said, SentinelsState, SlotsState,
+    Task,
 };
 use codis_topom::edit::Edit;
 use codis_topom::inquiry::Silent;
@@ -212,6 +213,14 @@ impl State {
     /// The change is refused, or the store has failed.
     pub async fn change_pins(&self, audit: Audit, change: PinChange) -> Result<(), Failure> {
         self.done(Request::Pins(audit, change)).await
+    }
+
+    /// Runs a procedure of several steps, and waits for its end.
+    ///
+    /// # Errors
+    /// The procedure failed, or the dashboard is shutting down.
+    pub async fn run(&self, audit: Audit, task: Task) -> Result<(), Failure> {
+        self.done(Request::Run(audit, task)).await
     }
 
     /// Looks into what the sentinels say against the records.

@@ -24,15 +24,14 @@ use crate::calls::Caller;
 use crate::claims::Claims;
 use crate::context::Context;
 use crate::counters::RefusedBy;
+use crate::health::Health;
 use crate::lease::{Lease, Refused};
 use crate::lock::{self, Attempt};
 use crate::polls::Polls;
 use crate::proxies::ProxyApi;
 use crate::state::State;
 use crate::store::{self, Fence, Store};
-use crate::{
-    groups, health, maintenance, min_replicas, names, pollers, promote, sentinels, write_ack,
-};
+use crate::{names, pollers, sentinels, trends, write_ack};
 
 /// How long reading all records may take.
 const LOAD_MAX: Duration = Duration::from_secs(30);
@@ -138,7 +137,7 @@ impl Owner {
             proxies: ProxyApi::new(&parts.settings, lease.clone(), parts.audit.clone()),
             lease,
             polls: Polls::default(),
-            health: health::Health::default(),
+            health: Health::default(),
             counters: parts.counters.clone(),
             audit: parts.audit.clone(),
             copying: codis_transfer::Copying::default(),
@@ -299,15 +298,9 @@ pub(super) async fn next_lock_poll(lock: Option<&Lock>) {
 /// The tasks that belong to a term; they end with the set.
 fn tasks_of(context: &Arc<Context>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
-    tasks.spawn(groups::reattach(context.clone()));
-    tasks.spawn(health::watch(context.clone()));
-    tasks.spawn(maintenance::expire(context.clone()));
-    tasks.spawn(min_replicas::manage(context.clone()));
+    tasks.spawn(trends::watch(context.clone()));
     tasks.spawn(names::resolve_all(context.clone()));
     tasks.spawn(pollers::watch(context.clone()));
-    tasks.spawn(promote::give_back_all(context.clone()));
-    tasks.spawn(sentinels::keep_in_sync(context.clone()));
-    tasks.spawn(sentinels::forget_who_left(context.clone()));
     tasks.spawn(sentinels::listen_all(context.clone()));
     tasks.spawn(write_ack::manage(context.clone()));
     tasks

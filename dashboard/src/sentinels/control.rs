@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use codis_core::model::Proxy;
 use codis_core::time::Time;
+use codis_topom::dashboard::Task;
 use codis_topom::{Cluster, edit};
 use futures_util::future::join_all;
 
@@ -85,45 +86,15 @@ async fn check_no_majority_is_silent(context: &Context, addr: &str) -> Result<()
     )))
 }
 
-/// Drops a sentinel and makes it forget the product. It leaves the record first, so that nobody
-/// tells it to monitor again what it just forgot; it comes back when it cannot be told, unless
-/// forced. If this dashboard does not get that far, the next leader makes it forget.
+/// Removes a sentinel and its monitors. With `force`, also one that cannot be reached.
 pub async fn remove(
     context: &Context,
     audit: Audit,
-    addr: String,
+    sentinel: String,
     force: bool,
 ) -> Result<(), Failure> {
-    let left = {
-        let addr = addr.clone();
-        move |cluster: &Cluster| edit::sentinel_left(cluster, &addr)
-    };
-    if force && context.state.cluster().leaving().servers.contains(&addr) {
-        // It was dropped before and cannot be told: the operator says that it need not.
-        context.state.edit(audit, left).await?;
-        return Ok(());
-    }
-    let dropped = addr.clone();
-    let drop_it = move |cluster: &Cluster| edit::remove_sentinel(cluster, &dropped);
-    context.state.edit(audit.clone(), drop_it).await?;
-    context.order()?;
-    let forgotten = ensure::forget(context, &audit, &addr).await;
-    if let Err(cause) = &forgotten {
-        tracing::warn!(
-            sentinel = addr,
-            %cause,
-            force,
-            "cannot make the sentinel stop monitoring this product"
-        );
-    }
-    let failure = Failure::new(format!("remove sentinel {addr} failed"));
-    if forgotten.is_err() && !force {
-        let back = move |cluster: &Cluster| edit::add_sentinel(cluster, &addr);
-        context.state.edit(audit, back).await?;
-        return Err(failure);
-    }
-    context.state.edit(audit, left).await?;
-    Ok(())
+    let task = Task::RemoveSentinel { sentinel, force };
+    context.state.run(audit, task).await
 }
 
 /// Those of the sentinels that do not answer at once. All are asked side by side.

@@ -6,15 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use codis_core::addr::Addr;
 use codis_core::paths;
 use codis_core::time::Time;
-use codis_topom::dashboard::Input;
+use codis_topom::dashboard::{Input, Task};
 use codis_topom::watchlist::{self, Leasing, Options, Order, Plan, Wanted, Watchlist};
 use codis_topom::{Cluster, write_ack};
 use redis::{Cmd, Value};
 
-use super::witnesses::adopt_newer_masters;
 use super::{address_for, epoch};
 use crate::config::Settings;
 use crate::context::Context;
+use crate::failure::Failure;
 use crate::orders;
 use crate::state::Audit;
 use codis_runtime::peer::{Error, Fields, Peer};
@@ -81,7 +81,10 @@ impl SentinelSync {
         let is_unmonitored = |one: &Wanted| !seen.contains_key(&one.name);
         let newer;
         let mut cluster = cluster;
-        if wanted.iter().any(is_unmonitored) && adopt_newer_masters(context, cluster).await? {
+        if wanted.iter().any(is_unmonitored) {
+            let adopted = context.state.run(audit.clone(), Task::AdoptFromProxies);
+            let refused = |failure: Failure| Error::Refused(failure.to_string());
+            adopted.await.map_err(refused)?;
             newer = context.state.cluster();
             cluster = &newer;
             wanted = self::wanted(context, cluster).await?;

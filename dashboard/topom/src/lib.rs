@@ -12,6 +12,7 @@
 #![forbid(unsafe_code)]
 #![warn(clippy::wildcard_enum_match_arm)]
 
+pub mod admission;
 pub mod adopt;
 pub mod aliases;
 pub mod blocked;
@@ -30,6 +31,7 @@ pub mod pulse;
 pub mod rebalance;
 pub mod row;
 pub mod sync;
+pub mod tally;
 pub mod watchlist;
 pub mod write_ack;
 

@@ -4,7 +4,7 @@ use codis_core::api::slots_digest;
 use codis_core::lease::FenceVerdict;
 use codis_core::time::Time;
 use codis_topom::adopt::Seen;
-use codis_topom::dashboard::{self, Input, ProxyAnswer, ProxyFailure};
+use codis_topom::dashboard::{self, Input, ProxyAnswer, ProxyFailure, Reading, ServerReport};
 use codis_topom::inquiry::{Follows, ServerInfo, ServerState};
 use codis_topom::mover::Outcome;
 use codis_topom::pulse::CallResult;
@@ -54,6 +54,15 @@ impl Process {
                 Answer::Server(ServerAnswer::Info(sight)) if sight.master.is_none() => Seen::Leads,
                 Answer::Server(ServerAnswer::Info(_)) => Seen::Follows,
                 _ => Seen::Silent,
+            }),
+            Kind::Report => dashboard::Answer::Read(match answer {
+                Answer::Server(ServerAnswer::Info(sight)) => {
+                    Ok(Box::new(Reading::Server(ServerReport {
+                        master: sight.master.map(|master| master.addr().to_string()),
+                        ..ServerReport::default()
+                    })))
+                }
+                other => Err(format!("{other:?}")),
             }),
             Kind::Fence => dashboard::Answer::Fence(match answer {
                 Answer::Fence(verdict) => Ok(verdict),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use codis_core::api::Slot;
 use codis_core::epoch::Epoch;
 use codis_core::model::ActionState;
-use codis_core::table::Layout;
+use codis_core::table::{Layout, Revision};
 use codis_core::time::Time;
 use codis_topom::Change;
 use codis_topom::dashboard::{self, Call, Input, ProxyAnswer, ProxyCall, Way};
@@ -65,19 +65,19 @@ impl Process {
                 group,
                 epoch,
                 floor,
-            } => {
-                return self.fence(
-                    (id, limit),
-                    sentinel,
-                    wire::Fence {
-                        group,
-                        epoch,
-                        floor,
-                    },
-                );
-            }
-            // No sentinel is removed, and no database is pinned.
-            Call::Forget { .. } | Call::CheckPins { .. } => return None,
+            } => return self.fence((id, limit), sentinel, (group, epoch, floor)),
+            Call::Server {
+                server,
+                call: dashboard::ServerCall::LastInfo,
+                ..
+            } => (Kind::Report, server, ServerCall::Info),
+            // No sentinel is removed or reconfigured, no database is pinned, and servers have no
+            // settings. The jobs that make these calls wait for the rest of the term.
+            Call::Forget { .. }
+            | Call::CheckPins { .. }
+            | Call::Server { .. }
+            | Call::Sentinel { .. }
+            | Call::Query(_) => return None,
             Call::Quiesce { source, .. } => {
                 limit = ANSWER_MAX;
                 (Kind::Slot, source, ServerCall::Ping)
@@ -134,8 +134,13 @@ impl Process {
         &mut self,
         (id, limit): (u64, Duration),
         sentinel: String,
-        fence: wire::Fence,
+        (group, epoch, floor): (u32, Epoch, Revision),
     ) -> Option<Input> {
+        let fence = wire::Fence {
+            group,
+            epoch,
+            floor,
+        };
         let route = Route::Dashboard {
             id,
             kind: Kind::Fence,

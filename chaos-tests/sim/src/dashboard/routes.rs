@@ -56,6 +56,8 @@ pub enum Kind {
     Info(String),
     /// Of a server that is asked for its role.
     Role,
+    /// Of a server whose state a job reads.
+    Report,
     /// Of a sentinel that is to raise a floor.
     Fence,
     /// Of a server that is searched for keys.

@@ -57,6 +57,8 @@ pub enum Purpose {
     },
     /// An order to follow, for this server.
     Sync(String),
+    /// A job, and the index among the calls of its step.
+    Job(u64, usize),
     /// One of two servers that are both said to be master.
     Conflict {
         /// The group.

@@ -9,6 +9,7 @@ use codis_core::epoch::Epoch;
 use codis_core::model::{Proxy, Sentinel, SlotMapping};
 use codis_core::table::{Layout, Revision};
 
+use super::commands::{Query, SentinelCall, ServerCall};
 use super::input::{Audit, Reply, StoreFailure, Ticket};
 use crate::{Change, Cluster, leader, mover};
 
@@ -167,6 +168,26 @@ pub enum Call {
         /// Whom it is to follow.
         master: Option<String>,
     },
+    /// Call a server: [`Answer::Read`](super::Answer::Read).
+    Server {
+        /// The audit entry of a command that changes something.
+        audit: Audit,
+        /// The server.
+        server: String,
+        /// What to call.
+        call: ServerCall,
+    },
+    /// Call a sentinel: [`Answer::Read`](super::Answer::Read).
+    Sentinel {
+        /// The audit entry of a command that changes something.
+        audit: Audit,
+        /// The sentinel.
+        sentinel: String,
+        /// What to call.
+        call: SentinelCall,
+    },
+    /// Query the state of the product: [`Answer::Read`](super::Answer::Read).
+    Query(Query),
 }
 
 /// A call to a proxy.

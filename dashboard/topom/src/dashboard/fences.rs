@@ -233,6 +233,7 @@ impl Fences {
             | Answer::Role(_)
             | Answer::Done(_)
             | Answer::Way(_)
+            | Answer::Read(_)
             | Answer::Nothing => failed("does not answer"),
         };
         fence.replies.insert(sentinel, reply);

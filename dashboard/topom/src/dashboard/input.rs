@@ -16,6 +16,7 @@ use codis_core::table::{Layout, Revision};
 use codis_core::time::Time;
 use codis_core::topology::Topology;
 
+use super::commands::Reading;
 use crate::adopt::Seen;
 use crate::edit::Edit;
 use crate::inquiry::{ServerState, Silent};
@@ -199,6 +200,45 @@ pub enum Request {
     Settle,
     /// A change of pins: [`Reply::Done`].
     Pins(Audit, PinChange),
+    /// A procedure of several steps: [`Reply::Done`].
+    Run(Audit, Task),
+}
+
+/// A procedure of several steps. It continues if its caller disconnects.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Task {
+    /// Promotes a server through the sentinels.
+    HandOver {
+        /// The group.
+        group: u32,
+        /// The new master.
+        server: String,
+        /// How to treat a master that does not answer.
+        silent: Silent,
+    },
+    /// Fails if the master is dead and another replica has more of its data than this one.
+    CheckCandidate {
+        /// The group.
+        group: u32,
+        /// The replica to promote.
+        server: String,
+    },
+    /// Waits until all sentinels report the end of a pause of automatic failover.
+    ConfirmPause {
+        /// The group.
+        group: u32,
+        /// The end in seconds since 1970, or 0 for no pause.
+        until: i64,
+    },
+    /// Removes a sentinel and its monitors.
+    RemoveSentinel {
+        /// Its address.
+        sentinel: String,
+        /// Remove it from the records even if it cannot be reached.
+        force: bool,
+    },
+    /// Adopts each master that a proxy holds at a higher epoch than the records.
+    AdoptFromProxies,
 }
 
 /// Which slots proxies are to hold, and how long that is waited for.
@@ -225,6 +265,7 @@ impl fmt::Debug for Request {
             Self::Remove { token, .. } => write!(f, "remove {token}"),
             Self::Settle => f.write_str("settle"),
             Self::Pins(_, change) => write!(f, "{change:?}"),
+            Self::Run(_, task) => write!(f, "{task:?}"),
         }
     }
 }
@@ -344,6 +385,8 @@ pub enum Answer {
     Way(Way),
     /// What a sentinel answered to a fence, or why it did not.
     Fence(Result<FenceVerdict, String>),
+    /// The result of a job's call to a server, a sentinel or the pollers.
+    Read(Result<Box<Reading>, String>),
     /// No answer in time.
     Nothing,
 }
@@ -409,6 +452,7 @@ impl Answer {
             | Self::Role(_)
             | Self::Done(_)
             | Self::Way(_)
+            | Self::Read(_)
             | Self::Fence(_)
             | Self::Nothing => Err(ProxyFailure {
                 result: CallResult::Timeout,
@@ -429,6 +473,7 @@ impl Answer {
             | Self::Server(_)
             | Self::Role(_)
             | Self::Way(_)
+            | Self::Read(_)
             | Self::Fence(_)
             | Self::Nothing => Err("no answer in time".to_owned()),
         }

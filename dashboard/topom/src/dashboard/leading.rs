@@ -2,6 +2,7 @@
 
 use codis_core::records::Term;
 use codis_core::time::Time;
+use codis_core::write_ack::WriteAck;
 
 use super::Settings;
 use super::calls::{Calls, Purpose};
@@ -16,6 +17,7 @@ use super::promotions::Promotions;
 use super::proxies::{Over, Proxies, Waiter};
 use super::records::{Caller, Ended, Owner};
 use super::removals::Removals;
+use super::runner::Runner;
 use super::sentinels::Sentinels;
 use super::slots::Slots;
 use super::starts::{Starts, Wisher};
@@ -41,6 +43,7 @@ pub struct Leading {
     syncs: Syncs,
     marks: Marks,
     removals: Removals,
+    jobs: Runner,
     pub watchers: Watchers,
     /// Only what was asked for before is still stored.
     is_closing: bool,
@@ -52,7 +55,7 @@ impl Leading {
         (now, date): (Time, &str),
         term: Term,
         records: Records,
-        settings: &Settings,
+        (settings, write_ack): (&Settings, WriteAck),
         calls: Calls,
     ) -> Self {
         let records = Owner::new(term, records, settings.commit_max);
@@ -76,6 +79,7 @@ impl Leading {
             syncs: Syncs::new(settings.sync_parallel),
             marks: Marks::default(),
             removals: Removals::default(),
+            jobs: Runner::new(write_ack, term.0),
             watchers: Watchers::default(),
             is_closing: false,
         }
@@ -142,6 +146,7 @@ impl Leading {
         has_moved |= self.slots.run(cx);
         has_moved |= self.promotions.run(cx);
         has_moved |= self.syncs.run(cx);
+        has_moved |= self.jobs.run(cx);
         self.removals.run(cx);
         self.watchers.run(cx);
         self.marks.run(cx, &self.sentinels);
@@ -165,6 +170,7 @@ impl Leading {
             self.slots.poll_timeout(),
             self.promotions.poll_timeout(),
             self.syncs.poll_timeout(),
+            self.jobs.poll_timeout(),
             self.marks.poll_timeout(),
             self.removals.poll_timeout(),
             self.watchers.poll_timeout(self.cx.records.cluster()),
@@ -226,6 +232,7 @@ impl Leading {
             } => self.removals.begin(cx, (ticket, audit), token, force),
             Request::Settle => self.sentinels.settle(cx, ticket),
             Request::Pins(audit, change) => self.pinning.begin(cx, (ticket, audit), change),
+            Request::Run(audit, task) => self.jobs.begin(cx, ticket, audit, task),
         }
     }
 
@@ -262,6 +269,7 @@ impl Leading {
                 self.promotions.handle(now, (group, server), answer);
             }
             Purpose::Sync(server) => self.syncs.handle(&server, answer),
+            Purpose::Job(job, index) => self.jobs.handle(job, index, answer),
             Purpose::Conflict { group, is_claimed } => {
                 self.sentinels.handle_role(cx, (group, is_claimed), answer);
             }
@@ -284,6 +292,10 @@ impl Leading {
             Caller::Drift(group) => self.sentinels.handle_drift(cx, group, &outcome),
             Caller::Fence => self.coverage.handle_stored(cx.now, outcome),
             Caller::Pins => self.pinning.handle_stored(cx, outcome),
+            Caller::Job(job) => {
+                let outcome = outcome.map(drop).map_err(|error| error.to_string());
+                self.jobs.handle(job, 0, Answer::Done(outcome));
+            }
             Caller::Nobody(what) => {
                 if let Err(error) = outcome {
                     tracing::warn!(%error, "{what}");
@@ -308,6 +320,7 @@ impl Leading {
                 let is_held = over.behind.is_empty();
                 self.health.handle_caught_up(cx, token, stalls, is_held);
             }
+            Waiter::Job(job) => self.jobs.handle_pushed(job, &over.behind),
             Waiter::Start(id) => self.starts.handle_filled(cx, id, &over),
         }
     }

@@ -1,5 +1,5 @@
 //! The dashboard as a pure state machine: leadership, records, proxies, migrations, promotions,
-//! sync actions, and the sentinels' reports.
+//! sync actions, the sentinels' reports, and the jobs that configure servers and sentinels.
 //!
 //! A dashboard talks to many peers. Any of them may hang, and none may delay the others. With one
 //! task per job, shared state would need locks, and no test could replay a sequence of faults. So
@@ -24,12 +24,14 @@
 
 mod batch;
 mod calls;
+mod commands;
 mod context;
 mod coverage;
 mod effect;
 mod fences;
 mod health;
 mod input;
+mod jobs;
 mod leading;
 mod marks;
 mod pinning;
@@ -37,6 +39,7 @@ mod promotions;
 mod proxies;
 mod records;
 mod removals;
+mod runner;
 mod sentinels;
 mod slots;
 mod starts;
@@ -48,6 +51,7 @@ use std::time::Duration;
 
 use codis_core::records::Term;
 use codis_core::time::Time;
+use codis_core::write_ack::WriteAck;
 
 use crate::Records;
 use crate::leader::{self, Leader};
@@ -55,11 +59,15 @@ use crate::mover::Limits;
 use calls::Calls;
 use leading::Leading;
 
+pub use commands::{
+    Failover, GroupReport, Query, Readiness, Reading, SentinelCall, ServerCall, ServerReport,
+};
 pub use effect::{Call, Edited, Effect, Figure, ProxyCall, Recorded};
 pub use input::{
     Answer, Audit, Behind, Decide, EditError, Input, ProxyAnswer, ProxyFailure, ProxyFigures, Push,
-    Reply, Request, Said, StoreFailure, SyncStatus, Ticket, View, Way,
+    Reply, Request, Said, StoreFailure, SyncStatus, Task, Ticket, View, Way,
 };
+pub use jobs::PUSH_MAX;
 pub use proxies::ProxyState;
 pub use sentinels::SentinelsState;
 pub use slots::SlotsState;
@@ -94,6 +102,8 @@ pub struct Settings {
 #[derive(Debug)]
 pub struct Dashboard {
     settings: Settings,
+    /// The acknowledgement mode of a product that has none stored.
+    write_ack: WriteAck,
     now: Time,
     date: String,
     leader: Leader,
@@ -113,6 +123,7 @@ impl Dashboard {
     pub fn new(now: Time, settings: Settings) -> Self {
         Self {
             settings,
+            write_ack: WriteAck::default(),
             now,
             date: String::new(),
             leader: Leader::new(now),
@@ -123,6 +134,13 @@ impl Dashboard {
             effects: VecDeque::new(),
             is_dirty: true,
         }
+    }
+
+    /// Sets the acknowledgement mode of a product that has none stored.
+    #[must_use]
+    pub const fn with_write_ack(mut self, mode: WriteAck) -> Self {
+        self.write_ack = mode;
+        self
     }
 
     /// Handles one input.
@@ -295,7 +313,8 @@ impl Dashboard {
             leader::Effect::Lead(term) => {
                 let records = self.loaded.take().unwrap_or_default();
                 let (at, calls) = ((self.now, &*self.date), Calls::after(self.last_call));
-                let leading = Leading::new(at, *term, *records, &self.settings, calls);
+                let settings = (&self.settings, self.write_ack);
+                let leading = Leading::new(at, *term, *records, settings, calls);
                 self.leading = Some(leading);
             }
             leader::Effect::StepDown(_) => {

@@ -242,6 +242,7 @@ impl Promotions {
                     | Answer::Role(_)
                     | Answer::Done(_)
                     | Answer::Way(_)
+                    | Answer::Read(_)
                     | Answer::Fence(_)
                     | Answer::Nothing => {
                         ServerState::Unknown(format!("{server}: no answer in time"))

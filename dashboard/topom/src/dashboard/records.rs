@@ -52,6 +52,8 @@ pub enum Caller {
     Fence,
     /// The change of pins.
     Pins,
+    /// A job.
+    Job(u64),
     /// Nobody: it is tried again when it is due.
     Nobody(&'static str),
 }

@@ -261,6 +261,7 @@ impl Slots {
             | Answer::Role(_)
             | Answer::Done(_)
             | Answer::Way(_)
+            | Answer::Read(_)
             | Answer::Fence(_)
             | Answer::Nothing => Outcome::Failed("no answer in time".to_owned()),
         };

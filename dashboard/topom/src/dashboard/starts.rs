@@ -124,6 +124,7 @@ impl Starts {
                 | Answer::Role(_)
                 | Answer::Done(_)
                 | Answer::Way(_)
+                | Answer::Read(_)
                 | Answer::Fence(_)
                 | Answer::Nothing => {
                     self.not_identified(cx, id, "fetch model", "no answer in time");

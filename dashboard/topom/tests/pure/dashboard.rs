@@ -1,6 +1,7 @@
 //! One dashboard by hand: what it orders, and what it makes of the answers.
 
 mod health;
+mod jobs;
 mod leading;
 mod pins;
 

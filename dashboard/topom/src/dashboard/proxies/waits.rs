@@ -33,6 +33,8 @@ pub enum Waiter {
     },
     /// The start of a proxy.
     Start(u64),
+    /// A job.
+    Job(u64),
 }
 
 impl Waiter {

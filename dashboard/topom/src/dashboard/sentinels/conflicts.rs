@@ -131,6 +131,7 @@ impl Conflicts {
             | Answer::Server(_)
             | Answer::Done(_)
             | Answer::Way(_)
+            | Answer::Read(_)
             | Answer::Fence(_)
             | Answer::Nothing => Seen::Silent,
         };

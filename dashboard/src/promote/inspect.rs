@@ -5,46 +5,12 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use codis_core::addr::Addr;
-use codis_core::time::Time;
 use codis_runtime::peer::{Error, Fields, Peer, master_of};
-use codis_topom::inquiry::{Effect, Follows, Inquiry, ServerInfo, ServerState};
+use codis_topom::inquiry::{Follows, ServerInfo, ServerState};
 use tokio::time::Instant;
 
 use crate::context::Context;
 use crate::servers::{ANSWER_MAX, info, knock};
-use crate::timer::sleep_until;
-
-/// Asks until the answer is known; `begin` is told the time at which that begins.
-pub async fn inquire(
-    context: &Context,
-    master: &str,
-    begin: impl FnOnce(Time) -> Inquiry,
-) -> Result<(), String> {
-    let origin = Instant::now();
-    let now = || Time::from_origin(origin.elapsed());
-    let mut inquiry = begin(now());
-    let inspected = Inspected::default();
-    loop {
-        match inquiry.poll_effect() {
-            Some(Effect::Knock(addr)) => {
-                let answer = knock(&addr).await;
-                inquiry.handle_answer(now(), answer);
-            }
-            Some(Effect::Ask(addr)) => {
-                let answer = inspected.inspect(context, &addr, master).await;
-                inquiry.handle_answer(now(), answer);
-            }
-            Some(Effect::Done(outcome)) => return outcome,
-            None => {
-                let Some(at) = inquiry.poll_timeout() else {
-                    return Err("the check of the servers ended without a result".to_owned());
-                };
-                sleep_until(Some(origin + at.since_origin())).await;
-                inquiry.handle_timeout(now());
-            }
-        }
-    }
-}
 
 /// How long the connection to a server that answered is kept for the next question: while a
 /// candidate catches up both are asked every few milliseconds.

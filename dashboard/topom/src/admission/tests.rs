@@ -1,9 +1,9 @@
 //! What is found, without servers.
 
-use codis_core::model::{GroupServer, SlotMapping};
-use codis_topom::Records;
+use codis_core::model::{Group, GroupServer, SlotMapping};
 
 use super::*;
+use crate::Records;
 
 fn fields(pairs: &[(&str, &str)]) -> Fields {
     let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
@@ -47,7 +47,7 @@ fn cluster() -> Cluster {
 }
 
 #[test]
-fn a_peer_is_told_by_its_info() {
+fn the_kind_of_a_peer_is_read_from_its_info() {
     let redis = [("redis_version", "7.0.15"), ("role", "master")];
     assert_eq!(kind(&fields(&redis)), None);
     let sentinel = fields(&[("redis_version", "7"), ("redis_mode", "sentinel")]);
@@ -64,34 +64,34 @@ fn a_peer_is_told_by_its_info() {
 }
 
 #[test]
-fn strangers_and_their_keys_are_found() {
+fn foreign_masters_and_unexpected_keys_are_found() {
     let master = fields(&[("loading", "1")]);
     let empty = Keys::Total(0);
     assert_eq!(
-        judge_info(&cluster(), 1, &master, &empty),
+        judge_info(&cluster(), 1, &master, None, &empty),
         [Finding::Loading]
     );
-    let of = |host: &str| fields(&[("master_host", host), ("master_port", "1")]);
+    let (info, of) = (Fields::new(), |host: &str| Some(format!("{host}:1")));
     assert_eq!(
-        judge_info(&cluster(), 1, &of("a"), &Keys::Total(9)),
+        judge_info(&cluster(), 1, &info, of("a"), &Keys::Total(9)),
         [],
         "what a replica holds is its master's"
     );
     let master = "b:1".to_owned();
     assert_eq!(
-        judge_info(&cluster(), 1, &of("b"), &empty),
+        judge_info(&cluster(), 1, &info, of("b"), &empty),
         [Finding::ReplicaOf { master }]
     );
     // One that becomes the master of slot 8 may hold keys of it.
     let by_slot = Keys::BySlot(BTreeMap::from([(7, 2), (8, 5)]));
-    let found = |group| judge_info(&cluster(), group, &Fields::new(), &by_slot);
+    let found = |group| judge_info(&cluster(), group, &info, None, &by_slot);
     let unexpected = |keys, slots, joins| [Finding::UnexpectedKeys { keys, slots, joins }];
     assert_eq!(found(2), unexpected(2, vec![7], false));
     assert_eq!(found(1), unexpected(7, vec![7, 8], true));
 }
 
 #[test]
-fn what_weighs_most_decides_and_force_lifts_only_what_may_be_meant() {
+fn the_heaviest_finding_decides_and_force_does_not_lift_a_refusal() {
     let loading = Probe {
         findings: vec![
             Finding::UnexpectedKeys {
@@ -102,13 +102,13 @@ fn what_weighs_most_decides_and_force_lifts_only_what_may_be_meant() {
             Finding::Loading,
         ],
     };
-    let refused = loading.judge("s:1", 1, false).unwrap_err().to_string();
+    let refused = loading.judge("s:1", 1, false).unwrap_err();
     assert!(refused.contains("loading") && refused.contains("?force=1"));
     assert_eq!(loading.judge("s:1", 1, true).unwrap().len(), 2);
     let sentinel = Probe {
         findings: vec![Finding::Sentinel],
     };
-    let refused = sentinel.judge("s:1", 1, true).unwrap_err().to_string();
+    let refused = sentinel.judge("s:1", 1, true).unwrap_err();
     assert!(refused.contains("--sentinel-add") && !refused.contains("force"));
     assert_eq!(Probe::default().judge("s:1", 1, false).unwrap(), [""; 0]);
 }
