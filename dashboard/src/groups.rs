@@ -27,8 +27,8 @@ pub struct NewServer {
     pub datacenter: String,
 }
 
-/// Adds a server that answers as a Redis server does; gives what the operator should know of it.
-/// `force` says that he means it, whatever was found.
+/// Adds a server that answers as a Redis server, and returns warnings for the operator. `force`
+/// overrides the findings that do not rule the server out.
 pub async fn add_server(
     context: &Context,
     audit: Audit,

@@ -1,11 +1,10 @@
 //! The codis-dashboard daemon: one authority for slots, groups and proxies.
 //!
-//! The problem: whoever owns the cluster's records must talk to many peers, any of which may hang,
-//! and must never let one of them stop the rest. The idea: one value decides
-//! ([`codis_topom::Dashboard`]) and one task owns it ([`owner`]). It carries out what the value
-//! orders, each call in a task of its own ([`calls`]), and publishes snapshots. Everybody else
-//! reads snapshots and sends requests ([`state`]). Each Redis server and sentinel has a task that
-//! watches it ([`pollers`], [`sentinels`]).
+//! The owner of the cluster's records talks to many peers. Any of them may hang, and none may delay
+//! the others. So one state machine decides ([`codis_topom::Dashboard`]), and one task owns it
+//! ([`owner`]). That task executes the machine's effects, each call in its own task ([`calls`]),
+//! and publishes snapshots. All other code reads snapshots and sends requests ([`state`]). Each
+//! Redis server and sentinel has a task that watches it ([`pollers`], [`sentinels`]).
 //!
 //! Of several dashboards one leads, under a term that every write and every call to a proxy carries
 //! ([`lease`], [`store`]); the others pass calls on to it ([`standby`]).

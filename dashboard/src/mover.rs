@@ -16,7 +16,7 @@ pub use codis_topom::tally::Tally;
 /// The section of the statistics, with the settings that are on record.
 pub fn section(context: &Context, cluster: &Cluster) -> SlotActionSection {
     let (actions, shown) = (cluster.slot_actions(), context.state.shown());
-    // Those that have moved may still have outdated keys, which concern nobody.
+    // Finished slots may still have outdated keys at the source; they are not shown.
     let is_moving = |one: &&mover::Progress| {
         let slot = cluster.slot(one.slot);
         slot.is_ok_and(|slot| slot.action.state != ActionState::Nothing) || one.failures > 0

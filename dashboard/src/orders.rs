@@ -26,7 +26,7 @@ pub fn may_order(context: &Context) -> Result<(), Error> {
     )
 }
 
-/// Makes `server` follow `master`, or nobody.
+/// Makes `server` a replica of `master`, or a master if that is `None`.
 ///
 /// # Errors
 /// It did not take the order, or not within `limit`.
@@ -106,7 +106,7 @@ fn slaveof(name: &str, master: Option<&str>) -> Result<Cmd, Error> {
     Ok(command)
 }
 
-/// Gives one command to the sentinel at `to`.
+/// Sends one command to the sentinel at `to`.
 ///
 /// # Errors
 /// It did not take it, or not within `limit`.
@@ -125,7 +125,7 @@ pub async fn send<T: FromRedisValue>(
     context.audit.ordered(audit, to, words(command), work).await
 }
 
-/// Gives one command over a connection that is open.
+/// Sends one command over an open connection.
 ///
 /// # Errors
 /// The peer did not take it.

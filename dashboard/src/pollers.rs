@@ -1,6 +1,6 @@
-//! Watching servers and sentinels: each has a task of its own that asks once a second, so one that
-//! hangs makes nobody else's figures old. Servers are asked less often while nobody reads their
-//! figures. The proxies are asked by the dashboard's machine.
+//! Polls servers and sentinels. Each has its own task that polls once a second, so one that hangs
+//! delays no other. Servers are polled less often while no client reads their statistics. The
+//! dashboard's machine polls the proxies.
 
 mod certificates;
 mod commands;

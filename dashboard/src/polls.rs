@@ -25,8 +25,8 @@ use self::names::Names;
 use codis_runtime::peer::{Fields, Info};
 use codis_topom::Cluster;
 
-/// For so long after it read the figures a codis-ha is taken to run; it reads them every five
-/// seconds unless it is told otherwise.
+/// How long a codis-ha counts as running after it read the statistics. By default it reads them
+/// every five seconds.
 const SUPERVISED_FOR: Duration = Duration::from_secs(60);
 
 /// The last answers.
@@ -44,7 +44,7 @@ pub struct Polls {
     movers: Movers,
     /// When a codis-ha read the figures last.
     supervised: Mutex<Option<Instant>>,
-    /// Told whenever a sentinel was asked, by its address.
+    /// Notified after each poll of a sentinel, by its address.
     asked: Mutex<BTreeMap<String, Arc<Notify>>>,
     losses: Mutex<Vec<LostWrites>>,
     certificates: Mutex<Vec<CheckedCertificate>>,
@@ -83,13 +83,13 @@ impl Polls {
         self.sentinel_asked(addr).notify_one();
     }
 
-    /// By server address, for somebody who reads them.
+    /// Returns the statistics by server address for a client, and speeds up the polls.
     pub fn servers(&self) -> BTreeMap<String, ServerStats> {
         self.pace.handle_read();
         self.figures()
     }
 
-    /// The same for nobody in particular: they need not be as fresh as can be.
+    /// Returns them for internal use, without speeding up the polls.
     pub fn figures(&self) -> BTreeMap<String, ServerStats> {
         let answers = held(&self.servers).clone();
         let mut shown = answers.shown();
@@ -97,8 +97,8 @@ impl Polls {
         shown
     }
 
-    /// Somebody reads the figures who says that it is this program. A codis-ha that only looks has
-    /// another name.
+    /// Records the user agent of a client that reads the statistics. A codis-ha that only observes
+    /// has another name.
     pub fn handle_reader(&self, agent: Option<&str>) {
         if agent.is_some_and(|agent| agent.starts_with("codis-ha/")) {
             *held(&self.supervised) = Some(Instant::now());
@@ -165,7 +165,7 @@ impl Polls {
         answers.shown()
     }
 
-    /// The memory limit that one server told last, be it hung by now.
+    /// Returns the memory limit that a server last reported, even if it hangs now.
     pub fn maxmemory(&self, addr: &str) -> Option<u64> {
         let servers = held(&self.servers);
         let fields = servers.get(addr)?.fields();
@@ -184,8 +184,7 @@ impl Polls {
         sentinels.newest(addr).cloned()
     }
 
-    /// Is told each time that this sentinel was asked, whether it answered or not. One waits for
-    /// it.
+    /// Returns the signal for each poll of this sentinel, successful or not. It has one waiter.
     pub fn sentinel_asked(&self, addr: &str) -> Arc<Notify> {
         held(&self.asked)
             .entry(addr.to_owned())
@@ -193,7 +192,7 @@ impl Polls {
             .clone()
     }
 
-    /// The run id of a server, when it told it.
+    /// Returns the run id that a server last reported.
     pub fn run_id(&self, addr: &str) -> Option<String> {
         let servers = held(&self.servers);
         servers.get(addr)?.field("run_id").map(str::to_owned)

@@ -24,8 +24,8 @@ const SETTLED_MAX: Duration = Duration::from_millis(850);
 /// How long the servers are asked at least.
 const SETTLE_MIN: Duration = Duration::from_millis(100);
 
-/// Makes `candidate` the master of `group`. The work goes on when the caller goes away. It depends
-/// on `silent` whether a master that does not answer may be replaced at the price of data.
+/// Makes `candidate` the master of `group`. The work continues if the caller disconnects. `silent`
+/// decides whether a master that does not answer may be replaced at the risk of losing data.
 pub async fn promote(
     context: &Arc<Context>,
     audit: Audit,

@@ -22,7 +22,7 @@ const CALL_MAX: Duration = Duration::from_secs(3);
 /// How long reading its statistics may take.
 const STATS_MAX: Duration = Duration::from_secs(1);
 
-/// The start of what a proxy says that was told of a higher term, which stands at the end.
+/// The start of the error of a proxy that has seen a higher term. That term ends the text.
 const STALE_PREFIX: &str = "stale dashboard, term ";
 
 /// The admin API of proxies. Each call says the term; a change is sent only within the lease.
@@ -131,8 +131,8 @@ impl ProxyApi {
         self.client.get(&proxy.admin_addr, &path).await
     }
 
-    /// Gives it slots. The number says which of two fills is the newer one, should this one be late
-    /// on its way; originals do not look at it.
+    /// Sends slots to the proxy. The number identifies the newer of two fills, in case this one is
+    /// delayed; proxies of Codis 3.2 ignore it.
     pub async fn fill(&self, proxy: &Proxy, fill: u64, slots: &[&Slot]) -> Result<(), ClientError> {
         self.fill_with(&self.client, proxy, fill, slots).await
     }
@@ -209,7 +209,7 @@ impl ProxyApi {
         self.audit.ordered(audit, addr, order, call).await
     }
 
-    /// Makes a change within the lease; a proxy that was told of a higher term ends the lease.
+    /// Makes a change while the lease is valid. A proxy that has seen a higher term ends the lease.
     async fn change(
         &self,
         call: impl Future<Output = Result<String, ClientError>>,

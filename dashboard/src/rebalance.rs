@@ -67,7 +67,7 @@ pub async fn plan(context: &Context, goal: impl Into<Goal>) -> Result<Plan, Fail
     Ok(weights.plan(&context.state.cluster(), moves_pinned)?)
 }
 
-/// Queues the plan of the moment and gives it.
+/// Queues the current plan and returns it.
 ///
 /// # Errors
 /// As [`plan`], or the store refused.
@@ -114,7 +114,7 @@ async fn weights(context: &Context, by: By) -> Result<Weights, Failure> {
     }
 }
 
-/// The memory limits that the servers told last, also of those that hang.
+/// Returns the memory limits that the masters last reported, also of those that hang.
 fn maxmemory(context: &Context) -> BTreeMap<u32, u64> {
     let of_master = |group: &codis_core::model::Group| {
         let master = &group.servers.first()?.addr;

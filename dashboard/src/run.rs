@@ -26,7 +26,7 @@ use crate::owner::{Owner, Parts};
 use crate::standby::Standby;
 use crate::store::Store;
 
-/// Runs a dashboard until it is told to stop.
+/// Runs a dashboard until shutdown is requested.
 ///
 /// # Errors
 /// It could not start: the port or the store. Or a part of it broke later.

@@ -1,4 +1,4 @@
-//! The sentinels: what they say about masters, and what they are told to watch.
+//! The sentinels: their reports about masters, and the configuration of their monitors.
 
 mod control;
 mod ensure;

@@ -24,8 +24,8 @@ pub async fn info(context: &Context, addr: &str) -> Result<Fields, Error> {
     context.connect(addr, ANSWER_MAX).await?.info().await
 }
 
-/// Looks whether anybody listens. Only the word of the host that nobody does is proof that a server
-/// takes no writes: whoever does not answer us may answer others.
+/// Checks whether a process listens at the address. Only a refused connection proves that a server
+/// accepts no writes: one that does not answer the dashboard may still answer clients.
 pub async fn knock(addr: &str) -> ServerState {
     match tokio::time::timeout(ANSWER_MAX, TcpStream::connect(addr)).await {
         Ok(Ok(_)) => ServerState::Listens,

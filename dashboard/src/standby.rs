@@ -1,5 +1,5 @@
-//! A dashboard that does not lead: it knows who does, asks that one, and keeps a copy of the
-//! records for the time when nobody answers.
+//! A standby dashboard. It forwards calls to the leader, and keeps a copy of the records for when
+//! no leader answers.
 
 mod proof;
 
@@ -36,7 +36,7 @@ use proof::Proof;
 pub const LEADER_PATH: &str = "/topom/leader";
 /// Says that a dashboard passed the call on, so that the next one does not.
 pub const FORWARDED: HeaderName = HeaderName::from_static("x-codis-forwarded");
-/// How old an answer is that a standby gives from its own records, in seconds.
+/// The age, in seconds, of an answer from a standby's own records.
 pub const STALE: HeaderName = HeaderName::from_static(http::STALE);
 
 /// How long a connection to the leader may take to open.
@@ -64,7 +64,7 @@ pub struct Who {
     pub term: Option<Term>,
     /// How long the lease lasts unless it is renewed, of the one that leads.
     pub lease_left_ms: Option<u64>,
-    /// How old the records are from which a standby answers when nobody else does.
+    /// The age of the records from which a standby answers when no leader does.
     pub records_age_ms: Option<u64>,
 }
 
@@ -128,7 +128,7 @@ impl Standby {
         });
     }
 
-    /// Reads the records again and again, for as long as `leads` says that somebody else leads.
+    /// Reloads the records periodically while another dashboard leads.
     pub async fn keep_reading(&self, mut leads: watch::Receiver<bool>) {
         loop {
             if leads.wait_for(|leads| !leads).await.is_err() {
@@ -149,8 +149,7 @@ impl Standby {
         }
     }
 
-    /// Asks the leader whether it leads, again and again, for as long as `leads` says that it is
-    /// somebody else.
+    /// Checks periodically that the leader still leads, while this dashboard does not.
     pub async fn keep_asking(&self, mut leads: watch::Receiver<bool>) {
         let mut known = self.known.subscribe();
         loop {
@@ -166,7 +165,7 @@ impl Standby {
         }
     }
 
-    /// Whether a call would reach somebody who leads.
+    /// Returns true if a forwarded call would reach a leader.
     ///
     /// # Errors
     /// Why not.
@@ -354,7 +353,7 @@ fn view<'a>(method: &Method, path: &'a str) -> Option<(View, Option<&'a str>)> {
     }
 }
 
-/// Statistics without a single figure: a standby watches nobody.
+/// Statistics without polls: a standby polls no peer.
 fn stats(cluster: &Cluster, since: i64) -> Stats {
     let mut proxies: Vec<_> = cluster.proxies().cloned().collect();
     proxies.sort_by_key(|proxy| proxy.id);

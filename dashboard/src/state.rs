@@ -1,7 +1,7 @@
 //! The way to the machine of a dashboard that leads: requests go in, and snapshots come out.
 //!
-//! [`codis_topom::Dashboard`] has the records and decides; one task owns it ([`crate::owner`]). A
-//! reader needs no lock and waits for nobody: it looks at the newest snapshot.
+//! [`codis_topom::Dashboard`] has the records and decides; one task owns it ([`crate::owner`]).
+//! Readers use the newest snapshot and never wait.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -103,7 +103,7 @@ impl State {
         self.shown.borrow().clone()
     }
 
-    /// Makes a change; gives the snapshot that has it. A decision for no change is fine.
+    /// Makes a change, which may be empty, and returns the snapshot that contains it.
     ///
     /// # Errors
     /// See [`Error`].
@@ -115,7 +115,7 @@ impl State {
         self.edited(Request::Edit(audit, Box::new(decide))).await
     }
 
-    /// Reads all records anew.
+    /// Reloads all records.
     ///
     /// # Errors
     /// See [`Error`].
@@ -123,8 +123,8 @@ impl State {
         self.edited(Request::Reload).await
     }
 
-    /// Waits until every proxy that may serve clients holds these slots as `revision` wants them,
-    /// for at most `limit`; gives those that are behind.
+    /// Waits at most `limit` until every proxy that may serve clients holds these slots as of
+    /// `revision`. Returns the proxies that are behind.
     pub async fn push(&self, slots: Vec<u16>, revision: u64, limit: Duration) -> Vec<Behind> {
         let push = Push {
             slots,

@@ -2,7 +2,7 @@
 
 use tokio::time::Instant;
 
-/// Sleeps until then, or for good.
+/// Sleeps until `at`, or forever if it is `None`.
 pub async fn sleep_until(at: Option<Instant>) {
     match at {
         Some(at) => tokio::time::sleep_until(at).await,

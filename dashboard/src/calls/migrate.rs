@@ -12,9 +12,9 @@ use redis::Cmd;
 use crate::config::{MigrationMethod, Settings};
 use crate::keyspace;
 
-/// The longest silence that a server in an asynchronous migration is told to bear.
+/// The longest idle time that a server accepts in an asynchronous migration.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
-/// What an answer may take longer than the migration that it tells of.
+/// How much longer than the migration itself its reply may take.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 /// How long a connection is kept for the next command.

@@ -67,7 +67,7 @@ enum Asked {
 }
 
 async fn ask(context: &Context, addr: &str) -> Result<Asked, Failure> {
-    // Whoever listens there is judged by what it says; that nobody does is no finding.
+    // A refused connection is an error, not a finding. Any listener is judged by its replies.
     let parsed: Addr = addr
         .parse()
         .map_err(|error| Failure::new(format!("{error}")))?;
@@ -103,7 +103,7 @@ async fn ask(context: &Context, addr: &str) -> Result<Asked, Failure> {
 }
 
 async fn greet(addr: &str, login: &Login) -> Result<(Peer, Fields), Error> {
-    // Nobody knows yet who is there.
+    // The kind of the peer is not known yet.
     peer::meet(addr, login, ANSWER_MAX).await
 }
 

@@ -1,8 +1,8 @@
 //! How servers can move slots.
 //!
-//! The codis-server has commands for them. A slot between two of these moves by them; all others
-//! are copied whole. A dashboard that did not ask may have left a slot on its way by commands that
-//! its servers lack: as nothing can have moved, it belongs to the group that has its keys.
+//! codis-server 3.2 has migrate commands, which are used between two such servers. All other slots
+//! are copied. A dashboard that did not check may have left a slot migrating by commands that its
+//! servers lack. No key can have moved then, so the slot belongs to the group that has its keys.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ use crate::keyspace;
 const ANSWER_MAX: Duration = Duration::from_millis(400);
 /// How long a server may take for a step through its keys.
 const SCAN_MAX: Duration = Duration::from_secs(3);
-/// A key that nobody has.
+/// A key that does not exist.
 const NO_KEY: &str = "codis-ha:no-such-key:2f6d1c9e";
 
 /// How the keys of a slot can go to its target.
@@ -96,7 +96,7 @@ async fn has_commands(context: &Context, addr: &str) -> Result<bool, Error> {
     Ok(is_mover)
 }
 
-/// A command that does nothing for a key which nobody has: its name, and the whole of it.
+/// Returns a migrate command for a missing key, which has no effect, and the command's name.
 fn question(method: MigrationMethod, addr: &str) -> (&'static str, redis::Cmd) {
     let (host, port) = addr.rsplit_once(':').unwrap_or((addr, "0"));
     let (name, rest) = match method {
@@ -117,8 +117,8 @@ async fn ask(peer: &mut Peer, method: MigrationMethod) -> Result<bool, Error> {
     }
 }
 
-/// The group that a slot under way belongs to, when its source cannot move keys. Both masters are
-/// looked through, for the slot may have been turned round before.
+/// Returns the group that a migrating slot belongs to, if its source cannot migrate keys. Both
+/// masters are scanned, because the migration may have been reversed.
 ///
 /// # Errors
 /// A master does not answer, or both have keys of the slot.

@@ -47,7 +47,7 @@ pub(super) enum Done {
     Released,
 }
 
-/// The step that is under way.
+/// The step in progress.
 pub(super) type Work = Pin<Box<dyn Future<Output = Done> + Send>>;
 
 impl Owner {

@@ -8,10 +8,10 @@ use tokio::time::Instant;
 use super::ANSWER_MAX;
 use crate::context::Context;
 
-/// How often a master that nobody knows is asked who it is.
+/// How often an unknown master is asked for its run id.
 const IDENTIFY_EVERY: Duration = Duration::from_secs(10);
 
-/// Finds out who the master of a replica is that follows an address which nobody knows.
+/// Identifies the master of a replica that replicates an unknown address.
 #[derive(Debug, Default)]
 pub struct Followed {
     /// The address that was asked last, and when it is asked again.

@@ -39,8 +39,8 @@ pub async fn poll(context: Arc<Context>, addr: String) {
     }
 }
 
-/// Asks the servers of a group until all that answer follow its master, or until `deadline`:
-/// whoever reads their figures after a promotion sees what became of it.
+/// Polls the servers of a group until all that answer replicate its master, or until `deadline`, so
+/// that statistics read after a promotion show its result.
 pub async fn settle(context: &Context, group: u32, deadline: Instant) {
     loop {
         let cluster = context.state.cluster();
@@ -75,7 +75,7 @@ async fn follows(context: &Context, addr: &str, master: &str, deadline: Instant)
     is_settled
 }
 
-/// Whom a replica follows whose link is up. Most figures are read by nobody, so no map is made.
+/// Returns the master of a replica whose link is up, without parsing all of `INFO`.
 fn master_in(info: &Info) -> Option<String> {
     let port = info.field("master_port")?.parse().ok()?;
     let is_up = info.field("master_link_status") == Some("up");

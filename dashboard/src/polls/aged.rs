@@ -12,11 +12,11 @@ use codis_core::api::{ProxyReport, ProxyStats, RemoteError, SentinelStats, Serve
 use codis_runtime::http::ClientError;
 use codis_runtime::peer::{self, Info};
 
-/// An answer that is older than this is stale even if it was good: a server is asked again after
-/// 4.5 s at the latest while nobody reads, and asking takes a second at most.
+/// An older answer is stale even if it was good: without readers a server is polled again after at
+/// most 4.5 s, and a poll takes at most a second.
 const FRESH_MAX: Duration = Duration::from_secs(6);
 
-/// What a kind of peer tells. It is kept as it came, and made into a report when somebody reads it.
+/// The statistics of one kind of peer. They are stored as received, and converted when read.
 pub trait PeerStats {
     /// How it is shown.
     type Report: Report;
@@ -27,7 +27,7 @@ pub trait PeerStats {
 
 /// An entry of `/topom/stats`.
 pub trait Report {
-    /// One of a peer that told nothing: what went wrong, or that it did not answer in time.
+    /// Returns the report of a failed poll: an error, or a timeout.
     fn failed(error: Option<RemoteError>, timeout: bool) -> Self;
 
     /// Sets when it was asked, in seconds since 1970.
@@ -39,7 +39,7 @@ pub trait Report {
         Self: Sized;
 }
 
-/// Why a peer told nothing.
+/// Why a poll failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
     /// It did not answer in time.

@@ -1,5 +1,5 @@
-//! Which of the commands that a promotion takes a server does not have under their names. Hardening
-//! guides have them renamed, and nobody notices until the master dies.
+//! The commands that a promotion needs and a server lacks. Hardening guides recommend renaming
+//! them, which has no visible effect until the master dies.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,8 @@
 //! When peers are asked.
 //!
-//! Each peer has its turn, a place within the second, so hundreds are not asked at once. The turns
-//! are few, so the peers of one wake up together: a wake-up of the process costs as much as asking
-//! one of them. Servers are asked less often while nobody reads their figures.
+//! Each peer has a turn within the second, so hundreds are not polled at once. There are few turns,
+//! so peers share wake-ups: waking the process costs as much as one poll. Servers are polled less
+//! often while no client reads their statistics.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -13,15 +13,15 @@ use tokio::time::Instant;
 
 /// How often each is asked.
 pub const EVERY: Duration = Duration::from_secs(1);
-/// How often servers are asked while nobody reads their figures: hundreds of them once a second
-/// keep a processor busy for nothing.
+/// How often servers are polled while no client reads their statistics. Polling hundreds of them
+/// once a second would waste CPU time.
 pub const EVERY_UNREAD: Duration = Duration::from_secs(3);
-/// For so long after somebody read them the figures are kept as fresh as can be.
+/// How long polls stay at the full rate after a client has read the statistics.
 const READ_FOR: Duration = Duration::from_secs(15);
 /// Between two turns.
 const TICK: Duration = Duration::from_millis(250);
 
-/// Hands out turns, and knows whether somebody reads.
+/// Assigns turns, and tracks whether clients read the statistics.
 #[derive(Debug)]
 pub struct Pace {
     origin: Instant,
@@ -58,7 +58,7 @@ impl Pace {
         at.saturating_duration_since(self.origin.into_std())
     }
 
-    /// Somebody reads the figures of servers.
+    /// Records that a client has read the statistics of servers.
     pub fn handle_read(&self) {
         let before = self.read_at().replace(Instant::now());
         if before.is_none_or(|at| at.elapsed() >= READ_FOR) {
@@ -76,7 +76,7 @@ impl Pace {
         let asked = Instant::now();
         let reading = self.reading.notified();
         tokio::pin!(reading);
-        // A reader that comes from here on is heard.
+        // From here on, no notification of a reader is missed.
         reading.as_mut().enable();
         if !self.is_read(asked) {
             let due = self.due(turn, self.unread, asked + self.unread / 2);

@@ -1,4 +1,4 @@
-//! Adding and removing sentinels, and bringing all of them in step when an operator asks for it.
+//! Adds and removes sentinels, and resyncs all of them at an operator's request.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub async fn add(context: &Context, audit: Audit, addr: String) -> Result<(), Fa
     command.arg("FLUSHCONFIG");
     let login = context.settings.sentinel_login();
     let limit = context.settings.sentinel_client_timeout.duration();
-    // Every sentinel is told the password of the servers.
+    // Every sentinel receives the password of the servers.
     let (mut met, info) = match peer::meet(&addr, &login, limit).await {
         Err(error @ Error::WrongPassword { .. }) => {
             return Err(Failure::new(format!(
@@ -119,7 +119,7 @@ async fn greet(context: &Context, addr: &str, limit: Duration) -> Result<(), Err
     greeted.map_err(late)?.map(drop)
 }
 
-/// Tells one sentinel what to monitor, as long as it is on record.
+/// Configures the monitors of one sentinel, if it is still on record.
 async fn order(
     context: &Context,
     audit: &Audit,
@@ -141,12 +141,13 @@ async fn order(
     {
         return Ok(());
     }
-    // It was dropped while it was being told.
+    // It was removed meanwhile.
     ensure::forget(context, audit, addr).await
 }
 
-/// Tells every sentinel what to monitor and every proxy which sentinels to watch. One that hangs is
-/// named, and is told when it answers; a proxy that cannot serve is not waited for.
+/// Sends the monitors to every sentinel, and the list of sentinels to every proxy. A peer that
+/// hangs is named in the error and updated when it answers. A proxy that cannot serve is not waited
+/// for.
 pub async fn resync_all(context: &Arc<Context>, audit: Audit) -> Result<(), Failure> {
     context.state.settle_conflicts().await?;
     let flagged = context
@@ -161,7 +162,7 @@ pub async fn resync_all(context: &Arc<Context>, audit: Audit) -> Result<(), Fail
     let (told, pushed) = tokio::join!(told, pushed);
     told.and(pushed)?;
     let synced = move |cluster: &Cluster| {
-        // A list that changed meanwhile is not in step yet.
+        // A list that changed meanwhile is not in sync yet.
         if cluster.sentinel().servers != servers {
             return Ok(Vec::new());
         }
@@ -210,7 +211,7 @@ async fn resync_proxy(
     Ok(())
 }
 
-/// Waits for all, so that one that fails keeps nobody else from being told.
+/// Waits for all calls, so that one failure does not cancel the others.
 async fn first_error(
     calls: impl Iterator<Item = impl Future<Output = Result<(), String>>>,
 ) -> Result<(), Failure> {

@@ -1,5 +1,5 @@
-//! Bringing one sentinel in step with the records: asks what it watches, has
-//! [`codis_topom::watchlist`] compare it with what it should watch, and gives the orders.
+//! Syncs one sentinel with the records: reads its monitors, compares them by
+//! [`codis_topom::watchlist`], and sends the commands that correct them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,12 +36,12 @@ impl SentinelSync {
         }
     }
 
-    /// Whether it was this process that was told last.
+    /// Returns true if this is the process that was last configured.
     pub fn is_process(&self, run_id: &str) -> bool {
         self.list.is_process(run_id)
     }
 
-    /// What differs, by what somebody saw of the sentinel.
+    /// Returns the differences, based on a poll of the sentinel.
     pub fn compare(
         &mut self,
         now: Time,
@@ -56,8 +56,8 @@ impl SentinelSync {
         plan
     }
 
-    /// Asks the sentinel and tells it what differs from `cluster`, another master with it only when
-    /// it may be told so at once.
+    /// Reads the sentinel's monitors and corrects what differs from `cluster`. With `at_once`, a
+    /// wrong master is replaced without waiting for the sentinel's peers.
     pub async fn ensure(
         &mut self,
         context: &Context,
@@ -226,7 +226,7 @@ fn options(settings: &Settings, cluster: &Cluster) -> Options {
     }
 }
 
-/// Gives one order; false when the sentinel is one that cannot do it.
+/// Sends one order. Returns false if the sentinel does not support it.
 async fn give(
     context: &Context,
     audit: &Audit,
@@ -245,7 +245,7 @@ async fn give(
         None => Ok(Value::Nil),
     };
     match order {
-        // Two rounds may meet here; whoever comes second finds the work done.
+        // Two rounds may run concurrently; the second one finds the work done.
         Order::Monitor { .. } => tolerate(told, "Duplicate"),
         Order::Remove { .. } => tolerate(told, "No such master"),
         Order::Set { .. } | Order::Password { .. } => told.map(|_| true),

@@ -1,10 +1,10 @@
 //! Raising the epoch of a stock sentinel.
 //!
-//! It has no command for that, but it takes over the epoch of whoever asks it for a vote. A vote
-//! also keeps it from standing for election about that master for a while, so it is asked about a
-//! master that does not exist: a monitor of group 0, which no product has, at the sentinel's own
-//! address. It goes at once; one that a crash left is removed with the next comparison, as that of
-//! any group that is gone.
+//! It has no command for that, but it adopts the epoch of any request for a vote. A vote also keeps
+//! it from standing for election about that master for a while, so the request names a master that
+//! does not exist: a monitor of group 0, which no product has, at the sentinel's own address. The
+//! monitor is removed at once; one that a crash left is removed by the next comparison, like that
+//! of any deleted group.
 
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;

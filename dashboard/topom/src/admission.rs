@@ -57,11 +57,11 @@ pub enum Finding {
     },
     /// It is loading its data.
     Loading,
-    /// It holds keys that nobody will read there, or that the first sync deletes.
+    /// It holds keys that no client can read there, or that the first sync deletes.
     UnexpectedKeys {
         /// How many.
         keys: u64,
-        /// Some of the slots that they are in, when the server tells.
+        /// Some of their slots, if the server reports them.
         slots: Vec<u16>,
         /// Another server is the group's master already.
         joins: bool,
@@ -71,7 +71,7 @@ pub enum Finding {
 /// What a finding means for the one who asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Weight {
-    /// He is told.
+    /// The reply has a warning.
     Warn,
     /// He must say that he means it.
     Force,

@@ -2,16 +2,17 @@
 //! which the others still count.
 //!
 //! A sentinel never forgets a replica by itself, and may promote one that the group no longer has.
-//! It never forgets another sentinel either: one that was removed stays a voter that never votes,
-//! and of four that are counted and three that live, two are no majority.
-//! The only remedy that all versions know is `SENTINEL RESET`, after which the sentinel learns the
-//! replicas and its peers anew. So one sentinel of a group is reset at a time, while all others
-//! know everything and the master is well; and only for a replica that the master does not list any
-//! more, for the sentinel would learn it again at once.
+//! It never forgets another sentinel either: a removed one remains a voter that never votes, and if
+//! four are counted and three are alive, two are not a majority. The only remedy in all versions is
+//! `SENTINEL RESET`, after which the sentinel rediscovers the replicas and its peers. So one
+//! sentinel of a group is reset at a time, while all others have complete knowledge and the master
+//! is healthy; and only for a replica that the master no longer lists, because the sentinel would
+//! rediscover it at once.
 //!
-//! For a sentinel that left, one of those that stay may be dead, if they are an odd number. Whoever
-//! is reset then counts one voter too few until that one is back, and of three a majority is two
-//! either way. Of four it would be two instead of three, and two pairs could elect.
+//! When a sentinel has left, one of the remaining ones may be dead if their number is odd. A
+//! sentinel that is reset then counts one voter too few until the dead one returns, and with three
+//! the majority is two either way. With four it would be two instead of three, and two pairs could
+//! each elect a leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,7 +52,7 @@ impl ObservedGroup<'_> {
             alive.filter(|shown| self.is_whole(shown, peers)).count()
         };
         let well = whole(all) == all;
-        // Those that counted anew do not know one that is dead, and its vote must not let two lead.
+        // Sentinels that were reset do not count a dead one, which must not allow two leaders.
         let countable = well || (all % 2 == 1 && all > 1 && self.lacks_one(whole(all - 1)));
         for (sentinel, shown) in self.shown {
             let unlisted: BTreeSet<Addr> = shown
@@ -167,7 +168,7 @@ mod tests {
         assert_eq!(reset([whole(), whole()]), Some("s:1".to_owned()));
         assert_eq!(reset([clean(), whole()]), Some("s:2".to_owned()));
         assert_eq!(reset([clean(), clean()]), None);
-        // The first was reset just now and knows nobody yet, or is not well.
+        // The first was just reset and knows no peers yet, or is not healthy.
         for other in [
             shown("master", "0", &["r:1"]),
             shown("master", "1", &[]),

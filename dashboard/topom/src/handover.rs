@@ -15,7 +15,7 @@
 //! waiting for the pair --> done
 //! ```
 //!
-//! What was preferred is given back by whoever drives this, however it ends; it is on record.
+//! The previous priorities are stored, and the caller restores them however the promotion ends.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -68,7 +68,7 @@ pub enum Effect {
         /// Their addresses.
         sentinels: Vec<String>,
     },
-    /// Answer whoever asked.
+    /// Reply to the caller.
     Done(Result<(), Failure>),
 }
 
@@ -113,7 +113,7 @@ enum State {
     Done,
 }
 
-/// One promotion under way.
+/// A promotion in progress.
 #[derive(Debug)]
 pub struct Handover {
     group: u32,
@@ -235,7 +235,7 @@ impl Handover {
         }
     }
 
-    /// Gives up when the pair did not come in time.
+    /// Fails the promotion if the new master was not adopted in time.
     pub fn handle_timeout(&mut self, now: Time) {
         if let State::Waiting { until, within } = self.state
             && until <= now

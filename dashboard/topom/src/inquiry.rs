@@ -1,15 +1,13 @@
-//! What a promotion by the dashboard alone asks the two servers before it goes on, and what it
-//! makes of the answers.
+//! The checks of the master and the candidate before a promotion without sentinels.
 //!
-//! Whatever a master acknowledged and its candidate lacks is lost with the promotion. So the master
-//! must say what it has, while no proxy sends it anything more. There are two cases in which it
-//! need not: its host says that nobody listens there, so there is no process that could have more
-//! to give; or whoever asks for the promotion answers for it ([`Silent::IsDead`]). A master that
-//! only does not answer us may have answered clients a moment ago, and may go on with what they
-//! wrote.
+//! A promotion loses every write that the master acknowledged and the candidate lacks. So the
+//! master must report its offset while no proxy sends it writes. There are two exceptions: its host
+//! refuses connections, so no process can have more data; or the caller declares it dead
+//! ([`Silent::IsDead`]). A master that merely does not answer the dashboard may have answered
+//! clients a moment ago, and may continue with their writes.
 //!
-//! The price: nobody takes the place of a master whose host has lost its power, until the host is
-//! back, or until somebody says that it is dead.
+//! As a result, a master whose host has lost power is not replaced until the host returns or the
+//! master is declared dead.
 
 use std::time::Duration;
 
@@ -27,7 +25,7 @@ pub enum ServerState {
     Info(ServerInfo),
     /// It takes connections, and was not asked anything.
     Listens,
-    /// Its host says that nobody listens there.
+    /// Its host refuses the connection.
     Gone,
     /// It did not say, for this reason.
     Unknown(String),
@@ -62,7 +60,7 @@ pub enum Follows {
 pub enum Silent {
     /// It may be alive, and ahead of the candidate.
     MayLive,
-    /// Somebody answers for it that it is dead.
+    /// The caller declares it dead.
     IsDead,
 }
 
@@ -73,7 +71,7 @@ pub enum Effect {
     Knock(String),
     /// Ask the server of this address what it is.
     Ask(String),
-    /// Go on, or say why not.
+    /// Continue, or fail with the reason.
     Done(Result<(), String>),
 }
 
@@ -267,7 +265,7 @@ impl Inquiry {
         master: &ServerState,
         its: &ServerInfo,
     ) -> Option<Result<(), String>> {
-        // It was promoted before this dashboard or the one before it started anew.
+        // It was promoted before the current term began.
         if its.follows == Follows::Nobody {
             return Some(Ok(()));
         }

@@ -1,10 +1,10 @@
 //! Decides everything that a dashboard decides, as plain values.
 //!
-//! The problem: the original dashboard mixes rules with network calls under one lock, so a slow
-//! peer stops every decision. Here the rules are functions and small machines over one value, the
-//! [`Cluster`]: an edit is checked against it and comes back as record [`Change`]s; a machine (a
-//! promotion, the queue of sync orders, the row of a proxy) takes events and gives effects. The
-//! shell stores, calls and waits; nothing in here does.
+//! Codis 3.2 mixes rules with network calls under one lock, so a slow peer blocks every decision.
+//! Here the rules are functions and small state machines over one value, the [`Cluster`]. An edit
+//! is checked against it and returns record [`Change`]s. A machine (a promotion, the queue of sync
+//! actions, the row of a proxy) takes events and returns effects. The shell stores, calls and
+//! waits; this crate does none of that.
 //!
 //! Invariants: a decision is an effect to store it before it is an effect to act on it; the epoch
 //! held for a group never falls; one proxy's row knows nothing of another's.

@@ -6,20 +6,19 @@
 //!                           promote      the others
 //! ```
 //!
-//! The states are those of Codis and are stored before what follows from them is done, so a
-//! dashboard that starts in the middle goes on from the stored one. What was done after the last
-//! stored state is done again, and each such act may be done twice: a lock, `SLAVEOF NO ONE`, a
-//! push.
+//! The states are those of Codis. Each is stored before its actions run, so a dashboard that takes
+//! over midway continues from the stored state. The actions after that state are repeated, and each
+//! is idempotent: a lock, `SLAVEOF NO ONE`, a push.
 //!
-//! Between *lock* and *finished* no proxy that may serve clients sends a request to the group. One
-//! that does not take the lock in time could have its clients write to the old master what the
-//! candidate never sees, so the promotion is undone, unless the old master is dead: nobody listens
-//! at its address, so it takes no write. One that only does not answer may answer others.
+//! Between *lock* and *finished* no proxy that may serve clients sends a request to the group. A
+//! proxy that does not accept the lock in time could send the old master writes that the candidate
+//! never sees, so the promotion is rolled back, unless the old master is dead: its host refuses
+//! connections, so it accepts no writes. A master that merely does not answer may answer others.
 //!
-//! A promotion that fails in any other way before the candidate's new role is recorded is undone
-//! too: the candidate follows the old master again, the lock is released, and the caller is told
-//! why. Once the role is recorded nobody is waited for; the old master is made a replica, so a
-//! write that a late proxy sends is refused there.
+//! Any other failure before the candidate's new role is stored also rolls the promotion back: the
+//! candidate replicates the old master again, the lock is released, and the caller gets the reason.
+//! Once the role is stored, no proxy is waited for; the old master becomes a replica, so it refuses
+//! the writes of a late proxy.
 
 mod step;
 
@@ -47,8 +46,7 @@ pub enum Effect {
     Store(Step),
     /// Wait until the proxies that may serve clients hold the newest form of the group.
     Push,
-    /// Look whether the server may take a write from somebody: it fails only if nobody listens
-    /// there.
+    /// Check whether the server may accept writes. This fails only if connections are refused.
     Ask {
         /// The server.
         server: String,
@@ -73,7 +71,7 @@ pub enum Effect {
         /// Whom they follow.
         master: String,
     },
-    /// Answer whoever asked.
+    /// Reply to the caller.
     Done(Result<(), Failure>),
 }
 
@@ -97,7 +95,8 @@ pub enum Failure {
     /// The store refused, and the promotion waits in its last stored state to be resumed.
     #[error("{0}")]
     Stuck(String),
-    /// The candidate is master, but these proxies do not know; each is told as soon as it answers.
+    /// The candidate is the master, but these proxies do not know yet. Each is updated when it
+    /// answers.
     #[error("proxy-[{}] resync slots failed", .0.join("], proxy-["))]
     ProxiesBehind(Vec<String>),
 }
@@ -132,7 +131,7 @@ enum State {
     Done,
 }
 
-/// One promotion under way.
+/// A promotion in progress.
 #[derive(Debug)]
 pub struct Promotion {
     group: u32,
@@ -146,7 +145,7 @@ pub struct Promotion {
 }
 
 impl Promotion {
-    /// Starts a promotion of `candidate`, or resumes the one under way in the group.
+    /// Starts a promotion of `candidate`, or resumes the group's current one.
     pub fn start(cluster: &Cluster, group: u32, candidate: &str) -> Result<Self, Refusal> {
         let record = cluster.group(group)?;
         let place = crate::edit::place(record, candidate)?;
@@ -162,7 +161,7 @@ impl Promotion {
         Ok(Self::from_stored(record, candidate))
     }
 
-    /// Resumes the promotion that the record says is under way.
+    /// Resumes the stored promotion.
     ///
     /// With sentinels it is theirs to promote: one that was not recorded as switched (an original
     /// dashboard had begun it) is undone.
@@ -340,7 +339,7 @@ impl Promotion {
         }
     }
 
-    /// Why it is not safe to go on: clients of these proxies may write to the old master.
+    /// Explains why it is unsafe to continue: clients of these proxies may write to the old master.
     fn unlocked(&self, behind: &[String]) -> String {
         format!(
             "proxy-[{}] resync slots failed: clients may write through it to server-[{}], which \

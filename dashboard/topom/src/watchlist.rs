@@ -5,13 +5,13 @@
 //! seconds is not failed over. Here a monitor is removed only when the group is gone, or when the
 //! sentinel insists on another master at an epoch that is not above the stored one.
 //!
-//! Some things a sentinel does not show (the password, an epoch floor) or cannot do (scripts over
-//! the wire in newer ones, the floor in a stock one). They are told once to each process, and a
-//! refusal is remembered for as long: see [`Watchlist::handle_connected`].
+//! A sentinel does not show some settings (the password, an epoch floor) and refuses others
+//! (scripts over the wire in newer versions, the floor in a stock sentinel). They are sent once to
+//! each process, and a refusal is remembered for that process: see [`Watchlist::handle_connected`].
 //!
-//! A stock sentinel knows no floor. Its elections count from an epoch of its own, which begins at
-//! 0, and a master that it elects at an epoch that is held already is followed by nobody. So its
-//! epoch is raised to the highest stored one ([`Order::Epoch`]; docs/design/0009 says how).
+//! A stock sentinel has no floor. Its elections count from its own epoch, which begins at 0, and a
+//! master that it elects at an epoch that is already stored is ignored. So its epoch is raised to
+//! the highest stored one ([`Order::Epoch`]; see docs/design/0009).
 
 mod leasing;
 mod options;
@@ -206,7 +206,7 @@ impl fmt::Debug for Order {
     }
 }
 
-/// What should be told to a sentinel, and what is only waited for.
+/// The orders for a sentinel, and the differences that may still resolve by themselves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     /// To be carried out in order.
@@ -239,8 +239,8 @@ impl fmt::Debug for Watchlist {
 }
 
 impl Watchlist {
-    /// A new connection, to the process that `run_id` names. All that it does not show is told to
-    /// a new one; telling it for nothing would make the sentinel drop its connections.
+    /// Handles a connection to the process `run_id`. Hidden settings are sent only to a new
+    /// process, because sending them makes the sentinel drop its connections.
     pub fn handle_connected(&mut self, run_id: &str) {
         if !self.is_process(run_id) {
             *self = Self {
@@ -251,7 +251,7 @@ impl Watchlist {
         }
     }
 
-    /// Whether it is this process that was told.
+    /// Returns true if this is the process that was last configured.
     pub fn is_process(&self, run_id: &str) -> bool {
         !run_id.is_empty() && self.run_id == run_id
     }
@@ -287,11 +287,11 @@ impl Watchlist {
         self.no_floors && matches!(order, Order::Floor { .. })
     }
 
-    /// What a sentinel without floors is to be told beside the rest. Whether it is one shows when
-    /// it refuses the first floor, so this is asked again after each list of orders.
+    /// Returns the additional order for a sentinel without floors. It is recognised when it refuses
+    /// the first floor, so call this again after each list of orders.
     pub fn raise(&self, wanted: &[Wanted], seen: &BTreeMap<String, Fields>) -> Option<Order> {
         let epoch = wanted.iter().map(|one| one.epoch).max()?;
-        // Whoever shows an epoch has seen it.
+        // A sentinel that shows an epoch has already adopted it.
         let held = seen.values().map(shown_epoch).max().unwrap_or_default();
         (self.no_floors && epoch > held.max(self.raised)).then_some(Order::Epoch { epoch })
     }
@@ -304,8 +304,8 @@ impl Watchlist {
         }
     }
 
-    /// Compares what a sentinel shows of a product with what it should watch. `at_once` waits for
-    /// nobody: an operator asked for it.
+    /// Compares a sentinel's monitors of a product with the wanted ones. With `at_once`, which an
+    /// operator requests, a wrong master is replaced without waiting.
     pub fn compare(
         &self,
         now: Time,
@@ -440,11 +440,11 @@ impl Watchlist {
 enum Master {
     /// The stored one.
     Same,
-    /// Another, of a newer epoch or of a failover under way: the records will follow.
+    /// Another server, at a newer epoch or during a failover. The records will follow.
     Newer,
     /// Another, for a short time so far.
     Moved,
-    /// Another, and nobody puts it right.
+    /// Another server, and the peers have not corrected that.
     Wrong,
 }
 

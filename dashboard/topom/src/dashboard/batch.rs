@@ -66,7 +66,7 @@ impl Batch {
         self.changes.len() - self.changes.iter().filter(is_of_actions).skip(1).count()
     }
 
-    /// Whether nobody waits for a commit.
+    /// Returns true if no caller waits for a commit.
     pub const fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
@@ -76,8 +76,8 @@ impl Batch {
         &self.changes
     }
 
-    /// Has one more decide, by what the records become by those before it. Gives the answer of one
-    /// that need not wait.
+    /// Adds a decision, which sees the changes of the earlier ones. Returns its result if it need
+    /// not wait for the commit.
     pub fn add(&mut self, asked: Asked) -> Option<Ended> {
         let Asked {
             caller,
@@ -116,8 +116,8 @@ impl Batch {
         }
     }
 
-    /// It is stored: gives the records to publish, the entry for the audit log, and the
-    /// answers.
+    /// Handles a successful commit. Returns the records to publish, the audit entry, and the
+    /// results.
     pub fn stored(self, now: Time) -> (View, Recorded, Vec<Ended>) {
         let view = self.before.next(self.cluster);
         let mut recorded = Recorded {

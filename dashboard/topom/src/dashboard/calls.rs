@@ -1,4 +1,4 @@
-//! The calls under way, what each is for, and the effects that leave.
+//! The calls in flight with their purposes, and the outgoing effects.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -125,7 +125,7 @@ impl Calls {
         self.last
     }
 
-    /// Makes a call; gives its number.
+    /// Makes a call and returns its id.
     pub fn call(&mut self, purpose: Purpose, limit: Duration, call: Call) -> u64 {
         self.last += 1;
         let id = self.last;
@@ -145,7 +145,7 @@ impl Calls {
         open.any(|purpose| matches!(purpose, Purpose::Sync(to) if to == server))
     }
 
-    /// Gives a call up.
+    /// Cancels a call.
     pub fn cancel(&mut self, id: u64) {
         if self.open.remove(&id).is_some() {
             self.effects.push_back(Effect::Cancel { id });
@@ -157,7 +157,7 @@ impl Calls {
         self.effects.push_back(Effect::Reply { ticket, reply });
     }
 
-    /// Gives another order.
+    /// Queues another effect.
     pub fn push(&mut self, effect: Effect) {
         self.effects.push_back(effect);
     }

@@ -17,6 +17,6 @@ pub struct Context {
     pub records: Owner,
     /// The proxies.
     pub proxies: Proxies,
-    /// The calls under way.
+    /// The calls in flight.
     pub calls: Calls,
 }

@@ -13,8 +13,8 @@ use super::commands::{Query, SentinelCall, ServerCall};
 use super::input::{Audit, Reply, StoreFailure, Ticket};
 use crate::{Change, Cluster, leader, mover};
 
-/// One order. The shell carries them out in the order in which
-/// [`Dashboard::poll_effect`](super::Dashboard::poll_effect) gives them.
+/// An effect. The shell executes effects in the order in which
+/// [`Dashboard::poll_effect`](super::Dashboard::poll_effect) returns them.
 #[derive(Clone, Debug)]
 pub enum Effect {
     /// A step to the lead or back. Each but `Lead` ends with an input: `Locked`, `Fenced`,
@@ -111,7 +111,7 @@ pub enum Call {
     },
     /// Copy a slot, and follow it from then on: [`Answer::Slot`](super::Answer::Slot).
     Copy(mover::SlotCopy),
-    /// Complete the copy of a slot that nobody writes to, and follow it no longer:
+    /// Complete the copy of a slot whose writes are held, and stop following it:
     /// [`Answer::Slot`](super::Answer::Slot).
     Complete(mover::SlotCopy),
     /// Send `SENTINEL FENCE`: [`Answer::Fence`](super::Answer::Fence).
@@ -159,7 +159,7 @@ pub enum Call {
         /// The sentinel.
         sentinel: String,
     },
-    /// Make a server follow `master`, or nobody: [`Answer::Done`](super::Answer::Done).
+    /// Make a server a replica of `master`, or a master: [`Answer::Done`](super::Answer::Done).
     Follow {
         /// On whose behalf.
         audit: Audit,

@@ -1,10 +1,10 @@
 //! The health of the proxies.
 //!
-//! Each is asked for its figures once a second. What a late answer means is found out beside that
-//! ([`pulse`]): a call on a connection of its own, the *probe*, shows whether the process is
-//! stopped or the network is broken. A proxy that stood still holds its clients until it has the
-//! routes of now, so it is sent what it lacks at once, and its fence is lifted. One that takes no
-//! clients was started anew, and is to be started.
+//! Each proxy is polled once a second. If the answer is late, a call on a separate connection, the
+//! *probe*, shows whether the process is stopped or the network is broken ([`pulse`]). A proxy that
+//! has stalled holds its clients' requests until it has the current routes, so it is sent what it
+//! lacks at once, and its fence is lifted. A proxy that accepts no clients has restarted, and must
+//! be brought online.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -354,7 +354,7 @@ impl Patient {
             return pulse.handle_probe_lost(sent);
         }
         pulse.handle(CallResult::Answer);
-        // It may have stood still, and holds its clients until it is brought in step.
+        // It may have stalled, and holds its clients' requests until it is in sync.
         cx.proxies.nudge(cx.now, token);
         if matches!(self.state, State::Waiting { .. }) {
             self.state = State::Waiting { until: cx.now };
@@ -367,7 +367,7 @@ fn health_of(token: &str, sign: Sign) -> Purpose {
     Purpose::Health { token, sign }
 }
 
-/// Calls a proxy on record; gives the number of the call.
+/// Calls a proxy on record, and returns the id of the call.
 fn call(
     token: &str,
     sign: Sign,

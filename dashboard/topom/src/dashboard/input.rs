@@ -45,7 +45,7 @@ pub enum Input {
     Fenced(bool),
     /// The records of the new term, if they could be read.
     Loaded(Option<Box<Records>>),
-    /// Nothing of the last term goes on any more.
+    /// All tasks of the last term have ended.
     SteppedDown,
     /// The lock is released, or will be by the end of its lease.
     Released,
@@ -154,7 +154,7 @@ impl Audit {
 pub enum Request {
     /// A change of records: [`Reply::Edited`].
     Edit(Audit, Decide),
-    /// All records are to be read anew: [`Reply::Edited`].
+    /// Reload all records: [`Reply::Edited`].
     Reload,
     /// To wait until proxies hold slots: [`Reply::Pushed`].
     Push(Push),

@@ -90,7 +90,7 @@ impl Leading {
         self.is_closing = true;
     }
 
-    /// Goes on until nothing is left to do now.
+    /// Runs rounds until no part has work left.
     pub fn run(&mut self, now: Time) {
         self.cx.now = now;
         for _ in 0..ROUNDS_MAX {
@@ -304,7 +304,7 @@ impl Leading {
         }
     }
 
-    /// The proxies hold what somebody waits for, or the time is over.
+    /// Ends a wait for the proxies: they hold the slots, or the time limit has passed.
     fn waited(&mut self, over: Over) {
         let cx = &mut self.cx;
         match over.who.clone() {

@@ -11,7 +11,7 @@ use crate::{Cluster, edit};
 
 /// Marked groups are looked at this often even when nothing changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Changes come in bursts, and each mark is a write to the store: how long a burst may go on.
+/// How long a burst of changes may last. Each mark is a write to the store.
 const SETTLE: Duration = Duration::from_millis(100);
 
 /// When marks are looked at.

@@ -64,7 +64,7 @@ struct Job {
     waited: Option<Duration>,
 }
 
-/// All promotions under way.
+/// All promotions in progress.
 #[derive(Debug, Default)]
 pub struct Promotions {
     of: BTreeMap<u32, Job>,
@@ -100,7 +100,7 @@ impl Promotions {
         self.waited_max
     }
 
-    /// Goes on with what can; false when nothing was to be done.
+    /// Advances the promotions. Returns false if there was nothing to do.
     pub fn run(&mut self, cx: &mut Context) -> bool {
         if self.resume_at <= cx.now {
             self.resume_at = cx.now + RESUME_EVERY;
@@ -124,8 +124,7 @@ impl Promotions {
         jobs.chain([self.resume_at]).min()
     }
 
-    /// Takes up what the records say is under way and nobody drives: after a restart, or after a
-    /// store that refused.
+    /// Resumes stored promotions that are not running: after a restart, or after a failed commit.
     fn resume(&mut self, cluster: &Cluster) {
         for group in cluster.groups() {
             let is_idle = group.promoting.state == ActionState::Nothing;
@@ -134,7 +133,7 @@ impl Promotions {
             }
             if let Some(promotion) = Promotion::resume(cluster, group.id) {
                 let audit = Audit::own(format!("group/promote {} resumed", group.id));
-                // Whoever answered for the master is not on record.
+                // The records do not say whether the master was declared dead.
                 let job = Job::new(promotion, None, audit, Silent::MayLive);
                 self.of.insert(group.id, job);
             }
@@ -322,7 +321,7 @@ impl Job {
         }
     }
 
-    /// Asks a server, or goes on with the answer.
+    /// Asks a server, or continues with its answer.
     fn ask(&mut self, group: u32, effect: inquiry::Effect, cx: &mut Context) {
         let (server, call) = match effect {
             inquiry::Effect::Done(outcome) => {
@@ -364,7 +363,7 @@ impl Job {
         self.end_orders();
     }
 
-    /// Goes on once no order is out.
+    /// Continues once no command is in flight.
     fn end_orders(&mut self) {
         let Wait::Orders(orders) = &mut self.wait else {
             return;

@@ -1,8 +1,8 @@
 //! The one owner of the records.
 //!
 //! A change is a decision: a function of the records. Decisions wait in one queue, so they never
-//! race and writes keep their order, and a reader looks at the newest snapshot. It is not known
-//! what a store that failed has written, so all records are read anew before the next decision.
+//! race and writes keep their order. Readers use the newest snapshot. After a failed commit the
+//! contents of the store are unknown, so all records are reloaded before the next decision.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -22,7 +22,7 @@ use crate::{Cluster, Records};
 
 /// How long one commit or one reading of all records may take.
 const STORE_MAX: Duration = Duration::from_secs(30);
-/// Pauses before records are read anew, after a store that failed.
+/// The first pause before a reload after a failed commit.
 const RELOAD_MIN: Duration = Duration::from_millis(100);
 /// The longest of them.
 const RELOAD_MAX: Duration = Duration::from_secs(5);
@@ -54,7 +54,7 @@ pub enum Caller {
     Pins,
     /// A job.
     Job(u64),
-    /// Nobody: it is tried again when it is due.
+    /// No caller waits: the change is retried when it is due.
     Nobody(&'static str),
 }
 
@@ -69,7 +69,7 @@ pub struct Ended {
 
 enum Waiting {
     Edit(Asked),
-    /// Records are to be read anew, which may have begun.
+    /// A reload, and whether it has begun.
     Reload(Caller, bool),
 }
 
@@ -138,7 +138,7 @@ impl Owner {
         }));
     }
 
-    /// Queues a decision of a part of the dashboard that nobody waits for.
+    /// Queues an internal decision whose result is only logged.
     pub fn note(
         &mut self,
         what: &'static str,
@@ -149,7 +149,7 @@ impl Owner {
         self.ask(caller, Audit::own(audit), Box::new(decide));
     }
 
-    /// Has all records read anew.
+    /// Queues a reload of all records.
     pub fn reload(&mut self, caller: Caller) {
         self.queue.push_back(Waiting::Reload(caller, false));
     }
@@ -179,7 +179,7 @@ impl Owner {
         self.reload_at.filter(|_| matches!(self.work, Work::Idle))
     }
 
-    /// Goes on with what there is to do.
+    /// Starts the next commit or reload.
     pub fn run(&mut self, now: Time, calls: &mut Calls) {
         while matches!(self.work, Work::Idle) {
             if let Some(Waiting::Reload(_, has_begun)) = self.queue.front_mut() {
@@ -279,7 +279,7 @@ impl Owner {
         tracing::info!(revision, "records reloaded");
     }
 
-    /// Whoever waits first is answered, and the next one tries again.
+    /// Fails the first waiting request; the next one tries again.
     fn not_reloaded(&mut self, failure: &StoreFailure) {
         let (text, cause) = (&failure.text, &failure.cause);
         tracing::error!(cause, "{text}");

@@ -83,7 +83,7 @@ impl Removals {
         self.of.insert(token, removal);
     }
 
-    /// Takes up what is on record and nobody is about to finish: a leader died over it.
+    /// Resumes stored removals that a previous leader left unfinished.
     pub fn run(&mut self, cx: &mut Context) {
         let cluster = cx.records.cluster().clone();
         for (token, force) in &cluster.leaving_proxies().proxies {

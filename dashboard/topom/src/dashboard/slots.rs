@@ -80,7 +80,7 @@ impl Slots {
         }
     }
 
-    /// Goes on with all slots that can; false when nothing was to be done.
+    /// Advances all slots that can advance. Returns false if there was nothing to do.
     pub fn run(&mut self, cx: &mut Context) -> bool {
         let view = cx.records.view().clone();
         let is_due = self.mover.poll_timeout().is_some_and(|at| at <= cx.now);
@@ -89,7 +89,7 @@ impl Slots {
             return false;
         }
         self.revision = view.revision;
-        // Those that ended together go on together: what they store next may become one commit.
+        // Slots that finished together advance together, so that their changes can share a commit.
         let done = std::mem::take(&mut self.done);
         self.mover.handle_all_done(cx.now, &view.cluster, done);
         // Those that ended have made room.
@@ -182,7 +182,7 @@ impl Slots {
                 if cluster.is_copied(&step.seen) {
                     return self.store(cx, step);
                 }
-                // What nobody put there for this is somebody's data.
+                // Keys that this migration did not put there may be a user's data.
                 let server = cluster.master(step.seen.action.target_id).to_owned();
                 self.searched.insert(slot, step);
                 let call = Call::Search { slot, server };

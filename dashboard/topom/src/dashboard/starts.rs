@@ -1,5 +1,5 @@
-//! Starting a proxy: its record is stored, it is sent all slots, it may take clients, and it is
-//! told which sentinels to watch.
+//! Starts a proxy: stores its record, sends it all slots, lets it accept clients, and sends it the
+//! list of sentinels.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,7 +24,7 @@ const FILL_MAX: Duration = Duration::from_millis(3500);
 pub enum Wisher {
     /// A request.
     Ticket(Ticket),
-    /// The health of the proxy: it was started anew.
+    /// The health check, which found that the proxy has restarted.
     Health {
         /// The proxy.
         token: String,

@@ -25,7 +25,7 @@ pub struct Syncs {
 }
 
 impl Syncs {
-    /// A queue that gives so many orders at a time.
+    /// Creates a queue with at most `parallel` commands in flight.
     pub fn new(parallel: usize) -> Self {
         Self {
             queue: SyncQueue::new(parallel),
@@ -33,7 +33,7 @@ impl Syncs {
         }
     }
 
-    /// Gives the orders that are due; false when there was none.
+    /// Sends the commands that are due. Returns false if there was none.
     pub fn run(&mut self, cx: &mut Context) -> bool {
         let view = cx.records.view().clone();
         let is_due = self.queue.poll_timeout().is_some_and(|at| at <= cx.now);

@@ -1,10 +1,10 @@
 //! Which sentinels the proxies watch, and whether the sentinels hold what the records say.
 //!
-//! Each proxy is given the list until it took it, so one that hangs delays no other one and misses
-//! nothing. The mark `out_of_sync` of the sentinels is cleared when every proxy and every sentinel
-//! that can be reached is in step, and a majority of the sentinels is. Who cannot be reached is put
-//! right when it returns. A sentinel that left the record is made to forget the product, even if
-//! the dashboard that dropped it died over that.
+//! The list is sent to each proxy until it accepts it, so one that hangs delays no other and misses
+//! nothing. The sentinels' mark `out_of_sync` is cleared when every reachable proxy and sentinel is
+//! in sync, and so is a majority of the sentinels. An unreachable peer is corrected when it
+//! returns. The monitors of a removed sentinel are deleted even if the dashboard that removed it
+//! died midway.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -184,7 +184,7 @@ impl Watchers {
         }
     }
 
-    /// Whether nobody who can be reached lags behind, and a majority of the sentinels is in step.
+    /// Returns true if no reachable peer lags, and a majority of the sentinels is in sync.
     fn is_settled(&self, view: &View) -> bool {
         let servers = &view.cluster.sentinel().servers;
         let has_list = |peer: &Peer| {

@@ -78,7 +78,7 @@ impl World {
         Input::Ok
     }
 
-    /// What a dashboard that starts anew finds: no locks but those on record.
+    /// The state after a restart of the dashboard: only the stored locks remain.
     fn crash(&mut self) {
         let cluster = &self.cluster;
         self.cluster = Cluster::load(Records {
@@ -234,7 +234,7 @@ fn with_a_proxy_behind(world: &mut World, master_lives: bool) -> Result<(), Fail
     }
 }
 
-/// Its clients would go on writing to a master whose replica is promoted.
+/// Its clients would keep writing to a master whose replica is promoted.
 #[test]
 fn a_proxy_that_is_not_locked_keeps_a_master_that_may_live_in_its_place() {
     let mut world = World::new();

@@ -1,4 +1,4 @@
-//! The settings that the dashboard gives to every monitor.
+//! The settings that the dashboard applies to every monitor.
 
 use std::fmt;
 use std::time::Duration;

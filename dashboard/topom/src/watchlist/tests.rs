@@ -1,4 +1,4 @@
-//! A sentinel that is a table of monitors, told until nothing differs.
+//! A sentinel as a table of monitors, configured until nothing differs.
 
 use super::*;
 
@@ -95,7 +95,7 @@ impl Double {
     }
 }
 
-/// Tells the sentinel what differs, and checks that nothing differs then.
+/// Corrects the sentinel, and checks that nothing differs afterwards.
 fn tell(list: &mut Watchlist, double: &mut Double, wanted: &[Wanted], o: &Options) -> Vec<Order> {
     let mut plan = list.compare(Time::ZERO, wanted, o, &double.monitors, false);
     for order in &plan.orders {
@@ -141,7 +141,7 @@ fn a_sentinel_that_knows_nothing_is_told_all_and_then_nothing() {
             [],
             "the same process"
         );
-        // A monitor that somebody removed by hand comes back with all that belongs to it.
+        // A monitor that was removed manually returns with all its settings.
         double.monitors.remove("demo-1");
         double.passwords.remove("demo-1");
         tell(&mut list, &mut double, &both, &o);
@@ -286,7 +286,7 @@ fn a_stock_sentinel_holds_the_highest_stored_epoch() {
         &options(),
     );
     assert_eq!(double.epoch, Epoch(7));
-    // What it elected by itself it holds, and is not told.
+    // It already holds the epoch of its own election, so no order is needed.
     double.set("demo-1", "config-epoch", "8");
     assert_eq!(
         tell(

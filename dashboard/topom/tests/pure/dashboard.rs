@@ -23,7 +23,7 @@ use codis_topom::{Cluster, Dashboard, Records};
 const SILENT_MAX: Duration = Duration::from_secs(3);
 const PROXY: &str = "p1";
 
-/// A dashboard that leads, its clock, and the calls that nobody has answered yet.
+/// A leading dashboard, its clock, and its unanswered calls.
 struct Driver {
     machine: Dashboard,
     now: Time,

@@ -22,7 +22,7 @@ fn asked(caller: u64, decide: impl FnOnce(&Cluster) -> edit::Edit + Send + 'stat
     }
 }
 
-/// Somebody asks for a group of this id.
+/// Requests a group with this id.
 fn create(batch: &mut Batch, caller: u64, id: i64) -> Option<Result<u64, String>> {
     let ended = batch.add(asked(caller, move |cluster| {
         edit::create_group(cluster, id)
@@ -73,7 +73,7 @@ fn a_commit_that_fails_fails_all_that_saw_it() {
     assert_eq!(recorded.edits.len(), 1);
 }
 
-/// A store that hangs delays nobody who wants nothing of it.
+/// A store that hangs does not delay a request that changes nothing.
 #[test]
 fn who_changes_nothing_and_saw_no_change_does_not_wait() {
     let mut batch = empty();

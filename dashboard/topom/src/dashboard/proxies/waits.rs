@@ -167,7 +167,7 @@ impl Proxies {
         known.is_late && known.is_fenced != Some(false)
     }
 
-    /// The proxies that are not known to hold what somebody waits for.
+    /// Returns the proxies that are not known to hold the awaited slots.
     fn behind(&self, now: Time, cluster: &Cluster, wait: &Wait) -> Vec<Behind> {
         let is_meant = |token: &String| wait.only.as_ref().is_none_or(|only| only == token);
         let proxies = cluster.proxies().map(|proxy| &proxy.token);

@@ -1,8 +1,9 @@
 //! Groups whose sentinels name another master than the records, at an epoch that is not higher.
 //!
-//! That is never followed as it is. When it stands for some seconds, both servers are asked who
-//! they are: an election made it, the server that is named leads, and the one on record does not;
-//! then the epochs of the sentinels began anew, and the master is adopted at the next epoch.
+//! Such a report is never adopted as it is. If it lasts for some seconds, both servers are asked
+//! for their roles. If it comes from an election, the named server is a master, and the one on
+//! record is not, then the sentinels' epochs have restarted, and the master is adopted at the next
+//! epoch.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -20,7 +20,7 @@ const HEAR_MAX: Duration = Duration::from_secs(5);
 /// How far that is.
 #[derive(Debug)]
 pub enum Opening {
-    /// The sentinels are heard first.
+    /// The sentinels' reports are awaited first.
     Listening {
         /// At most until then.
         until: Time,
@@ -46,7 +46,7 @@ impl Opening {
         }
     }
 
-    /// Goes on without the sentinels when it is time.
+    /// Continues without the sentinels after the deadline.
     pub fn run(&mut self, cx: &mut Context) {
         if !matches!(self, Self::Listening { until } if *until <= cx.now) {
             return;

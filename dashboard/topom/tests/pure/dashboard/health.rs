@@ -68,7 +68,7 @@ impl Driver {
         stats
     }
 
-    /// Its kernel takes a connection, and the probe leaves; gives its number.
+    /// Accepts the connection, so that the probe is sent. Returns the id of the probe.
     fn is_tested(&mut self) -> u64 {
         let stats = self.is_late();
         let (id, _) = self.call(is_connect).unwrap();
@@ -149,7 +149,7 @@ fn the_first_word_ends_the_silence_and_the_figures_are_asked_for_at_once() {
     assert!(driver.call(is_stats).is_some());
 }
 
-/// Its connection may be dead for good, and the next silence takes one of its own.
+/// Its connection may be permanently dead, so the next probe uses a new one.
 #[test]
 fn a_probe_is_given_up_when_the_proxy_answered_elsewhere() {
     let mut driver = Driver::leading();
