@@ -76,8 +76,8 @@ impl Copies {
         Err(format!(
             "{STOPPED}: server-[{server}] has {found} keys of slot-[{slot}] that no client can \
              reach: delete them, and the migration starts; or, to serve them instead of the \
-             owner's keys, run `codis-admin --slot-action --cancel --sid={slot}` and then \
-             `codis-admin --slots-assign --beg={slot} --end={slot} --gid={group} --confirm`"
+             owner's keys, run `codis-admin slots cancel {slot}` and then \
+             `codis-admin slots assign {slot} --to {group} --confirm`"
         ))
     }
 

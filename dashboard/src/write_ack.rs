@@ -132,7 +132,5 @@ pub async fn check_proxy(context: &Context, proxy: &Proxy) -> Result<(), String>
 
 fn refusal(kind: &str, addr: &str) -> String {
     let why = unsupported(kind, addr);
-    format!(
-        "proxy_write_ack is \"sync\", and {why}, or change the mode (codis-admin --write-ack=0)"
-    )
+    format!("proxy_write_ack is \"sync\", and {why}, or change the mode (codis-admin write-ack 0)")
 }

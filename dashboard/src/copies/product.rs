@@ -43,14 +43,14 @@ impl Leader {
         let mut reasons = BTreeMap::new();
         for run in slots.chunk_by(|one, next| one + 1 == *next) {
             let (first, last) = (run[0], run[run.len() - 1]);
-            let assign = format!("codis-admin --slots-assign --beg={first} --end={last} --confirm");
+            let assign = format!("codis-admin slots assign {first}-{last} --confirm");
             let was_doubted = self.context.copying.set_doubted(run, is_doubted);
             let why = match &unconfirmed {
                 Some(unconfirmed @ Unconfirmed::Replica(..)) => self.explain(master, unconfirmed),
                 Some(unconfirmed @ (Unconfirmed::Master | Unconfirmed::History)) => format!(
                     "{}; this ends by itself if a server with the copy becomes its master, so wait \
-                     for the failover first. Otherwise `{assign} --gid={from}` serves the old \
-                     keys again, without the writes since the migration; `{assign} --gid={to}` \
+                     for the failover first. Otherwise `{assign} --to {from}` serves the old \
+                     keys again, without the writes since the migration; `{assign} --to {to}` \
                      deletes them",
                     self.explain(master, unconfirmed)
                 ),
@@ -215,8 +215,8 @@ impl Product for Leader {
             ),
             Unconfirmed::Replica(addr, lag) => format!(
                 "waiting for the replicas of {master}: {addr} {lag}; start it or repair its link, \
-                 attach it with `codis-admin --sync-action --create --addr={addr}`, or continue \
-                 without it with `codis-admin --group-del --gid={group} --addr={addr}` (writes \
+                 attach it with `codis-admin group replicate {addr}`, or continue \
+                 without it with `codis-admin group remove-server {group} {addr}` (writes \
                  fail if the group then has fewer replicas than proxy_write_ack)"
             ),
         }

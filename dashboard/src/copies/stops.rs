@@ -171,8 +171,8 @@ pub fn describe(obstacle: &Obstacle) -> String {
         _ => "",
     };
     format!(
-        "{STOPPED}: {obstacle}; {advice}`codis-admin --slot-action --cancel-range --beg=0 \
-         --end=1023` cancels all migrations, and they can then be queued again"
+        "{STOPPED}: {obstacle}; {advice}`codis-admin slots cancel 0-1023` cancels all \
+         migrations, and they can then be queued again"
     )
 }
 

@@ -47,7 +47,7 @@ pub async fn add(context: &Context, audit: Audit, addr: String) -> Result<(), Fa
     if mode.is_some_and(|mode| mode != "sentinel") {
         return Err(Failure::new(format!(
             "sentinel-[{addr}] can't be added: it is a server, not a sentinel; add it to a group \
-             (group/add, codis-admin --group-add)"
+             (group/add, codis-admin group add-server)"
         )));
     }
     if let Some(why) = crate::write_ack::check_sentinel(context, &mut met).await? {
@@ -80,7 +80,7 @@ async fn check_no_majority_is_silent(context: &Context, addr: &str) -> Result<()
     Err(Failure::new(format!(
         "sentinel-[{addr}] can't be added: a majority of the sentinels does not answer ({}) and \
          may still grant leases. Start them; or make sure that they have stopped, and remove them \
-         first (codis-admin --sentinel-del --addr={} --force)",
+         first (codis-admin sentinel remove {} --force)",
         silent.join(", "),
         silent[0]
     )))

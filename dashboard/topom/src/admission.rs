@@ -104,7 +104,7 @@ impl Finding {
                 format!("it is not a Redis server ({why}): check the address")
             }
             Self::Sentinel => "it is a sentinel, not a Redis server: add it to the sentinels \
-                (sentinels/add, codis-admin --sentinel-add)"
+                (sentinels/add, codis-admin sentinel add)"
                 .to_owned(),
             Self::ClusterMode => "it runs in cluster mode: restart it with cluster-enabled no \
                 and without the data of a cluster"

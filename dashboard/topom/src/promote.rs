@@ -344,8 +344,8 @@ impl Promotion {
         format!(
             "proxy-[{}] resync slots failed: clients may write through it to server-[{}], which \
              may be alive and stays the master; try again when the proxy answers or has been \
-             silent for some seconds, or remove it if it is dead (codis-admin --remove-proxy \
-             --token=TOKEN --force)",
+             silent for some seconds, or remove it if it is dead (codis-admin proxy remove \
+             TOKEN --force)",
             behind.join("], proxy-["),
             self.master
         )

@@ -142,7 +142,8 @@ impl Observed<'_> {
         };
         let are_ready = self.cluster.sentinel().servers.iter().all(has_monitors);
         if obstacles.is_empty() && !(are_ready && self.cluster.fence().leases) {
-            return vec!["the sentinels monitor no group yet (codis-admin --group-add)".to_owned()];
+            let why = "the sentinels monitor no group yet (codis-admin group add-server)";
+            return vec![why.to_owned()];
         }
         obstacles
     }
@@ -153,7 +154,7 @@ impl Observed<'_> {
             return vec!["ha_lease is \"off\" in dashboard.toml: set it to \"auto\"".to_owned()];
         }
         if !self.cluster.has_sentinels() {
-            return vec!["the product has no sentinels (codis-admin --sentinel-add)".to_owned()];
+            return vec!["the product has no sentinels (codis-admin sentinel add)".to_owned()];
         }
         let silent = |kind, addr| format!("{kind}-[{addr}] does not answer: start or remove it");
         let sentinels = self.cluster.sentinel().servers.iter();

@@ -141,7 +141,7 @@ async fn keys_that_no_client_can_reach_are_not_deleted() {
     stage.board.put("slots/action/create-range/X/0/11/2").await;
     let message = until_refused(&stage).await;
     assert!(
-        message.contains("1 keys of slot") && message.contains("slots-assign"),
+        message.contains("1 keys of slot") && message.contains("slots assign"),
         "{message}"
     );
     let kept = stage.sites[1].data.run(&["GET", key]);

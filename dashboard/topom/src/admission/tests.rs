@@ -109,6 +109,6 @@ fn the_heaviest_finding_decides_and_force_does_not_lift_a_refusal() {
         findings: vec![Finding::Sentinel],
     };
     let refused = sentinel.judge("s:1", 1, true).unwrap_err();
-    assert!(refused.contains("--sentinel-add") && !refused.contains("force"));
+    assert!(refused.contains("sentinel add") && !refused.contains("force"));
     assert_eq!(Probe::default().judge("s:1", 1, false).unwrap(), [""; 0]);
 }

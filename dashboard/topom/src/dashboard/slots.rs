@@ -232,7 +232,7 @@ impl Slots {
                 Outcome::Failed(format!(
                     "proxy-[{}] resync slots failed: it may serve clients, but does not accept the \
                      slot, and the slot fence does not cover it; repair it, or stop its process \
-                     and then remove it (codis-admin --remove-proxy --token=TOKEN --force)",
+                     and then remove it (codis-admin proxy remove TOKEN --force)",
                     blocking.join("], proxy-[")
                 ))
             },
