@@ -1,13 +1,13 @@
-//! Plans that level the groups, and what they need to know of the servers.
+//! Collects the weights for a rebalance from the servers, and queues its plan.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use codis_core::pins::Pins;
 use codis_runtime::peer::{self, Peer};
-use codis_topom::rebalance::{self, Plan};
-use codis_topom::{Change, Cluster, Refusal, edit};
+use codis_topom::goal::{Counted, Weights};
+use codis_topom::rebalance::Plan;
+use codis_topom::{Cluster, edit};
 use tokio::task::JoinSet;
 
 use crate::context::Context;
@@ -15,47 +15,12 @@ use crate::failure::Failure;
 use crate::keyspace;
 use crate::state::Audit;
 
+pub use codis_topom::goal::{By, Goal};
+
 /// How long a server may take to count the keys of its slots.
 const COUNT_MAX: Duration = Duration::from_secs(3);
 /// How long it may take to say how many keys there are in all: one that hangs is given up by then.
 const GREET_MAX: Duration = Duration::from_millis(700);
-
-/// What is levelled.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum By {
-    /// The number of slots, exactly as the original does.
-    Slots,
-    /// The number of slots in proportion to `maxmemory`, as Codis 2 did.
-    Memory,
-    /// The number of keys.
-    Keys,
-}
-
-/// What a plan balances, and which slots it may migrate.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Goal {
-    /// What is balanced.
-    pub by: By,
-    /// Slots with pinned databases may migrate too.
-    pub moves_pinned: bool,
-}
-
-impl From<By> for Goal {
-    fn from(by: By) -> Self {
-        let moves_pinned = false;
-        Self { by, moves_pinned }
-    }
-}
-
-/// What a plan is made from, besides the records.
-#[derive(Clone, Debug)]
-enum Weights {
-    None,
-    /// `maxmemory` of each group's master.
-    Memory(BTreeMap<u32, u64>),
-    /// The keys of each slot.
-    Keys(BTreeMap<u16, u64>),
-}
 
 /// The slots that should move.
 ///
@@ -91,21 +56,6 @@ pub async fn carry_out(
     Ok(std::mem::take(&mut *made))
 }
 
-impl Weights {
-    fn plan(&self, cluster: &Cluster, moves_pinned: bool) -> Result<Plan, Refusal> {
-        if moves_pinned {
-            let mut unpinned = cluster.clone();
-            unpinned.apply(&Change::PutPins(Pins::default()));
-            return self.plan(&unpinned, false);
-        }
-        match self {
-            Self::None => rebalance::plan(cluster),
-            Self::Memory(memory) => rebalance::by_memory(cluster, memory),
-            Self::Keys(keys) => rebalance::by_keys(cluster, keys),
-        }
-    }
-}
-
 async fn weights(context: &Context, by: By) -> Result<Weights, Failure> {
     match by {
         By::Slots => Ok(Weights::None),
@@ -128,8 +78,7 @@ fn maxmemory(context: &Context) -> BTreeMap<u32, u64> {
         .collect()
 }
 
-/// The keys of each slot at the master that owns it. A master that cannot tell by slot is taken to
-/// have the keys of sharded databases spread evenly.
+/// Counts the keys of each slot at the master that owns it.
 async fn count_all(context: &Context) -> Result<BTreeMap<u16, u64>, Failure> {
     let cluster = context.state.cluster();
     let mut counting = JoinSet::new();
@@ -148,44 +97,9 @@ async fn count_all(context: &Context) -> Result<BTreeMap<u16, u64>, Failure> {
     let mut keys: BTreeMap<u16, u64> = BTreeMap::new();
     while let Some(counted) = counting.join_next().await {
         let (group, counted) = counted.map_err(|error| Failure::new(error.to_string()))?;
-        let owned: BTreeSet<u16> = cluster
-            .slots()
-            .iter()
-            .filter(|slot| slot.group_id == group)
-            .map(|slot| slot.id)
-            .collect();
-        match counted? {
-            Counted::BySlot(slots) => {
-                keys.extend(slots.into_iter().filter(|(slot, _)| owned.contains(slot)));
-            }
-            Counted::ByDatabase(dbs) => {
-                let mut sum = 0;
-                for (db, count) in dbs {
-                    match u16::try_from(db)
-                        .ok()
-                        .and_then(|db| cluster.pins().slot(db))
-                    {
-                        Some(slot) if owned.contains(&slot.get()) => {
-                            *keys.entry(slot.get()).or_default() += count;
-                        }
-                        // A copy that the group does not serve.
-                        Some(_) => {}
-                        None => sum += count,
-                    }
-                }
-                let each = sum / u64::try_from(owned.len().max(1)).unwrap_or(1);
-                for slot in owned {
-                    *keys.entry(slot).or_default() += each;
-                }
-            }
-        }
+        counted?.add_to(&mut keys, &cluster, group);
     }
     Ok(keys)
-}
-
-enum Counted {
-    BySlot(BTreeMap<u16, u64>),
-    ByDatabase(BTreeMap<u32, u64>),
 }
 
 async fn count(addr: &str, login: &peer::Login) -> Result<Counted, peer::Error> {

@@ -21,6 +21,7 @@ pub mod edit;
 pub mod forget;
 pub mod form;
 pub mod forms;
+pub mod goal;
 pub mod handover;
 pub mod inquiry;
 pub mod leader;
