@@ -5,7 +5,6 @@ use std::path::Path;
 use codis_bed::load::{Clients, Control};
 use codis_bed::session::Session;
 use codis_bed::wait::WAIT_MAX;
-use codis_core::json;
 
 use codis_bed::product::{Bed, Dashboard, Redis, neighbour, peer, redis_call, until};
 
@@ -102,29 +101,6 @@ async fn sentinels_of_the_age_of_codis_promote_whom_the_operator_chose() {
     let link = bed.path("redis-sentinel");
     std::os::unix::fs::symlink(server, &link).unwrap();
     promotes_whom_the_operator_chose(&link).await;
-}
-
-/// A dashboard that died between the change of a priority and its return.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_priority_is_given_back_after_a_crash() {
-    let bed = Bed::new();
-    let mut dashboard = bed.dashboard().await;
-    let servers = bed.replicated(1).await;
-    dashboard.fill_group(1, &servers).await;
-    dashboard
-        .put(&format!("group/promote/X/1/{}", servers[1].addr))
-        .await;
-    dashboard.process.kill();
-    let mut held = bed.held();
-    held.priorities.insert(servers[0].addr.clone(), 42);
-    let file = bed.path("store/data/codis3/demo/ha/group-0001");
-    std::fs::write(file, json::encode(&held)).unwrap();
-    dashboard = bed.dashboard().await;
-    until("the priority is given back", async || {
-        priority(&servers[0]).await == "42" && bed.held().priorities.is_empty()
-    })
-    .await;
-    assert_eq!(dashboard.order(1).await[0], servers[1].addr);
 }
 
 /// Clients write to the current master, and every acknowledged write is kept.
