@@ -69,7 +69,7 @@ pub async fn resync(context: &Context, audit: Audit, group: u32) -> Result<(), F
     Ok(())
 }
 
-/// The same for every group at once.
+/// Like [`resync`], for all groups at once.
 pub async fn resync_all(context: &Context, audit: Audit) -> Result<(), Failure> {
     let view = context.state.view();
     let groups: Vec<u32> = view.cluster.groups().map(|group| group.id).collect();
@@ -96,7 +96,7 @@ pub async fn settled(context: &Context, slots: &[u16], revision: u64) -> Result<
     settled_within(context, slots, revision, WAIT_MAX).await
 }
 
-/// The same for at most `limit`.
+/// Like [`settled`], with the time limit `limit`.
 ///
 /// # Errors
 /// As [`settled`].

@@ -9,9 +9,9 @@
 //! Of several dashboards one leads, under a term that every write and every call to a proxy carries
 //! ([`lease`], [`store`]); the others pass calls on to it ([`standby`]).
 //!
-//! Invariants: no lock is held over a network call; a change is stored before anybody acts on it;
-//! the epoch of a group never falls; nothing of a term outlives it; no API call waits longer than
-//! its stated limit for a peer.
+//! Invariants: no lock is held across a network call; a change is stored before it takes effect;
+//! the epoch of a group never falls; nothing of a term outlives it; no API call waits for a peer
+//! longer than its stated limit.
 
 #![forbid(unsafe_code)]
 

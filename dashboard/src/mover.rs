@@ -1,4 +1,4 @@
-//! Slots on their way: the statistics, and whether the servers can move them.
+//! Migrations: their statistics, and how the servers can migrate a slot.
 
 mod capabilities;
 

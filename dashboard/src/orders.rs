@@ -95,7 +95,7 @@ fn is_discarded(why: &str) -> bool {
     why.contains("EXECABORT") || why.to_lowercase().contains("unknown command")
 }
 
-/// The one command that changes whom a server follows, by one of its names.
+/// Builds `SLAVEOF` or `REPLICAOF`, depending on `name`.
 fn slaveof(name: &str, master: Option<&str>) -> Result<Cmd, Error> {
     let mut command = redis::cmd(name);
     match master.map(str::parse::<Addr>) {

@@ -42,7 +42,7 @@ pub struct Polls {
     lacking: Mutex<BTreeMap<String, Lacking>>,
     /// Servers that can move slots.
     movers: Movers,
-    /// When a codis-ha read the figures last.
+    /// When a codis-ha last read the statistics.
     supervised: Mutex<Option<Instant>>,
     /// Notified after each poll of a sentinel, by its address.
     asked: Mutex<BTreeMap<String, Arc<Notify>>>,
@@ -69,12 +69,12 @@ impl Polls {
         held(&self.asked).retain(|addr, _| sentinels.contains(addr));
     }
 
-    /// A server that was asked at `asked` gave its figures, or did not.
+    /// Stores the outcome of a server's poll that began at `asked`.
     pub fn handle_server(&self, addr: &str, outcome: Outcome<Info>, asked: Instant) {
         held(&self.servers).insert_asked(addr, outcome, unixtime(), asked);
     }
 
-    /// A sentinel gave its figures, or did not.
+    /// Stores the outcome of a sentinel's poll.
     pub fn handle_sentinel(&self, addr: &str, outcome: Outcome<SentinelStats>) {
         if let Ok(stats) = &outcome {
             self.learn(stats);
@@ -154,7 +154,7 @@ impl Polls {
         traffic.map(|it| it.held).sum()
     }
 
-    /// A proxy gave its figures, or did not.
+    /// Stores the outcome of a proxy's poll.
     pub fn handle_proxy(&self, token: &str, outcome: Outcome<ProxyStats>) {
         held(&self.proxies).insert(token, outcome, unixtime());
     }
@@ -172,7 +172,7 @@ impl Polls {
         fields.get("maxmemory")?.parse().ok()
     }
 
-    /// The last figures of one server, unless it failed to give them.
+    /// Returns the `INFO` of a server, unless its last poll failed.
     pub fn server(&self, addr: &str) -> Option<Fields> {
         let servers = held(&self.servers);
         servers.newest(addr).map(Info::fields)
@@ -222,7 +222,7 @@ impl Polls {
         ]
     }
 
-    /// How often a worker of each proxy stood still, by token; of those that say so.
+    /// Returns the number of worker stalls by token, for the proxies that report it.
     pub fn stalls(&self) -> BTreeMap<String, u64> {
         let proxies = held(&self.proxies);
         let stalls = proxies

@@ -18,8 +18,8 @@ use crate::failure::Failure;
 use crate::pollers;
 use crate::state::Audit;
 
-/// How long a promotion may take with what comes after it: one that the proxies took at once ends
-/// when the figures show it, and no other one lasts longer for them.
+/// How long a promotion may take, including the wait for the statistics to show it. A promotion
+/// that takes longer gets only the minimum wait.
 const SETTLED_MAX: Duration = Duration::from_millis(850);
 /// How long the servers are asked at least.
 const SETTLE_MIN: Duration = Duration::from_millis(100);

@@ -36,7 +36,7 @@ pub struct ProxyApi {
     run: u64,
 }
 
-/// Asks one proxy for its figures.
+/// Polls the statistics of one proxy.
 #[derive(Debug)]
 pub struct StatsLine {
     connection: Connection,
@@ -49,7 +49,7 @@ impl StatsLine {
         self.connection.addr() == addr
     }
 
-    /// Its figures, without the expensive ones.
+    /// Returns the statistics, without the expensive ones.
     pub async fn ask(&mut self) -> Result<ProxyStats, ClientError> {
         self.connection.get(&self.path).await
     }
@@ -97,7 +97,7 @@ impl ProxyApi {
         Ok(Box::new(proxy))
     }
 
-    /// A connection over which a proxy is asked for its figures.
+    /// Returns a connection for polling the statistics of a proxy.
     pub fn stats_line(&self, proxy: &Proxy) -> StatsLine {
         StatsLine {
             connection: self
@@ -161,7 +161,7 @@ impl ProxyApi {
             .await
     }
 
-    /// Says that it holds the routes of now, although it stood still so often.
+    /// Confirms that the proxy has the current routes after this number of stalls.
     pub async fn lift_fence(&self, proxy: &Proxy, stalls: u64) -> Result<(), ClientError> {
         let path = format!("/api/proxy/fence/{}/{stalls}", self.xauth(&proxy.token));
         let client = self.client.with_total_timeout(STATS_MAX);
@@ -169,7 +169,7 @@ impl ProxyApi {
             .await
     }
 
-    /// Lets it take clients.
+    /// Lets the proxy accept clients.
     pub async fn start(&self, audit: &Audit, proxy: &Proxy) -> Result<(), ClientError> {
         self.put(audit, proxy, "start").await
     }

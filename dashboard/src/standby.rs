@@ -32,7 +32,7 @@ use crate::polls::unixtime;
 use crate::store::Store;
 use proof::Proof;
 
-/// Where any dashboard of ours says who leads.
+/// The route at which each dashboard reports the leader.
 pub const LEADER_PATH: &str = "/topom/leader";
 /// Says that a dashboard passed the call on, so that the next one does not.
 pub const FORWARDED: HeaderName = HeaderName::from_static("x-codis-forwarded");
@@ -45,11 +45,11 @@ const DIAL_MAX: Duration = Duration::from_millis(500);
 const READ_MAX: Duration = Duration::from_millis(500);
 /// How long it may take for the rest of that answer.
 const READ_BODY_MAX: Duration = Duration::from_secs(2);
-/// How long it may take to carry out any other call: more than any call of ours takes.
+/// How long the leader may take for any other call: longer than any call needs.
 const CALL_MAX: Duration = Duration::from_secs(120);
 /// How often the records are read.
 const READ_EVERY: Duration = Duration::from_secs(5);
-/// The largest answer that is kept in memory on its way.
+/// The largest forwarded response that is buffered.
 const BODY_BYTES_MAX: usize = codis_runtime::http::RESPONSE_BYTES_MAX;
 
 /// What a dashboard knows about who leads.

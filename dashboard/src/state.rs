@@ -1,4 +1,4 @@
-//! The way to the machine of a dashboard that leads: requests go in, and snapshots come out.
+//! The handle of a leading dashboard's machine: requests go in, and snapshots come out.
 //!
 //! [`codis_topom::Dashboard`] has the records and decides; one task owns it ([`crate::owner`]).
 //! Readers use the newest snapshot and never wait.
@@ -46,7 +46,7 @@ impl From<Error> for Failure {
 pub struct Shown {
     /// How far each proxy is, by token.
     pub proxies: BTreeMap<String, ProxyState>,
-    /// How far slots on their way are.
+    /// The progress of the migrations.
     pub slots: SlotsState,
     /// What the sentinels say.
     pub sentinels: SentinelsState,
@@ -61,7 +61,7 @@ pub enum Message {
     Happened(Input),
 }
 
-/// The way there. Clones lead to the same one.
+/// The handle. Clones refer to the same machine.
 #[derive(Clone, Debug)]
 pub struct State {
     messages: mpsc::Sender<Message>,
@@ -70,7 +70,7 @@ pub struct State {
 }
 
 impl State {
-    /// The way to the owner that takes these messages and publishes there.
+    /// Creates a handle from the owner's channels.
     pub const fn new(
         messages: mpsc::Sender<Message>,
         view: watch::Receiver<View>,
@@ -223,7 +223,7 @@ impl State {
         self.done(Request::Run(audit, task)).await
     }
 
-    /// Looks into what the sentinels say against the records.
+    /// Resolves the conflicts between the sentinels' reports and the records.
     ///
     /// # Errors
     /// The dashboard stops.
@@ -231,7 +231,7 @@ impl State {
         self.done(Request::Settle).await
     }
 
-    /// A sentinel said something.
+    /// Passes on a sentinel's report.
     pub async fn handle_said(&self, said: Said) {
         self.happened(Input::Said(said)).await;
     }

@@ -38,7 +38,7 @@ pub fn stats(context: &Context) -> Stats {
     with_servers(context, context.polls.servers())
 }
 
-/// The same with these answers of the servers.
+/// Like [`stats`], with these polls of the servers.
 pub fn with_servers(context: &Context, servers: BTreeMap<String, ServerStats>) -> Stats {
     // Taken first, so that the judge sees the records and the counters of proxies in order.
     let mut judge = context.health.judge();

@@ -59,7 +59,7 @@ impl Connections {
         }
     }
 
-    /// Moves some keys of a slot, and looks for the next database when none are left.
+    /// Migrates some keys of a slot, and finds the next database when none are left.
     ///
     /// # Errors
     /// The source refused or did not answer; it may or may not have moved keys.

@@ -20,7 +20,7 @@ use crate::proxies::StatsLine;
 /// Connections to proxies that are kept from one call to the next, by token.
 #[derive(Debug, Default)]
 pub struct Kept {
-    /// Those over which figures are asked for.
+    /// The connections for polling statistics.
     lines: Mutex<BTreeMap<String, StatsLine>>,
     /// Those that a kernel took, for the probe that follows.
     probes: Mutex<BTreeMap<String, TcpStream>>,
@@ -117,7 +117,7 @@ async fn send_write_ack(context: &Context, proxy: &Proxy) -> Result<(), ProxyFai
     }
 }
 
-/// Asks for the figures of a proxy, and keeps them for those who read statistics.
+/// Polls the statistics of a proxy, and stores them for readers.
 async fn stats(context: &Context, kept: &Kept, proxy: &Proxy) -> Result<ProxyAnswer, ClientError> {
     let known = held(&kept.lines).remove(&proxy.token);
     let known = known.filter(|line| line.leads_to(&proxy.admin_addr));

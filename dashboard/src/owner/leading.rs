@@ -1,5 +1,5 @@
-//! The way to the lead and back: takes and releases the lock, raises the term, begins and ends all
-//! that belongs to it.
+//! Gaining and losing leadership: takes and releases the lock, raises the term, and starts and ends
+//! its tasks.
 
 use std::future::Future;
 use std::pin::Pin;

@@ -19,8 +19,8 @@ pub struct Followed {
 }
 
 impl Followed {
-    /// Whom a replica follows, if their link is up: then it has sent its master the password of the
-    /// product already.
+    /// Returns the master of a replica whose link is up. The replica has then already sent that
+    /// master the password of the product.
     pub fn master_in(info: &Fields) -> Option<String> {
         let is_up = info.get("master_link_status")? == "up";
         master_of(info).filter(|_| is_up)

@@ -12,7 +12,7 @@ use crate::polls::aged::Failure;
 use codis_runtime::peer::{Error, Peer, diagnose};
 use codis_runtime::sentinels;
 
-/// Asks the sentinel for ever.
+/// Polls the sentinel until the task is aborted.
 pub async fn poll(context: Arc<Context>, addr: String) {
     let turn = context.polls.pace().turn();
     let mut connection = None;

@@ -15,7 +15,7 @@ use codis_runtime::peer::{Connection, Error, Info, diagnose};
 /// How often a group is asked that has a new master.
 const SETTLE_EVERY: Duration = Duration::from_millis(30);
 
-/// Asks the server for ever.
+/// Polls the server until the task is aborted.
 pub async fn poll(context: Arc<Context>, addr: String) {
     let turn = context.polls.pace().turn();
     let mut connection = None;

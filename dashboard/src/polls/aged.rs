@@ -1,8 +1,8 @@
 //! The last answers of peers, and of those that do not answer the last good one.
 //!
-//! A peer that hangs is shown as it was, with an age, not as nothing: an operator at night wants to
-//! know what it was doing. The members of the original keep their meaning; age and last good answer
-//! are further ones, and there only while a peer is stale.
+//! A peer that hangs is shown with its last state and its age, because an operator needs to know
+//! what it was doing. The fields of Codis 3.2 keep their meaning; the age and the last good answer
+//! are additional fields, present only while a peer is stale.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,7 +48,7 @@ pub enum Failure {
     Error(String),
 }
 
-/// What came of asking a peer once.
+/// The outcome of one poll.
 pub type Outcome<F> = Result<F, Failure>;
 
 /// The answers of one kind of peer, by address or token.
@@ -78,12 +78,12 @@ impl<F> Default for Answers<F> {
 }
 
 impl<F: PeerStats> Answers<F> {
-    /// Takes what came of asking a peer; `unixtime` is now for people.
+    /// Stores the outcome of a poll. `unixtime` is the current time, for display.
     pub fn insert(&mut self, key: &str, outcome: Outcome<F>, unixtime: i64) {
         self.insert_at(key, outcome, unixtime, Instant::now());
     }
 
-    /// The same where several ask: what was `asked` before that which is held is older, and
+    /// Like [`Self::insert`], for concurrent polls: one that began before the stored one is
     /// dropped.
     pub fn insert_asked(&mut self, key: &str, outcome: Outcome<F>, unixtime: i64, asked: Instant) {
         if self.peers.get(key).is_none_or(|held| held.asked <= asked) {
@@ -208,7 +208,7 @@ impl<F: PeerStats> Aged<F> {
     }
 }
 
-/// A copy for a reader, who needs a while: the figures themselves are shared.
+/// A cheap copy for a slow reader: the statistics themselves are shared.
 impl<F> Clone for Answers<F> {
     fn clone(&self) -> Self {
         let aged = |(key, aged): (&String, &Aged<F>)| {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::{Polls, held};
 
-/// For so long a server is not asked again.
+/// How long a server's answer is cached.
 const KNOWN_FOR: Duration = Duration::from_secs(10);
 
 /// By address, with when it was asked.
@@ -14,14 +14,14 @@ const KNOWN_FOR: Duration = Duration::from_secs(10);
 pub struct Movers(Mutex<BTreeMap<String, (Instant, bool)>>);
 
 impl Polls {
-    /// Whether a server has the commands, if it said so a short while ago.
+    /// Returns whether a server has the commands, if that is cached.
     pub fn is_mover(&self, addr: &str) -> Option<bool> {
         let known = held(&self.movers.0);
         let (at, is_mover) = known.get(addr)?;
         (at.elapsed() < KNOWN_FOR).then_some(*is_mover)
     }
 
-    /// A server said whether it has them.
+    /// Caches whether a server has the commands.
     pub fn handle_mover(&self, addr: &str, is_mover: bool) {
         let mut known = held(&self.movers.0);
         known.retain(|_, (at, _)| at.elapsed() < KNOWN_FOR);

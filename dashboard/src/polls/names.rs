@@ -46,7 +46,7 @@ impl Polls {
         aliases.server_at(addr).map(str::to_owned)
     }
 
-    /// Has the figures of a server name its master as the records do.
+    /// Replaces the master's address in a server's statistics with the one in the records.
     pub(super) fn name_master(&self, figures: &mut ServerStats) {
         if let Some(master) = figures.stats.get_mut("master_addr")
             && let Some(known) = self.on_record(master)

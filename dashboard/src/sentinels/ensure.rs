@@ -70,7 +70,7 @@ impl SentinelSync {
         by_other_names(context, cluster, &mut wanted);
         let mut peer = connect(&self.addr, settings).await?;
         if let Some(why) = crate::write_ack::check_sentinel(context, &mut peer).await? {
-            // It has replaced one of ours. With monitors it could promote any replica.
+            // It has replaced a codis-sentinel. With monitors it could promote any replica.
             forget(context, audit, &self.addr).await?;
             return Err(Error::Refused(why));
         }

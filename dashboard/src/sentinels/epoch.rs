@@ -19,7 +19,7 @@ use crate::orders;
 use crate::state::Audit;
 use codis_runtime::peer::{Error, Peer};
 
-/// For whom the vote is: an id that no sentinel has.
+/// The candidate of the vote: an id that no sentinel has.
 const NOBODY: &str = "0000000000000000000000000000000000000000";
 
 /// Makes a stock sentinel hold `epoch`, if it holds a lower one.

@@ -31,7 +31,7 @@ pub async fn listen_all(context: Arc<Context>) {
     }
 }
 
-/// The same with masters named as the records name them.
+/// Translates the addresses of masters to those in the records.
 fn by_record(context: &Context, said: Said) -> dashboard::Said {
     match said {
         Said::Record(mut record) => {

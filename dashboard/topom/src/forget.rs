@@ -43,7 +43,7 @@ pub struct Finding {
 }
 
 impl ObservedGroup<'_> {
-    /// Looks for such replicas.
+    /// Finds the replicas and sentinels that should be forgotten.
     pub fn judge(&self) -> Finding {
         let mut finding = Finding::default();
         let all = self.shown.len();

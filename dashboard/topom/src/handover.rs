@@ -25,7 +25,7 @@ use codis_core::time::Time;
 
 use crate::{Cluster, Refusal};
 
-/// How long the pair may take after one of ours took the order.
+/// How long the adoption may take after a codis-sentinel accepted the command.
 const WAIT: Duration = Duration::from_secs(10);
 /// How long it may take after a stock one did: they poll, and tell of it at the end.
 const WAIT_STOCK: Duration = Duration::from_secs(30);
@@ -39,7 +39,7 @@ pub enum Manner {
     Plain,
 }
 
-/// What a sentinel said to an order.
+/// A sentinel's reply to the command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// It does it.
@@ -80,7 +80,7 @@ pub enum Failure {
     Refused {
         /// The candidate.
         server: String,
-        /// What each said.
+        /// The reply of each sentinel.
         reasons: String,
     },
     /// The order was taken and the pair did not come.
@@ -179,7 +179,7 @@ impl Handover {
         Ok(handover)
     }
 
-    /// What a sentinel said to an order.
+    /// Handles a sentinel's reply to the command.
     pub fn handle_answer(&mut self, now: Time, sentinel: &str, manner: Manner, answer: Answer) {
         if self.state != State::Ordering {
             return;

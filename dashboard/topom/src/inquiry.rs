@@ -21,7 +21,7 @@ pub const CATCH_UP_EVERY: Duration = Duration::from_millis(10);
 /// What a server showed when it was asked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServerState {
-    /// What it said of itself.
+    /// The state that it reported.
     Info(ServerInfo),
     /// It takes connections, and was not asked anything.
     Listens,
@@ -34,7 +34,7 @@ pub enum ServerState {
 /// What a server says of itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerInfo {
-    /// Whom it follows.
+    /// Its master.
     pub follows: Follows,
     /// Whether its link to that one is up.
     pub linked: bool,
@@ -44,7 +44,7 @@ pub struct ServerInfo {
     pub offset: Option<u64>,
 }
 
-/// Whom a server follows.
+/// The master of a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Follows {
     /// It is a master.
@@ -67,7 +67,7 @@ pub enum Silent {
 /// What the shell must do. One effect is out at a time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Look whether anybody listens at this address.
+    /// Check whether a process listens at this address.
     Knock(String),
     /// Ask the server of this address what it is.
     Ask(String),

@@ -68,14 +68,14 @@ pub enum Effect {
     Follow {
         /// The servers.
         servers: Vec<String>,
-        /// Whom they follow.
+        /// Their new master.
         master: String,
     },
     /// Reply to the caller.
     Done(Result<(), Failure>),
 }
 
-/// What came of an effect.
+/// The outcome of an effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
     /// It is done.
@@ -221,7 +221,7 @@ impl Promotion {
         promotion
     }
 
-    /// What came of the effect that is out.
+    /// Handles the outcome of the pending effect.
     pub fn handle(&mut self, input: Input) {
         match (self.state.clone(), input) {
             (State::Done, _) => {}

@@ -1,7 +1,7 @@
 //! What one sentinel should watch, against what it does watch.
 //!
-//! The answer is a list of orders that change only what differs. The original removes all monitors
-//! and adds them again, and the sentinel forgets the replicas: a master that dies in the next
+//! The result is a list of orders that change only what differs. Codis 3.2 removes all monitors and
+//! adds them again, so the sentinel forgets the replicas, and a master that dies in the next
 //! seconds is not failed over. Here a monitor is removed only when the group is gone, or when the
 //! sentinel insists on another master at an epoch that is not above the stored one.
 //!
@@ -94,9 +94,10 @@ impl Wanted {
         Some(Vec::from_iter(servers).join(","))
     }
 
-    /// Chooses among the addresses of the master: `also` has the other ones, and `shown` those at
-    /// which so many `sentinels` watch it. They only agree that a server is down when they have one
-    /// address for it, so all are to have the one of most of them, and ours while none has that.
+    /// Chooses among the addresses of the master. `also` has its other addresses, `shown` has those
+    /// that the sentinels monitor, and `sentinels` is their number. Sentinels agree that a server
+    /// is down only if they use the same address, so all get the majority's address, or ours if
+    /// there is no majority.
     pub fn choose(
         &mut self,
         also: BTreeSet<String>,
@@ -118,7 +119,7 @@ impl Wanted {
         }
         self.also = also;
         if most.is_some() || differ {
-            // Not all sentinels take names, and those that do know whom they stand for.
+            // Not all sentinels accept names, and those that do resolve them.
             self.also.retain(|addr| number(addr).is_none());
         }
     }
@@ -211,7 +212,7 @@ impl fmt::Debug for Order {
 pub struct Plan {
     /// To be carried out in order.
     pub orders: Vec<Order>,
-    /// Monitors that name another master, which the sentinel's peers may still put right.
+    /// Monitors that name another master, which the sentinel's peers may still correct.
     pub moved: BTreeSet<String>,
 }
 

@@ -146,7 +146,7 @@ impl Batch {
         (view, recorded, ended)
     }
 
-    /// The store did not take it, or did and has not said so.
+    /// Handles a commit that failed, or whose outcome is unknown.
     pub fn failed(self, now: Time, failure: StoreFailure) -> (Recorded, Vec<Ended>) {
         let mut edits = Vec::new();
         let mut ended = Vec::new();

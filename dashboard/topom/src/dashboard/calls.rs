@@ -40,7 +40,7 @@ pub enum Purpose {
     Watcher(String, Vec<String>),
     /// A sentinel that is to forget the product.
     Leaving(String),
-    /// A slot on its way.
+    /// A migrating slot.
     Slot(u16),
     /// Whether a slot can set out, and how.
     CanMove(u16),
@@ -59,7 +59,7 @@ pub enum Purpose {
     Sync(String),
     /// A job, and the index among the calls of its step.
     Job(u64, usize),
-    /// One of two servers that are both said to be master.
+    /// One of two servers that are both reported as the master.
     Conflict {
         /// The group.
         group: u32,
@@ -84,7 +84,7 @@ pub struct RowCall {
 /// What shows whether a proxy is well.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sign {
-    /// Its figures.
+    /// Its statistics.
     Stats,
     /// Whether its kernel takes connections, before the probe.
     Connect,
@@ -97,7 +97,7 @@ pub enum Sign {
     ConnectAgain,
     /// Whether it serves on.
     Fence {
-        /// After so many stalls.
+        /// The number of stalls.
         stalls: u64,
     },
 }

@@ -6,7 +6,7 @@ use super::calls::Calls;
 use super::proxies::Proxies;
 use super::records::Owner;
 
-/// The time, the records, the proxies, and the way out.
+/// The time, the records, the proxies, and the outgoing calls.
 #[derive(Debug)]
 pub struct Context {
     /// Now.

@@ -135,7 +135,7 @@ pub enum Call {
         /// The master of the source.
         source: String,
     },
-    /// Look whether anybody listens at the address of a server:
+    /// Check whether a process listens at the address of a server:
     /// [`Answer::Server`](super::Answer::Server).
     Knock {
         /// The server.
@@ -165,7 +165,7 @@ pub enum Call {
         audit: Audit,
         /// The server.
         server: String,
-        /// Whom it is to follow.
+        /// The master to replicate.
         master: Option<String>,
     },
     /// Call a server: [`Answer::Read`](super::Answer::Read).
@@ -193,7 +193,7 @@ pub enum Call {
 /// A call to a proxy.
 #[derive(Clone, Debug)]
 pub enum ProxyCall {
-    /// Its figures.
+    /// Read its statistics.
     Stats,
     /// Open a connection of its own.
     Connect {
@@ -215,12 +215,12 @@ pub enum ProxyCall {
         /// The routes of all slots at the revision of these forms.
         layout: Arc<Layout>,
     },
-    /// It holds the routes of now, although its workers stood still so often.
+    /// Confirm that it has the current routes after this number of stalls.
     LiftFence {
         /// How often.
         stalls: u64,
     },
-    /// Take clients.
+    /// Accept clients.
     Start(Audit),
     /// End.
     Shutdown(Audit),

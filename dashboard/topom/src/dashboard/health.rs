@@ -23,7 +23,7 @@ const EVERY: Duration = Duration::from_secs(1);
 /// Proxies have their turns within the second, so that not all are asked at once. The turns are
 /// few: those of one turn wake the process up together.
 const TURNS: u64 = 4;
-/// How long figures may take.
+/// The time limit of a poll.
 const STATS_MAX: Duration = Duration::from_secs(1);
 /// How long a probe may stay out; then another one is sent.
 const PROBE_MAX: Duration = Duration::from_secs(600);
@@ -43,7 +43,7 @@ enum State {
 struct Patient {
     turn: u64,
     state: State,
-    /// When the figures that were asked for are late.
+    /// When the current poll becomes late.
     late_at: Option<Time>,
     /// A probe is sought, or is out.
     is_tested: bool,
@@ -51,7 +51,7 @@ struct Patient {
     silent_at: Option<Time>,
     /// The probe that is out: when it was sent, and the call.
     probe: Option<(Time, u64)>,
-    /// Its last figures say that it takes no clients.
+    /// Its last poll shows that it accepts no clients.
     is_idle: bool,
 }
 
@@ -62,7 +62,7 @@ pub struct Health {
     of: BTreeMap<String, Patient>,
     turns: u64,
     idle: Vec<String>,
-    /// The records that were looked at last.
+    /// The revision of the records that was last checked.
     revision: u64,
 }
 
@@ -262,7 +262,7 @@ impl Patient {
         self.state = State::Waiting { until };
     }
 
-    /// Takes the figures of the proxy; true when it must catch up first.
+    /// Handles the statistics of the proxy. Returns true if it must catch up first.
     fn asked(
         &mut self,
         token: &str,
@@ -313,8 +313,8 @@ impl Patient {
         true
     }
 
-    /// The kernel of a proxy that is late took a connection: the probe leaves, and is waited for
-    /// so long. Or it took none.
+    /// Handles the connection attempt to a late proxy. If its kernel accepted the connection, the
+    /// probe is sent and its deadline starts.
     fn connected(&mut self, token: &str, silent_max: Option<Duration>, cx: &mut Context) {
         let sent = cx.now;
         let (Some(silent_max), Some(pulse)) = (silent_max, cx.proxies.pulse(token)) else {

@@ -55,7 +55,7 @@ pub enum Input {
     LockLost(String),
     /// A proxy or the store refused a call because another dashboard leads.
     Refused {
-        /// Who, and what it said.
+        /// The peer and its error.
         why: String,
         /// The higher term that it named.
         seen: Option<Term>,
@@ -76,8 +76,7 @@ pub enum Input {
         /// What is wanted.
         request: Request,
     },
-    /// A sentinel on record said something. It names servers as the records do, where these are
-    /// known by other addresses.
+    /// A report of a sentinel on record. Its addresses are translated to those in the records.
     Said(Said),
     /// A sentinel was compared with the records of a revision, and given what it lacked.
     Compared {
@@ -112,7 +111,7 @@ pub enum SyncStatus {
     Refusing,
 }
 
-/// What a sentinel said.
+/// A report of a sentinel.
 #[derive(Clone, Debug)]
 pub enum Said {
     /// The record of a group.
@@ -196,7 +195,7 @@ pub enum Request {
         /// Even if it does not answer.
         force: bool,
     },
-    /// What sentinels say against the records is to be looked into now: [`Reply::Done`].
+    /// Resolve the conflicts between the sentinels' reports and the records now: [`Reply::Done`].
     Settle,
     /// A change of pins: [`Reply::Done`].
     Pins(Audit, PinChange),
@@ -270,7 +269,7 @@ impl fmt::Debug for Request {
     }
 }
 
-/// A snapshot: the records after so many changes.
+/// A snapshot of the records at one revision.
 #[derive(Clone, Debug)]
 pub struct View {
     /// Grows with each change.
@@ -373,7 +372,7 @@ pub enum Answer {
     Proxy(Result<ProxyAnswer, ProxyFailure>),
     /// The record of the proxy at an address, or the step that failed and why.
     Identity(Result<Box<Proxy>, (String, String)>),
-    /// What came of a step of a slot.
+    /// The outcome of a step of a migration.
     Slot(mover::Outcome),
     /// What a server showed.
     Server(ServerState),
@@ -407,7 +406,7 @@ pub enum Way {
 pub enum ProxyAnswer {
     /// It is done.
     Done,
-    /// Its figures.
+    /// Its statistics.
     Stats(ProxyFigures),
     /// One word for its slots.
     Digest(String),
@@ -415,14 +414,14 @@ pub enum ProxyAnswer {
     Slots(Vec<Slot>),
 }
 
-/// What the figures of a proxy say to a dashboard.
+/// The statistics of a proxy that the machine needs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProxyFigures {
     /// It runs and takes no clients: it was just started.
     pub is_idle: bool,
     /// After a stop it holds its clients' requests until a dashboard has spoken.
     pub stall_fence: bool,
-    /// How often its workers stood still.
+    /// How often its workers have stalled.
     pub stalls: u64,
     /// The revision of its newest layout; `None` for a proxy that does not support layouts.
     pub table: Option<Revision>,

@@ -236,7 +236,7 @@ impl Leading {
         }
     }
 
-    /// A sentinel said something.
+    /// Handles a sentinel's report.
     pub fn handle_said(&mut self, said: Said) {
         self.sentinels.handle(&mut self.cx, said);
     }

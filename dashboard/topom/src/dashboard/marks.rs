@@ -9,16 +9,16 @@ use super::context::Context;
 use super::sentinels::Sentinels;
 use crate::{Cluster, edit};
 
-/// Marked groups are looked at this often even when nothing changes.
+/// How often marked groups are checked if nothing changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a burst of changes may last. Each mark is a write to the store.
 const SETTLE: Duration = Duration::from_millis(100);
 
-/// When marks are looked at.
+/// The schedule for checking marks.
 #[derive(Debug, Default)]
 pub struct Marks {
     look_at: Option<Time>,
-    /// The records that were looked at last.
+    /// The revision of the records that was last checked.
     revision: u64,
 }
 

@@ -340,7 +340,7 @@ impl Job {
         cx.calls.call(purpose, ANSWER_MAX, call);
     }
 
-    /// Orders servers whom to follow, side by side.
+    /// Sends the servers their new role, concurrently.
     fn order(&mut self, group: u32, to: Vec<String>, master: Option<String>, cx: &mut Context) {
         self.wait = Wait::Orders(Orders {
             left: to.len(),

@@ -76,7 +76,7 @@ pub struct Proxies {
 }
 
 impl Proxies {
-    /// No proxies yet. There are so many `slots`, which migrate by `method`.
+    /// Creates an empty set. `slots` is the number of slots, which migrate by `method`.
     pub const fn new(slots: u16, method: u8) -> Self {
         Self {
             slots,
@@ -175,7 +175,7 @@ impl Proxies {
         }
     }
 
-    /// A proxy says that it is one of ours.
+    /// Records that a proxy supports the extensions of Codis HA.
     pub fn is_ours(&mut self, now: Time, token: &str) {
         if let Some(known) = self.known.get_mut(token) {
             known.row.handle_ours(now);

@@ -44,7 +44,7 @@ pub enum Caller {
     Removal(String),
     /// The master of a group that the sentinels name.
     Adoption(u32),
-    /// The same against a record of the same epoch.
+    /// Such an adoption against a record of the same epoch.
     Overruling(u32),
     /// A group whose record names another master than its topology.
     Drift(u32),
@@ -58,7 +58,7 @@ pub enum Caller {
     Nobody(&'static str),
 }
 
-/// What came of a change.
+/// The outcome of a change.
 #[derive(Debug)]
 pub struct Ended {
     /// Who asked for it.

@@ -102,7 +102,7 @@ impl Sentinels {
         self.conflicts.groups().any(|id| id == group)
     }
 
-    /// A sentinel said something, or is lost.
+    /// Handles a sentinel's report, or the loss of its connection.
     pub fn handle(&mut self, cx: &mut Context, said: Said) {
         match said {
             Said::Record(record) => self.handle_record(cx, &record),
@@ -121,7 +121,7 @@ impl Sentinels {
     }
 
     fn handle_list(&mut self, cx: &mut Context, sentinel: &str, groups: Vec<Listed>) {
-        // What a sentinel said before it left the record counts no more.
+        // A report of a sentinel that is no longer on record is ignored.
         if !self.on_record.iter().any(|known| known == sentinel) {
             return;
         }
@@ -135,8 +135,8 @@ impl Sentinels {
         }
     }
 
-    /// Judges what was said of a group. A conflict counts only when a majority is behind it: one
-    /// sentinel may be late.
+    /// Judges the reports about a group. A conflict counts only if a majority reports it, because
+    /// one sentinel may be late.
     fn consider(&mut self, cx: &mut Context, said: &Mastership, is_majority: bool) {
         let cluster = cx.records.cluster().clone();
         let Some(claim) = self.claim(&cluster, said) else {
@@ -162,8 +162,8 @@ impl Sentinels {
         }
     }
 
-    /// What was said in the words of the group's record. A server that the group does not have is
-    /// reported once.
+    /// Translates a report to the addresses in the group's record. A server that the group does not
+    /// have is logged once.
     fn claim(&mut self, cluster: &Cluster, said: &Mastership) -> Option<Mastership> {
         let known = (said.group, said.master.clone());
         match adopt::claim_for(cluster, said, |_| None) {
@@ -266,7 +266,8 @@ impl Sentinels {
         self.conflicts.handle_overruled(cx, group, outcome);
     }
 
-    /// One of two servers that are both said to be master has answered, or has not.
+    /// Handles the role, or the silence, of one of two servers that are both reported as the
+    /// master.
     pub fn handle_role(
         &mut self,
         cx: &mut Context,
@@ -276,8 +277,8 @@ impl Sentinels {
         self.conflicts.handle_role(cx, (group, is_claimed), answer);
     }
 
-    /// Looks into all conflicts at once, and answers when that is done: the sentinels are about to
-    /// be given the masters on record.
+    /// Resolves all conflicts at once and then replies, because the sentinels are about to receive
+    /// the masters on record.
     pub fn settle(&mut self, cx: &mut Context, ticket: Ticket) {
         self.conflicts.settle_all(cx, ticket);
     }

@@ -1,5 +1,5 @@
-//! Slots on their way: carries out what the [`mover`](crate::mover) decides, one effect a slot, so
-//! that no slot waits for what another one waits for.
+//! Migrations: executes what the [`mover`](crate::mover) decides. Each slot has its own effect, so
+//! no slot waits for another.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,7 +29,7 @@ const COMPLETE_MAX: Duration = Duration::from_secs(1);
 /// How long a source may take to show that it is quiet: it may be searched for keys of the slot.
 const QUIESCE_MAX: Duration = Duration::from_secs(600);
 
-/// What is shown of the slots on their way.
+/// The published state of the migrations.
 #[derive(Clone, Debug, Default)]
 pub struct SlotsState {
     /// The one line about all of them that Codis shows.
@@ -50,21 +50,21 @@ pub struct Slots {
     revisions: BTreeMap<u16, u64>,
     /// Steps whose masters are being asked whether they can move the slot.
     checked: BTreeMap<u16, Step>,
-    /// The same for those that are copied whole, whose targets are searched for keys.
+    /// Steps of copied slots whose targets are being searched for keys.
     searched: BTreeMap<u16, Step>,
     /// Calls for copies, by slot.
     copying: BTreeMap<u16, u64>,
     /// Steps that are being stored.
     storing: BTreeMap<u16, Act>,
     done: Vec<(u16, Outcome)>,
-    /// The records that were looked at last.
+    /// The revision of the records that was last checked.
     revision: u64,
-    /// They are to be looked at again.
+    /// The records must be checked again.
     is_stale: bool,
 }
 
 impl Slots {
-    /// Nothing is on its way.
+    /// Creates the state without migrations.
     pub const fn new(limits: Limits, migrate_max: Duration) -> Self {
         Self {
             mover: Mover::new(limits),

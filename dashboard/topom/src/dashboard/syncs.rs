@@ -20,7 +20,7 @@ const ORDER_MAX: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub struct Syncs {
     queue: SyncQueue,
-    /// The records that were looked at last.
+    /// The revision of the records that was last checked.
     revision: u64,
 }
 

@@ -52,7 +52,7 @@ pub struct Watchers {
     sentinels: BTreeMap<String, (u64, SyncStatus)>,
     /// The records in which the mark was cleared.
     cleared: u64,
-    /// The records that were looked at last; none when something else has changed.
+    /// The revision of the records that was last checked; 0 after any other change.
     seen: u64,
 }
 

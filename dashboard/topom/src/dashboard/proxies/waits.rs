@@ -18,7 +18,7 @@ const FENCED_MAX: Duration = Duration::from_millis(100);
 pub enum Waiter {
     /// A request.
     Ticket(Ticket),
-    /// A slot on its way.
+    /// A migrating slot.
     Slot(u16),
     /// The change of pins. Each proxy must confirm, unless the slot fence covers it.
     Pins,
@@ -28,7 +28,7 @@ pub enum Waiter {
     Fence {
         /// The proxy.
         token: String,
-        /// After so many stalls.
+        /// The number of stalls.
         stalls: u64,
     },
     /// The start of a proxy.
@@ -58,7 +58,7 @@ pub(super) struct Wait {
 }
 
 impl Wait {
-    /// When it has to be looked at again.
+    /// Returns when the wait must be checked again.
     pub(super) fn due(&self) -> Time {
         self.fenced_until.unwrap_or(self.until)
     }

@@ -32,7 +32,7 @@ struct Conflict {
     since: Time,
 }
 
-/// What two servers said, as far as they have.
+/// The roles that two servers have reported so far.
 #[derive(Debug)]
 struct Hearing {
     claim: Mastership,
@@ -45,7 +45,7 @@ struct Hearing {
 pub struct Conflicts {
     of: BTreeMap<u32, Conflict>,
     heard: BTreeMap<u32, Hearing>,
-    /// Requests that wait until nothing is being looked into.
+    /// Requests that wait until no conflict is being resolved.
     waiting: Vec<Ticket>,
 }
 
@@ -83,7 +83,7 @@ impl Conflicts {
         }
     }
 
-    /// Looks into all of them, and answers when that is done.
+    /// Resolves all conflicts, and then replies.
     pub fn settle_all(&mut self, cx: &mut Context, ticket: Ticket) {
         let claims: Vec<Mastership> = self.of.values().map(|it| it.claim.clone()).collect();
         for claim in claims {
@@ -151,7 +151,7 @@ impl Conflicts {
         }
     }
 
-    /// What the servers said is stored, or changes nothing, or is not stored.
+    /// Handles the outcome of storing the resolution of a conflict.
     pub fn handle_overruled(
         &mut self,
         cx: &mut Context,

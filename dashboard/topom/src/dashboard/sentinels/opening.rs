@@ -25,7 +25,7 @@ pub enum Opening {
         /// At most until then.
         until: Time,
     },
-    /// So many groups are still being settled.
+    /// This number of groups is still being settled.
     Settling(usize),
     /// Slots are sent.
     Open,

@@ -7,7 +7,7 @@ use codis_core::api::Blocked;
 use codis_core::time::Time;
 use codis_core::topology::Topology;
 
-/// For so long what a sentinel said of a group counts; it says it every second.
+/// How long a sentinel's report about a group is valid. It is repeated every second.
 const VALID_FOR: Duration = Duration::from_secs(5);
 
 /// What each sentinel says of each group, by its id, and when it did.
