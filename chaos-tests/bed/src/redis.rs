@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use codis_harness::query;
+use codis_cluster::query;
 use redis::{RedisResult, Value, from_redis_value};
 
 const REPLY_MAX: Duration = Duration::from_secs(10);

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use codis_cluster::process::Process;
+use codis_cluster::query;
 use codis_cluster::spec::Spec;
 use codis_core::addr::Addr;
-use codis_harness::query;
 use rustls::{ClientConfig, RootCertStore};
 
 use super::contender::{CERTIFICATE_FILE, Contender, Programs, tls_addr};

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use codis_cluster::process::Plan;
+use codis_cluster::programs::on_path;
 use codis_cluster::spec::Spec;
 use codis_core::addr::Addr;
 use codis_core::api::Slot;
 use codis_core::slot::SLOTS;
-use codis_harness::programs::on_path;
 
 /// The file with certificate and key, in the folder of a contender with TLS.
 pub(crate) const CERTIFICATE_FILE: &str = "tls.pem";

@@ -6,7 +6,7 @@ use std::io::{Read as _, Write as _};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use codis_harness::usage;
+use codis_cluster::usage;
 use rustix::process::{Resource, getrlimit};
 use serde::Serialize;
 

@@ -20,8 +20,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use codis_harness::progress::Progress;
-use codis_harness::state;
+use codis_cluster::progress::Progress;
+use codis_cluster::state;
 
 use arena::{Arena, Entrant};
 use idle::Idle;

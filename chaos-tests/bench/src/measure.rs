@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use codis_harness::usage;
+use codis_cluster::usage;
 use serde::Serialize;
 
 use super::arena::{Arena, Entrant};

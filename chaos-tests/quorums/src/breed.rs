@@ -4,7 +4,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use codis_harness::programs::Programs;
+use codis_cluster::programs::Programs;
 use serde::Serialize;
 
 /// A kind of sentinel.

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use codis_cluster::process::Process;
+use codis_cluster::query;
 use codis_cluster::spec::Spec as Daemon;
 use codis_core::addr::Addr;
-use codis_harness::query;
 
 use super::breed::{Breed, Breeds};
 

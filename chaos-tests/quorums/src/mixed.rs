@@ -8,10 +8,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use codis_cluster::progress::Progress;
+use codis_cluster::query;
+use codis_cluster::table::table;
 use codis_core::addr::Addr;
-use codis_harness::progress::Progress;
-use codis_harness::query;
-use codis_harness::table::table;
 use futures_util::StreamExt as _;
 use serde::Serialize;
 

@@ -5,11 +5,11 @@ use std::fmt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use codis_cluster::progress::Progress;
+use codis_cluster::query;
+use codis_cluster::table::table;
+use codis_cluster::usage;
 use codis_core::addr::Addr;
-use codis_harness::progress::Progress;
-use codis_harness::query;
-use codis_harness::table::table;
-use codis_harness::usage;
 use serde::Serialize;
 
 use super::breed::{Breed, Breeds};

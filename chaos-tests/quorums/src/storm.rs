@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use codis_harness::progress::Progress;
-use codis_harness::query;
-use codis_harness::table::table;
-use codis_harness::usage;
+use codis_cluster::progress::Progress;
+use codis_cluster::query;
+use codis_cluster::table::table;
+use codis_cluster::usage;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::Serialize;
 

@@ -9,9 +9,9 @@ use std::fmt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use codis_harness::progress::Progress;
-use codis_harness::query;
-use codis_harness::table::table;
+use codis_cluster::progress::Progress;
+use codis_cluster::query;
+use codis_cluster::table::table;
 use futures_util::StreamExt as _;
 use serde::Serialize;
 

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use codis_cluster::query;
 use codis_core::addr::Addr;
-use codis_harness::query;
 use futures_util::StreamExt as _;
 use tokio::sync::mpsc;
 

@@ -14,9 +14,9 @@ mod verdict;
 use std::time::Duration;
 
 use codis_cluster::layout::Net;
+use codis_cluster::progress::Progress;
 use codis_cluster::{Cluster, Options};
 use codis_core::write_ack::WriteAck;
-use codis_harness::progress::Progress;
 
 use fault::Fault;
 use stage::Stage;

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use codis_cluster::layout::Layout;
+use codis_cluster::query;
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
 use codis_core::topology::{self, Topology};
-use codis_harness::query;
 
 /// How many events are kept; the oldest go first.
 const KEPT_MAX: usize = 100_000;

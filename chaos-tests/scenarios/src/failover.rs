@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use codis_cluster::layout::Group;
+use codis_cluster::progress::Progress;
+use codis_cluster::query;
 use codis_cluster::{Cluster, Masters};
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
-use codis_harness::progress::Progress;
-use codis_harness::query;
 use codis_peers::load::{History, LaneKind, Workload, checker, read_list};
 
 use super::judge::{self, Exposure, Limit};

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use codis_cluster::layout::SPARE;
+use codis_cluster::progress::Progress;
 use codis_cluster::{Cluster, Masters};
 use codis_core::addr::Addr;
 use codis_core::api::Stats;
 use codis_core::model::ActionState;
-use codis_harness::progress::Progress;
 use codis_peers::load::{History, Lane, Op, checker};
 
 use super::failover::{AGREE_MAX, POLL, SETTLE, read_back, warm_up};

@@ -11,10 +11,10 @@ mod records;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use codis_cluster::progress::Progress;
 use codis_cluster::{Cluster, Leader, Masters};
 use codis_core::addr::Addr;
 use codis_core::records::Term;
-use codis_harness::progress::Progress;
 use codis_peers::load::Workload;
 
 use super::failover::{AGREE_MAX, POLL, SETTLE, read_back, wait_follows, warm_up};

@@ -16,9 +16,9 @@ pub mod workload;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use codis_cluster::progress::Progress;
+use codis_cluster::state;
 use codis_cluster::{Cluster, Options};
-use codis_harness::progress::Progress;
-use codis_harness::state;
 use serde::Serialize;
 
 use crate::events::Events;

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Write as _};
 
-use codis_harness::table::table;
+use codis_cluster::table::table;
 use codis_peers::load::checker::Findings;
 use comfy_table::{CellAlignment, Table};
 use serde::Serialize;

@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use codis_cluster::Cluster;
+use codis_cluster::progress::Progress;
 use codis_core::addr::Addr;
 use codis_core::epoch::Epoch;
-use codis_harness::progress::Progress;
 use codis_peers::load::{History, LaneKind, checker};
 
 use super::failover::{AGREE_MAX, GROUP, LEASES_MAX, SETTLE, read_back, warm_up};

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
 use codis_bench::{Contender, Plan, Programs, SHAPES, Shape, Size};
-use codis_harness::programs;
-use codis_harness::progress::Progress;
+use codis_cluster::programs;
+use codis_cluster::progress::Progress;
 
 /// What to measure.
 #[derive(Args)]

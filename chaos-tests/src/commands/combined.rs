@@ -11,11 +11,11 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::Args;
 use codis_cluster::process::{Plan, Process};
+use codis_cluster::progress::Progress;
+use codis_cluster::state;
+use codis_cluster::table::table;
 use codis_cluster::{Options, hosts};
 use codis_core::write_ack::WriteAck;
-use codis_harness::progress::Progress;
-use codis_harness::state;
-use codis_harness::table::table;
 use codis_scenarios::combined::{self, Outcome, Script, Verdict};
 use serde::Serialize;
 

@@ -6,11 +6,11 @@ use std::process::ExitCode;
 
 use codis_cluster::control::{Control, Who};
 use codis_cluster::layout::{Layout, Member, Net, PRODUCT, Role};
+use codis_cluster::query;
+use codis_cluster::table::table;
 use codis_core::api::Slot;
 use codis_core::model::SlotMapping;
 use codis_core::slot::SLOTS;
-use codis_harness::query;
-use codis_harness::table::table;
 use codis_runtime::http::ClientError;
 use serde::Serialize;
 

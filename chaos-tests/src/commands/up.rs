@@ -5,9 +5,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use codis_cluster::layout::{Layout, Member, Role};
+use codis_cluster::progress::Progress;
+use codis_cluster::table::table;
 use codis_cluster::{Cluster, Leader, Masters, Options};
-use codis_harness::progress::Progress;
-use codis_harness::table::table;
 
 /// How long a process that ended stays down, as a service manager would have it: long enough to
 /// watch a failover.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use codis_harness::programs::{Programs, on_path};
+use codis_cluster::programs::{Programs, on_path};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// The tool itself, with its talk to be read.

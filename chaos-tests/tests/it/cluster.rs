@@ -9,12 +9,12 @@ use codis_bed::process::{Process, Signal, neighbour};
 use codis_cluster::layout::{Group, Layout, Net};
 use codis_cluster::plans::Settings;
 use codis_cluster::ports;
+use codis_cluster::programs::Programs;
+use codis_cluster::progress::Progress;
+use codis_cluster::query;
 use codis_cluster::{Cluster, Options};
 use codis_core::addr::Addr;
 use codis_core::write_ack::WriteAck;
-use codis_harness::programs::Programs;
-use codis_harness::progress::Progress;
-use codis_harness::query;
 use codis_scenarios::{Drill, ERRORS, Limit, Report, Scenario};
 
 use crate::monitoring::prometheus::Prometheus;

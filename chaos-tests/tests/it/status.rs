@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use codis_bed::process::neighbour;
 use codis_cluster::Cluster;
-use codis_harness::progress::Progress;
+use codis_cluster::progress::Progress;
 use serde_json::Value;
 
 use crate::cluster::{ONE_AT_A_TIME, net, options};

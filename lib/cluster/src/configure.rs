@@ -2,13 +2,13 @@
 
 use std::time::{Duration, Instant};
 
+use crate::progress::Progress;
+use crate::query;
 use anyhow::Context as _;
 use codis_core::addr::Addr;
 use codis_core::api::Stats;
 use codis_core::model::{self, SlotMapping};
 use codis_core::write_ack::WriteAck;
-use codis_harness::progress::Progress;
-use codis_harness::query;
 use codis_runtime::http::ClientError;
 
 use super::Cluster;

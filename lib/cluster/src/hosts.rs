@@ -15,8 +15,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use crate::programs::on_path;
 use anyhow::Context as _;
-use codis_harness::programs::on_path;
 
 use crate::layout::{Host, Net};
 use crate::process::Plan;

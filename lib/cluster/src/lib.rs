@@ -17,11 +17,17 @@ pub mod ports;
 pub mod preflight;
 pub mod probe;
 pub mod process;
+pub mod programs;
+pub mod progress;
+pub mod query;
 mod ready;
 mod service;
 pub mod spec;
+pub mod state;
+pub mod table;
 pub mod testing;
 mod unsafe_spawn;
+pub mod usage;
 mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,15 +38,14 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use codis_core::addr::Addr;
 use codis_core::records::Term;
-use codis_harness::programs::Programs;
-use codis_harness::progress::Progress;
-use codis_harness::state;
 
 use crate::control::{Control, Who};
 use crate::hosts::Hosts;
 use crate::layout::{Layout, Member, Net, Role};
 use crate::plans::{Planner, Settings};
 use crate::process::{Process, Stopped};
+use crate::programs::Programs;
+use crate::progress::Progress;
 
 pub use views::{Masters, Opinion, Views, disagreements};
 

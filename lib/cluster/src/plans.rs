@@ -13,8 +13,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::programs::Programs;
 use codis_core::write_ack::WriteAck;
-use codis_harness::programs::Programs;
 
 use crate::conf::files;
 use crate::hosts;

@@ -5,8 +5,8 @@
 use std::path::Path;
 use std::process::Command;
 
-use codis_harness::programs::Programs;
-use codis_harness::state;
+use crate::programs::Programs;
+use crate::state;
 
 use crate::layout::Layout;
 use crate::ports;

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::query;
 use codis_core::addr::Addr;
 use codis_core::api::Slot;
 use codis_core::epoch::Epoch;
 use codis_core::topology::Topology;
-use codis_harness::query;
 
 use super::Cluster;
 use crate::control::Control;

@@ -5,8 +5,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
+use codis_cluster::query;
 use codis_core::addr::Addr;
-use codis_harness::query;
 use tokio::task::spawn_blocking;
 
 use super::{CROWD, REPLY_MAX};

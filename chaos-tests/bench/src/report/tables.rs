@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use codis_harness::table::table;
+use codis_cluster::table::table;
 use comfy_table::{CellAlignment, Table};
 
 use super::{ContenderResults, Ratios, Results};

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use codis_bench::{Contender, Plan, Programs, SHAPES, Size};
-use codis_harness::programs;
-use codis_harness::progress::Progress;
+use codis_cluster::programs;
+use codis_cluster::progress::Progress;
 
 fn plan(state: &Path) -> Plan {
     let proxy = programs::Programs::beside_this().unwrap();

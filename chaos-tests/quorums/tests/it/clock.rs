@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use codis_harness::programs::Programs;
-use codis_harness::query;
+use codis_cluster::programs::Programs;
+use codis_cluster::query;
 use codis_quorums::lab::{NAME, Spec};
 use codis_quorums::watch::Watch;
 use codis_quorums::{Breed, Breeds, Lab};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use codis_harness::programs::Programs;
-use codis_harness::progress::Progress;
+use codis_cluster::programs::Programs;
+use codis_cluster::progress::Progress;
 use codis_quorums::mixed::{self, Mix};
 use codis_quorums::times::{self, Fault};
 use codis_quorums::{Breed, Breeds, rolling, scale, storm};

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use codis_cluster::layout::Layout;
-use codis_harness::programs::Programs;
+use codis_cluster::programs::Programs;
 
 const COMMAND_MAX: Duration = Duration::from_secs(15);
 /// The heading in the status above the groups and proxies whose writes fail.

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 
 use codis_cluster::Cluster;
 use codis_cluster::layout::{Group, Host, Layout};
+use codis_cluster::programs::Programs;
+use codis_cluster::query;
 use codis_core::addr::Addr;
 use codis_core::topology::Topology;
-use codis_harness::programs::Programs;
-use codis_harness::query;
 use codis_peers::load::{Lane, Workload};
 use codis_peers::session::{PATIENCE, Session};
 use tokio::task::{JoinHandle, JoinSet};

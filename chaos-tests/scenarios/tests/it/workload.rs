@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use codis_cluster::layout::{Layout, Member, Net};
 use codis_cluster::plans::{Planner, Settings};
 use codis_cluster::process::Process;
-use codis_harness::programs::Programs;
-use codis_harness::query;
+use codis_cluster::programs::Programs;
+use codis_cluster::query;
 use codis_peers::load::{Options, Workload, checker, deliveries, read_list, read_list_in};
 use codis_scenarios::workload;
 

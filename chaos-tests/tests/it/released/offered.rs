@@ -9,8 +9,8 @@ use codis_bed::http;
 use codis_bed::process::{Process, free_port, neighbour};
 use codis_bed::wait;
 use codis_cluster::layout::Layout;
+use codis_cluster::query;
 use codis_core::addr::Addr;
-use codis_harness::query;
 
 use super::{RELEASES, listed, recorded};
 

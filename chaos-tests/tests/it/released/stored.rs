@@ -9,8 +9,8 @@ use codis_bed::http;
 use codis_bed::process::{Process, Spec, free_port, local, neighbour};
 use codis_bed::stores::{Kind, Store};
 use codis_bed::wait;
+use codis_cluster::query;
 use codis_core::addr::Addr;
-use codis_harness::query;
 use serde_json::{Value, json};
 
 use super::{RELEASES, recorded};

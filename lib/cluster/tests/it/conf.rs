@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use codis_cluster::layout::{Layout, Member, Net};
 use codis_cluster::plans::{Planner, Settings};
 use codis_cluster::process::{Process, Stopped};
+use codis_cluster::programs::Programs;
+use codis_cluster::query;
 use codis_cluster::spec::Spec;
-use codis_harness::programs::Programs;
-use codis_harness::query;
 
 const SOON: Duration = Duration::from_secs(20);
 

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use codis_cluster::layout::{Host, Member};
+use codis_cluster::query;
 use codis_core::resp::Value;
-use codis_harness::query;
 use codis_peers::session::Session;
 
 use super::{Fault, MOVING, Stage, moving_slot};

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use codis_cluster::Cluster;
 use codis_cluster::control::Control;
 use codis_cluster::layout::{Group, Member, Role};
+use codis_cluster::query;
 use codis_core::api::Problem;
 use codis_core::write_ack::WriteAck;
-use codis_harness::query;
 use codis_peers::load::{checker, deliveries, read_list_in};
 
 use super::{Condition, Fault, POLL, RESTART_AFTER, Script, Stage};
