@@ -1,4 +1,4 @@
-//! The dashboard's counters. `docs/dashboard-metrics.md` describes each one.
+//! The dashboard's counters. `docs/reference/metrics.md` describes each one.
 
 mod leadership;
 

@@ -40,7 +40,7 @@ pub fn warn_if_restricted(operator: &Operator, dir: &Path) {
         tracing::warn!(
             "the default user lacks rights, so the server may skip transactions and scripts when \
              it loads its append-only file: end that user's line with `~* &* +@all`, even if it \
-             is off (docs/server-users.md)"
+             is off (docs/security.md)"
         );
     }
 }

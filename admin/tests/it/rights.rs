@@ -287,7 +287,7 @@ async fn a_missing_right_is_named_and_stops_what_would_be_unsafe() {
         }
     };
     let advice = |command: &str, user: &str| {
-        format!("(grant {command} to user '{user}': see docs/server-users.md)")
+        format!("(grant {command} to user '{user}': see docs/security.md)")
     };
 
     // The list of clients shows whether an import is running.

@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use super::*;
 
 const SHIPPED: &str = include_str!("../../../conf/dashboard.toml");
-const PAGE: &str = include_str!("../../../docs/dashboard.md");
+const PAGE: &str = include_str!("../../../docs/reference/dashboard.md");
 /// The keys for which the shipped file deliberately differs from the default.
 const SHIPPED_OTHERWISE: [&str; 3] = [
     "coordinator_addr",

@@ -115,7 +115,7 @@ pub enum Obstacle {
     /// A server refuses the login or a command.
     #[error(
         "{server} refuses what the copy needs ({reason}): check the password, the user's ACL and \
-         rename-command; docs/server-users.md lists the rights"
+         rename-command; docs/security.md lists the rights"
     )]
     Denied {
         /// The address of the server.

@@ -194,7 +194,7 @@ fn every_metric_is_explained() {
             (name, _) => name.to_owned(),
         })
         .collect();
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/proxy-metrics.md");
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/metrics.md");
     let document = std::fs::read_to_string(file).unwrap();
     let explained: BTreeSet<String> = document
         .split('`')

@@ -91,13 +91,13 @@ fn the_shipped_file_and_the_page_have_every_key_with_its_default() {
     let shipped = shipped.filter(|line| !line.starts_with('#'));
     let shipped = shipped.filter_map(|line| line.split_once(" = "));
 
-    let page = include_str!("../../../docs/proxy-settings.md").lines();
+    let page = include_str!("../../../docs/reference/proxy-settings.md").lines();
     let page = page.filter_map(|line| line.strip_prefix("| `")?.split_once("` | `"));
     let page = page.filter_map(|(key, rest)| Some((key, rest.split_once('`')?.0)));
 
     let owned = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
     let page: BTreeMap<String, String> = page.map(owned).collect();
-    assert_eq!(page, defaults(), "docs/proxy-settings.md");
+    assert_eq!(page, defaults(), "docs/reference/proxy-settings.md");
     let keys: Vec<&str> = shipped.map(|(key, _)| key).collect();
     let missing: Vec<&String> = page
         .keys()

@@ -129,7 +129,7 @@ pub fn explain_denial(addr: &str, user: &str, command: &str, reply: &str) -> Str
     }
     let user = if user.is_empty() { "default" } else { user };
     let command = if command.is_empty() { "it" } else { command };
-    let text = format!("{reply} (grant {command} to user '{user}': see docs/server-users.md)");
+    let text = format!("{reply} (grant {command} to user '{user}': see docs/security.md)");
     let mut logged = LOGGED.lock().unwrap_or_else(PoisonError::into_inner);
     let is_due = logged.is_due(Instant::now(), format!("{addr} {text}"));
     drop(logged);
@@ -178,7 +178,7 @@ mod tests {
         assert_eq!(explain_denial("a:1", "me", "GET", "ERR no"), "ERR no");
         assert_eq!(
             explain_denial("a:1", "", "WAIT", "NOPERM no"),
-            "NOPERM no (grant WAIT to user 'default': see docs/server-users.md)"
+            "NOPERM no (grant WAIT to user 'default': see docs/security.md)"
         );
     }
 

@@ -29,7 +29,7 @@ codis_session_auth_previous: ""
 codis_coordinator_auth: ""
 # Permits changes of passwords and of TLS that clients notice: see docs/playbooks.md.
 codis_allow_outage: false
-# A file of this machine with the users of the proxies (docs/users.md). Empty: none.
+# A file of this machine with the users of the proxies (docs/security.md). Empty: none.
 codis_proxy_acl_file: ""
 
 # TLS between all processes and on their HTTP ports, and for clients on port 19443 of the proxies.
@@ -55,7 +55,7 @@ codis_extra_packages: [logrotate]
 # dashboard.toml. One command that runs longer than this causes a failover.
 codis_down_after: 5s
 
-# The receivers of failover messages: the settings of docs/alerts.md, such as `mail_to` or
+# The receivers of failover messages: the settings of docs/monitoring.md, such as `mail_to` or
 # `slack_url`. Empty: no messages. If set, sentinels accept paths of scripts from the dashboard, so
 # protect port 26379.
 codis_alerts: {}
