@@ -104,7 +104,7 @@ async fn ask(context: &Context, addr: &str) -> Result<Asked, Failure> {
 
 async fn greet(addr: &str, login: &Login) -> Result<(Peer, Fields), Error> {
     // The kind of the peer is not known yet.
-    peer::meet(addr, login, ANSWER_MAX).await
+    peer::first_login(addr, login, ANSWER_MAX).await
 }
 
 /// A sentinel has no password as a rule, so it is recognised without one.

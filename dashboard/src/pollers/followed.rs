@@ -33,7 +33,7 @@ impl Followed {
             return;
         }
         let login = context.settings.server_login();
-        let asked = peer::meet(master, &login, ANSWER_MAX);
+        let asked = peer::first_login(master, &login, ANSWER_MAX);
         if let Ok(Ok((_, shown))) = tokio::time::timeout(ANSWER_MAX, asked).await {
             context.polls.learn_one(master, &shown);
         }

@@ -33,7 +33,7 @@ pub async fn add(context: &Context, audit: Audit, addr: String) -> Result<(), Fa
     let login = context.settings.sentinel_login();
     let limit = context.settings.sentinel_client_timeout.duration();
     // Every sentinel receives the password of the servers.
-    let (mut met, info) = match peer::meet(&addr, &login, limit).await {
+    let (mut met, info) = match peer::first_login(&addr, &login, limit).await {
         Err(error @ Error::WrongPassword { .. }) => {
             return Err(Failure::new(format!(
                 "sentinel-[{addr}] can't be added: it refuses the password of the sentinels \
