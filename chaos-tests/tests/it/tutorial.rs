@@ -71,9 +71,11 @@ impl<'a> Terminal<'a> {
         symlink(programs, dir.join("target/debug")).unwrap();
         let conf = Path::new(env!("CARGO_MANIFEST_DIR")).join("../conf");
         symlink(conf, dir.join("conf")).unwrap();
-        let prelude = "redis-cli() {
-            case $* in *info*) command redis-cli \"$@\";; *) command redis-cli --no-raw \"$@\";; esac
-        }\n";
+        let prelude = r#"redis-cli() {
+            [[ $* == *info* ]] || set -- --no-raw "$@"
+            command redis-cli "$@"
+        }
+        "#;
         let prelude = prelude.to_owned();
         Self { dir, net, prelude }
     }

@@ -1,4 +1,4 @@
-//! Functions in Rust sources, found by the layout that rustfmt gives them: the closing brace stands
+//! Functions in Rust sources, found by their rustfmt layout: the closing brace stands
 //! alone under the first letter of the line that opens the function.
 
 /// A function with a body of its own lines.

@@ -86,7 +86,7 @@ pub enum Failure {
     /// The order was taken and the pair did not come.
     #[error(
         "the sentinels accepted the request but server-[{server}] did not become master within {} \
-         s; see what blocks it (codis-admin --group-status), and promote again",
+         s; see what blocks it (codis-admin status), and promote again",
         within.as_secs()
     )]
     TimedOut {

@@ -25,7 +25,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 const COPY_MAX: Duration = Duration::from_secs(10);
 
 impl Process {
-    /// Makes a call; gives the answer of one that needs nobody.
+    /// Starts a call. Returns its answer if it involves no other process.
     pub(super) fn call(
         &mut self,
         now: Time,

@@ -89,12 +89,12 @@ impl Routes {
         self.open.remove(&call)
     }
 
-    /// Nobody waits for this one any more.
+    /// Drops the route of a call, so that its answer is ignored.
     pub fn forget(&mut self, call: u64) {
         self.open.remove(&call);
     }
 
-    /// Nobody waits for this call of the dashboard any more.
+    /// Drops all routes of a call that the dashboard has cancelled.
     pub fn cancel(&mut self, id: u64) {
         let is_it = |route: &Route| match route {
             Route::Store { id: of, .. } | Route::Dashboard { id: of, .. } => *of == id,
@@ -103,7 +103,7 @@ impl Routes {
         self.open.retain(|_, route| !is_it(route));
     }
 
-    /// Nobody waits any more for what belongs to a term.
+    /// Drops the routes of all calls that belong to the term.
     pub fn end_term(&mut self) {
         self.open
             .retain(|_, route| matches!(route, Route::Lock(_) | Route::Begin(_)));
