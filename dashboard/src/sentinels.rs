@@ -1,5 +1,6 @@
 //! The sentinels: their reports about masters, and the configuration of their monitors.
 
+mod command;
 mod control;
 mod ensure;
 mod epoch;

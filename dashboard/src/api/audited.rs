@@ -8,10 +8,9 @@ use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
 use codis_core::audit::USER_HEADER;
-use codis_runtime::http::{Cause, percent_decoded};
+use codis_runtime::http::{ApiError, Cause, percent_decoded};
 
 use super::App;
-use super::call::is_forced;
 use crate::audit::Origin;
 use crate::state::Audit;
 
@@ -111,6 +110,19 @@ fn shortened(text: &str) -> String {
     match text.char_indices().nth(WORDS_MAX) {
         None => text.to_owned(),
         Some((end, _)) => format!("{}...", &text[..end]),
+    }
+}
+
+/// Returns true if the query sets `force` to a non-zero integer.
+pub fn is_forced(query: Option<&str>) -> Result<bool, ApiError> {
+    let pairs = query.unwrap_or_default().split('&');
+    let mut pairs = pairs.filter_map(|pair| pair.split_once('='));
+    let Some((_, value)) = pairs.find(|(name, _)| *name == "force") else {
+        return Ok(false);
+    };
+    match value.parse::<i64>() {
+        Ok(value) => Ok(value != 0),
+        Err(_) => Err(ApiError::new("invalid force".to_owned())),
     }
 }
 

@@ -99,16 +99,3 @@ impl FromRequestParts<App> for Call {
         })
     }
 }
-
-/// Returns true if the query sets `force` to a non-zero integer.
-pub fn is_forced(query: Option<&str>) -> Result<bool, ApiError> {
-    let pairs = query.unwrap_or_default().split('&');
-    let mut pairs = pairs.filter_map(|pair| pair.split_once('='));
-    let Some((_, value)) = pairs.find(|(name, _)| *name == "force") else {
-        return Ok(false);
-    };
-    match value.parse::<i64>() {
-        Ok(value) => Ok(value != 0),
-        Err(_) => Err(ApiError::new("invalid force".to_owned())),
-    }
-}

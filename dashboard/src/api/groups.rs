@@ -10,7 +10,8 @@ use codis_runtime::http::{ApiError, json, ok};
 use codis_topom::inquiry::Silent;
 use codis_topom::{Refusal, edit};
 
-use super::call::{Call, is_forced};
+use super::audited::is_forced;
+use super::call::Call;
 use super::{App, Reply, done};
 use crate::groups::{self, NewServer};
 use crate::{maintenance, promote};

@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use codis_core::model::Proxy;
 use codis_core::time::Time;
-use codis_topom::dashboard::Task;
+use codis_topom::dashboard::{PUSH_MAX, Task};
 use codis_topom::{Cluster, edit};
 use futures_util::future::join_all;
 
 use super::ensure::{self, SentinelSync};
 use crate::context::Context;
 use crate::failure::Failure;
-use crate::groups::WAIT_MAX;
 use crate::orders::{self, may_order};
 use crate::state::Audit;
 use codis_runtime::peer::{self, Error};
@@ -192,7 +191,7 @@ async fn resync_proxy(
     cluster: &Cluster,
 ) -> Result<(), String> {
     let told = context.proxies.sentinels(audit, proxy, cluster.sentinel());
-    let cause = match tokio::time::timeout(WAIT_MAX, told).await {
+    let cause = match tokio::time::timeout(PUSH_MAX, told).await {
         Ok(Ok(())) => return Ok(()),
         Ok(Err(cause)) => cause.to_string(),
         Err(_) => "no answer in time".to_owned(),

@@ -9,8 +9,9 @@ use codis_core::time::Time;
 use codis_topom::dashboard::{Input, Task};
 use codis_topom::watchlist::{self, Leasing, Options, Order, Plan, Wanted, Watchlist};
 use codis_topom::{Cluster, write_ack};
-use redis::{Cmd, Value};
+use redis::Value;
 
+use super::command::command;
 use super::{address_for, epoch};
 use crate::config::Settings;
 use crate::context::Context;
@@ -254,44 +255,6 @@ async fn give(
         Order::Script { .. } | Order::Floor { .. } => optional(told),
         Order::Epoch { epoch } => optional(epoch::raise(context, audit, peer, *epoch).await),
     }
-}
-
-/// An order in the words of a sentinel; none when it takes several commands.
-pub fn command(order: &Order) -> Option<Cmd> {
-    let mut command = redis::cmd("SENTINEL");
-    match order {
-        Order::Monitor {
-            name,
-            ip,
-            port,
-            quorum,
-        } => {
-            command.arg("MONITOR").arg(name);
-            command.arg(ip).arg(port).arg(quorum);
-        }
-        Order::Remove { name } => {
-            command.arg("REMOVE").arg(name);
-        }
-        Order::Set { name, options } => {
-            command.arg("SET").arg(name);
-            for (option, value) in options {
-                command.arg(option).arg(value);
-            }
-        }
-        Order::Password { name, password } => {
-            command.arg("SET").arg(name);
-            command.arg("auth-pass").arg(password);
-        }
-        Order::Script { name, option, path } => {
-            command.arg("SET").arg(name).arg(option).arg(path);
-        }
-        Order::Floor { name, epoch } => {
-            command.arg("SET").arg(name);
-            command.arg("epoch-floor").arg(epoch.0);
-        }
-        Order::Epoch { .. } => return None,
-    }
-    Some(command)
 }
 
 /// Takes a refusal that says `text` for success.

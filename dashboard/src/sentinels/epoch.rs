@@ -12,7 +12,7 @@ use codis_core::paths;
 use codis_topom::watchlist::Order;
 use redis::Value;
 
-use super::ensure::command;
+use super::command::command;
 use super::resolve_ip;
 use crate::context::Context;
 use crate::orders;
