@@ -2,7 +2,6 @@
 
 use std::process::ExitCode;
 
-use clap::{ArgGroup, Parser};
 use codis_runtime::daemon::{self, Common, Flags, Threads};
 use codis_runtime::secret::Secret;
 use codis_runtime::tls::Role;
@@ -10,42 +9,11 @@ use codis_runtime::tls::Role;
 use crate::config::Settings;
 use crate::run;
 
+pub use crate::options::Options;
+
 /// The commented settings that `--default-config` prints.
 const DEFAULT_CONFIG: &str = include_str!("../../conf/dashboard.toml");
 const SENTINEL_SERVER_PASS: Secret = Secret::of("CODIS_SENTINEL_SERVER_PASS");
-
-/// Manages the slots, groups and proxies of one Codis cluster.
-#[derive(Parser, Clone, Debug, Default)]
-#[command(
-    name = "codis-dashboard",
-    infer_long_args = true,
-    disable_version_flag = true,
-    group(ArgGroup::new("coordinator").args(codis_coordinator::flag_names()))
-)]
-pub struct Options {
-    /// Worker threads, at most 1024 (default, or 0: one per CPU)
-    #[arg(long, value_name = "N", allow_negative_numbers = true)]
-    pub ncpu: Option<i64>,
-    /// The flags that all daemons share
-    #[command(flatten)]
-    pub common: Common,
-    /// Address that other components connect to, if it differs from the listen address
-    #[arg(long, value_name = "ADDR")]
-    pub host_admin: Option<String>,
-    /// The flags that select the coordinator
-    #[command(flatten)]
-    pub store: codis_coordinator::AddrFlags,
-    /// Name of the cluster
-    #[arg(long = "product_name", value_name = "NAME")]
-    pub product_name: Option<String>,
-    /// Password of the Redis servers; it is visible in `ps`: CODIS_PRODUCT_AUTH, or a file named by
-    /// CODIS_PRODUCT_AUTH_FILE, is safer
-    #[arg(long = "product_auth", value_name = "AUTH")]
-    pub product_auth: Option<String>,
-    /// Delete the lock of a dashboard that crashed, then start
-    #[arg(long)]
-    pub remove_lock: bool,
-}
 
 impl Flags for Options {
     fn common(&self) -> &Common {

@@ -16,7 +16,7 @@ use crate::claims::Claims;
 use crate::config::Settings;
 use crate::counters::Counters;
 use crate::failure::Failure;
-use crate::health::Health;
+use crate::findings::Health;
 use crate::lease::Lease;
 use crate::polls::Polls;
 use crate::proxies::ProxyApi;

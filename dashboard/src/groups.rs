@@ -2,6 +2,9 @@
 
 mod probe;
 
+#[expect(deprecated, reason = "a public path")]
+pub use crate::deprecated::reattach;
+
 use std::time::Duration;
 
 use codis_core::addr::Addr;

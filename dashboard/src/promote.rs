@@ -2,6 +2,8 @@
 
 mod inspect;
 
+#[expect(deprecated, reason = "a public path")]
+pub use crate::deprecated::give_back_all;
 pub use inspect::Inspected;
 
 use std::sync::Arc;
@@ -62,7 +64,7 @@ pub async fn promote(
         .unwrap_or_else(cut_short)
 }
 
-/// Has the sentinels do it.
+/// Promotes the candidate through the sentinels.
 async fn through(
     context: &Context,
     audit: &Audit,
@@ -89,7 +91,7 @@ async fn through(
     outcome
 }
 
-/// Does it without sentinels, if the candidate has the data.
+/// Promotes the candidate without sentinels, if it has the data.
 async fn alone(
     context: &Context,
     audit: &Audit,

@@ -17,11 +17,11 @@ use tokio::sync::watch;
 
 use crate::api::{self, App};
 use crate::audit::{AuditLog, Persister};
-use crate::cli::Options;
 use crate::config::Settings;
 use crate::counters::Counters;
 use crate::lock;
 use crate::metrics;
+use crate::options::Options;
 use crate::owner::{Owner, Parts};
 use crate::standby::Standby;
 use crate::store::Store;

@@ -8,6 +8,8 @@ mod failovers;
 mod listen;
 mod sync;
 
+#[expect(deprecated, reason = "a public path")]
+pub use crate::deprecated::{forget_who_left, keep_in_sync};
 pub use control::{add, quiet, remove, resync_all};
 pub use ensure::forget;
 pub use failovers::failovers;

@@ -1,4 +1,4 @@
-//! Questions to single Redis servers, and settings of theirs.
+//! Queries and settings of single Redis servers.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -13,10 +13,10 @@ use crate::state::Audit;
 
 /// How long a server may take to answer.
 pub const ANSWER_MAX: Duration = Duration::from_secs(1);
-/// How long it may take for an order.
+/// How long a server may take to change a setting.
 const ORDER_MAX: Duration = Duration::from_secs(2);
 
-/// What a server says of itself.
+/// Returns the `INFO` of a server.
 ///
 /// # Errors
 /// It does not answer, or refuses.
@@ -33,6 +33,24 @@ pub async fn knock(addr: &str) -> ServerState {
         Ok(Err(error)) => ServerState::Unknown(format!("{addr}: {error}")),
         Err(_) => ServerState::Unknown(format!("{addr}: no answer in time")),
     }
+}
+
+/// Returns the replica priority in a server's `INFO`.
+pub fn priority(info: &Fields) -> Option<u32> {
+    info.get("slave_priority")?.parse().ok()
+}
+
+/// Sets the replica priority of a server.
+///
+/// # Errors
+/// As for [`configure`].
+pub async fn set_priority(
+    context: &Context,
+    audit: &Audit,
+    addr: &str,
+    priority: u32,
+) -> Result<(), Error> {
+    configure(context, audit, addr, ("slave-priority", priority)).await
 }
 
 /// Changes a setting, in the configuration file of the server too. Its name is the old one, which

@@ -24,14 +24,14 @@ use crate::calls::Caller;
 use crate::claims::Claims;
 use crate::context::Context;
 use crate::counters::RefusedBy;
-use crate::health::Health;
+use crate::findings::Health;
 use crate::lease::{Lease, Refused};
 use crate::lock::{self, Attempt};
 use crate::polls::Polls;
 use crate::proxies::ProxyApi;
 use crate::state::State;
 use crate::store::{self, Fence, Store};
-use crate::{names, pollers, sentinels, trends, write_ack};
+use crate::{health, names, pollers, sentinels, write_ack};
 
 /// How long reading all records may take.
 const LOAD_MAX: Duration = Duration::from_secs(30);
@@ -298,7 +298,7 @@ pub(super) async fn next_lock_poll(lock: Option<&Lock>) {
 /// The tasks that belong to a term; they end with the set.
 fn tasks_of(context: &Arc<Context>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
-    tasks.spawn(trends::watch(context.clone()));
+    tasks.spawn(health::watch(context.clone()));
     tasks.spawn(names::resolve_all(context.clone()));
     tasks.spawn(pollers::watch(context.clone()));
     tasks.spawn(sentinels::listen_all(context.clone()));
