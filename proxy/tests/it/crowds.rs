@@ -182,7 +182,7 @@ fn parts_of_commands_whose_other_parts_do_not_come_are_limited() {
     check_flood(true, |hung, big| format!("MGET {hung} {big}\n").repeat(60));
 }
 
-/// A flood ends, and nothing comes after it: the memory is free all the same.
+/// The memory of a flood is freed although no request follows.
 #[test]
 fn a_proxy_that_idles_keeps_nothing_of_a_flood() {
     let scene = Crowded::start("");
@@ -193,6 +193,8 @@ fn a_proxy_that_idles_keeps_nothing_of_a_flood() {
         client.send_raw(&part);
     }
     wait_for("it has come", || scene.process.resident_mib() > 250);
+    // The proxy is idle, so it frees memory once while the clients still hold theirs.
+    std::thread::sleep(std::time::Duration::from_millis(2500));
     drop(clients);
     wait_for("the memory is given back", || {
         scene.process.resident_mib() < 100

@@ -4,6 +4,7 @@
 //! needs more precision.
 
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use codis_runtime::process;
@@ -21,7 +22,8 @@ const IDLE_PERIOD: Duration = Duration::from_secs(1);
 const CHECKS_PER_TIMEOUT: u32 = 10;
 /// The longest time between two checks of all sessions.
 const SESSIONS_PERIOD_MAX: Duration = Duration::from_secs(5);
-/// How much the process must have grown before freeing memory is worth it again.
+/// Freeing memory is worth it again once the process has grown, or clients have released, this
+/// much.
 const GROWTH_BYTES_MIN: u64 = 32 * 1024 * 1024;
 
 /// The periodic task of one worker.
@@ -31,6 +33,8 @@ pub(super) struct Sweeper {
     sessions_at: u64,
     /// The lowest resident memory of the process since memory was last freed.
     resident: u64,
+    /// The memory of all clients at that time. It could not be freed then.
+    buffered: u64,
 }
 
 impl Sweeper {
@@ -39,6 +43,7 @@ impl Sweeper {
             clients,
             sessions_at: 0,
             resident: 0,
+            buffered: 0,
         }
     }
 
@@ -127,7 +132,9 @@ impl Sweeper {
     fn free_memory(&mut self) {
         let resident = || process::Memory::now().resident;
         let now = resident();
-        if now < self.resident + GROWTH_BYTES_MIN {
+        let buffered = self.clients.local.shared.buffered.load(Ordering::Relaxed) as u64;
+        let released = self.buffered.saturating_sub(buffered);
+        if now < self.resident + GROWTH_BYTES_MIN && released < GROWTH_BYTES_MIN {
             self.resident = now.min(self.resident);
             return;
         }
@@ -135,7 +142,7 @@ impl Sweeper {
             conn.trim();
         }
         unsafe_memory::give_back();
-        self.resident = resident();
+        (self.resident, self.buffered) = (resident(), buffered);
     }
 }
 
