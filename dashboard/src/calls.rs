@@ -7,6 +7,7 @@ mod queries;
 mod sentinels;
 mod servers;
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use codis_topom::adopt::Seen;
 use codis_topom::dashboard::{Answer, Call, Reading, StoreFailure};
 use codis_topom::mover::{Command, Outcome};
 use codis_topom::{Change, Records};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, FutureExt};
 
 use crate::context::Context;
 use crate::copies::Copies;
@@ -59,8 +60,13 @@ impl Caller {
     pub async fn make(self: Arc<Self>, id: u64, limit: Duration, call: Call) {
         // Boxed, so that the futures that contain this one stay small and quick to compile.
         let answer: BoxFuture<'_, Answer> = Box::pin(self.answer((id, limit), call));
+        // A job waits for each answer, so a call that panics must have one too.
+        let answer = AssertUnwindSafe(answer).catch_unwind();
         let answered = tokio::time::timeout(limit + GRACE, answer).await;
-        let answer = answered.unwrap_or(Answer::Nothing);
+        let answer = answered
+            .ok()
+            .and_then(Result::ok)
+            .unwrap_or(Answer::Nothing);
         self.context.state.handle_answer(id, answer).await;
     }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use codis_core::model::ActionState;
+use codis_topom::Refusal;
 use codis_topom::dashboard::Task;
 use codis_topom::inquiry::Silent;
 use codis_topom::promote::Promotion;
@@ -83,6 +84,7 @@ async fn through(
             context.counters.promotions.inc();
             tracing::info!(who = %audit.who, group, candidate, "promoted");
         }
+        Err(error) if error.to_string() == Refusal::GroupPromoting(group).to_string() => {}
         Err(error) => {
             context.counters.promotions_failed.inc();
             tracing::warn!(who = %audit.who, group, candidate, %error, "promotion failed");

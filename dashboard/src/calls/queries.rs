@@ -36,6 +36,10 @@ pub async fn answer(context: &Context, query: Query) -> Reading {
             }
             Reading::Groups(reports)
         }
+        // Only acknowledgements depend on the findings, which are costly in a large product.
+        Query::Findings if cluster.maintenance().acknowledged.is_empty() => {
+            Reading::Findings(Vec::new(), unixtime())
+        }
         Query::Findings => Reading::Findings(maintenance::findings(context), unixtime()),
         Query::Claims => {
             let polled = polls.proxies();

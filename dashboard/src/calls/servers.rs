@@ -4,6 +4,7 @@ use codis_runtime::peer::{Error, master_of};
 use codis_topom::dashboard::{Reading, ServerCall, ServerReport};
 
 use crate::context::Context;
+use crate::orders;
 use crate::servers::{ANSWER_MAX, configure, info};
 use crate::state::Audit;
 
@@ -13,6 +14,7 @@ pub async fn call(
     addr: &str,
     call: ServerCall,
 ) -> Result<Reading, Error> {
+    let identifies = call == ServerCall::Identify;
     let info = match call {
         ServerCall::Info | ServerCall::Identify => info(context, addr).await?,
         ServerCall::LastInfo => {
@@ -24,9 +26,13 @@ pub async fn call(
             configure(context, audit, addr, (name, value)).await?;
             return Ok(Reading::Done);
         }
+        ServerCall::Demote(master, limit) => {
+            orders::follow(context, audit, addr, Some(&master), limit).await?;
+            return Ok(Reading::Done);
+        }
     };
     let (mut master, mut on_record) = (master_of(&info), None);
-    if call == ServerCall::Identify {
+    if identifies {
         context.polls.learn_one(addr, &info);
         master = master.map(|master| context.polls.on_record(&master).unwrap_or(master));
         on_record = context.polls.on_record(addr);

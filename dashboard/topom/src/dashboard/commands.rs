@@ -1,6 +1,7 @@
 //! The calls that jobs make to servers, sentinels and pollers, and what these calls return.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use codis_core::addr::Addr;
 use codis_core::api::{Finding, SentinelMonitored};
@@ -21,6 +22,8 @@ pub enum ServerCall {
     Get(&'static str),
     /// Sends `CONFIG SET` and `CONFIG REWRITE`: [`Reading::Done`].
     Set(&'static str, u32),
+    /// Makes it a replica of this master, with a time limit for each command: [`Reading::Done`].
+    Demote(String, Duration),
 }
 
 /// A call to a sentinel.

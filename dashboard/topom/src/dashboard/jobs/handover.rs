@@ -14,8 +14,8 @@ use super::inquire::Inquire;
 use super::priorities::Restore;
 use super::stock::Choose;
 use super::{
-    Audit, CALL_MAX, Call, Claim, Job, Outcome, Query, Reading, Results, Scope, SentinelCall,
-    ServerCall, Step, UNEXPECTED, sentinel_call, server_call,
+    Audit, CALL_MAX, Claim, Job, Outcome, Query, Reading, Results, Scope, SentinelCall, ServerCall,
+    Step, UNEXPECTED, sentinel_call, server_call,
 };
 use crate::Cluster;
 use crate::handover::{Answer, Effect, Failure, Handover, Manner};
@@ -26,7 +26,7 @@ use crate::inquiry::Silent;
 pub const PUSH_MAX: Duration = Duration::from_millis(700);
 /// The minimum time that the proxies have to accept the new master.
 const PUSH_MIN: Duration = Duration::from_millis(300);
-/// How long the old master may take to become a replica and to write its config file.
+/// The limit of each command that makes the old master a replica. One writes its config file.
 const DEMOTE_MAX: Duration = Duration::from_secs(3);
 /// How long sentinels may act on outdated information. They poll a server every ten seconds.
 const OUTDATED_MAX: Duration = Duration::from_secs(12);
@@ -263,12 +263,8 @@ impl Job for Demote {
         }
         match results.reading() {
             Ok(Reading::Server(it)) if it.info.get("role").is_some_and(|it| it == "master") => {
-                let call = Call::Follow {
-                    audit: self.audit.clone(),
-                    server: self.server.clone(),
-                    master: Some(self.master.clone()),
-                };
-                return Step::Call(DEMOTE_MAX, vec![call]);
+                let call = ServerCall::Demote(self.master.clone(), DEMOTE_MAX);
+                return Step::call(server_call(&self.audit, &self.server, call));
             }
             Ok(_) => {}
             Err(error) => tracing::warn!(

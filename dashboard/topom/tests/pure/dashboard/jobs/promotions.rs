@@ -44,7 +44,7 @@ fn peers(role: &'static str, reply: fn(&Failover) -> Script) -> impl Fn(&Call) -
                 let shown = fields(&[("role-reported", role), ("slave-priority", "1")]);
                 Reading::Replicas([("r:1".to_owned(), shown)].into())
             }
-            (Call::Follow { .. }, _) => Reading::Done,
+            _ if matches!(of_server(call), Some((_, ServerCall::Demote(..)))) => Reading::Done,
             _ => of_server(call).map(|_| server(&[("role", "master"), ("slave_priority", "0")]))?,
         }))
     }
@@ -67,8 +67,8 @@ fn the_old_master_is_demoted_once_the_candidate_is_adopted() {
     assert_eq!(product.outcome(), Ok(()));
     let ordered = "s:1 Failover(1, Coordinated(\"r:1\"))";
     assert_eq!(
-        product.calls(&["Failover", "Follow"]),
-        [ordered, "m:1 Follow"]
+        product.calls(&["Failover", "Demote"]),
+        [ordered, "m:1 Demote(\"r:1\", 3s)"]
     );
 }
 
