@@ -135,7 +135,9 @@ impl Sentinel {
         let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
         let process = Spec::sentinel(program, dir.path(), &local(port))
             .lines(lines)
-            .monitor(GROUP, &local(master.port), quorum, Duration::from_secs(1))
+            // redis-sentinel connects to a new master up to 1 s after a failover. With a down-after
+            // of 1 s, it would sometimes replace that master too.
+            .monitor(GROUP, &local(master.port), quorum, Duration::from_secs(2))
             .lines(&format!("sentinel failover-timeout {GROUP} 5000"))
             .launch();
         Self { process, dir, port }

@@ -28,10 +28,14 @@ impl Quorum {
 
     /// Like [`Self::start`], with a given master.
     pub fn with(master: Server, kinds: &[Kind], replicas: usize, lines: &str) -> Self {
+        // A stock sentinel connects to a new master up to 1 s after a failover. With a down-after
+        // of 1 s, it would sometimes replace that master too.
+        let has_stock = kinds.iter().any(|kind| matches!(kind, Kind::Stock));
+        let down_after = if has_stock { 2000 } else { 1000 };
         // A stock sentinel retries a split vote after twice the failover-timeout, which is minutes
         // by default.
         let lines = format!(
-            "sentinel monitor m {} 2\nsentinel down-after-milliseconds m 1000\n\
+            "sentinel monitor m {} 2\nsentinel down-after-milliseconds m {down_after}\n\
              sentinel failover-timeout m {FAILOVER_TIMEOUT_MILLIS}\n{lines}",
             master.words()
         );
