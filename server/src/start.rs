@@ -142,9 +142,14 @@ fn start(arguments: &Arguments) -> anyhow::Result<Infallible> {
     // The server would rewrite the file as world-readable, and it may contain passwords.
     umask(umask(Mode::empty()) | Mode::RWXO);
     preserver::spawn(&dir, lock, data_lock)?;
-    let mut command = Command::new(&program);
+    execute(&program, &state.file())
+}
+
+/// Replaces this process with the server, which must not inherit the secrets of the start.
+fn execute(program: &Path, file: &Path) -> anyhow::Result<Infallible> {
+    let mut command = Command::new(program);
     command.env_remove(SENTINEL_AUTH).env_remove(TLS_KEY_PASS);
-    let error = command.arg(state.file()).exec();
+    let error = command.arg(file).exec();
     Err(anyhow!("run {}: {error}", program.display()))
 }
 

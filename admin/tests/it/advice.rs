@@ -20,7 +20,7 @@ mod write_ack;
 use std::path::Path;
 
 use codis_bed::process::Signal;
-use codis_bed::product::{Bed, Product, Proxy, figure, neighbour, until};
+use codis_bed::product::{Bed, Dashboard, Product, Proxy, Redis, figure, neighbour, until};
 
 use super::tool::{stderr, stdout};
 use operator::{
@@ -86,34 +86,7 @@ async fn advice_about_servers_and_slots_works() {
     follow_alert(&board, "CodisReplicaNotLinked", &values);
     until_gone(&board, "One more fault").await;
 
-    let limit = ["CONFIG", "SET", "maxmemory", "1"];
-    master.call(&limit).await.unwrap();
-    let notes = notes_with(&board, "is at maxmemory").await;
-    assert!(stdout(&run(&board, "codis-admin --group-status", &[])).starts_with("[!]"));
-    let labels = r#"{kind="writes-fail",reason="maxmemory",group="1",proxy=""}"#;
-    let series = format!("codis_dashboard_problem{labels}");
-    assert_eq!(figure(&board.addr, &series).await, Some(1.0));
-    follow_alert(&board, "CodisWritesFail", &[]);
-    board.finding("memory-full").await;
-    let status = follow_alert(&board, "CodisCriticalFinding", &[]);
-    assert!(status.contains("is at maxmemory"), "{status}");
-    run(
-        &board,
-        commands(&notes, "redis-cli")[0],
-        &[("BYTES", "1gb")],
-    );
-    master.call(&["SET", "k", "v"]).await.unwrap();
-    until_gone(&board, "Writes are failing").await;
-    master.call(&limit).await.unwrap();
-    let values = [("{{ $labels.server }}", &*master.addr), ("BYTES", "1gb")];
-    follow_alert(&board, "CodisMemoryNearFull", &values);
-    master.call(&["SET", "k", "v"]).await.unwrap();
-
-    let policy = ["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"];
-    master.call(&policy).await.unwrap();
-    master.call(&limit).await.unwrap();
-    follow_alert(&board, "CodisEvictsKeys", &values);
-    assert_eq!(master.info("maxmemory").await.unwrap(), "1073741824");
+    follow_memory_advice(&board, master).await;
 
     let never = ["CONFIG", "SET", "replica-priority", "0"];
     spare.call(&never).await.unwrap();
@@ -124,6 +97,33 @@ async fn advice_about_servers_and_slots_works() {
     let words: Vec<&str> = commands(&notes, "CONFIG SET")[0].split(' ').collect();
     spare.call(&words).await.unwrap();
     until_gone(&board, "replica-priority 0").await;
+}
+
+async fn follow_memory_advice(board: &Dashboard, master: &Redis) {
+    let limit = ["CONFIG", "SET", "maxmemory", "1"];
+    master.call(&limit).await.unwrap();
+    let notes = notes_with(board, "is at maxmemory").await;
+    assert!(stdout(&run(board, "codis-admin --group-status", &[])).starts_with("[!]"));
+    let labels = r#"{kind="writes-fail",reason="maxmemory",group="1",proxy=""}"#;
+    let series = format!("codis_dashboard_problem{labels}");
+    assert_eq!(figure(&board.addr, &series).await, Some(1.0));
+    follow_alert(board, "CodisWritesFail", &[]);
+    board.finding("memory-full").await;
+    let status = follow_alert(board, "CodisCriticalFinding", &[]);
+    assert!(status.contains("is at maxmemory"), "{status}");
+    run(board, commands(&notes, "redis-cli")[0], &[("BYTES", "1gb")]);
+    master.call(&["SET", "k", "v"]).await.unwrap();
+    until_gone(board, "Writes are failing").await;
+    master.call(&limit).await.unwrap();
+    let values = [("{{ $labels.server }}", &*master.addr), ("BYTES", "1gb")];
+    follow_alert(board, "CodisMemoryNearFull", &values);
+    master.call(&["SET", "k", "v"]).await.unwrap();
+
+    let policy = ["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"];
+    master.call(&policy).await.unwrap();
+    master.call(&limit).await.unwrap();
+    follow_alert(board, "CodisEvictsKeys", &values);
+    assert_eq!(master.info("maxmemory").await.unwrap(), "1073741824");
 }
 
 #[tokio::test(flavor = "multi_thread")]

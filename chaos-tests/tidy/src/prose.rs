@@ -67,12 +67,20 @@ fn without_code(text: &str) -> String {
     kept
 }
 
-/// Empties the comment lines of JavaScript.
+/// Empties the comment lines of JavaScript, and removes the keys at the start of lines.
 fn without_comments(text: &str) -> String {
     let lines = text.lines().map(|line| {
         let code = line.trim_start();
         let is_comment = ["//", "/*", "*"].iter().any(|mark| code.starts_with(mark));
-        if is_comment { "" } else { line }
+        // The key of an object may be a name in the API.
+        let key = code
+            .split_once(": ")
+            .filter(|it| it.0.chars().all(char::is_alphanumeric));
+        if is_comment {
+            ""
+        } else {
+            key.map_or(line, |it| it.1)
+        }
     });
     lines.collect::<Vec<_>>().join("\n")
 }
