@@ -31,7 +31,7 @@ pub struct Options {
     /// CODIS_PRODUCT_AUTH_FILE, is safer
     #[arg(long = "product_auth", value_name = "AUTH")]
     pub product_auth: Option<String>,
-    /// Delete the lock of a dashboard that crashed, then start
+    /// Delete a stale lock, then start. Not needed after a crash of Codis HA
     #[arg(long)]
     pub remove_lock: bool,
 }
