@@ -30,7 +30,10 @@ pub enum Refusal {
     AlreadyMaster(u32),
     #[error("group-[{0}] can't remove master, still in use")]
     MasterInUse(u32),
-    #[error("slots-migration is running = {0}")]
+    #[error(
+        "slots-migration is running = {0}: slots of this group are migrating; repeat the command \
+         when `codis-admin slots list` shows no migration"
+    )]
     MigrationRunning(usize),
     #[error("invalid server address")]
     BadServerAddress,

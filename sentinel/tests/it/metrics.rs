@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
 
-use crate::support::{Kind, PATIENCE, Quorum, Sentinel, free_port, show, wait_for};
+use crate::support::{Certs, Kind, PATIENCE, Quorum, Sentinel, free_port, show, wait_for};
 
 /// Returns the status line and the body of a page.
 fn get(port: u16, path: &str) -> (String, String) {
@@ -171,6 +171,16 @@ fn the_port_is_kept_in_the_file() {
     assert!(sentinel.process.stop().success());
     sentinel.restart_as(Sentinel::our_program());
     assert_eq!(scrape(port)["redis_up"], 1.0);
+}
+
+#[test]
+fn the_certificate_of_the_redis_port_has_an_expiry_time() {
+    let (port, certs) = (free_port("127.0.0.1"), Certs::new());
+    let _sentinel = Sentinel::ours(&format!(
+        "tls-port 16379\n{}sentinel metrics-port {port}\nsentinel metrics-bind 127.0.0.1\n",
+        certs.lines()
+    ));
+    assert!(scrape(port)["codis_sentinel_tls_expiry_timestamp_seconds"] > 0.0);
 }
 
 #[test]

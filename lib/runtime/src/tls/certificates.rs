@@ -83,13 +83,13 @@ impl Tls {
                 tracing::error!("cannot reload the TLS certificates, using the old ones: {error}");
             }
         })?;
-        policy::register(&tls);
         Ok(tls)
     }
 
     /// Reloads the files whenever they change, until `self` is dropped. A failed reload is retried,
     /// but `report` sees its error only once. The first failure is not reported, because a
-    /// certificate and its key are replaced one after the other.
+    /// certificate and its key are replaced one after the other. The files are also listed in
+    /// [`certificates`](super::certificates()).
     ///
     /// # Errors
     /// The thread cannot be started.
@@ -97,6 +97,7 @@ impl Tls {
         self: &Arc<Self>,
         report: impl Fn(Result<(), &Error>) + Send + 'static,
     ) -> Result<(), Error> {
+        policy::register(self);
         let weak = Arc::downgrade(self);
         let watch = move || {
             let (mut last, mut repeats) = (String::new(), 0_u32);

@@ -178,9 +178,11 @@ impl Job for Remove {
                 }
                 self.store(Stage::Returning, edit::add_sentinel)
             }
-            (Stage::Returning, Ok(())) => {
-                Step::End(Err(format!("remove sentinel {} failed", self.addr)))
-            }
+            (Stage::Returning, Ok(())) => Step::End(Err(format!(
+                "remove sentinel {} failed: it has not confirmed that it stopped monitoring; \
+                 repeat the command when it answers, or add --force if it is gone for good",
+                self.addr
+            ))),
             (Stage::Dropping | Stage::Returning | Stage::Ending, outcome) => Step::End(outcome),
         }
     }
