@@ -326,7 +326,9 @@ impl Links {
         let number = self.counter;
         let purpose = Purpose::Change(number, change);
         // A retiring link delays the change until it ends, which further PINGs would postpone.
-        let is_used = |link: &Link| link.state == State::Up && link.role != Role::Retiring;
+        // A link that is connecting sends the commands later, so that a refusal finds its change.
+        let is_used =
+            |link: &Link| !matches!(link.state, State::Down { .. }) && link.role != Role::Retiring;
         let mut used = Vec::new();
         for (id, link) in self.all.iter_mut().filter(|(_, link)| is_used(link)) {
             link.pipeline.push(commands, &purpose);
@@ -418,7 +420,8 @@ impl Links {
         let retiring = self.all.values().filter(|it| it.role == Role::Retiring);
         let retiring: Vec<u32> = retiring.map(|link| link.share.group).collect();
         for (id, link) in &mut self.all {
-            let sent = std::iter::from_fn(|| link.pipeline.poll_send());
+            let is_up = link.state == State::Up;
+            let sent = std::iter::from_fn(|| is_up.then(|| link.pipeline.poll_send())?);
             self.effects.extend(sent.map(|raw| Effect::Send(*id, raw)));
             if matches!(link.role, Role::Successor { .. })
                 && !retiring.contains(&link.share.group)

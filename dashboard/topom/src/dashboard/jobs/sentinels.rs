@@ -180,7 +180,7 @@ impl Job for Remove {
             }
             (Stage::Returning, Ok(())) => Step::End(Err(format!(
                 "remove sentinel {} failed: it has not confirmed that it stopped monitoring; \
-                 repeat the command when it answers, or add --force if it is gone for good",
+                 repeat the command when it answers, or add --force if it has been shut down",
                 self.addr
             ))),
             (Stage::Dropping | Stage::Returning | Stage::Ending, outcome) => Step::End(outcome),

@@ -135,9 +135,11 @@ impl Links {
                 if !retry::is_unsupported(&error) {
                     return false;
                 }
-                // The first change may have arrived while the link was connecting.
-                if let Some((_, refusal)) = self.changes.front_mut() {
-                    refusal.get_or_insert(error);
+                // No change has caused it, so the proxy's own channels may be refused.
+                if link.refused == 0 {
+                    for (_, refusal) in &mut self.changes {
+                        refusal.get_or_insert_with(|| error.clone());
+                    }
                 }
             }
             (Some(Purpose::Change(number, change)), Some(error)) => {

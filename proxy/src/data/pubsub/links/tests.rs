@@ -163,6 +163,22 @@ fn an_error_concerns_only_the_command_that_it_answers() {
 }
 
 #[test]
+fn a_new_link_reports_a_refusal_to_the_change_that_caused_it() {
+    let mut world = World::new();
+    world.fill(slot(1, 2, "b", 1));
+    for client in [1, 2] {
+        world.change(Change::Subscribe(client));
+    }
+    world.pong("a");
+    let opening = || Commands::new([("subscribe", &b"c"[..])]);
+    world.links.opened(0, world.id("b"), true, opening);
+    world.receive("b", Frame::Reply(None));
+    (0..2).for_each(|_| world.refuse("b", "-NOPERM no\r\n"));
+    world.pong("b");
+    assert_eq!(world.seen(), "done refused");
+}
+
+#[test]
 fn only_a_window_of_commands_is_in_flight() {
     let mut world = World::new();
     world.seen();
