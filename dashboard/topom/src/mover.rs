@@ -139,6 +139,10 @@ pub enum Outcome {
     Lost(String),
 }
 
+fn error_line(slot: u16, why: &str) -> String {
+    format!("[ERROR] Slot[{slot:04}]: {why}")
+}
+
 /// All migrations in progress.
 #[derive(Debug)]
 pub struct Mover {
@@ -218,7 +222,7 @@ impl Mover {
                     migration.done(now);
                 }
                 Outcome::Failed(why) => {
-                    self.status = format!("[ERROR] Slot[{slot:04}]: {why}");
+                    self.status = error_line(slot, &why);
                     migration.failed(now, why, cluster.is_held(slot));
                 }
                 Outcome::Moved { left, next_db } => {
@@ -230,13 +234,25 @@ impl Mover {
                     migration.done(now);
                 }
                 Outcome::Lost(why) => {
-                    self.status = format!("[ERROR] Slot[{slot:04}]: {why}");
+                    self.status = error_line(slot, &why);
                     migration.failed(now, why, cluster.is_held(slot));
                     migration.copy = Copy::Stale;
                 }
-                Outcome::Done => migration.done(now),
+                Outcome::Done => {
+                    let failed_to_start = migration.failed_to_start;
+                    migration.done(now);
+                    if failed_to_start && !migration.failed_to_start {
+                        self.status = self.remaining_error();
+                    }
+                }
             }
         }
+    }
+
+    /// Returns the status line of a slot that still has an error, or an empty line.
+    fn remaining_error(&self) -> String {
+        let failed = self.moves.iter().find(|(_, it)| !it.error.is_empty());
+        failed.map_or_else(String::new, |(slot, it)| error_line(*slot, &it.error))
     }
 
     /// Resumes the slots whose delay has elapsed.

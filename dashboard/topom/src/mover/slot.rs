@@ -72,6 +72,8 @@ pub struct Move {
     pub failures: u32,
     pub left: Option<u64>,
     pub error: String,
+    /// The last failure was that of the step that starts the migration.
+    pub failed_to_start: bool,
 }
 
 impl Default for Move {
@@ -94,6 +96,7 @@ impl Default for Move {
             failures: 0,
             left: None,
             error: String::new(),
+            failed_to_start: false,
         }
     }
 }
@@ -237,6 +240,12 @@ impl Move {
                     until: now + SWEEP_AFTER,
                 };
             }
+            State::Storing(Act::Prepare) if self.failed_to_start => {
+                // The copy that follows can take hours.
+                (self.confirmed, self.failed_to_start) = (false, false);
+                self.failures = 0;
+                self.error.clear();
+            }
             State::Storing(_) => self.confirmed = false,
             State::Pushing => self.confirmed = true,
             State::Quiescing => self.quiet = true,
@@ -291,6 +300,7 @@ impl Move {
         if matches!(self.state, State::Sweeping | State::Copying) {
             self.copy = Copy::Stale;
         }
+        self.failed_to_start = self.state == State::Storing(Act::Prepare);
         self.sweeping = None;
         self.failures = self.failures.saturating_add(1);
         self.error = why;

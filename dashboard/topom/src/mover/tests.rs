@@ -189,6 +189,25 @@ fn a_proxy_that_does_not_take_the_lock_ends_the_hold() {
 }
 
 #[test]
+fn a_failure_to_start_is_shown_until_the_slot_has_started() {
+    let mut world = World::new();
+    world.queue(SLOT, 2);
+    let mut mover = world.mover();
+    mover.handle_cluster(now(0), &world.cluster);
+    assert!(matches!(mover.poll_effect(), Some(Effect::Store(_))));
+    let why = Outcome::Failed("no answer in time".to_owned());
+    mover.handle_done(now(0), &world.cluster, SLOT, why);
+    let again = mover.poll_timeout().unwrap();
+    mover.handle_cluster(again, &world.cluster);
+    assert_eq!(mover.status(), "[ERROR] Slot[0007]: no answer in time");
+
+    assert_eq!(world.store_next(&mut mover, again), Some(Act::Prepare));
+    assert_eq!(mover.status(), "");
+    let progress = &mover.progress()[0];
+    assert_eq!((progress.failures, progress.error.as_str()), (0, ""));
+}
+
+#[test]
 fn a_pause_grows_and_has_a_longest() {
     let mut one = Move::default();
     let mut pauses = Vec::new();
