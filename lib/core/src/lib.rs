@@ -16,6 +16,7 @@ pub mod findings;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod glob;
+pub mod guard;
 pub mod history;
 pub mod in_sync;
 pub mod json;
